@@ -41,7 +41,7 @@ const SECTIONS: &[Section] = &[
             ("table1", "Summarise baseline characteristics by group (Table 1)"),
             ("synthesize", "Write synthetic tables for preparing analyses"),
             ("catalogue", "Search the agencies' datasets"),
-            ("study", "Ask agencies to approve a study, and follow their answers"),
+            ("study", "Ask agencies to approve a study, and track their decisions"),
             ("job", "Write, submit, follow and evaluate training jobs"),
             ("project", "Manage projects, whose work only their members see"),
             ("notifications", "List your notifications, and choose where they are mailed"),

@@ -19,7 +19,7 @@ const REMOTE_HEADING: &str = "Agencies";
 
 /// The clap id of the option that selects local files.
 const DATA: &str = "data";
-/// The clap id of the `synthesize` option that reuses an earlier measurement and therefore needs no data.
+/// The clap id of the `synthesize` option that reuses the noisy counts of an earlier run and therefore needs no data.
 const FROM_MEASUREMENT: &str = "from_measurement";
 /// The clap ids of the options that select an aggregator.
 const AGGREGATOR_OPTIONS: [&str; 2] = ["identity", "data_dir"];
@@ -32,7 +32,7 @@ const EXPLANATION: &str = "Each agency counts its own rows. Only the sum over al
 
 With --data the query runs on local files: DATADIR/AGENCY/NAME.csv (or .parquet, .jsonl) is table NAME of one simulated agency. No privacy budget is spent, and --noise 0 gives the exact answer.
 
-With --identity the query runs at real agencies and spends their privacy budget; a query that was run before costs nothing. `tributary connect` creates an identity. On the aggregator's own machine, use --data-dir instead of --identity. Both --identity and --data-dir can also be set by environment variables, which are ignored if you pass --data.";
+With --identity the query runs at real agencies and spends their privacy budget; repeating a query returns the stored answer and costs nothing. `tributary connect` creates an identity. On the aggregator's own machine, use --data-dir instead of --identity. Both --identity and --data-dir can also be set by environment variables, which are ignored if you pass --data.";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -43,7 +43,7 @@ Examples:
 
 const ANALYSIS_EXPLANATION: &str = "With --data the analysis runs on local files: DATADIR/AGENCY/TABLE.csv is the table of one simulated agency. No privacy budget is spent, and --epsilon none gives exact results.
 
-With --identity it runs at real agencies and costs each of them --epsilon. Only sums over all agencies are unmasked, with noise, and an analysis that was run before costs nothing. --plan shows the cost and the precision without running the analysis.";
+With --identity it runs at real agencies and costs each of them --epsilon. Only sums over all agencies are unmasked, with noise, and repeating an analysis returns the earlier result at no cost. --plan shows the cost and the precision without running the analysis.";
 
 /// For each analysis: its name, its required arguments for the usage line, and the arguments of two examples.
 const ANALYSES: [(&str, &str, [&str; 2]); 4] = [

@@ -60,7 +60,7 @@ impl Program {
 pub(crate) struct Route {
     pub program: Program,
     pub name: &'static str,
-    /// The subcommand of `tributary` that it is placed in; `None` for the top level.
+    /// The subcommand of `tributary` that the command `name` is placed in; `None` for the top level.
     pub group: Option<&'static str>,
 }
 

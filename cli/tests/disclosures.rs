@@ -1,5 +1,5 @@
-//! Tests that a run's files disclose that the model was simulated and that the bounds of its features were read from a
-//! table.
+//! Tests that a run's files disclose that the model was trained in a simulation and that the bounds of its features
+//! were derived from the table's data.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

@@ -96,7 +96,8 @@ fn plan_shows_released_sums_cost_and_precision() {
     ] {
         assert!(plan.contains(part), "{part}: {plan}");
     }
-    // Halving the noise multiplier from its default of 20 quadruples the share of the budget, from 0.36 % to 1.44 %.
+    // Halving the noise multiplier from its default of 20 quadruples the query's cost as a share of the reference
+    // budget, from 0.36 % to 1.44 %.
     let (code, plan, _) =
         query(folder.path(), &["--plan", "--noise", "10", "SELECT COUNT(*) FROM flights"]);
     assert!(code == 0 && plan.contains("1.44 %") && plan.contains("± 22"), "{plan}");

@@ -1,5 +1,5 @@
 //! Clips a privacy unit's contribution: the norm bound, the clip factor, the clipped sum, and a bound on how much
-//! rounding in that sum can increase one unit's influence.
+//! floating-point rounding in that sum can increase one unit's influence.
 //!
 //! This module works on plain vectors. Underestimating a norm would break the guarantee, so norms and error bounds are
 //! rounded up, and clip factors down.
@@ -91,7 +91,7 @@ pub fn add_clipped(contribution: &[f64], clip: f64, sum: &mut [f64]) -> Result<(
 }
 
 /// Clips a contribution in place to L2 norm `clip`, with the same result as [`add_clipped`] on a zero sum. Returns the
-/// original [`norm_upper`]. If that is not finite, the contribution becomes exactly zero.
+/// contribution's [`norm_upper`] from before clipping. If that is not finite, the contribution becomes exactly zero.
 pub fn clip_in_place(contribution: &mut [f64], clip: f64) -> f64 {
     let norm = norm_upper(contribution);
     match clip_factor(norm, clip) {

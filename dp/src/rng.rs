@@ -21,14 +21,16 @@ impl SecretRng {
     /// A generator seeded with 256 bits from the operating system.
     ///
     /// # Errors
-    /// [`DpError::Randomness`] if the operating system provides no randomness; then nothing may be released.
+    /// [`DpError::Randomness`] if the operating system provides no randomness; the caller must then send no result that
+    /// was computed from private data.
     pub fn from_os() -> Result<Self, DpError> {
         let mut seed = Zeroizing::new([0_u8; 32]);
         getrandom::fill(&mut *seed).map_err(|e| DpError::Randomness(e.to_string()))?;
         Ok(Self { inner: Box::new(ChaCha20Rng::from_seed(*seed)) })
     }
 
-    /// Creates a generator with a known seed. Its noise gives no privacy, so use it only in tests and simulations.
+    /// Creates a generator with a known seed. Its noise gives no privacy, so use it only in tests, in simulations and
+    /// in rounds without noise.
     pub fn danger_deterministic(seed: [u8; 32]) -> Self {
         Self { inner: Box::new(ChaCha20Rng::from_seed(seed)) }
     }

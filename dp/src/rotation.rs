@@ -17,8 +17,8 @@ const MAX_LOG_BLOCK: u32 = 20;
 ///
 /// The vector is cut into blocks of 2^k coordinates, where `k = min(floor(log2(len)), 20)`. If there is a remainder, an
 /// overlapping final block covers the end of the vector and is rotated after the others, so nothing is padded. Each
-/// block is `H S / sqrt(2^k)`, where H is the Hadamard matrix and the diagonal matrix S holds the block's own random
-/// signs (Ailon and Chazelle 2009, "The fast Johnson-Lindenstrauss transform"): an orthogonal matrix.
+/// block is multiplied by `H S / sqrt(2^k)`, where H is the Hadamard matrix and the diagonal matrix S holds the block's
+/// own random signs (Ailon and Chazelle 2009, "The fast Johnson-Lindenstrauss transform"): an orthogonal matrix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rotation {
     len: usize,
@@ -70,7 +70,8 @@ impl Rotation {
         (0..full_blocks).map(move |i| i * block).chain(overlapping_start)
     }
 
-    /// Applies a block's random signs, which are AES-256-CTR keystream bits. Each block has its own counter range.
+    /// Applies a block's random signs, which are AES-256-CTR keystream bits. Each block of coordinates has its own
+    /// counter range.
     fn flip_signs(&self, index: usize, block: &mut [f64]) {
         let mut initial_counter = [0; 16];
         initial_counter[..8].copy_from_slice(&(index as u64).to_be_bytes());

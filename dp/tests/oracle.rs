@@ -1,6 +1,6 @@
 //! Checks the Renyi bound and the privacy-loss-distribution estimate against a table of reference values from
 //! dp-accounting 0.6. Unsupported rows are listed with a reason. The table is not part of the repository; without it
-//! the tests print a note and check only the embedded values.
+//! the tests print a note and check only the values in `DISTRIBUTED`.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::path::Path;
@@ -80,8 +80,9 @@ fn curve(mechanism: &str, p: &Value) -> Option<RdpCurve> {
             let tau = discrete_sum_tau(sigma, nodes as u16);
             &gaussian + &discrete_correction(tau, number(p, "dim") as usize)
         }
-        // These two mechanisms are not composed over the steps. In tree aggregation, a privacy unit affects one tree
-        // node per level. For zCDP, `rho = 1 / (2 z^2)`, where `z` is the noise multiplier.
+        // The next two mechanisms return their total curve, which must not be multiplied by `steps`. In tree
+        // aggregation, a privacy unit affects one tree node per level. For zCDP, `rho = 1 / (2 z^2)`, where `z` is the
+        // noise multiplier.
         "tree_aggregation" => {
             let levels = (number(p, "steps") as u32).ilog2() + 1;
             return Some(subsampled_gaussian(1.0, number(p, "sigma")).unwrap().times(levels));

@@ -1,6 +1,7 @@
 //! Verifies a job's evidence as an auditor would, trusting only the manifest.
 //!
-//! Signatures are checked against the manifest's keys, and every state is recomputed from the published sums.
+//! Signatures are checked against the manifest's keys, and the model state after every round is recomputed from the
+//! published sums.
 
 use std::fs;
 use std::path::Path;

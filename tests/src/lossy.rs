@@ -26,7 +26,7 @@ pub struct LossyRelay {
 #[derive(Debug, Default)]
 struct State {
     delay_millis: AtomicU64,
-    /// The bandwidth in bytes per second in each direction. 0 means no limit.
+    /// The bandwidth of each connection, in bytes per second in each direction. 0 means no limit.
     rate: AtomicU64,
     stalled: AtomicBool,
     closed: AtomicBool,
@@ -98,7 +98,7 @@ impl LossyRelay {
         self.state.delay_millis.store(delay.as_millis() as u64, Ordering::Relaxed);
     }
 
-    /// Limits the bandwidth in each direction.
+    /// Limits the bandwidth of each connection separately, in each direction.
     pub fn limit(&self, bytes_per_second: u64) {
         self.state.rate.store(bytes_per_second, Ordering::Relaxed);
     }
@@ -108,7 +108,7 @@ impl LossyRelay {
         self.state.stalled.store(stalled, Ordering::Relaxed);
     }
 
-    /// Cuts every connection after `bytes` more bytes towards the aggregator.
+    /// Cuts all connections once, after they have together carried `bytes` more bytes towards the aggregator.
     pub fn cut_after(&self, bytes: u64) {
         self.state.bytes_until_cut.store(bytes, Ordering::SeqCst);
     }

@@ -1,5 +1,5 @@
-//! A raw session with an aggregator. It has a valid certificate, and lets tests send frames that a real node never
-//! would.
+//! A raw session with an aggregator. The session uses a node's valid client certificate, and lets tests send frames
+//! that a real node never would.
 
 use std::path::Path;
 use std::time::Duration;
@@ -120,7 +120,7 @@ impl RawSession {
     /// Receives frames until the session is over; returns why the aggregator ended it.
     ///
     /// # Panics
-    /// If it does not end, or ends without a reason.
+    /// If the wait for a frame times out, or the session ends without a `Refused` frame.
     pub fn until_refused(&mut self) -> Refused {
         let mut refused = None;
         loop {

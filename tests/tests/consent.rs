@@ -74,7 +74,7 @@ fn job_waits_for_steward_approval_and_the_audit_log_records_it() {
         "the job must still be waiting for approval"
     );
 
-    // An approval made while the daemon runs takes effect in the same session.
+    // An approval made while the daemon runs takes effect without the node reconnecting to the aggregator.
     approve(federation.node("south"), &key, "1d").ok();
     federation.aggregator.wait_until_done(&job);
     let evidence = federation.evidence(&job);
@@ -141,7 +141,7 @@ fn check_audit_log(node: &Node, hash: &str, rounds: usize) {
     }
 }
 
-/// Checks that a modified, truncated or reordered export is detected.
+/// Checks that a modified, truncated or reordered export of the audit log is detected.
 fn check_tampering(federation: &Federation) {
     let node = &federation.nodes[2];
     let status: Value = serde_json::from_str(&node.call(&["status", "--json"]).ok()).unwrap();

@@ -57,7 +57,7 @@ fn monitored_federation() -> (Federation, SocketAddr, SocketAddr) {
     let follow = "[[follow]]\nto = \"file:copy.jsonl\"\n";
     std::fs::write(&config, format!("metrics = \"{aggregator_metrics}\"\n{text}\n{follow}"))
         .unwrap();
-    // Start as a service would, without `NO_COLOR`.
+    // Start the aggregator with an empty `NO_COLOR`, which counts as unset, as it is under a service manager.
     federation.aggregator.serve_with(&[("NO_COLOR", "")]);
     let line = format!("metrics = \"{node_metrics}\"\n");
     federation.nodes[0].edit("node.toml", |t| format!("{line}{t}\n{follow}"));
@@ -115,7 +115,7 @@ fn metrics_health_and_readiness_follow_a_job() {
         assert!(parse_metrics(&python, text.trim_end_matches("# EOF\n")).is_err());
     }
 
-    // Some metrics have samples only while a job is open.
+    // Some metrics have samples only while a job is in progress.
     let running_job = federation.aggregator.submit(&federation.job(900));
     federation.aggregator.wait_for_round(&running_job, 1);
     federation.nodes[2].kill();

@@ -1,8 +1,9 @@
 //! `cargo xtask check-hf`: checks the model files that Tributary reads and writes against PyTorch, transformers and
 //! PEFT.
 //!
-//! It creates a virtual environment once, and uses that environment to test the torch crate, `tributary.export` and the
-//! transformers trainer. The command is separate from `cargo xtask test` because PyTorch takes several gigabytes.
+//! It creates a virtual environment once, and uses that environment to test the crate `tributary-torch`, the Python
+//! module `tributary.export` and the transformers trainer. The command is separate from `cargo xtask test` because
+//! PyTorch takes several gigabytes.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;

@@ -1,7 +1,7 @@
 //! `cargo xtask`: the project's development tasks.
 //!
 //! `demo` runs a federation of real processes on this machine, `test` runs every check, `package` builds installable
-//! packages, and `bench` runs benchmarks. This crate uses the programs only through their command lines.
+//! packages, and `bench` runs benchmarks. This crate uses Tributary's programs only through their command lines.
 
 mod bench;
 mod chaos;
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn trainers_of_earlier_versions_are_accepted() {
+    fn trainer_names_of_earlier_versions_are_accepted() {
         for (name, expected) in [("torch", Trainer::Auto), ("reference", Trainer::Reference)] {
             let parsed = Cli::try_parse_from(["xtask", "demo", "--trainer", name]).unwrap();
             let Task::Demo(args) = parsed.command else { panic!("no demo") };

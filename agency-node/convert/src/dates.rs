@@ -122,8 +122,8 @@ impl Temporal {
         (cells, invalid)
     }
 
-    /// Converts `number` to milliseconds since 1970-01-01 (since midnight for a time). Returns `None` outside the years
-    /// 1 to 9999.
+    /// Converts `number` to milliseconds since 1970-01-01 (since midnight for a time of day). Returns `None` outside
+    /// the years 1 to 9999.
     fn millis(self, number: f64) -> Option<i64> {
         // A huge number saturates when it is cast to an integer. The checked arithmetic or the final range check then
         // gives `None`.

@@ -1,8 +1,9 @@
 //! Converts a SAS, Stata or SPSS file to Parquet or CSV: `agency-node dataset convert` and `simulate convert`.
 //!
 //! pyreadstat parses the file in a child process, so its C code never runs in a daemon. This crate applies value
-//! labels, dates and missing codes. A column's type follows from the file's metadata and a cell's value from that cell,
-//! so no row changes how another is written. This crate is independent of jobs, privacy budgets and networking.
+//! labels, converts dates and recognises the codes for missing values. A column's type follows from the file's metadata
+//! and a cell's value from that cell, so no row changes how another is written. This crate is independent of jobs,
+//! privacy budgets and networking.
 
 mod cells;
 mod column;
@@ -24,7 +25,7 @@ use self::input::Input;
 use self::output::Output;
 use self::reader::{Description, Reader};
 
-/// A conversion error, with its remedy. A failed conversion leaves no output file.
+/// A conversion error, with its remedy. A failed conversion neither creates nor changes the output file.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct ConvertError(String);

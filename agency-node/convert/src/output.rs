@@ -76,7 +76,7 @@ impl Output {
         Ok(Self { path: path.to_owned(), temporary, writer })
     }
 
-    /// Appends a chunk: the cells of each column, all of one length.
+    /// Appends a chunk of rows, given as the same number of cells for each column.
     pub(crate) fn write(&mut self, chunk: &[Cells]) -> Result<(), ConvertError> {
         match &mut self.writer {
             Writer::Parquet(writer) => {

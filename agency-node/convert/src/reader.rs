@@ -32,7 +32,7 @@ pub(crate) type Labels = Vec<(Value, String)>;
 #[derive(Debug, Deserialize)]
 pub(crate) struct Description {
     pub(crate) variables: Vec<Variable>,
-    /// The declared row count. SAS transport files and SPSS portable files declare none.
+    /// The row count that the file itself declares. SAS transport files and SPSS portable files declare none.
     pub(crate) rows: Option<u64>,
     /// The value labels of a SAS catalog, by format name.
     pub(crate) catalog: BTreeMap<String, Labels>,

@@ -105,7 +105,7 @@ impl Assets {
 }
 
 /// A cached [`file_sha256`], keyed by path, length and modification time. Hashing a base model takes seconds, and every
-/// trainer looks it up.
+/// trainer looks up its base model by hash.
 fn cached_sha256(path: &Path) -> Result<String, AssetError> {
     static HASH_CACHE: Mutex<BTreeMap<(PathBuf, u64, SystemTime), String>> =
         Mutex::new(BTreeMap::new());

@@ -1,4 +1,4 @@
-//! Deterministic dropout masks (Srivastava et al. 2014).
+//! Deterministic masks for the dropout layers of neural networks (Srivastava et al. 2014).
 //!
 //! Like the token masks of masked language modelling, a dropout mask is a function of the record and the model's
 //! parameters, with no other randomness. A record's gradient therefore depends only on that record and the parameters.
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn mask_is_determined_by_record_parameters_and_step() {
+    fn mask_is_determined_by_the_record_the_parameters_and_the_operation_index() {
         let one = first_factors(&[1.0, 2.0], 0.5, 3, 0.5);
         assert_eq!(one, first_factors(&[1.0, 2.0], 0.5, 3, 0.5));
         for other in [

@@ -13,8 +13,8 @@ pub(crate) const NOT_UTF8: &str = "the text is not UTF-8: save the file as UTF-8
 pub(crate) const UNCLOSED_QUOTE: &str =
     "a quotation mark (\") is never closed: double it inside a quoted field, or remove it";
 
-/// Advice on declaring the date format. Commands without a mapping find this text in an error message and substitute
-/// their own advice.
+/// Advice on declaring the date format. Commands that take no mapping file find this text in an error message and
+/// substitute their own advice.
 pub const DATE_ADVICE: &str = "set the file's date format in the mapping (date = \"DD.MM.YYYY\")";
 
 /// An error reading a table. It must not leave the agency, because line numbers depend on the data.
@@ -79,7 +79,7 @@ pub enum DataError {
         /// A description of the problem.
         problem: String,
     },
-    /// A column of the specification is not in the header.
+    /// A column that was requested, for example by a job, is not in the header.
     #[error("the header has no column {column:?}{}", suggestion(.nearest))]
     MissingColumn {
         /// The column of the specification.
@@ -133,7 +133,7 @@ pub enum DataError {
         /// The durations' column.
         column: String,
     },
-    /// An exposure cell is not a number above 0.
+    /// A count's exposure (the time or population observed) is not a number above 0.
     #[error("{}column {column:?} is not an exposure: expected a positive number", line_prefix(*.line))]
     Exposure {
         /// Line in the file, 1-based.

@@ -2,8 +2,8 @@
 //!
 //! Each record gets a *split key*: a hash of its content and of the number of identical records before it. Records with
 //! the smallest keys are held out. Adding a record can change only the keys of records that are identical to it, which
-//! are interchangeable. Duplicates are split like other records, and a person's records stay together. The split uses
-//! no secret, and privacy does not rely on its randomness.
+//! are interchangeable. Identical records are assigned independently and may land on different sides of the split, and
+//! a person's records stay together. The split uses no secret, and privacy does not rely on its randomness.
 //!
 //! A record's content is the part that the job reads, so jobs with different columns, bounds or groups hold out
 //! different records, and one job may train on another's holdout set. Only jobs that read the same content, or name the
@@ -81,7 +81,7 @@ impl SplitKeyGenerator {
 pub(crate) struct ContentHash(u64);
 
 impl ContentHash {
-    /// Hashes `content`, without regard to duplicates.
+    /// Hashes `content` alone, so identical records get the same hash.
     pub(crate) fn digest(content: &[u8]) -> u32 {
         let mut split_key = Self::new();
         split_key.add(content);

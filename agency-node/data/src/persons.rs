@@ -12,9 +12,9 @@ use crate::dataset::chunked::ChunkedRows;
 
 /// The records of each person, grouped. Persons are numbered in the order of their first record.
 pub struct Persons {
-    /// Record indices, grouped by person and in file order within each group.
+    /// Indices into the retained records, grouped by person and in file order within each group.
     rows: Vec<u32>,
-    /// The offset of each person's records in `rows`, followed by the total length.
+    /// The offset of each person's records in `rows`, followed by the length of `rows`.
     starts: Vec<u32>,
 }
 

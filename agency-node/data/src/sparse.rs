@@ -35,13 +35,13 @@ impl SparseRows {
         self.values.len()
     }
 
-    /// Appends a dense row.
+    /// Converts a dense row to sparse form and appends it.
     pub fn push(&mut self, row: &[f32]) {
         self.extend_dense(0, row);
         self.finish_row();
     }
 
-    /// Extends the current row with dense values, starting at column `first`.
+    /// Adds the non-zero elements of `values` to the unfinished last row. `values[0]` belongs to column `first`.
     pub(crate) fn extend_dense(&mut self, first: usize, values: &[f32]) {
         for (index, value) in (first as u32..).zip(values) {
             // Comparing bits preserves negative zero.

@@ -110,7 +110,8 @@ impl RenewalCheck {
     }
 
     async fn check_once(&self, backoff: &mut Backoff) -> NextAction {
-        // Use a separate task, so that an issued certificate is stored even if the session ends.
+        // Use a separate task, so that a certificate that the aggregator has just issued is saved to disk even if the
+        // session ends during the check.
         let check = self.clone();
         let outcome = tokio::spawn(async move {
             renew_if_due(&check.channel, &check.dir, &check.config, &check.connection_serial).await

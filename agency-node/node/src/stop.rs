@@ -1,5 +1,5 @@
-//! Graceful shutdown. A running round attempt may finish first, then the session closes, and if that takes too long the
-//! process exits.
+//! Graceful shutdown. A running round attempt may finish first, then the session closes, and if these two steps take
+//! too long, the process exits without completing them.
 //!
 //! No state is lost even if the process exits early, because state is persisted before anything that depends on it is
 //! sent. Stopping during training is no worse than a power cut. This module handles only signals and time, not the

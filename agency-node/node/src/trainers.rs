@@ -151,7 +151,8 @@ impl Trainers {
         self.program.compute.device == Device::Cuda && (has_libtorch || has_transformers)
     }
 
-    /// Describes the devices on which permitted jobs would train, starting the trainer program if any of them needs it.
+    /// Describes the devices on which the policy's model families would train, starting the trainer program if one of
+    /// those families needs it.
     ///
     /// # Errors
     /// Fails if a required trainer cannot be started. The message includes the remedy.
@@ -251,7 +252,8 @@ fn record_device(data_dir: &Path, families: &str, status: &TrainerStatus) {
     let _ = std::fs::write(file, runtime_text + &families);
 }
 
-/// Returns the trainer's last recorded device, sandbox and model families, if there is a record.
+/// Returns the trainer's last recorded device, sandbox and model families, if the data directory has the file that
+/// stores them.
 pub fn recorded_device(data_dir: &Path) -> Option<String> {
     std::fs::read_to_string(data_dir.join(TRAINER_INFO_FILE)).ok()
 }

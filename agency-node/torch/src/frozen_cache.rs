@@ -1,8 +1,8 @@
 //! An in-memory cache of the output of a network's frozen layers for each record.
 //!
-//! A cached value depends only on one record and the public frozen weights, so it may outlive a round. Each record is
-//! computed separately and cannot depend on another. Outputs for which the cache has no room are recomputed on every
-//! use.
+//! A cached value depends only on one record and the public frozen weights, so it may outlive a round. Each record's
+//! output is computed separately and cannot depend on another record. Outputs for which the cache has no room are
+//! recomputed on every use.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

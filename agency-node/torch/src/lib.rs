@@ -35,9 +35,9 @@ const NAME: &str = "torch";
 /// Builds the trainer for a model with `inputs` features and `outputs` logits. Base models are loaded from `assets`.
 ///
 /// # Errors
-/// A model that does not fit the data or the job's layout, a base model that is missing or has a different shape, a
-/// machine whose kernels do not compute rows independently ([`TrainerError::PositionDependent`]), or a failure of
-/// libtorch.
+/// A model that does not fit the data or the job's parameter layout, a base model that is missing or has a different
+/// shape, a machine whose kernels do not compute rows independently ([`TrainerError::PositionDependent`]), or a failure
+/// of libtorch.
 pub fn trainer(
     model: &ModelSpec,
     inputs: usize,

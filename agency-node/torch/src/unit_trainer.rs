@@ -32,7 +32,8 @@ pub trait Family: Debug + Send {
     /// Converts a batch to training inputs.
     fn inputs(&self, batch: &Batch<'_>, parameters: &[f32]) -> Inputs;
 
-    /// Whether [`Family::inputs`] reads the parameters, which seed token masking and dropout.
+    /// Whether [`Family::inputs`] reads the model parameters, from which the random seed of token masking and dropout
+    /// is derived.
     fn inputs_use_parameters(&self) -> bool {
         false
     }
@@ -102,7 +103,7 @@ pub struct UnitTrainer<F: Family> {
 }
 
 impl<F: Family> UnitTrainer<F> {
-    /// Validates a call and loads its parameters.
+    /// Validates the sizes of `parameters` and `rows`, and loads `parameters` into the network.
     pub(crate) fn prepare_call(
         &mut self,
         parameters: &[f32],

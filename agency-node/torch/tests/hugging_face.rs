@@ -69,7 +69,7 @@ fn data(context: u32, masked: bool) -> DataSpec {
 }
 
 /// Exports a model to `folder` after perturbing all initial parameters, including those of the normalisation layers.
-/// Returns the parameters.
+/// Returns the perturbed parameters.
 fn export_model(folder: &Path, model: ModelSpec, data: &DataSpec) -> Vec<f32> {
     let layout = model.family().layout(data.input_width(), data.output_width());
     let perturb = |(i, v): (usize, &f32)| v * 1.5 + 0.05 * (i as f32).sin();

@@ -21,8 +21,8 @@ pub struct Rows<'a> {
 /// encoding that [`Target`](crate::Target) describes. In a model that predicts counts, each label consists of two
 /// numbers.
 ///
-/// A *unit* is a privacy unit, whose gradient is clipped as a whole: one record or, if the batch has unit lengths,
-/// consecutive records of one person.
+/// A *unit* is a privacy unit, whose gradient is clipped as a whole: one record or, if the batch was created by
+/// [`Batch::with_units`], consecutive records of one person.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Batch<'a> {
     rows: Rows<'a>,

@@ -3,8 +3,9 @@
 use crate::batch::Rows;
 use crate::trainer::{Trainer, TrainerError};
 
-/// Generates `count` texts of `context` tokens, each starting after the token `first`. At each position, `choose` is
-/// called once per text with the next-token logits, and returns the token to append.
+/// Generates `count` texts of `context` tokens, each continuing the prompt token `first`, which is not part of the
+/// returned text. At each position, `choose` is called once per text with the next-token logits, and returns the token
+/// to append.
 ///
 /// # Errors
 /// As [`Trainer::next_logits`].

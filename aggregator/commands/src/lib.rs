@@ -86,8 +86,8 @@ enum Command {
     Serve(DataDirArg),
     /// Check that the service can start with its configuration, keys, files and ports.
     CheckConfig(DataDirArg),
-    /// Show the service's state, the connected agencies and the jobs. Exit code 1 if the service is not running or
-    /// cannot write to its storage.
+    /// Show whether the service is running, the connected agencies and the jobs. Exit code 1 if the service is not
+    /// running or cannot write to its storage.
     Status {
         #[command(flatten)]
         dir: DataDirArg,

@@ -1,8 +1,8 @@
 //! The project file that an operator writes, and the charters that are derived from it for agencies.
 //!
 //! A charter is a document in the format of a study (data access request) for one dataset, which an agency approves to
-//! join the project. Charters do not list members, because membership changes and agencies could not verify a member
-//! list.
+//! join the project. Charters do not list the project's members (its users and groups), because membership changes and
+//! agencies could not verify a member list.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ use tributary_store::{StoreError, StoredProject};
 use tributary_transport::Member;
 use tributary_wire::limits::{MAX_DATASETS, MAX_PROJECT_MEMBERS, MAX_STUDY_BYTES, MAX_TEXT_CHARS};
 
-/// The prefix that marks a group in a member list.
+/// The prefix that marks a single sign-on group in a project's member list.
 pub const GROUP_PREFIX: &str = "group:";
 
 /// The reserved value of `--project` that means "outside any project".
@@ -139,7 +139,7 @@ impl Project {
     }
 }
 
-/// Checks that each member is a person or a group.
+/// Checks that each member has the form `role/name` or `group:name`.
 pub(crate) fn check_members(members: &[String]) -> Result<(), String> {
     if members.len() > MAX_PROJECT_MEMBERS {
         return Err(format!(

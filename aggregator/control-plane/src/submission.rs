@@ -22,7 +22,7 @@ use crate::planning::forecast::{self, Allowance, Spending};
 use crate::view::View;
 use crate::{catalogue, projects, studies, unix_now};
 
-/// Maximum number of waiting and running jobs per user.
+/// Maximum number of jobs per user, counting waiting and running jobs together.
 const MAX_QUEUED_JOBS_PER_USER: usize = 100;
 
 /// Maximum number of refusals in one error message.
@@ -55,7 +55,7 @@ pub struct Preview {
     pub plan: Plan,
     /// Which defaults were chosen, and why.
     pub default_notes: Vec<String>,
-    /// Notes on the job's cost, and warnings that do not prevent submission.
+    /// Notes on the job's privacy cost and resource needs, and warnings that do not prevent submission.
     pub notes: Vec<String>,
     /// Every foreseeable refusal, one line each. The job is only queued if there is none.
     pub refusals: Vec<String>,
@@ -95,8 +95,9 @@ pub async fn submit(
 /// Runs all checks of [`submit`] and stores nothing.
 ///
 /// # Errors
-/// [`OperationError::Invalid`] for a job that cannot run anywhere, [`OperationError::Refused`] for one that does not fit
-/// `from_job`, and [`OperationError::Unknown`] for a study, a project or a dataset that the submitter does not see.
+/// [`OperationError::Invalid`] for a job that cannot run anywhere, [`OperationError::Refused`] for one that cannot
+/// continue from the model of `from_job`, and [`OperationError::Unknown`] for a study, a project or a dataset that the
+/// submitter does not see.
 pub async fn preview(
     store: &Store,
     spec: &JobSpec,
@@ -241,7 +242,7 @@ fn refusal_message(refusals: &[String]) -> String {
 ///
 /// # Errors
 /// [`OperationError::Invalid`] with all errors in the file, or if no agency has the dataset.
-/// [`OperationError::Refused`] if the limit on open or daily studies is reached.
+/// [`OperationError::Refused`] if the submitter has reached the limit on open studies or on study requests per day.
 pub async fn request_study(
     store: &Store,
     study_toml: &str,

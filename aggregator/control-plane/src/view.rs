@@ -46,8 +46,8 @@ struct ProjectVisibility {
     projects: Vec<StoredProject>,
 }
 
-/// The jobs hidden from a viewer. Load the jobs first and this set afterwards, because the set omits jobs that are
-/// submitted later.
+/// The jobs hidden from a viewer. Load the jobs to be filtered first and this set afterwards, because a job that is
+/// submitted after the set is loaded counts as visible.
 #[derive(Debug, Default)]
 pub struct JobVisibility {
     hidden: BTreeSet<String>,
@@ -67,7 +67,8 @@ impl View {
         Self { store: store.clone(), viewer: Viewer::Local }
     }
 
-    /// Creates a member's view. Without a member, only items outside all projects are visible.
+    /// Creates the view of a federation member. If `member` is `None`, the viewer is anonymous, and only items outside
+    /// all projects are visible.
     pub fn for_member(store: &Store, member: Option<&Member>) -> Self {
         Self {
             store: store.clone(),
@@ -154,7 +155,7 @@ impl View {
         Ok(all)
     }
 
-    /// Returns the offered datasets, except those that a project hides.
+    /// Returns the datasets that agencies offer for jobs, except those that a project hides from the viewer.
     pub(crate) async fn offered_datasets(&self) -> Result<Vec<OfferedDataset>, StoreError> {
         let (mut offers, hidden) =
             (self.store.offered_datasets().await?, self.hidden_datasets().await?);
@@ -272,7 +273,8 @@ impl JobVisibility {
         !self.hidden.contains(job)
     }
 
-    /// Redacts hidden jobs from a service message. A wait reason, for example, names the job that runs first.
+    /// Replaces the identifiers of hidden jobs in a message of the aggregator. For example, the reason why a job is
+    /// waiting names the job ahead of it.
     pub fn redact(&self, text: &str) -> String {
         let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && letter != '-';
         let hidden = text.split(is_separator).filter(|word| !self.is_visible(word));

@@ -32,7 +32,8 @@ pub struct Bridge {
     job: [u8; 32],
     offer: JobOffer,
     identity: Arc<Identity>,
-    /// The state of the job whose model this job continues (the predecessor), kept until the first round is certified.
+    /// The certified model state of the predecessor (the job whose model this job continues), kept until this job's
+    /// first round is certified.
     start: Option<StateTransfer>,
 }
 
@@ -48,7 +49,7 @@ struct StateTransfer {
 }
 
 impl Bridge {
-    /// Signs the offer once for all nodes.
+    /// Creates the converter and signs the job's offer. All nodes receive the same signature.
     pub fn new(job: &Job, identity: &Arc<Identity>) -> Self {
         let manifest = job.text().as_bytes().to_vec();
         let signature = identity.sign(&offer_digest(&manifest).0);

@@ -1,4 +1,5 @@
-//! The stage before a job has a manifest: waiting until all its agencies are connected and offer the dataset.
+//! The stage before a job has a manifest: waiting until all its agencies are connected and have declared a record count
+//! for the job's dataset.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -80,7 +81,7 @@ impl Gathering {
     }
 
     /// Returns whether the job needs lane headroom (extra range in the aggregated integers, so that large counts are
-    /// not truncated) and an agency's software lacks it.
+    /// not clamped) and an agency's software lacks it.
     fn lacks_headroom(&self) -> bool {
         let needs_headroom = || {
             let declared = |agency: &String| Some(self.declared.get(agency)?.records);
@@ -114,7 +115,7 @@ impl Gathering {
         self.declared.remove(agency);
     }
 
-    /// Agencies still waited for, in roster order.
+    /// Returns the job's agencies that are not marked as present, in roster order.
     pub fn missing(&self) -> Vec<&str> {
         let is_missing = |a: &&String| !self.declared.contains_key(a.as_str());
         self.spec.agencies.iter().filter(is_missing).map(String::as_str).collect()
@@ -248,7 +249,7 @@ mod tests {
         assert!(gathering_with(5_000_000, 3).outdated().is_empty());
     }
 
-    /// Without lane headroom, the statistics round's counts would be truncated. Standardising with them would make the
+    /// Without lane headroom, the statistics round's counts would be clamped. Standardising with them would make the
     /// feature columns useless, while the privacy cost would still be charged.
     #[test]
     fn job_waits_for_an_agency_that_lacks_required_lane_headroom() {

@@ -1,9 +1,9 @@
 //! The order in which training jobs reserve privacy budget and memory at nodes, and deadlock detection for nodes that
 //! ignore this order.
 //!
-//! Offers carry a rank, and a node preempts a job that has not begun in favour of a job with a lower rank. Nodes that
-//! run earlier software versions ignore ranks, so jobs can still deadlock at them: [`find_deadlock`] selects the job to
-//! end. This module must stay independent of sessions, clocks and the store.
+//! Offers carry a rank, and a node preempts a job that has not begun in favour of a job with a numerically lower rank.
+//! Nodes that run earlier software versions ignore ranks, so jobs can still deadlock at them: [`find_deadlock`] selects
+//! the job to end. This module must stay independent of sessions, clocks and the store.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 /// must have the highest priority at the other nodes.
 pub(crate) const FIRST_RANK: u64 = 0;
 
-/// Bits of a rank that hold the time of submission.
+/// Number of low bits of a rank that hold the time of submission.
 const TIME_BITS: u32 = 40;
 
 /// The rank of a job by its position in the queue: `place` is 0, or negative for a job that was moved to the front, and
@@ -67,7 +67,7 @@ pub struct Deadlock {
 }
 
 /// Finds jobs that are blocked only by each other. Nodes' replies may be out of date, so the caller offers the blocked
-/// jobs again and ends the younger one only if the deadlock is still there afterwards.
+/// jobs to their busy agencies again and ends the younger one only if the deadlock is still there afterwards.
 pub fn find_deadlock(claims: &[Claim]) -> Option<Deadlock> {
     let all_claims = || claims.iter().enumerate();
     let mut blocked: BTreeSet<usize> = (0..claims.len()).collect();
@@ -131,7 +131,7 @@ mod tests {
             (&[("a", "b"), ("b", "a"), ("c", "ab")], Some(1)),
             // The younger job waits for a data steward, not for another job, and that wait has a deadline.
             (&[("a", "b"), ("b", "")], None),
-            // The first job also holds agency b. That job is not blocked, so it may free that agency.
+            // The first and third jobs both hold agency b. The first job is not blocked, so it may free that agency.
             (&[("b", ""), ("a", "b"), ("b", "a")], None),
             // Agency c is busy for a local reason, not because of these jobs.
             (&[("a", "c"), ("b", "c")], None),

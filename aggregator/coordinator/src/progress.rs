@@ -9,7 +9,7 @@ use tributary_wire::reasons::{AgencyRefusal, PauseReason, ignore_unknown};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JobPhase {
-    /// Agencies are considering the offer.
+    /// The aggregator has offered the job and is waiting for the agencies to accept it.
     #[default]
     Offering,
     /// Agencies are agreeing on the pairwise keys of a key epoch.
@@ -28,7 +28,7 @@ pub enum JobPhase {
 pub struct Progress {
     /// The current phase.
     pub phase: JobPhase,
-    /// The running step of the round's protocol, in words.
+    /// The current protocol step (not a training step), as text for display.
     pub step: String,
     /// Why no round runs. `None` during a key agreement or a round, after the end, and in progress stored by older
     /// versions.

@@ -38,7 +38,8 @@ pub struct Snapshot {
     /// Each node's number of strikes (protocol violations), by roster index. Nodes without a strike have no entry.
     #[serde(default)]
     pub evictions: BTreeMap<u16, u8>,
-    /// The history that determines whether the next attempt is whole-cohort, dropout-tolerant or empty.
+    /// The history that determines whether the next attempt assumes that no agency drops out, tolerates dropouts, or
+    /// belongs to an empty round.
     #[serde(default, skip_serializing_if = "AttemptPolicy::is_initial")]
     pub attempt_policy: AttemptPolicy,
 }

@@ -8,7 +8,7 @@ use tributary_coordinator::{Event, Refusal};
 use tributary_secagg::NodeIndex;
 use tributary_wire::reasons::released::parse_refusal;
 
-/// An event limit that is high enough to drain the queue.
+/// An event limit that is high enough to process all queued events.
 const ALL_EVENTS: usize = 100_000;
 
 fn deferral(i: u16, why: &str) -> Event {
@@ -32,7 +32,7 @@ fn with_one_deferring(why: &str) -> Federation {
 }
 
 #[test]
-fn a_job_waits_for_approval_and_begins_without_a_new_session() {
+fn job_waits_for_approval_and_begins_without_the_node_reconnecting() {
     let mut f = with_one_deferring("not-approved");
     let progress = f.coordinator.progress();
     assert_eq!(progress.waiting_for, ["e"]);

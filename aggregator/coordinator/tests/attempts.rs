@@ -43,8 +43,8 @@ fn restart_node_before(f: &mut Federation, round: u32, message: fn(&NodeMessage)
     f.connect(0);
 }
 
-/// Finishes the job and returns one letter per round: `W` (whole cohort: no node may drop out), `T` (dropout-tolerant)
-/// or `E` (empty: the nodes send zeros, and the model is unchanged).
+/// Runs the job until it ends, and returns one letter per certified round: `W` (whole cohort: no node may drop out),
+/// `T` (dropout-tolerant) or `E` (empty: the nodes send zeros, and the model is unchanged).
 fn attempt_kinds(f: &mut Federation) -> String {
     for _ in 0..20 {
         f.advance_clock(TIMEOUTS.step);
@@ -111,7 +111,7 @@ fn each_failure_doubles_the_rounds_that_stay_tolerant() {
 }
 
 #[test]
-fn each_restart_leaves_a_round_empty_until_the_spare_attempts_are_spent() {
+fn each_aggregator_restart_during_uploads_leaves_a_round_empty_until_the_spare_attempts_are_spent() {
     let mut f = connected_federation(8, "");
     for round in [1, 3, 5, 7] {
         stall(&mut f, round, is_upload);

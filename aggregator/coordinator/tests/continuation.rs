@@ -58,7 +58,7 @@ fn predecessors_model_is_resent_after_an_aggregator_crash() {
         (0..).find(|_| f.coordinator.state().completed > 0 || f.run(1) == 0).unwrap()
     };
     let mut resent = 0;
-    // Try every ninth event before the first round is certified as the crash point.
+    // Use every ninth event as a crash point, up to the certification of the first round.
     for crash_after in (5..events_until_certified).step_by(9) {
         let mut f = Federation::continuing(&predecessor);
         f.connect_all();

@@ -7,7 +7,7 @@ use tributary_coordinator::Event;
 use tributary_coordinator::record::{KIND_ABORT, KIND_AGENCY, KIND_END, KIND_MANIFEST, KIND_ROUND};
 use tributary_secagg::NodeIndex;
 
-/// An event limit that is high enough to drain the queue.
+/// An event limit that is high enough to process all queued events.
 const ALL_EVENTS: usize = 100_000;
 
 #[allow(clippy::unwrap_used)]
@@ -197,7 +197,7 @@ fn rounds_resume_immediately_once_all_agencies_reconnect() {
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
 }
 
-/// Messages without progress do not extend a deadline, so a node cannot keep a round open with them.
+/// Messages that do not advance the protocol do not extend a deadline, so a node cannot keep a round open with them.
 #[test]
 fn messages_without_progress_do_not_extend_a_deadline() {
     let mut f = Federation::new();

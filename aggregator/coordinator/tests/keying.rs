@@ -25,7 +25,8 @@ fn during_key_agreement() -> Federation {
     f
 }
 
-/// Lets 20 step timeouts pass, so that any pending deadline expires, and asserts that the job has completed.
+/// Advances the clock 20 times by the timeout of a protocol step, so that any pending deadline expires, and asserts
+/// that the job has completed.
 fn assert_done(f: &mut Federation) {
     for _ in 0..20 {
         f.advance_clock(TIMEOUTS.step);
@@ -68,8 +69,8 @@ fn an_agency_that_leaves_again_and_again_does_not_keep_the_others_from_beginning
         assert!(entries.iter().all(|e| e["text"] == "left during key agreement"));
         entries.len()
     };
-    // After three restarts, the key agreement continues without the agency. A departure is logged once per key
-    // agreement, so the fourth is logged, but the fifth and sixth are not.
+    // After the key agreement has started over three times, it continues without agency `d`. A departure is logged once
+    // per key agreement, so the fourth is logged, but the fifth and sixth are not.
     for _ in 0..3 {
         f.disconnect(3);
         f.connect(3);

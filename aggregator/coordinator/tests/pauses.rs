@@ -1,4 +1,5 @@
-//! Tests of interrupted uploads, of agencies whose state is newer than the aggregator's, and of graceful shutdown.
+//! Tests of interrupted uploads, of agencies that report more certified rounds than the aggregator has, and of graceful
+//! shutdown.
 
 #![allow(clippy::unwrap_used)]
 
@@ -55,7 +56,7 @@ fn upload_resumes_at_the_next_missing_chunk() {
     let rounds = f.entries(KIND_ROUND);
     assert_eq!(names(&rounds[1]["survivors"]), ["a", "b", "c", "d", "e"]);
     assert_eq!(rounds[1]["attempt"], 0);
-    assert!(rounds[1].get("gone").is_none(), "a resumed upload is not a departure");
+    assert!(rounds[1].get("gone").is_none(), "a node that resumes its upload must not be logged as gone");
 }
 
 #[test]
@@ -94,8 +95,8 @@ fn disconnect_outside_the_upload_drops_the_node_immediately() {
 #[test]
 fn up_to_c_agencies_ahead_are_excluded_and_more_halt_the_job() {
     // The collusion bound C is 1, so one of the five agencies may falsely claim to have more certified rounds than the
-    // aggregator. The job continues without that agency. `connect_ahead` takes the node's index and its number of extra
-    // rounds.
+    // aggregator. The job continues without that agency. `connect_ahead` takes the node's index and the number of
+    // rounds by which the node claims to be ahead.
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
@@ -158,7 +159,7 @@ fn draining_finishes_the_running_attempt_and_begins_no_other() {
         f.advance_clock(TIMEOUTS.rejoin);
     }
     assert_eq!((f.coordinator.state().completed, f.finished.clone()), (2, None));
-    // The next process resumes the job.
+    // After a restart, the new aggregator process resumes the job.
     f.restart();
     f.connect_all();
     f.run(ALL_EVENTS);
@@ -183,7 +184,7 @@ fn rejoin_wait_is_shortened_once_enough_agencies_are_back() {
 }
 
 #[test]
-fn noiseless_job_waits_for_all_agencies_without_using_attempts() {
+fn noiseless_job_waits_for_all_agencies_without_exhausting_its_attempts() {
     let mut f = Federation::with_newest_version();
     f.connect_all();
     f.run_to_round(1);

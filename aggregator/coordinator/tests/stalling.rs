@@ -1,6 +1,6 @@
 //! Tests of agencies that delay an attempt: deadline extensions, lateness and additional upload turns. A turn is a
-//! node's permission to upload. An upload counts as stalled after a quarter of the step timeout without progress. Nodes
-//! 0 to 4 belong to the agencies `a` to `e`.
+//! node's permission to upload. An upload counts as stalled after a quarter of the protocol step timeout without
+//! progress. Nodes 0 to 4 belong to the agencies `a` to `e`.
 
 use crate::common;
 
@@ -59,7 +59,7 @@ fn repeated_chunk_does_not_extend_the_deadline() {
     assert_eq!(names(&rounds[1]["dropped"]), ["a"]);
 }
 
-/// A query's agencies reserve budget for three attempts.
+/// Each agency of a query reserves privacy budget for three attempts.
 #[test]
 fn query_is_retried_after_a_broken_upload() {
     let mut f = Federation::for_query();
@@ -189,7 +189,7 @@ fn stragglers_get_one_step_timeout_after_a_quorum_has_signed() {
     assert_eq!(names(&f.entries(KIND_ROUND)[1]["late"]), ["e"]);
 }
 
-/// With a large model, a slower link may simply need longer to fetch the sum.
+/// With a large model, a node with a slow network connection may simply need longer to download the sum.
 #[test]
 fn stragglers_get_as_long_again_as_the_quorum_took() {
     let mut f = Federation::new();
@@ -274,7 +274,7 @@ fn waiting_does_not_shorten_a_suspension() {
     assert_eq!(names(&rounds[2]["cohort"]), ["a", "b", "c", "d", "e"]);
 }
 
-/// A stall grants one additional turn, however long it lasts.
+/// However long an upload stalls, only one other node gets an additional turn because of it.
 #[test]
 fn one_stall_admits_only_one_extra_upload() {
     let mut f = Federation::with_hidden(WIDE);

@@ -1,8 +1,8 @@
 //! Verifies a job's evidence (the job log's hash chain and every certificate, sum and state), and computes the privacy
 //! cost of its attempts.
 //!
-//! Auditors, simulations and query clients share this code. It reads only files, needs no store, connection or data,
-//! and trusts only the manifest.
+//! Auditors, simulations and query clients share this code. It reads only files, needs no database, network connection
+//! or agency data, and trusts only the manifest.
 
 pub mod charges;
 mod error;

@@ -48,21 +48,21 @@ pub struct Accusation {
     pub evidence: String,
 }
 
-/// The last entry.
+/// The job log entry that records the end of the job.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EndEntry {
-    /// Whether every round is certified.
+    /// Whether the job ended successfully, with no round left to run.
     pub complete: bool,
     /// Why the job ended.
     pub reason: String,
     /// The number of certified rounds.
     pub rounds: u32,
-    /// The total number of attempts over all rounds.
+    /// The number of attempts, over all rounds, that count towards the plan's limit on attempts.
     pub attempts: u32,
 }
 
-/// A certified round and the epoch whose keys it used.
+/// A certified round and the key epoch whose keys it used.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CertifiedRound {
     /// The entry.
@@ -137,7 +137,7 @@ impl JobLog {
 #[derive(Debug, Default)]
 pub struct JobLogReader {
     log: JobLog,
-    /// The epoch of the rounds that follow.
+    /// The most recently read key epoch, which applies to the rounds that follow.
     epoch: Option<EpochEntry>,
 }
 

@@ -2,7 +2,7 @@
 //! version that an agency used for the job, and how the job was approved.
 //!
 //! Each is signed for this specific job, so it need not be in the job log's hash chain. An omission is detectable,
-//! because each agency has the same statement in its audit log.
+//! because each agency keeps a copy of its own statement in its audit log.
 
 use std::collections::BTreeSet;
 
@@ -35,8 +35,8 @@ pub fn sources(run: &RunDir, replay: &Replay) -> Result<Vec<SignedSource>, Evide
     }
 }
 
-/// Returns the participating agencies without a source statement: either their nodes ran an older version, or their
-/// lines were omitted. As an exception, the result is empty if no participating agency has a statement.
+/// Returns the participating agencies without a source statement: either their nodes ran an older software version, or
+/// their lines were omitted. As an exception, the result is empty if no participating agency has a statement.
 #[must_use]
 pub fn agencies_without_statement(replay: &Replay, sources: &[SignedSource]) -> Vec<String> {
     let survivors = survivors(replay);
@@ -45,7 +45,7 @@ pub fn agencies_without_statement(replay: &Replay, sources: &[SignedSource]) -> 
     missing.into_iter().filter(|_| !all_missing).map(str::to_owned).collect()
 }
 
-/// Agencies whose vectors are in a sum.
+/// Agencies whose vectors are in the sum of at least one round.
 fn survivors(replay: &Replay) -> BTreeSet<&str> {
     let rounds = replay.job_log.rounds.iter();
     rounds.flat_map(|round| round.entry.survivors.iter().map(String::as_str)).collect()
@@ -145,7 +145,7 @@ pub(crate) mod tests {
     #[test]
     fn a_line_that_is_forged_or_of_another_job_is_refused_with_its_number() {
         let (job, other) = (job("00"), job("01"));
-        // The job names no study.
+        // This statement is invalid, because it names a study and the job does not.
         let with_study = statement_line_for_study(Some("77".repeat(32)), &job, 1, 1);
         for bad in [
             statement_line(&job, 1, 0),

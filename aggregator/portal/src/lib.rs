@@ -62,7 +62,7 @@ pub struct Portal {
     service: String,
     /// The settings with which the service was started.
     config: Config,
-    /// The data directory, with the key that signs model releases, and the certificates.
+    /// The data directory, which holds the certificates and the key that signs model releases.
     data_dir: DataDir,
     /// Limits concurrent downloads of signed releases.
     releases: Arc<Semaphore>,

@@ -17,8 +17,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(3 * 3600);
 /// Interval between checks of whether lost objects have been restored.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long startup waits to write the marker object that ties a new object store to this aggregator's database. After
-/// a timeout, the marker is written before any other object is stored.
+/// How long startup waits to write the marker object that ties a new object store to this aggregator's database. If
+/// this wait times out, the marker is written later, but still before any other object is stored.
 const BIND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Validates that the configured object store, or its absence, matches what the database expects. Returns whether the
@@ -67,7 +67,8 @@ pub async fn start(store: Store, object_store_responded: bool, metrics: Arc<Metr
             }
             let next_sweep = Instant::now() + SWEEP_INTERVAL;
             while Instant::now() < next_sweep {
-                // Commands and other processes record lost objects too, so the count comes from the database.
+                // CLI commands and other aggregator processes record lost objects too, so the count comes from the
+                // database.
                 if let Ok(lost) = store.lost_objects().await {
                     metrics.lost_objects(lost.len());
                 }

@@ -28,7 +28,8 @@ pub struct Options {
     pub noise_multiplier: f64,
     /// The person-level privacy unit, or `None` for record-level privacy.
     pub person: Option<Person>,
-    /// Maximum groups per column, and maximum distinct values for a quantile. Agencies accept at most [`MAX_VALUES`].
+    /// Maximum groups per column, and maximum distinct values for a quantile. Agencies accept at most [`MAX_VALUES`]
+    /// groups or values.
     pub max_values: usize,
     /// Whether a constant that no row can match gives a remark instead of an error. Callers set it for queries that
     /// cost no privacy budget.
@@ -119,7 +120,7 @@ impl ParsedQuery {
 impl<'a> Builder<'a> {
     /// Builds the query, omitting redundant row counts.
     fn finish(mut self, filter: Option<Filter>, answer: Selection) -> QuerySpec {
-        // Whether a group exists depends on its unfiltered row count.
+        // Whether a group exists depends on its row count after `WHERE`, but before any aggregate's own filter.
         if !self.groups.is_empty() && self.tables.iter().all(|tally| tally.filter.is_some()) {
             self.tables.push(Tally { rows: true, ..Tally::default() });
         }
@@ -465,8 +466,8 @@ impl<'a> Builder<'a> {
             }
             _ => return refuse(name.location, "a quantile needs numbers"),
         };
-        // If `max_values` exceeds the agencies' limit `MAX_VALUES`, quantiles are exact for columns that list at most
-        // `max_values` values.
+        // If `max_values` exceeds the agencies' limit `MAX_VALUES`, quantiles are computed without binning for columns
+        // that list at most `max_values` values.
         let exact = self.options.max_values > MAX_VALUES;
         let is_within_limit = |values: &&Vec<f64>| {
             values.len() <= if exact { self.options.max_values } else { QUANTILE_BINS as usize }
@@ -491,7 +492,7 @@ fn sorted_pair(x: &str, y: &str) -> Vec<String> {
     columns
 }
 
-/// Returns the first index and the number of the bins of this width that cover the bounds.
+/// Returns the index of the bin of this width that contains `min`, and the number of bins that cover `min` to `max`.
 fn bin_range(min: f64, max: f64, width: f64) -> Option<(i64, u32)> {
     let (first, last) = ((min / width).floor(), (max / width).floor());
     let count = last - first + 1.0;

@@ -17,7 +17,7 @@ const Z_95: f64 = 1.96;
 pub struct Forecast {
     /// A description of the query and of the data that leaves each agency.
     pub description: Vec<String>,
-    /// The same description in the fixed wording of the JSON output.
+    /// The same description in the wording of the JSON output, which must not change.
     pub legacy_description: Vec<String>,
     /// The privacy cost to each agency.
     pub cost: Cost,

@@ -115,9 +115,9 @@ pub(crate) fn compile_text_range(
     Ok(compiled.warn_unless(any_in_range, || format!("no value of {column_name} is in this range")))
 }
 
-/// Returns the comparison type and whether each value is in the range, with `None` for incomparable values. The
-/// constant is given as its text, its numeric value, and whether it was a numeric literal. Returns `None` if the
-/// constant is a number or date with which no value can be compared.
+/// Returns the type as which the values are compared, such as "numbers", and whether each value is in the range, with
+/// `None` for incomparable values. The constant is given as its text, its numeric value, and whether it was a numeric
+/// literal. Returns `None` if the constant is a number or date with which no value can be compared.
 fn classify_values(
     values: &[String],
     comparison: Comparison,

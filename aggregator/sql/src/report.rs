@@ -11,11 +11,11 @@ use crate::{Cost, DELTA, Forecast, show};
 pub struct Report<'a> {
     /// The answer.
     pub answer: &'a Answer,
-    /// The cost to each agency; `None` for an exact answer.
+    /// The privacy cost to each agency; `None` for an answer without noise.
     pub cost: Option<Cost>,
     /// The number of agencies in the sum.
     pub agencies: usize,
-    /// The query's job identifier; `None` for local files.
+    /// The query's job identifier; `None` if the query was simulated on local files.
     pub job: Option<&'a str>,
     /// Warnings that apply to the whole answer.
     pub warnings: &'a [String],
@@ -29,7 +29,8 @@ impl Report<'_> {
         let mut columns = Vec::new();
         for (index, name) in answer.columns.iter().enumerate() {
             // The role `group` marks a `GROUP BY` key, and `figure` a computed statistic. The roles `low` and `high`
-            // mark the ends of a statistic's interval. These JSON values are fixed.
+            // mark the ends of a statistic's interval. These role names are part of the JSON format and must not
+            // change.
             let role = match answer.rows.first().and_then(|row| row.get(index)) {
                 Some(AnswerValue::Group(_)) => Some("group"),
                 Some(AnswerValue::Figure(_)) => Some("figure"),

@@ -47,7 +47,7 @@ pub struct TimeDomain {
     pub first: Moment,
     /// The latest value.
     pub last: Moment,
-    /// The resolution: day, second, or the unit to which a query truncates.
+    /// The resolution: day, second, or the unit, such as month, to which a query truncates the column's values.
     pub unit: TimeUnit,
     /// All possible values, ascending. If listed, `GROUP BY` uses these values.
     pub values: Option<Vec<Moment>>,

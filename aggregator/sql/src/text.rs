@@ -35,7 +35,7 @@ const AMBIGUOUS_KEYWORDS: [Keyword; 13] = [
     Keyword::SUBSTRING,
 ];
 
-/// SQL text and its tokens, without whitespace and comments.
+/// The original SQL text and its tokens. The tokens omit whitespace and comments.
 pub(crate) struct SqlText<'a> {
     source: &'a str,
     tokens: Vec<TokenWithSpan>,

@@ -66,7 +66,7 @@ impl Options {
         self.epsilon.map_or(Some(DEFAULT_EPSILON), |epsilon| epsilon.0)
     }
 
-    /// Returns the person-level privacy unit, or `None` for record-level privacy.
+    /// Returns the person column and the limit on records per person, or `None` for record-level privacy.
     pub fn privacy_unit(&self) -> Option<Person> {
         let records = match self.epsilon() {
             Some(_) => self.records_per_person.unwrap_or(1),

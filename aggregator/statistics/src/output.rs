@@ -18,7 +18,8 @@ pub struct AnalysisOutput {
     pub report: Report,
     /// The agencies that took part.
     pub agencies: Vec<String>,
-    /// The privacy cost to each agency; `None` if no noise was added or no round was run.
+    /// The privacy cost to each agency; for a plan, the cost that running the analysis would have. `None` if the
+    /// analysis has no noise or needs no round.
     pub cost: Option<Cost>,
     /// The job's identifier; `None` for local files.
     pub job: Option<String>,
@@ -38,8 +39,8 @@ impl AnalysisOutput {
         }
     }
 
-    /// Describes what an analysis would release and cost, and how precise it would be. `plan` is `None` only for exact
-    /// results on local files.
+    /// Describes what an analysis would release and cost, and how precise it would be. `plan` is `None` only for an
+    /// analysis without noise on local files.
     ///
     /// # Errors
     /// Returns any error of the request's forecast or of the privacy accountant.

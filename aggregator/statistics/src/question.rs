@@ -1,4 +1,4 @@
-//! Compiles a request and its `--where` condition into the typed query that agencies receive.
+//! Compiles an analysis request and its `--where` condition into the typed query that agencies receive.
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use tributary_job::query::{Column, MAX_VALUES, QuerySpec, Selection, TimePart, TimeUnit};
@@ -15,7 +15,7 @@ const UNCALIBRATED_NOISE: f64 = 20.0;
 
 /// An analysis request with the shared options, validated as far as possible without the dataset.
 pub struct AnalysisQuery<'a> {
-    /// The command's own options.
+    /// The options that are specific to this analysis command, such as a regression's formula.
     pub request: &'a dyn Request,
     /// The options that all analysis commands have, such as `--epsilon` and `--where`.
     pub options: &'a Options,
@@ -211,8 +211,8 @@ fn column_kind(kind: &Kind, max_listed: usize) -> Option<ColumnKind> {
             let (min, max) = TimePart::Unit(TimeUnit::Day).bounds(days.first, days.last);
             Some(ColumnKind::Date { min: min as f64, max: max.max(min + 1) as f64 })
         }
-        // A text column with numeric bounds and no short value list is analysed as numbers. Its non-numeric cells
-        // count as missing, which a note reports.
+        // A text column with numeric bounds is analysed as numbers unless it has a list of at most `max_listed` values.
+        // Its non-numeric cells count as missing, which a note reports.
         Kind::Text { numbers: Some((min, max)), values, .. }
             if min < max && values.as_ref().is_none_or(|values| values.len() > max_listed) =>
         {

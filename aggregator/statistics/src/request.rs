@@ -49,9 +49,9 @@ pub enum ColumnKind {
     },
     /// Dates, as days since 1970-01-01.
     Date {
-        /// The first day.
+        /// The lower bound of the dates.
         min: f64,
-        /// The last day.
+        /// The upper bound of the dates.
         max: f64,
     },
     /// Categories from a public list. A boolean column lists `false` and `true`.
@@ -123,8 +123,8 @@ pub trait Request: Sync {
         Ok(None)
     }
 
-    /// Describes the expected precision, for `--plan`. The caller adds the privacy cost and a description of the data
-    /// that leaves the agencies.
+    /// Describes the expected statistical precision of the result, for `--plan`. The caller adds the privacy cost and a
+    /// description of the data that leaves the agencies.
     ///
     /// # Errors
     /// If the analysis is not of this request's kind.

@@ -117,7 +117,7 @@ pub enum JobState {
 pub struct Job {
     /// The identifier that was assigned at submission.
     pub id: String,
-    /// The specification's name.
+    /// The `name` setting of the job file.
     pub name: String,
     /// The specification's text.
     pub specification: String,
@@ -161,7 +161,7 @@ pub struct Commit<V = Vec<u8>> {
     /// The writer's ownership term (fencing token). The commit succeeds only while the job is in this term: see
     /// [`Store::claim_job`](crate::Store::claim_job).
     pub term: Option<i64>,
-    /// New state and reason.
+    /// The job's new lifecycle state, and the reason why the job failed or is waiting.
     pub state: Option<(JobState, String)>,
     /// The typed reason that belongs to `state`, as JSON. Whenever the stored reason is replaced, this value (even
     /// `None`) replaces the stored typed reason.
@@ -176,7 +176,7 @@ pub struct Commit<V = Vec<u8>> {
     pub log_entries: Vec<(u64, String)>,
     /// A round's number and its published sum.
     pub sum: Option<(u32, V)>,
-    /// The newest certified state.
+    /// The newest certified model state.
     pub certified: Option<CertifiedState<V>>,
     /// Source statements received since the last commit.
     pub sources: Vec<StoredSource>,
@@ -334,7 +334,7 @@ pub enum StoreError {
         /// The problem and its remedy.
         problem: String,
     },
-    /// The schema is from a newer version or was tampered with.
+    /// The schema was written by a newer version of this software or was tampered with.
     #[error("state database: {0}; was it written by a newer version?")]
     Migration(sqlx::migrate::MigrateError),
     /// A stored value is not what this software writes.

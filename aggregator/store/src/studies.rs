@@ -6,7 +6,7 @@ use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{array, map_rows, query, query_as};
 
-/// The statement that ends the study `$2` at the time `$1`, unless it has already ended.
+/// The statement that ends the study `$2` at the time `$1`, unless it has already been ended early.
 pub(crate) const CLOSE_STUDY: &str =
     "UPDATE study SET ended_at = $1 WHERE hash = $2 AND ended_at IS NULL";
 
@@ -32,7 +32,7 @@ pub struct StoredAnswer {
     pub agency: String,
     /// The answer's status word, such as `approved`.
     pub answer: String,
-    /// The approval's expiry time in Unix seconds, or 0 if there is none.
+    /// The approval's expiry time in Unix seconds, or 0 if the answer is not an approval.
     pub until: i64,
     /// Time of the answer, in Unix seconds.
     pub at: i64,
@@ -64,8 +64,8 @@ impl Store {
         count.fetch_one(&self.pool).await
     }
 
-    /// Deletes those of `studies` that ended early, with their answers. The newest study is always kept, so that its
-    /// row identifier is not reused.
+    /// Deletes those of `studies` that ended early, with their answers. The most recently stored study of the whole
+    /// table is always kept, so that its row identifier is not reused.
     pub async fn delete_ended_studies(&self, studies: &[[u8; 32]]) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
         for study in studies {
@@ -82,7 +82,7 @@ impl Store {
         Ok(())
     }
 
-    /// Ends a study before its end date. Returns false if it does not exist or has already ended.
+    /// Ends a study before its end date. Returns false if it does not exist or has already been ended early.
     pub async fn close_study(&self, study: &[u8; 32], at: i64) -> Result<bool, StoreError> {
         let update = query(CLOSE_STUDY).bind(at).bind(study);
         Ok(update.execute(&self.pool).await?.rows_affected() > 0)

@@ -1,7 +1,8 @@
 //! The program `simulate`.
 //!
-//! It contains the other programs too, and runs the one that its first argument names. The Python wheel therefore carries
-//! this one executable, with scripts called `tributary`, `agency-node` and `aggregator` that call it.
+//! The executable also contains `tributary`, `agency-node` and `aggregator`, and runs one of them instead of the
+//! simulator if the first argument is that program's name. The Python wheel therefore carries this one executable, with
+//! scripts called `tributary`, `agency-node` and `aggregator` that call it.
 
 use std::process::ExitCode;
 

@@ -1,5 +1,5 @@
-//! Tests of the `tributary` command: compatibility with released command lines, alternative spellings, and end-to-end
-//! use.
+//! Tests of the `tributary` command: compatibility with the command lines that earlier releases accepted, alternative
+//! forms of commands and arguments, and end-to-end use.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a panic in a test is a failing test")]
 

@@ -39,7 +39,7 @@ fn every_released_command_and_option_still_parses() {
 }
 
 #[test]
-fn tributary_hands_the_same_arguments_to_the_same_program() {
+fn tributary_form_of_a_command_selects_the_same_program_and_arguments() {
     let mut failures = Vec::new();
     for (mut line, _) in released_lines() {
         let command = line.split(' ').nth(1).unwrap();

@@ -1,5 +1,5 @@
-//! Detects whether the cryptographic module is in FIPS mode, and enforces that mode if the build or a setting requires
-//! it.
+//! Detects whether the cryptographic module is in FIPS mode, and refuses to run without that mode if the build or a
+//! setting requires it.
 //!
 //! Detection queries the library instead of trusting a build flag. Behaviour specific to FIPS mode is implemented where
 //! the library is used.
@@ -20,7 +20,7 @@ pub fn version() -> &'static str {
     &VERSION
 }
 
-/// Enforces the `require_fips` setting at startup, and logs the name of the module.
+/// Enforces the `require_fips` setting at startup, and logs the name of the FIPS module, if there is one.
 ///
 /// # Errors
 /// If FIPS mode is required and this program is not in it.
@@ -54,8 +54,9 @@ fn check(built_for_fips: bool) -> Result<()> {
     Ok(())
 }
 
-/// Returns the module's name if it is in FIPS mode and both TLS providers offer only approved algorithms: the
-/// federation's provider, and the default one used by database, mail and HTTP clients.
+/// Returns the module's name if it is in FIPS mode and both rustls cryptography providers offer only approved
+/// algorithms: the one for connections within the federation, and the default one used by database, mail and HTTP
+/// clients.
 fn module_name() -> Option<String> {
     let is_on = aws_lc_rs::try_fips_mode().is_ok()
         && tributary_transport::pki::tls::provider().fips()

@@ -41,7 +41,7 @@ pub enum FileError {
         /// The operating system's message.
         problem: String,
     },
-    /// A secret file that others may read.
+    /// A secret file whose permissions give other users access.
     #[error(
         "{} is a secret but its mode is {mode:o}: others may have read it. If no other user had access, run chmod \
          600; otherwise replace the secret",
@@ -122,7 +122,8 @@ pub fn save_group(folder: &Path, group: &str, entries: &[Entry<'_>]) -> Result<(
     recover(folder, group, &names)
 }
 
-/// Finishes a [`save_group`] that a crash interrupted, if its marker is there. Call before reading.
+/// Finishes a [`save_group`] that a crash interrupted, if its marker is there. Call this function before reading any
+/// file of the group.
 ///
 /// # Errors
 /// [`FileError::Io`].

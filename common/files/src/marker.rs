@@ -50,8 +50,8 @@ pub fn read_marker(path: &Path) -> Result<String, FileError> {
     String::from_utf8(bytes).map_err(|_| FileError::NotText { path: path.to_owned() })
 }
 
-/// Opens and locks the file if it can be overwritten in place: it has exactly `length` bytes, fits in one sector and
-/// has no reader.
+/// Opens and locks the file if it can be overwritten in place: it has exactly `length` bytes, fits in one sector and is
+/// not locked by a reader or another writer.
 fn open_in_place(path: &Path, length: usize) -> Option<File> {
     let metadata = std::fs::symlink_metadata(path).ok()?;
     // Do not overwrite a file that has several hard links, because the linked copy would change too.

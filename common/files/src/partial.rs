@@ -49,7 +49,7 @@ impl PartialFile {
 impl Drop for PartialFile {
     fn drop(&mut self) {
         if !self.is_finished {
-            // If removal fails, the next attempt replaces the leftover file.
+            // If removal fails, the next `begin` for this path replaces the leftover file.
             let _ = fs::remove_file(&self.pending);
         }
     }

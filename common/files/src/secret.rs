@@ -90,8 +90,8 @@ mod tests {
             // The owner can open the file in all these modes, so only the check rejects it.
             assert_eq!(read(mode), Err(exposed), "{mode:o}");
         }
-        // Give the file an untrusted group, then an untrusted user. Only root can do that, so other users skip these
-        // cases.
+        // Give the file an untrusted group, then an untrusted user. Only root can do that, so the test skips these
+        // cases unless it runs as root.
         for (user, group) in [(None, Some(54_321)), (Some(54_321), Some(0))] {
             if chown(&path, user, group).is_ok() {
                 assert!(

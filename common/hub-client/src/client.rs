@@ -24,7 +24,8 @@ const DOWNLOAD_RECORD: &str = "last.json";
 /// Maximum number of consecutive retries without progress.
 const MAX_RETRIES: u32 = 5;
 
-/// Maximum retry delay. The hub's rate limits use five-minute windows.
+/// Maximum retry delay; a request that would have to wait longer fails instead. The hub's rate limits use five-minute
+/// windows.
 const MAX_PAUSE: Duration = Duration::from_secs(310);
 
 /// Bytes between two progress messages.
@@ -240,8 +241,8 @@ impl Client {
     }
 
     /// Repeats `attempt` after transient failures. The retry count is reset whenever `max_received`, the highest byte
-    /// count so far, has grown. A hub that is unreachable from the start is reported at once, because many nodes have
-    /// no route to it.
+    /// count so far, has grown. A hub that is unreachable from the start causes an error without any retry, because
+    /// many nodes have no route to it.
     fn with_retries(
         &self,
         url: &str,

@@ -21,7 +21,7 @@ const CHUNK_BYTES: usize = 1 << 18;
 /// The classification of a failed request.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// No connection was made.
+    /// No response arrived, for a reason other than a broken connection, such as a failure to connect or a timeout.
     Unreachable(String),
     /// A retry may succeed, after the delay that the server requested, if any.
     Transient(String, Option<Duration>),
@@ -69,7 +69,7 @@ impl Body {
     }
 }
 
-/// An HTTP client for one endpoint.
+/// An HTTP client for one hub server (`settings.endpoint`).
 pub(crate) struct Http {
     agent: ureq::Agent,
     pub settings: Settings,
@@ -100,7 +100,8 @@ impl Http {
         Ok(Self { agent: agent.into(), settings })
     }
 
-    /// Requests `url` from byte `offset` on. The token goes to the endpoint's own scheme, host and port only.
+    /// Requests `url` from byte `offset` on. The access token is sent to the configured hub's scheme, host and port
+    /// only.
     pub fn get(&self, url: &str, offset: u64) -> Result<Body, Failure> {
         if self.settings.is_offline {
             return Err(Failure::Permanent(HubError::Offline { url: url.to_owned() }));

@@ -73,7 +73,7 @@ pub enum HubError {
         url: String,
         /// 401 or 403.
         status: u16,
-        /// Whether a token was sent.
+        /// Whether an access token was sent.
         has_token: bool,
     },
     /// Offline mode forbids the request.
@@ -130,7 +130,7 @@ pub struct Model {
 
 /// Finds a model in a local directory or the Hugging Face cache, or downloads it into `store`. `check` validates the
 /// model's configuration before the weights are downloaded, and `on_progress` receives progress messages. `revision` is
-/// a commit; without one, the newest is downloaded.
+/// a commit; without one, a model that is not cached is downloaded at its newest commit.
 ///
 /// # Errors
 /// [`HubError`].

@@ -27,8 +27,8 @@ pub struct Cluster {
 
 impl Cluster {
     /// Initialises `count` members under `root`, with extra settings appended after `[store]`. Also returns an
-    /// additional aggregator on the same database, which does not serve. Callers run administrative commands through
-    /// that aggregator, so that the commands do not depend on which members are running.
+    /// additional aggregator that uses the same database but has no running server process. Callers run administrative
+    /// commands through that aggregator, so that the commands do not depend on which members are running.
     pub(crate) fn init(
         program: &Path,
         (root, logs): (&Path, &Path),
@@ -51,7 +51,7 @@ impl Cluster {
         );
         write_settings(&first, &file)?;
         first.call(&["init", "--settings", &file.to_string_lossy()])?;
-        // The first start generates the key that signs model releases, which all members must share.
+        // The first start generates the key that signs model releases. All members must have that same key.
         let mut process = first.serve()?;
         // Wait for the audit event `service-started`, which shows that the signal handlers are installed, so that
         // SIGTERM causes a clean exit.

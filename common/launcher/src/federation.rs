@@ -134,7 +134,7 @@ impl Federation {
         (0..self.nodes.len()).try_for_each(|i| self.start(Participant::Node(i)))
     }
 
-    /// Starts a process with its existing state, without waiting until it is ready.
+    /// Starts a process on its existing data directory, without waiting until it is ready.
     pub fn start(&mut self, participant: Participant) -> Result<()> {
         let process = match participant {
             Participant::Aggregator => {

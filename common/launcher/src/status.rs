@@ -10,7 +10,7 @@ pub struct JobStatus {
     /// The manifest hash in hex, or `None` before the job starts.
     #[serde(default)]
     pub hash: Option<String>,
-    /// Rounds done.
+    /// Number of certified rounds.
     #[serde(default)]
     pub round: u32,
     /// Total number of rounds, including the statistics round. Zero before the job starts.
@@ -19,7 +19,7 @@ pub struct JobStatus {
     /// The zero-based attempt of the current round.
     #[serde(default)]
     pub attempt: u32,
-    /// Agencies whose vectors are in the last unmasked sum.
+    /// Agencies whose vectors are in the sum of the last certified round.
     #[serde(default)]
     pub survivors_last: Vec<String>,
     /// Agencies for which the job is waiting.

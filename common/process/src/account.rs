@@ -1,7 +1,8 @@
 //! The operating system account that runs this process.
 
-/// Describes the account that runs this process, for audit events. The login account comes first if it differs, as with
-/// `sudo`. Environment variables are not used, because any user can set them.
+/// Describes the account that runs this process, for audit events. If the login account differs from the effective one,
+/// as with `sudo`, both are named, the login account first. Environment variables are not used, because any user can
+/// set them.
 pub fn describe_account() -> String {
     #[cfg(unix)]
     {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// Time allowed for a browser to start and read its file.
+/// Time allowed for a browser to start and read the redirect file.
 pub const STARTUP_TIME: Duration = Duration::from_secs(10);
 
 /// Name of the redirect file. It is a non-hidden file in the home directory, because sandboxed browsers, such as

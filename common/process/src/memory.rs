@@ -10,7 +10,7 @@ pub const ALLOCATOR: (&str, &str) = (
 );
 
 /// Re-executes this program with [`ALLOCATOR`] set, because glibc reads it only at startup. Does nothing if the
-/// variable is already set or `exec` fails. Call it before starting any other work.
+/// variable is already set or `exec` fails. Call this function before starting any other work.
 pub fn reexec_with_allocator_settings() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     if std::env::var_os(ALLOCATOR.0).is_none()

@@ -1,6 +1,7 @@
 //! The text of `--version`: the release number and the commit.
 //!
-//! Each program registers its commit at run time, so that a new commit recompiles no library.
+//! Each program passes the Git commit of its build to this module at startup, so that a new commit recompiles no
+//! library.
 
 use std::sync::OnceLock;
 

@@ -30,7 +30,8 @@ pub fn point_after_round(round: u32, value: f64) -> (f64, Mark) {
     (f64::from(round), Mark::new(format!("after round {round}"), value, 3))
 }
 
-/// Charts the cumulative epsilon spent after each round, with the reservation as a reference line.
+/// Charts the epsilon that one job has spent up to each round, with the epsilon reserved for that job as a reference
+/// line.
 pub fn spent_chart(by_round: &[f64], reserved: f64) -> Chart {
     let (stride, last) = (by_round.len().div_ceil(MAX_POINTS).max(1), by_round.len());
     let is_drawn = |round: usize| round.is_multiple_of(stride) || [1, last].contains(&round);

@@ -37,7 +37,8 @@ pub const LINE_FIELD: &str = "line ";
 pub struct SettingsError {
     /// The errors. Never empty.
     pub mistakes: Vec<SettingError>,
-    /// The readable part of the file, with typos corrected. Use it only to find further errors.
+    /// The file's parsed content with typos corrected, or an empty table if the file is not valid TOML. Use it only to
+    /// find further errors.
     pub repaired: Table,
 }
 

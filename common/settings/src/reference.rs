@@ -8,8 +8,8 @@ use std::fmt::Write;
 use schemars::{JsonSchema, Schema};
 use serde_json::{Map, Value};
 
-/// Generates the Markdown reference of a file that is parsed into `T`: one table of settings for the top level and one
-/// for each section. `level` is the heading level of the sections, 1 to 6.
+/// Generates the Markdown reference of a file that is parsed into `T`: one Markdown table of settings for the top level
+/// and one for each section. `level` is the heading level of the sections, 1 to 6.
 pub fn markdown<T: JsonSchema>(level: usize) -> String {
     schema_markdown(&schemars::schema_for!(T), level)
 }
@@ -29,7 +29,7 @@ struct Page<'a> {
     heading: String,
 }
 
-/// How a section is written in the file: `[section]`, `[[section]]` or `[section.NAME]`.
+/// How a section is written in the settings file: `[section]`, `[[section]]` or `[section.NAME]`.
 #[derive(Clone, Copy)]
 enum SectionForm {
     Table,
@@ -78,8 +78,8 @@ impl<'a> Page<'a> {
         }
     }
 
-    /// Writes the table of a section's settings, followed by its subsections. The setting named `tag`, which selects an
-    /// enum's variant, is omitted.
+    /// Writes the Markdown table of a section's settings, followed by its subsections. The setting whose name is passed
+    /// in `tag`, which selects an enum's variant, is omitted.
     fn write_table(&self, out: &mut String, path: &str, schema: &'a Value, tag: Option<&str>) {
         let no_properties = Map::new();
         let settings =
@@ -254,7 +254,7 @@ pub(crate) fn choices(schema: &Value) -> Vec<(&str, Option<&str>)> {
     found
 }
 
-/// Formats a default as it would appear in the file. Returns `None` for a section.
+/// Formats a default as it would appear in the settings file. Returns `None` for a section.
 fn format_default(value: &Value) -> Option<String> {
     match value {
         Value::Object(entries) if entries.is_empty() => Some("none".to_owned()),

@@ -1,4 +1,5 @@
-//! Checks a file against its type's schema for unknown fields and variants, missing fields and wrong types.
+//! Checks a settings file against the JSON schema of its Rust type for unknown fields and variants, missing fields and
+//! wrong types.
 //!
 //! It runs only after deserialization has failed, so it need not detect every error. Each typo is reported and then
 //! corrected in the parsed table (not in the file), so that it does not hide later errors.
@@ -42,7 +43,7 @@ impl<'a> SchemaChecker<'a> {
         self.mistakes.push(SettingError { field, problem });
     }
 
-    /// Reports an error that cannot be corrected.
+    /// Reports an error that the checker cannot correct in the parsed table.
     fn report_unrepaired(&mut self, field: String, problem: String) {
         self.is_repaired = false;
         self.report(field, problem);

@@ -22,7 +22,7 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(text: &str) -> Result<T, Settings
     })
 }
 
-/// Reads a parsed table.
+/// Deserializes a parsed TOML table.
 ///
 /// # Errors
 /// The first mistake, with the dotted path of its field.

@@ -51,7 +51,7 @@ pub struct ValueIndex {
 }
 
 impl ValueIndex {
-    /// Indexes `(index, value)` pairs. If two values differ only in surrounding whitespace, the first wins.
+    /// Indexes `(index, value)` pairs. If two values differ only in surrounding whitespace, only the first is indexed.
     pub fn new<'a>(values: impl IntoIterator<Item = (u32, &'a str)>) -> Self {
         let mut listed = Self::default();
         for (index, value) in values {

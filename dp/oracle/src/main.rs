@@ -1,7 +1,7 @@
 //! `dp-bench [--quick] [--measurement]` times Tributary's and opendp's discrete Gaussian samplers on one core, and
 //! prints nanoseconds per sample as JSON lines. `--measurement` also times opendp's complete measurement API.
 //!
-//! The caller compares and stores the results.
+//! This program neither compares nor stores the results.
 
 use std::hint::black_box;
 use std::process::ExitCode;

@@ -41,7 +41,7 @@ fn distance(first: &[i64], second: &[i64], sigma: f64) -> f64 {
 }
 
 #[test]
-fn discrete_gaussians_cannot_be_told_apart() {
+fn samples_of_tributary_and_opendp_have_the_same_distribution() {
     for (seed, sigma) in [(1, 0.7), (2, 3.0), (3, 50.0), (4, 1000.0), (5, 5000.0), (6, 1e5)] {
         let theirs = samples(sigma, N).unwrap();
         let z_score = distance(&ours(sigma, seed), &theirs, sigma);

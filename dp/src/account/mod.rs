@@ -1,5 +1,6 @@
-//! The limits of a privacy budget (an account) that spans many jobs, and the share that a release consumes. Budget
-//! ledgers and the cost estimates for jobs and queries both use `AccountTerms`.
+//! The limits of a privacy budget (an account) that spans many jobs, and the share of it that a release (one invocation
+//! of the privacy mechanism) consumes. Budget ledgers and the cost estimates for jobs and queries both use
+//! `AccountTerms`.
 //!
 //! An account uses two accounting methods. The first is Gaussian differential privacy ([`GaussianLimit`]), which
 //! overcharges jobs with sampling rates of at least 0.1 by about one percent, and other jobs by more. The second is
@@ -12,7 +13,7 @@
 //! latter, all spending is within the second limit. With `P'` the probability on a neighbouring dataset,
 //! `P(E and A) <= e^epsilon P'(E and A) + gaussian_delta` and
 //! `P(E and not A) <= e^epsilon P'(E and not A) + renyi_delta`, where each method has its own part of delta. Accounts
-//! created by earlier versions always use only the second method.
+//! created by software versions without Gaussian accounting always use only the second method.
 //!
 //! This module is independent of the ledger: the caller records who spends what on which data.
 
@@ -54,8 +55,8 @@ pub struct AccountTerms {
     pub rdp: f64,
     /// The limit in Gaussian differential privacy. `None` for accounts that predate this method.
     pub gaussian: Option<GaussianLimit>,
-    /// Share of delta that neither method spends. It covers the jobs' non-noise terms: failure probabilities, and the
-    /// distance of the real noise and masks from ideal ones.
+    /// Share of delta that neither Gaussian nor Renyi accounting spends. It covers the jobs' non-noise terms: failure
+    /// probabilities, and the distance of the real noise and masks from ideal ones.
     pub reserved_delta_share: f64,
 }
 
@@ -134,9 +135,9 @@ impl AccountTerms {
         is_as_strong && is_gaussian_compatible && is_rdp_within_limit && self.order <= account.order
     }
 
-    /// Returns the cost of `releases` releases of one kind: the Renyi divergence of each, and the price in Gaussian
-    /// differential privacy if both the account and the release support it. Returns `None` if the curve lacks the
-    /// account's order.
+    /// Returns the cost of `releases` releases of one kind: the Renyi divergence of each, and their `Price` in Gaussian
+    /// differential privacy if both the account and the releases support that method. Returns `None` if the curve lacks
+    /// the account's order.
     pub fn price(
         &self,
         curve: &RdpCurve,
@@ -175,7 +176,8 @@ impl AccountTerms {
         self.gaussian.map_or(f64::INFINITY, gaussian).min(renyi)
     }
 
-    /// Returns the first accounting method under which `spent` plus `cost` is within the limit.
+    /// Returns the accounting method, preferring Gaussian to Renyi, under which `spent` plus `cost` is within the
+    /// limit.
     pub fn method_with_room(&self, spent: &Spent, cost: &Spent) -> Option<AccountingMethod> {
         let fits = |spent: f64, cost: f64, capacity: f64| {
             (spent + cost) * (1.0 + SUMMATION_TOLERANCE) <= capacity

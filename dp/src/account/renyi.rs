@@ -28,7 +28,7 @@ pub(super) fn delta_share(epsilon: f64, reserved_delta: f64, additive: f64, dist
     used * (1.0 + 1e-12) / reserved_delta.next_down()
 }
 
-/// Returns the smallest candidate share that covers `SUPPORTED_JOBS` jobs.
+/// Returns the smallest share of `delta` in `RESERVED_SHARES` that covers the non-noise terms of `SUPPORTED_JOBS` jobs.
 pub(super) fn reserved_share(epsilon: f64, delta: f64) -> Option<f64> {
     let (additive, distance) =
         (SUPPORTED_JOBS * MASKING_FAILURE, SUPPORTED_JOBS * CRYPTO_ADVANTAGE);

@@ -60,7 +60,8 @@ fn infeasible_epsilon_or_delta_is_rejected() {
 
 #[test]
 fn tightening_epsilon_frees_reserved_delta() {
-    // Earlier versions allowed an epsilon of 30, at which nine jobs use up the reserved half of delta.
+    // Earlier software versions allowed an account's epsilon limit to be 30, at which nine jobs use up the reserved
+    // half of delta.
     let order = best_order(30.0, 5e-6).unwrap();
     let rdp = 30.0 - conversion_cost(order, 5e-6);
     let old = AccountTerms {
@@ -148,7 +149,7 @@ fn joined_terms_are_at_least_as_strict_as_both_accounts() {
     assert!(!AccountTerms { rdp: 2.0 * old.rdp, ..old }.can_replace(&old));
 }
 
-/// A query is a single release without subsampling, whose cost is exact.
+/// A query is a single Gaussian release without subsampling, so its privacy cost has a closed form.
 #[test]
 fn query_cost_is_inversely_proportional_to_noise_variance() {
     let share = |noise_multiplier: f64| {

@@ -13,9 +13,9 @@ const BISECTION_TOLERANCE: f64 = 1e-7;
 /// `q` cost at most `target_epsilon` at `delta`.
 ///
 /// `fixed` is the Renyi DP curve of the job's releases whose noise does not depend on z, such as the release of the
-/// feature statistics; `correction`, which is also independent of z, is each step's cost in addition to its Gaussian
-/// part ([`discrete_correction`](super::discrete_correction), or [`RdpCurve::zero`] with the default, non-compact
-/// encoding). The returned z is checked: its epsilon is at most the target.
+/// feature statistics; `correction`, which is also independent of z, is what each of the `steps` releases costs in
+/// addition to its subsampled Gaussian cost ([`discrete_correction`](super::discrete_correction), or [`RdpCurve::zero`]
+/// with the default, non-compact encoding). The returned z is checked: its epsilon is at most the target.
 ///
 /// # Errors
 /// If a parameter is outside its domain, or [`DpError::Unreachable`] if even a very large z does not
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn fixed_releases_raise_the_calibrated_noise() {
+    fn additional_releases_with_fixed_noise_raise_the_calibrated_noise() {
         let zero_curve = RdpCurve::zero();
         let statistics = subsampled_gaussian(1.0, 10.0).unwrap();
         let z_without_statistics =

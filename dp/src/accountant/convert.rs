@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_the_order_and_refuses_bad_delta() {
+    fn reports_the_best_renyi_order_and_refuses_an_invalid_delta() {
         let curve = subsampled_gaussian(0.01, 4.0).unwrap().times(10_000);
         assert_eq!(epsilon(&curve, 1e-5).unwrap().order, 17);
         for delta in [0.0, 1.0, -1e-6, 2.0, f64::NAN] {

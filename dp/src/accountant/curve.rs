@@ -25,7 +25,7 @@ impl RdpCurve {
         Self(self.0.map(|v| round_up(v * f64::from(k))))
     }
 
-    /// Returns the maximum of both curves at each order.
+    /// Returns the larger of the two curves' values at each Renyi order.
     #[must_use]
     pub fn pointwise_max(&self, other: &Self) -> Self {
         let mut larger = self.clone();
@@ -43,7 +43,7 @@ impl RdpCurve {
         self.0.to_vec()
     }
 
-    /// Value at one order; `None` if the order is not in the list.
+    /// Value at one order; `None` if the order is not in `ORDERS`.
     pub fn at(&self, order: u32) -> Option<f64> {
         self.iter().find(|(a, _)| *a == order).map(|(_, v)| v)
     }
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn overflow_stays_finite_and_never_shrinks() {
+    fn overflow_and_nan_become_the_largest_finite_value() {
         let huge = RdpCurve::from_fn(|_| f64::INFINITY).times(9);
         assert!(huge.values().iter().all(|v| *v == f64::MAX));
         assert!(RdpCurve::from_fn(|_| f64::NAN).values().iter().all(|v| *v == f64::MAX));

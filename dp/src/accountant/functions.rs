@@ -1,9 +1,9 @@
 //! Exponentials and logarithms that use only `+ - * /` in a fixed order, and are therefore bit-identical on every
 //! processor.
 //!
-//! Math libraries differ in the last bit between machines. Values on which all parties must agree exactly, such as a
-//! job's noise, must not depend on the machine, so the code for privacy loss distributions uses these functions. The
-//! functions are accurate to a few units in the last place.
+//! Math libraries differ in the last bit between machines. Values on which all parties must agree exactly, such as the
+//! scale of a job's noise, must not depend on the machine, so the code for privacy loss distributions uses these
+//! functions. The functions are accurate to a few units in the last place.
 
 use std::f64::consts::{LN_2, LOG2_E, SQRT_2};
 
@@ -48,8 +48,8 @@ pub(crate) fn exp(x: f64) -> f64 {
     let shifted = x * LOG2_E + 0.5;
     let power = shifted as i32 - i32::from(f64::from(shifted as i32) > shifted);
     let remainder = (x - f64::from(power) * LN_2_HIGH) - f64::from(power) * LN_2_LOW;
-    // Multiply by `2^power` in two halves, because near overflow and underflow that factor alone is not a normal
-    // `f64`.
+    // Multiply by `2^power` as two factors with half the exponent each, because near overflow and underflow `2^power`
+    // itself is not a normal `f64`.
     let half = power >> 1;
     (1.0 + exp_m1_series(remainder)) * power_of_two(half) * power_of_two(power - half)
 }
@@ -180,7 +180,7 @@ mod tests {
         13835739416338191638,
     ];
 
-    /// Code that determines a job's noise must not call the platform's math library.
+    /// Code that determines the scale of a job's noise must not call the platform's math library.
     #[test]
     fn noise_calibration_avoids_platform_math_functions() {
         for text in [

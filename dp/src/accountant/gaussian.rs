@@ -1,6 +1,7 @@
 //! Renyi divergence of one release of the (Poisson-subsampled, discrete) Gaussian mechanism.
 //!
-//! The noise multiplier here is the standard deviation of the non-colluding nodes' noise divided by the sensitivity.
+//! The noise multiplier here is the standard deviation of the non-colluding nodes' summed noise divided by the
+//! sensitivity.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

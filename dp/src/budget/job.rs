@@ -1,4 +1,4 @@
-//! Composition of a whole job, and its guarantee.
+//! Composes the privacy costs of all of a job's releases into one (epsilon, delta) guarantee.
 
 use super::noise::NoiseAccounting;
 use super::{
@@ -39,8 +39,8 @@ impl JobPrivacy {
         Self { others, main: with_new_count(&self.main), ..*self }
     }
 
-    /// Returns the job's Renyi curve against the aggregator with the tolerated colluders, which is the case that the
-    /// budget ledger charges.
+    /// Returns the job's Renyi curve against a coalition of the aggregator and the maximum tolerated number of
+    /// agencies, which is the case that the budget ledger charges.
     ///
     /// # Errors
     /// From the accountant, for parameters outside its domain.
@@ -72,7 +72,8 @@ impl JobPrivacy {
         Part::DISJOINT.into_iter().take(if is_partitioned { Part::DISJOINT.len() } else { 1 })
     }
 
-    /// Returns the epsilon that the budget ledger records: against the aggregator with the tolerated colluders.
+    /// Returns the epsilon that the budget ledger records for this job. It holds against a coalition of the aggregator
+    /// and the maximum tolerated number of agencies.
     ///
     /// # Errors
     /// As [`JobPrivacy::rdp`], or [`DpError::DeltaExhausted`].
@@ -133,7 +134,7 @@ impl JobPrivacy {
 
     /// Total variation between the job's real and ideal honest noise: `sum count * h * d * TV`, summed over the kinds
     /// of release, for `count` releases, h noise shares that the adversary does not know, d coordinates and a distance
-    /// TV per sample.
+    /// TV per sampled noise value.
     fn sampler_distance(&self, adversary: Adversary) -> Result<f64, DpError> {
         let mut total = 0.0;
         for ReleaseSeries { release, count, .. } in self.releases() {

@@ -10,12 +10,12 @@
 //! holds for every unit. (For releases that are fixed in advance: McSherry, "Privacy integrated queries", 2009, theorem
 //! 4.)
 //!
-//! The argument requires the same table from the first of these releases to the last. The code that plans a job must
-//! ensure this, or use [`Part::All`].
+//! This proof requires that the table does not change between the job's first and last release on either part. The code
+//! that plans a job must ensure this, or use [`Part::All`].
 
 use serde::{Deserialize, Serialize};
 
-/// The subset of privacy units that a kind of release uses.
+/// The subset of privacy units that a kind of release (invocation of the privacy mechanism) uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Part {

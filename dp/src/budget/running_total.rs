@@ -60,7 +60,7 @@ impl JobPrivacy {
 }
 
 impl RunningEpsilon {
-    /// Returns epsilon, rounded upwards, after `count(kind)` releases of each kind.
+    /// Returns an upper bound on the job's cumulative epsilon after `count(kind)` releases of each kind.
     ///
     /// # Errors
     /// If the accountant rejects a parameter.

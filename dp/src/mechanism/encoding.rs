@@ -41,7 +41,7 @@ pub struct Encoding {
 }
 
 impl Mechanism {
-    /// The private release; absent without noise.
+    /// Returns the parameters of the differentially private mechanism, or `None` without noise.
     pub fn release(&self) -> Option<&Release> {
         match self {
             Self::Private(release) => Some(release),
@@ -84,8 +84,8 @@ impl Encoding {
     /// The scale is `RESOLUTION * sqrt(dimension) / clip_norm`, as in a private release. With `finest`, it is instead
     /// the largest scale at which the sum of all units fits into 32 bits. That suits counts, which clamping would
     /// falsify, and the sums for a variance, which is a small difference of large numbers and so needs high precision.
-    /// The clamp is the largest value that a batch can reach, or the largest with `cohort * clamp < 2^31` if that is
-    /// smaller.
+    /// The clamp is the largest scaled coordinate that a batch's sum can reach, or the largest integer with
+    /// `cohort * clamp < 2^31` if that is smaller.
     ///
     /// # Errors
     /// If a parameter is outside its domain.

@@ -19,7 +19,7 @@ pub enum NoiseScope {
     /// Every node adds the whole noise itself and trusts no other party (mode `record-local`).
     Local,
     /// No dropouts and no collusion, as if a trusted aggregator added the noise once. This is mode `central`, a
-    /// baseline for simulations that is never offered to an agency.
+    /// baseline for simulations that real nodes are never asked to run.
     Central,
 }
 
@@ -29,7 +29,8 @@ impl NoiseScope {
     }
 }
 
-/// Everything that a release is derived from. All of it is public and fixed in the plan.
+/// The inputs from which a release's scale, noise and lane width are derived. All of it is public and fixed in the
+/// plan.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseParameters {
@@ -50,14 +51,15 @@ pub struct ReleaseParameters {
     /// and at the same privacy cost: see [`Release::for_survivors`](super::Release::for_survivors).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fallback_survivors: Option<u16>,
-    /// The number c of colluding nodes. At least one is always assumed: any agency can subtract its own share.
+    /// The number c of colluding nodes. At least one is always assumed: any agency can subtract its own noise share
+    /// from the sum.
     pub colluders: u16,
     /// Bound eta on floating-point error: one privacy unit changes a node's computed sum by at most
     /// `(1 + eta) * clip_norm`. If the error bound of a plain f64 sum of `max_units_per_node` terms is larger, that
     /// bound is used instead.
     pub float_error: f64,
-    /// Number of privacy units in a node's batch for which the clamp and lanes are sized. A larger batch may be
-    /// clamped, which does not affect privacy, but `float_error` must bound the rounding error of that larger batch
+    /// Number of privacy units in a node's batch for which the clamp and lanes are sized. The sum of a larger batch may
+    /// be clamped, which does not affect privacy, but `float_error` must bound the rounding error of that larger batch
     /// too.
     pub max_units_per_node: u64,
     /// The noise shares on which the guarantee relies.
@@ -111,10 +113,10 @@ impl ReleaseParameters {
     }
 
     /// Returns the ratio r of the count's sensitivity to the gradient's: a unit moves the count's coordinate by at most
-    /// r times the L2 bound on its other coordinates. With the sum's noise z D per coordinate the count has the
-    /// standard deviation `z sqrt(1 + r^2) / (2 r)` units, hence `r^2 = z^2 / (4 sigma_b^2 - z^2)`, which is the split
-    /// of Andrew et al. 2021, "Differentially private learning with adaptive clipping", theorem 1. Here `sigma_b` is
-    /// `count_noise` and D the sensitivity. Returns 0 without adaptive clipping.
+    /// r times the L2 bound on its other coordinates. With the sum's noise z D per coordinate the noise on the count of
+    /// privacy units has the standard deviation `z sqrt(1 + r^2) / (2 r)`, hence `r^2 = z^2 / (4 sigma_b^2 - z^2)`,
+    /// which is the split of Andrew et al. 2021, "Differentially private learning with adaptive clipping", theorem 1.
+    /// Here `sigma_b` is `count_noise` and D the sensitivity. Returns 0 without adaptive clipping.
     ///
     /// # Errors
     /// If the count would take more than half of the privacy cost: `sigma_b < z / sqrt(2)`.

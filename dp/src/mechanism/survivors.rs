@@ -1,12 +1,12 @@
 //! Noise shares for attempts that are calibrated for fewer survivors than the release's `min_survivors`.
 //!
 //! With t survivors and c colluders the guarantee counts on `h_t = t - c` honest noise shares. A release is derived for
-//! the largest t, called T, which has the smallest share. An attempt for a smaller t scales the share's sigma by
-//! `sqrt(h_T / h_t)`, so its `h_t` honest shares have at least the total variance of the release's `h_T`, and the
-//! accounted epsilon against the colluders holds. All t shares are unknown to the public and to an aggregator without
-//! colluders, and one share is unknown to a coalition of all parties but one node. The unknown noise then has a
-//! variance proportional to `t / (t - c)` or `1 / (t - c)`. Neither shrinks as t falls, so T is the worst case against
-//! those adversaries, too.
+//! the largest t, called T, for which each node's noise share has the smallest sigma. An attempt for a smaller t scales
+//! the share's sigma by `sqrt(h_T / h_t)`, so its `h_t` honest shares have at least the total variance of the release's
+//! `h_T`, and the accounted epsilon against the colluders holds. All t shares are unknown to the public and to an
+//! aggregator without colluders, and one share is unknown to a coalition of all parties but one node. The unknown noise
+//! then has a variance proportional to `t / (t - c)` or `1 / (t - c)`. Neither shrinks as t falls, so T is the worst
+//! case against those adversaries, too.
 
 use super::parameters::{NoiseScope, ReleaseParameters};
 use super::release::{Release, SLACK};
@@ -60,7 +60,7 @@ impl ReleaseParameters {
 impl Release {
     /// Returns the release for an attempt whose sum is unmasked only with at least `survivors` vectors. That number is
     /// clamped to the range from [`ReleaseParameters::lowest_survivor_count`] to `min_survivors`, and becomes the
-    /// result's `min_survivors`. The scale and lanes are unchanged.
+    /// result's `min_survivors`. The quantisation scale and the lanes' bit width are unchanged.
     #[must_use]
     pub fn for_survivors(&self, survivors: u16) -> Self {
         let parameters = &self.parameters;
@@ -148,7 +148,8 @@ mod tests {
                 (full_cohort.scale, full_cohort.lane_bits),
                 (dropout_tolerant.scale, dropout_tolerant.lane_bits)
             );
-            // A survivor count outside the range never reduces the noise or the minimum number of vectors in a sum.
+            // A survivor count outside 8 to 10 is clamped to that range, so it never reduces the noise or the minimum
+            // number of vectors in a sum.
             assert_eq!(full_cohort.for_survivors(0), full_cohort.for_survivors(8));
             assert_eq!(full_cohort.for_survivors(99), full_cohort);
             assert_eq!(dropout_tolerant.for_survivors(10), dropout_tolerant);

@@ -52,7 +52,7 @@ pub(super) fn gaussian_weights(sigma: f64) -> Vec<UBig> {
     weights
 }
 
-/// Converts a finite number exactly to full precision. Callers have checked that it is finite.
+/// Converts a finite number, without rounding, to a float of `PRECISION` bits. Callers have checked that it is finite.
 fn float(v: f64) -> Float {
     with_precision(Float::try_from(v).unwrap_or(Float::ONE))
 }
@@ -114,8 +114,8 @@ mod tests {
     fn thresholds_increase_and_stay_below_one_half() {
         for sigma in [0.5, 1.0, 7.3, 150.0] {
             let table = table(sigma);
-            // In the outermost tail adjacent thresholds may be equal. The noise value whose probability is their
-            // difference is then never drawn.
+            // In the outermost tail adjacent thresholds (cumulative probabilities) may be equal. The noise value whose
+            // probability is their difference is then never drawn.
             assert!(table.windows(2).all(|w| w[0] < w[1] || (w[0] == w[1] && w[0] < 1000)));
             assert!(table.last().is_some_and(|t| *t < 1 << 127));
             // exp(-13^2 / 2) is above 2^-128, so a full table reaches further than 12.9 sigma.

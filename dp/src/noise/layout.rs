@@ -1,4 +1,5 @@
-//! Chooses the sampling table for a requested sigma, and bounds its error.
+//! Chooses the sampling table for a requested sigma, and bounds the samples' total variation distance from the discrete
+//! Gaussian.
 
 use crate::error::{DpError, check_range};
 
@@ -53,8 +54,9 @@ pub(super) fn table_radius(table_sigma: f64) -> u32 {
 /// 2^-128.
 const ULP_128: f64 = 1.0 / (18_446_744_073_709_551_616.0 * 18_446_744_073_709_551_616.0);
 
-/// A conservative bound on a table's total variation: half the sum of the errors in all probabilities. The errors are
-/// 2^-128 per table entry, 2^-127 for the sample value 0, and the mass of the omitted tails.
+/// A conservative bound on the total variation distance of one table draw from the discrete Gaussian: half the sum of
+/// the errors in all probabilities. The errors are 2^-128 per table entry, 2^-127 for the sample value 0, and the mass
+/// of the omitted tails.
 fn table_variation(table_sigma: f64) -> f64 {
     (2.0 * f64::from(table_radius(table_sigma)) + 8.0) * ULP_128
 }
@@ -74,8 +76,8 @@ mod tests {
         assert_eq!(ULP_128, 2.0_f64.powi(-128));
         for sigma in [0.5, 1.0, 1024.0, 1025.0, 8000.0, 1e5, 2.0_f64.powi(28)] {
             let layout = Layout::new(sigma).unwrap();
-            // The factor 1e11 is the sample count of a large job: a million coordinates, a thousand rounds and a
-            // hundred nodes.
+            // The factor 1e11 is the number of noise samples in a large job: a million coordinates, a thousand rounds
+            // and a hundred nodes.
             assert!(layout.total_variation * 1e11 < 1e-21, "{sigma}: {layout:?}");
         }
         assert!(Layout::new(8000.0).unwrap().table_sigma < 200.0);

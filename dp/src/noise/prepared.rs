@@ -1,8 +1,8 @@
 //! Noise drawn before it is needed: one vector, for one attempt of one round.
 //!
 //! Drawing takes a time that depends a little on what is drawn, so it is done in advance, when no other party is
-//! waiting for a reply and could measure that time. The vector records neither its attempt nor its distribution, so the
-//! caller must keep track of the release for which it was drawn.
+//! waiting for a reply, so that none can measure that time. The vector records neither its attempt nor its
+//! distribution, so the caller must keep track of the release for which it was drawn.
 
 use std::fmt;
 
@@ -43,7 +43,7 @@ impl PreparedNoise {
         self.lanes.is_empty()
     }
 
-    /// Adds the noise, modulo 2^32, to `values` of shape `[len]`, and consumes it.
+    /// Adds the noise, modulo 2^32, to `values` of shape `[len]`, and consumes the noise.
     ///
     /// # Errors
     /// If the lengths differ. Nothing is added in that case, but the noise is still consumed.
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn beyond_32_bits_the_lanes_are_the_same() {
+    fn prepared_and_direct_noise_give_the_same_lanes_when_values_overflow_32_bits() {
         let sampler = DiscreteGaussian::new(2.0_f64.powi(28)).unwrap();
         let (mut direct, mut with_prepared) =
             (vec![i64::from(i32::MAX); 5000], vec![i64::from(i32::MAX); 5000]);

@@ -1,8 +1,9 @@
 //! Inverse-CDF sampling from a table with 128-bit thresholds.
 //!
-//! A sample is the number of thresholds at or below a uniform 128-bit word, minus an offset. The word's first 32 bits
-//! decide almost always, by one lookup and one comparison without a branch; the other 96 are read only if the first 32
-//! equal those of a threshold. This module is independent of the distribution and the random generator.
+//! A sample is the number of thresholds at or below a uniform 128-bit word, minus an offset. The word's first (most
+//! significant) 32 bits decide almost always, by one lookup and one comparison without a branch; the other 96 are read
+//! only if the first 32 equal those of a threshold. This module is independent of the distribution and the random
+//! generator.
 
 /// Number of leading bits of a word that are compared first.
 const PREFIX_BITS: u32 = 32;
@@ -68,7 +69,7 @@ impl Table {
     }
 }
 
-/// The first 32 bits.
+/// Returns the 32 most significant bits.
 fn prefix(threshold: u128) -> u32 {
     (threshold >> (128 - PREFIX_BITS)) as u32
 }

@@ -87,7 +87,7 @@ fn first_four_moments_match_the_normal_distribution() {
 }
 
 #[test]
-fn residues_are_uniform_at_two_levels() {
+fn two_level_sampler_has_uniform_residues_modulo_its_stride() {
     // If the stride k in `x1 + k x2` distorted the distribution, some residues modulo k would be more frequent.
     let sampler = DiscreteGaussian::new(5000.0).unwrap();
     let stride = sampler.layout.stride;

@@ -1,5 +1,5 @@
-//! Quantises a node's real-valued sum S to integers, or directly to lanes (the modular integers of secure aggregation)
-//! where no noise is added.
+//! Quantises a node's real-valued sum S to integers, or, for releases without noise, directly to lanes (the modular
+//! integers of secure aggregation).
 //!
 //! This module is independent of noise and masks. The steps are a 1-Lipschitz clamp, then stochastic rounding; the
 //! sensitivity that [`Release`](crate::Release) derives relies on both. Nothing branches on a value:
@@ -90,8 +90,8 @@ const MAX_CLAMP: i64 = 1 << 50;
 /// 1.5 * 2^52. All f64 values within 2^51 of it are integers, so adding it rounds to the nearest integer.
 const ROUNDING_OFFSET: f64 = 6_755_399_441_055_744.0;
 
-/// Replaces `out` with the rounded `sum`. `out` grows one tile at a time, so that each tile is still in the CPU cache
-/// when it is filled.
+/// Replaces `out` with the scaled, clamped and stochastically rounded `sum`. `out` grows one tile at a time, so that
+/// each tile is still in the CPU cache when it is filled.
 fn quantise_tiles<T, L, R>(
     sum: &[T],
     scale: f64,

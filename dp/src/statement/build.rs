@@ -1,4 +1,4 @@
-//! Builds a statement from the job's public parameters.
+//! Builds a privacy statement from the job's public parameters.
 
 use super::{
     AdversaryClaim, Claims, Identification, Mode, PrivacyStatement, ReleaseClaim, STATEMENT_FORMAT,
@@ -31,12 +31,12 @@ impl PrivacyStatement {
         Self::for_job_in_format(format_for(job.accountant, wording), job, about)
     }
 
-    /// Returns the wording of the statement's stored text.
+    /// Returns which wording, standard or legacy, the statement's text uses.
     pub fn wording(&self) -> Wording {
         legacy::wording_for_format(self.format)
     }
 
-    /// Builds the statement of a private job in the given format.
+    /// Builds the statement of a private job in the given format version.
     pub(super) fn for_job_in_format(
         format: u32,
         job: &JobPrivacy,
@@ -63,7 +63,7 @@ impl PrivacyStatement {
         Self::for_plain_job_in_format(wording.pick(STATEMENT_FORMAT, legacy::LAST_FORMAT), about)
     }
 
-    /// Builds the statement of a job in mode `none` in the given format.
+    /// Builds the statement of a job in mode `none` in the given format version.
     pub(super) fn for_plain_job_in_format(format: u32, about: Identification) -> Self {
         let wording = legacy::wording_for_format(format);
         // Formats before 3 list the trust assumptions of distributed noise even for a job without noise.

@@ -1,4 +1,4 @@
-//! Optional numerical estimates that accompany a statement's bounds.
+//! Optional numerical estimates that accompany a privacy statement's upper bounds on epsilon.
 
 use super::{PrivacyStatement, verify};
 use crate::error::DpError;
@@ -6,7 +6,7 @@ use crate::error::DpError;
 impl PrivacyStatement {
     /// Adds, for each adversary with a guarantee, an estimate of epsilon from privacy-loss distributions
     /// ([`JobPrivacy::pld_estimate`](crate::JobPrivacy::pld_estimate)). The estimate accompanies the bound but is not
-    /// itself a bound. It is omitted in mode `none` and if the noise is too small.
+    /// itself a bound. The estimate is omitted in mode `none`, and also if the noise is too small to compute it.
     ///
     /// # Errors
     /// If no job can be reconstructed from the statement's parameters.

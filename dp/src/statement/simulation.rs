@@ -27,7 +27,7 @@ const SIMULATED_WITHOUT_NOISE: &str =
 const SIMULATION_TRUST: &str =
     "this simulation: the machine that ran it had access to every agency's records and randomness";
 
-/// The entry in `cryptography`. "none" means no cryptographic assumptions. The wording is fixed.
+/// The entry in `cryptography`. "none" means no cryptographic assumptions. The wording must not change.
 const NO_MASKS: &str = "this simulation: none, because vectors were summed without masks";
 
 impl PrivacyStatement {
@@ -38,7 +38,7 @@ impl PrivacyStatement {
         let has_noise = self.claims.is_some();
         let is_unmasked = simulation == Simulation::Unmasked;
         let label_as_real_job_only = |lines: &mut Vec<String>, simulation_line: &str| {
-            // Without noise and masks, no assumption carries over to a real job.
+            // If the simulation has neither noise nor masks, no assumption carries over to a real job.
             if has_noise || !is_unmasked {
                 lines.iter_mut().for_each(|line| *line = format!("a real job: {line}"));
             } else {

@@ -1,5 +1,5 @@
-//! Tests that a statement round-trips through JSON and verifies, and that verification detects any single altered
-//! claim.
+//! Tests that a privacy statement round-trips through JSON and verifies, and that verification detects any single
+//! altered claim.
 
 use serde_json::{Value, json};
 
@@ -137,7 +137,7 @@ fn format_1_statement_verifies_under_its_own_assumptions() {
     assert!(epsilon(&old) < epsilon(&new));
 }
 
-/// Statements that use the privacy loss distribution (PLD) accountant and held-out units also round-trip, and
+/// Statements that use the privacy loss distribution (PLD) accountant and held-out privacy units also round-trip, and
 /// verification detects tampering with them.
 #[test]
 fn pld_statement_has_lower_epsilon_and_detects_tampering() {

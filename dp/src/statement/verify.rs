@@ -1,4 +1,4 @@
-//! Recomputes a statement from its own parameters and compares every claim.
+//! Recomputes a privacy statement from its own parameters and compares every claim.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -14,8 +14,8 @@ use crate::error::DpError;
 const TOLERANCE: f64 = 1e-9;
 
 impl PrivacyStatement {
-    /// Recomputes the job's epsilon from the stated release parameters, counts and delta. This epsilon holds against
-    /// the aggregator with the tolerated colluders, and is the one that budget ledgers record.
+    /// Recomputes the job's epsilon from the stated mechanism parameters, numbers of releases and delta. This epsilon
+    /// holds against the aggregator with the tolerated colluders, and is the one that budget ledgers record.
     ///
     /// # Errors
     /// [`DpError::NoGuarantee`] in mode `none`, or any error caused by invalid parameters.
@@ -56,8 +56,8 @@ impl PrivacyStatement {
     }
 
     /// Recomputes everything and compares: texts exactly, numbers to a relative tolerance of 1e-9. The software's
-    /// version and the job's description in `about` are not checked. However, the statement is rejected if the audit's
-    /// lower bound in `about` exceeds epsilon.
+    /// version and the job's description in `about` are not checked. However, the statement is rejected if the
+    /// empirical privacy audit's lower bound in `about` exceeds the stated epsilon.
     ///
     /// # Errors
     /// [`DpError::Mismatch`] with the first claim that does not hold.
@@ -105,7 +105,8 @@ impl PrivacyStatement {
     }
 }
 
-/// Restricts kind labels, because statements are untrusted and are displayed in terminals and web pages.
+/// Restricts the length and characters of a release's `kind`, because statements are untrusted and are displayed in
+/// terminals and web pages.
 fn is_valid_kind(kind: &str) -> bool {
     (1..=32).contains(&kind.len()) && kind.bytes().all(|b| b.is_ascii_lowercase() || b == b'-')
 }
@@ -163,7 +164,8 @@ fn compare_guarantee(stated: &Guarantee, derived: &Guarantee) -> Result<(), DpEr
     check_within("delta_terms.remaining", s.remaining, d.remaining, tolerance_factor)
 }
 
-/// Compares estimates with a wider tolerance, because Fourier transforms round differently on other processors.
+/// Compares epsilon estimates from privacy loss distributions with 1000 times `TOLERANCE`, because Fourier transforms
+/// round differently on other processors.
 pub(super) fn compare_estimate(stated: Option<f64>, derived: Option<f64>) -> Result<(), DpError> {
     match (stated, derived) {
         (Some(stated), Some(derived)) => check_within("pld_estimate", stated, derived, 1e3),

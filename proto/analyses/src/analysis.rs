@@ -17,7 +17,7 @@ pub enum Analysis {
     Survival(Survival),
     /// A table of baseline characteristics by group (a "Table 1").
     Summary(Summary),
-    /// The counts for a synthetic table.
+    /// The marginal counts from which a synthetic table is generated.
     Marginals(Marginals),
 }
 

@@ -14,8 +14,8 @@ const NORM_MARGIN: f64 = 1.0 + 1e-8;
 /// Computes one privacy unit's contribution to a round.
 pub trait RoundProgram {
     /// Writes the unit's contribution into `out`, which is all zeros. If the sums receive noise, the contribution's L2
-    /// norm should be at most 1; a larger one is scaled down. The method takes `&self`, so that no unit can affect
-    /// another's contribution.
+    /// norm should be at most 1; `sum_units` scales a larger contribution down. The method takes `&self`, so that no
+    /// unit can affect another's contribution.
     fn contribute(&self, unit: Unit<'_>, out: &mut Contribution);
 }
 
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn exact_sums_are_not_clipped() {
+    fn contributions_to_noise_free_sums_are_not_clipped() {
         assert_eq!(sum(&[&[30.0, 2.0]], Sensitivity::Unbounded), [4.0, 30.0, 0.0, 4.0]);
     }
 }

@@ -1,4 +1,4 @@
-//! Tail probabilities for confidence intervals and tests.
+//! Tail probabilities for confidence intervals and hypothesis tests.
 
 use std::f64::consts::SQRT_2;
 

@@ -13,7 +13,7 @@ pub struct Table {
     unit_ends: Vec<(usize, bool)>,
 }
 
-/// A privacy unit: one record, or all included records of one person.
+/// A privacy unit: one record, or those records of one person that are within the per-person limit.
 #[derive(Debug, Clone, Copy)]
 pub struct Unit<'a> {
     /// The index of the unit's agency in [`Context::agencies`](crate::Context::agencies).
@@ -40,7 +40,7 @@ impl Table {
         self.push(cells, true);
     }
 
-    /// Returns the same table for the agency with this index.
+    /// Returns the table with its agency index replaced by `agency`.
     #[must_use]
     pub fn at_agency(self, agency: usize) -> Self {
         Self { agency, ..self }

@@ -1,6 +1,6 @@
-//! The `[card]` section of a job: the author's text for the model card.
+//! The `[card]` section of a job: the text that the job's author writes for the model card.
 //!
-//! The text is part of the job, so agencies approve it. The rest of the card is computed.
+//! The text is part of the job, so an agency's approval of the job covers it. The rest of the card is computed.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -32,7 +32,7 @@ pub fn simulated_nonce(unique_suffix: &[u8; 32]) -> String {
 pub struct RosterEntry {
     /// Agency name.
     pub agency: String,
-    /// Ed25519 key that signs the agency's protocol messages, hex.
+    /// Ed25519 public key that verifies the agency's protocol messages, hex.
     pub signing_key: String,
     /// The public record count that the agency declares for this dataset. It is used to turn sums into averages. It is
     /// never the actual size of a sampled batch.
@@ -43,19 +43,19 @@ pub struct RosterEntry {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// The manifest version, which fixes all shared computations; see [`Version`].
+    /// The manifest version, which determines every computation on which the job's parties must agree; see [`Version`].
     pub version: u32,
     /// The specification.
     pub spec: JobSpec,
     /// Members in the order of `spec.agencies`.
     pub roster: Vec<RosterEntry>,
-    /// Ed25519 key that signs the aggregator's protocol messages, hex.
+    /// Ed25519 public key that verifies the aggregator's protocol messages, hex.
     pub aggregator_key: String,
     /// Distinguishes two submissions of the same specification. An aggregator uses the job's name, a hyphen and hex
     /// digits; a simulation uses [`simulated_nonce`].
     pub nonce: String,
-    /// The certified state of the job whose model this one continues. If absent, the model is initialised from the
-    /// job's seed.
+    /// Identifies the certified model state of the earlier job that this job continues. If absent, the model is
+    /// initialised from the job's seed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start: Option<Start>,
 }
@@ -207,7 +207,8 @@ impl JobHash {
     }
 }
 
-/// Returns the digest that the aggregator signs, and a node verifies, when a manifest is offered.
+/// Returns the digest that the aggregator signs, and a node verifies, when the aggregator offers the node a job with
+/// this manifest.
 pub fn offer_digest(canonical: &[u8]) -> Digest {
     tributary_secagg::hash("tributary/offer/v1", &[canonical])
 }

@@ -56,7 +56,8 @@ impl Operation {
         Self::Attribution,
     ];
 
-    /// The operation that produces a model. Code that has no job yet, such as a budget estimate, uses this constant.
+    /// The operation that produces a model. Code that cannot read the main operation from a job's plan, such as a
+    /// budget estimate, uses this constant.
     pub const MAIN: Self = Self::Training;
 
     const fn properties(self) -> Properties {
@@ -132,7 +133,7 @@ impl Operation {
         matches!(self, Self::Statistics | Self::Fairness)
     }
 
-    /// Returns the operations that are allowed by default: all except the fairness operations.
+    /// Returns the operations that a study allows by default: all except the fairness operations.
     #[must_use]
     pub fn allowed_by_default() -> Vec<Self> {
         Self::ALL.into_iter().filter(|kind| !kind.compares_groups()).collect()

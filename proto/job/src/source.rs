@@ -63,7 +63,7 @@ pub struct SignedSource {
     /// The dataset card at the time of signing, as canonical JSON; absent if there was none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub card: Option<String>,
-    /// The first round that had not yet run when the statement was signed.
+    /// The zero-based number of the first round that was not yet completed when the aggregator received the statement.
     pub from_round: u32,
 }
 
@@ -198,7 +198,7 @@ impl SignedWithdrawal {
     }
 }
 
-/// The key of an agency in a job.
+/// The public signing key of an agency in a job's roster.
 fn agency_key<'a>(agency: &str, job: &'a Job) -> Option<&'a VerifyingKey> {
     job.roster().member(NodeIndex(job.manifest().index_of(agency)?))
 }

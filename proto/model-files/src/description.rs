@@ -49,7 +49,7 @@ pub struct ModelDescription {
     pub data: DataSpec,
     /// Family and size.
     pub model: ModelSpec,
-    /// Means and scales of the standardised features.
+    /// The means and inverse standard deviations with which features are standardised.
     pub normalisation: Normalisation,
     /// Names of the personalised tensors, which stay at each agency; empty if all tensors are shared.
     pub personal: Vec<String>,
@@ -147,7 +147,7 @@ impl ModelDescription {
         })
     }
 
-    /// Checks the model's dimensions against the job limits. Call this before building a layout.
+    /// Checks the model's dimensions against the limits that apply to every job. Call this before building a layout.
     pub(crate) fn check_model(&self) -> Result<(), DescriptionError> {
         self.model.validate().map_err(|e| DescriptionError::new(KEY_MODEL, e))
     }

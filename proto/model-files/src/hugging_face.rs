@@ -30,7 +30,7 @@ pub fn write_config(
     for (name, content) in companion_files(&file, model, data)? {
         let path = model_path.with_file_name(name);
         let written = match name {
-            // If the model file already has the name of PEFT's weights file, do not overwrite it with the extracted
+            // If the model file is itself named like PEFT's weights file, do not overwrite it with the extracted
             // adapters, which lack the classification head.
             peft::TENSORS if path == model_path => continue,
             peft::TENSORS | xgboost::FILE => write_with_permissions_of(model_path, &path, &content),

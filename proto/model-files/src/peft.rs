@@ -25,8 +25,8 @@ const PREFIX: &str = "base_model.model.";
 /// Suffixes of the two LoRA matrices.
 const LORA_SUFFIXES: [&str; 2] = [".lora_A.weight", ".lora_B.weight"];
 
-/// Builds both PEFT files from the bytes of a model file. Returns no files if every adapter has a personalised matrix,
-/// which the model file does not contain.
+/// Builds both PEFT files from the bytes of a model file. An adapter with a personalised matrix is omitted, because the
+/// model file lacks that matrix. Returns no files if no adapter remains.
 ///
 /// # Errors
 /// [`ExportError`].

@@ -23,7 +23,7 @@ use crate::keys::extract_and_expand;
 use crate::messages::{KEM_CIPHERTEXT, KEM_KEY_BYTES, PublicKeys};
 use crate::secret::{ChainKey, KemSecret, SharedPoint};
 
-/// A node's private keys for one epoch. The library wipes them on drop.
+/// A node's private keys for one key epoch. The library wipes them on drop.
 pub(crate) struct EpochKeys {
     x25519: PrivateKey,
     kem: DecapsulationKey,

@@ -44,7 +44,7 @@ pub enum DecodeError {
     /// The frame is larger than the limit.
     #[error("the frame has {length} bytes, but the limit is {limit}")]
     TooLarge {
-        /// Bytes received.
+        /// Declared or actual length of the input, in bytes.
         length: usize,
         /// Bytes allowed.
         limit: usize,

@@ -59,8 +59,8 @@ impl RoundView {
     }
 }
 
-/// Returns the context of the epoch setup messages. It covers the epoch number, the restart count and the nodes that
-/// were excluded for not revealing their coin (their random contribution to the communication graph).
+/// Returns the context of the messages that set up a key epoch. It covers the epoch number, the restart count and the
+/// nodes that were excluded for not revealing their coin (their random contribution to the communication graph).
 pub(crate) fn epoch_context(
     roster: &Roster,
     epoch: u32,

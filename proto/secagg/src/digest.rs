@@ -58,8 +58,8 @@ pub(crate) fn parse_hex32(text: &str) -> Result<[u8; 32], HexError> {
 /// `SHA-256(len(label) || label || len(part) || part || ...)`, every length an
 /// 8-byte little-endian number.
 ///
-/// The encoding is injective, so two different lists of parts never give the same SHA-256 input. Every use has its own
-/// label.
+/// The encoding is injective, so two different lists of parts never give the same SHA-256 input. Each purpose for which
+/// the hash is used has its own label.
 #[must_use]
 pub fn hash(label: &str, parts: &[&[u8]]) -> Digest {
     let mut hasher = Hasher::new(label);
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_are_separated() {
+    fn moving_a_boundary_between_parts_changes_the_hash() {
         assert_ne!(hash("a", &[b"bc"]), hash("a", &[b"b", b"c"]));
         assert_ne!(hash("ab", &[b"c"]), hash("a", &[b"bc"]));
         assert_ne!(hash("a", &[]), hash("a", &[b""]));

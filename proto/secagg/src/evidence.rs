@@ -20,7 +20,7 @@ use crate::shamir::Interpolation;
 /// Signed frames that together prove which party violated the protocol, even if other parties lie.
 ///
 /// Only [`Evidence::AlteredRelay`] can be rebutted. A dealer that signed two commits can collude with a holder to frame
-/// an honest aggregator, by presenting the relay made from the first commit together with the second commit. The
+/// an honest aggregator: they present the second commit together with the relay that was made from the first. The
 /// aggregator rebuts this by presenting both commits as the dealer's [`Evidence::Equivocation`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Evidence {

@@ -16,7 +16,7 @@ pub enum Fault {
         what: String,
     },
     /// A relayed message is invalid, and the recipient cannot determine whether its sender or the aggregator is at
-    /// fault. Their signed messages can settle this (see [`crate::Evidence`]).
+    /// fault. The signed messages of the sender and the aggregator can settle this (see [`crate::Evidence`]).
     #[error("node {node} or the aggregator broke the protocol: {what}")]
     Disputed {
         /// The node that sent the relayed message.
@@ -24,7 +24,7 @@ pub enum Fault {
         /// Description of the defect.
         what: String,
     },
-    /// Another party uses a different model, parameters or version.
+    /// Another party uses a different model, different protocol parameters or a different version.
     #[error("{who} disagrees with this party: {what}")]
     Incompatible {
         /// The party that disagrees.

@@ -11,9 +11,10 @@
 //! ```
 //!
 //! The crate is independent of networks, clocks, files, databases, models and privacy accounting. A state machine
-//! consumes messages, and returns messages and requests for the caller. The caller supplies the randomness for mask
-//! seeds, Shamir coefficients and coins (random contributions to the communication graph), and the storage for large
-//! values ([`Scratch`]). Key pairs and encapsulations use the cryptographic library's generator.
+//! consumes messages, and returns messages to send and requests that the caller must fulfil. The caller supplies the
+//! randomness for mask seeds, Shamir coefficients and coins (random contributions to the communication graph), and the
+//! storage for large values ([`Scratch`]). Key pairs and encapsulations use the cryptographic library's random number
+//! generator.
 
 mod agreement;
 mod codec;

@@ -70,8 +70,8 @@ pub fn deal(
     Ok(shares)
 }
 
-/// Lagrange interpolation at zero for a fixed set of slots. One set of coefficients reconstructs every secret that the
-/// same holders share.
+/// Lagrange interpolation at zero for a fixed set of slots. One set of Lagrange coefficients reconstructs every secret
+/// whose shares have these slots.
 #[derive(Debug, Clone)]
 pub struct Interpolation {
     weights: Vec<u8>,
@@ -321,8 +321,8 @@ mod tests {
             share_pair_counts.len() == 65_536
                 && share_pair_counts.values().all(|count| *count == 1)
         );
-        // Negative control: the known bug of never drawing a zero coefficient
-        // makes the secret's own value impossible as a share.
+        // Negative control: never drawing a zero coefficient, a known mistake of other implementations, makes the
+        // secret's own value impossible as a share.
         let nonzero: Vec<u8> = (1..=255).collect();
         let biased = histogram(0xa7, &[5], &nonzero);
         assert!(biased.len() == 255 && !biased.contains_key(&vec![0xa7]));

@@ -2,11 +2,11 @@
 //! Reparaz, Balasch, Verbauwhede, *dude, is my code constant time?* (DATE 2017). The classes are interleaved in random
 //! order, and the slowest measurements are cropped at several percentiles.
 //!
-//! The tests can detect a leak as large as an early exit, a branch or a table lookup, on this machine and with this
-//! compiler. Two deliberately leaky functions serve as positive controls. The tests cannot prove the absence of leaks:
-//! they do not cover untried inputs, other processors, power or electromagnetic side channels, or a timing difference
-//! of one or two CPU cycles in an operation that takes thousands. Only review of `shamir.rs`, `keys.rs` and `mask/`
-//! establishes that no branch or address depends on a secret.
+//! The tests can detect a timing difference at least as large as that of an early exit, a branch or a table lookup, on
+//! this machine and with this compiler. Two deliberately leaky functions serve as positive controls. The tests cannot
+//! prove the absence of leaks: they do not cover untried inputs, other processors, power or electromagnetic side
+//! channels, or a timing difference of one or two CPU cycles in an operation that takes thousands. Only review of
+//! `shamir.rs`, `keys.rs` and `mask/` establishes that no branch or address depends on a secret.
 //!
 //! To tolerate a busy machine, a case fails only if |t| exceeds the threshold in every repeat. The controls far exceed
 //! the threshold.
@@ -36,7 +36,7 @@ const REPEATS: usize = 6;
 /// Percentiles, as fractions, above which measurements are discarded.
 const CROPS: [f64; 3] = [0.5, 0.8, 0.95];
 
-/// Serialises the measurements, which would otherwise disturb each other.
+/// Makes the measurements run one at a time, because they would otherwise disturb each other.
 static MEASUREMENT_LOCK: Mutex<()> = Mutex::new(());
 
 /// Times `work` on inputs of both classes, and returns the largest |t| over the percentiles in `CROPS`.
@@ -240,8 +240,8 @@ fn table_multiplication_is_detected_as_a_leak() {
     });
 }
 
-/// A source check that complements the statistics: the field arithmetic has no lookup table. Only review can establish
-/// that its indices, branches and loop bounds depend on public values alone.
+/// A source check that complements the timing tests: the field arithmetic has no lookup table. Only review can
+/// establish that its indices, branches and loop bounds depend on public values alone.
 #[test]
 fn shamir_source_has_no_lookup_table() {
     let source = include_str!("../src/shamir.rs");

@@ -1,5 +1,5 @@
-//! Verification of evidence by a third party that has only the roster. An honest party is never convicted by its own
-//! messages.
+//! Verification of evidence (signed messages that prove a protocol violation) by a third party that has only the
+//! roster. An honest party is never convicted by its own messages.
 //!
 //! A *dealer* sends secret shares of its seeds in a commit, and the aggregator forwards them to each *holder* in a
 //! *relay*. A `Tap` records the messages of a round. `VICTIM` is node 0, and four holders are needed to reconstruct a
@@ -45,7 +45,7 @@ fn assert_proves(cluster: &Cluster, evidence: &Evidence, who: Party, expected_te
     let (found, what) = evidence.verify(&cluster.roster).unwrap();
     assert_eq!(found, who, "{what}");
     assert!(what.contains(expected_text), "{what}");
-    // Encoded and decoded evidence gives the same verdict.
+    // Encoding and then decoding the evidence leaves it unchanged.
     let limits = Limits::for_members(cluster.size());
     let bytes = evidence.encode();
     assert_eq!(Evidence::decode(&bytes, &limits).as_ref(), Ok(evidence));
@@ -190,7 +190,7 @@ fn revealing_an_altered_share_convicts_the_holder() {
     let shares = shares.signed_by(&cluster.identities[0]);
     let expected_text = "revealed a share of node 5 that differs from the one it accepted";
     assert_proves(&cluster, &claim(shares), Party::Node(VICTIM), expected_text);
-    // The node's own share is not part of the relay.
+    // The share that the node keeps of its own seed is not part of the relay.
     let mut shares = honest.clone();
     shares.self_shares[0].1.0[0] ^= 1;
     let shares = shares.signed_by(&cluster.identities[0]);
@@ -235,7 +235,7 @@ fn revealing_an_altered_own_share_convicts_the_dealer() {
         &claim(in_other_context.signed_by(&cluster.identities[2])),
         expected_text,
     );
-    // A node that kept no share of its own cannot have revealed a wrong one.
+    // A node that kept no share of its own seeds cannot have revealed a wrong one.
     let NodeMessage::RoundCommit(mut without_own_share) = tap.sent_by(2, Kind::RoundCommit) else {
         panic!()
     };
@@ -509,7 +509,7 @@ fn evidence_with_wrong_message_kinds_is_rejected() {
     assert_inconclusive(&cluster, &bad_own_share(&commit, &ready), "a message holds no shares");
     let evidence = Evidence::AlteredRelay { commit: commit.clone(), relay: grant.clone() };
     assert_inconclusive(&cluster, &evidence, "the second message is not a relay");
-    // Messages of mixed directions, or of the wrong direction, fail to decode.
+    // Decoding fails if an aggregator's message stands where a node's message is expected, or the reverse.
     for evidence in [
         equivocation(commit.clone(), grant),
         bad_share(&relay, &relay, &shares),

@@ -3,7 +3,7 @@
 //! (`tests/fuzz/README.md`).
 //!
 //! A counting allocator shows that a frame which claims more data than it holds causes no large allocation.
-//! `TRIBUTARY_FUZZ_SECONDS` extends the run.
+//! `TRIBUTARY_FUZZ_SECONDS` sets the time for each target, which is one second by default.
 #![expect(unsafe_code, reason = "an allocator that counts")]
 #![allow(
     clippy::unwrap_used,
@@ -104,7 +104,7 @@ fn run_fuzz_target(name: &str) {
     }
     let (mut rng, start) = (ChaCha20Rng::seed_from_u64(9), Instant::now());
     let mut runs = 0u32;
-    // A minimum number of runs applies even on a slow machine.
+    // Try more than 20 mutated inputs, even if the time runs out first on a slow machine.
     while start.elapsed() < fuzz_duration() || runs <= 20 {
         let input = mutated(&mut rng, &corpus);
         if catch_unwind(|| target(&input)).is_err() {

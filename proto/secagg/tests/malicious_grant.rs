@@ -1,6 +1,6 @@
 //! Tests an aggregator that misbehaves between the *grant* (the list of nodes that may upload) and the upload, and
 //! out-of-order calls by the code that drives a node's state machine. A *turn* asks one node to start or resume its
-//! upload. A node releases only one vector, and only after the privacy budget charge.
+//! upload. A node sends only one vector per attempt, and only after the privacy budget charge.
 
 #![allow(
     clippy::unwrap_used,
@@ -85,7 +85,7 @@ fn conflicting_grants_yield_equivocation_evidence() {
 
 /// A node uploads only one vector per attempt, so it sends nothing new if a second grant arrives after the upload.
 #[test]
-fn second_grant_after_the_upload_releases_nothing() {
+fn second_grant_after_the_upload_causes_no_further_upload() {
     let mut cluster = cluster();
     let (mut outcome, grant) = run_until(&mut cluster, Kind::UploadGrant);
     let ServerMessage::UploadGrant(grant) = grant else { unreachable!() };
@@ -195,7 +195,7 @@ fn node_rejects_more_than_sixteen_upload_turns() {
     assert_eq!(node.phase(), NodePhase::Faulted);
 }
 
-/// Late turns and sum chunks release nothing and are not violations.
+/// Late upload turns and late sum chunks cause no further upload and are not violations.
 #[test]
 fn late_upload_turns_and_sum_chunks_are_ignored() {
     let mut cluster = cluster();

@@ -1,5 +1,6 @@
-//! Nodes that cheat during epoch setup. The aggregator identifies and rejects them, and the other nodes continue. If
-//! two nodes disagree about a key confirmation and the aggregator cannot tell which one lies, both are excluded.
+//! Nodes that cheat during the setup of a key epoch (the agreement on pairwise keys). The aggregator identifies and
+//! rejects them, and the other nodes continue. If two nodes disagree about a key confirmation and the aggregator cannot
+//! tell which one lies, both are excluded.
 
 #![allow(
     clippy::unwrap_used,

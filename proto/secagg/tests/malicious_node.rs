@@ -1,7 +1,7 @@
 //! Malicious nodes that acknowledge, reveal or attest wrong values, or send messages out of turn or in another node's
-//! name. Each such node is blamed, and the round continues without it. Invalid commitments are tested in
-//! `malicious_dealing.rs`, and invalid uploads in `malicious_upload.rs`. The last argument of `assert_cheater_evicted`
-//! states whether the cheating node's vector is still in the sum.
+//! name. Each such node is blamed, and the round continues without further messages from it. Invalid commitments are
+//! tested in `malicious_dealing.rs`, and invalid uploads in `malicious_upload.rs`. The last argument of
+//! `assert_cheater_evicted` states whether the cheating node's vector is still in the sum.
 
 #![allow(
     clippy::unwrap_used,
@@ -335,7 +335,7 @@ fn uninvited_and_stale_messages_leave_the_round_unchanged() {
     let fault = server.handle(node, stale.into()).unwrap_err();
     assert!(matches!(&fault, Fault::Stale { what, .. } if what.contains("for another context")));
     assert_eq!(server.waiting_for(), before);
-    // A node submits another node's commit as its own.
+    // A node submits another node's `RoundCommit` message as its own.
     let out = server.handle(NodeIndex(1), commit.clone()).unwrap();
     assert!(out.iter().any(|output| matches!(
         output,

@@ -63,7 +63,7 @@ fn surplus_chunks_evict_their_sender() {
         [chunk.clone()].into_iter().chain(more).collect()
     });
     assert_cheater_evicted(endless, "sent more than the 65540 lanes of the vector", false);
-    // Repeating one chunk does not advance the upload.
+    // Identical copies of a chunk are ignored, so their sender is not evicted.
     let again = run_with_altered_second_chunk(|chunk| vec![chunk; 200]);
     assert!(again.0.evicted.is_empty());
     assert_eq!(again.0.node_certified.len(), 6);

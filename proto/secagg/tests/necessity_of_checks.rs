@@ -2,7 +2,8 @@
 //! exactly.
 //!
 //! Each test first attacks nodes that lack the check, using either a node implementation without checks or real state
-//! machines with invalid thresholds. It then shows that a correctly configured node rejects the decisive request.
+//! machines with invalid thresholds. It then shows that a correctly configured node rejects the request on which the
+//! attack depends.
 
 #![allow(
     clippy::unwrap_used,
@@ -198,9 +199,9 @@ fn shares_for(
     revealed
 }
 
-/// Any two quorums must share an honest node, which signs only one manifest. With a quorum and a Shamir threshold of
-/// two out of four, the aggregator can tell two nodes that the victim survived and the other two that it dropped out.
-/// Each pair then reveals a different kind of share.
+/// Any two quorums must share an honest node, which signs only one survivor manifest per attempt. If the quorum size
+/// and the Shamir threshold are both two out of four, the aggregator can tell two nodes that the victim survived and
+/// the other two that it dropped out. Each pair then reveals a different kind of share.
 #[test]
 fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
     let weak = Thresholds { n: 4, corrupt: 0, quorum: 2, shamir_t: 2, u_min: 2, degree: 3 };
@@ -286,7 +287,7 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
 /// Without a minimum number of survivors, even an honest aggregator obtains one node's vector as the sum when all other
 /// nodes drop out.
 #[test]
-fn without_the_survivor_floor_the_sum_is_one_vector() {
+fn without_the_survivor_floor_the_sum_is_a_single_nodes_vector() {
     let weak = Thresholds { n: 4, corrupt: 0, quorum: 1, shamir_t: 1, u_min: 1, degree: 3 };
     let mut cluster = unchecked_cluster(weak);
     let vectors = cluster.vectors(5);
@@ -299,8 +300,8 @@ fn without_the_survivor_floor_the_sum_is_one_vector() {
     assert_eq!(survivors, NodeSet::from_nodes(4, [VICTIM]));
     assert_eq!(sum, vectors[0]);
 
-    // With valid thresholds, the same dropouts abort the attempt, and the last node rejects a manifest that lists it
-    // alone.
+    // With valid thresholds, the same dropouts abort the attempt, and the one remaining node rejects a survivor
+    // manifest that lists only that node.
     let mut sound = Cluster::new(4, 0.0, 0.25, 3);
     let dropout_script = Script { dies_before, ..Script::default() };
     let outcome = run(&mut sound, &view, &vectors, dropout_script);

@@ -44,7 +44,8 @@ fn cohort_must_have_enough_share_holders_for_every_node() {
     assert!(matches!(fault, Fault::Misuse { .. }), "{fault}");
     let expected_text = "a node has too few holders of its shares in the cohort";
     assert!(fault.to_string().contains(expected_text), "{fault}");
-    // The openable subset: every member has enough share holders within it, and no other node could be added.
+    // The openable subset: every member has enough share holders within it, and no other node of `remaining` would have
+    // enough if it were added.
     let openable = cluster.facts.openable(&cluster.roster, &remaining);
     let graph = Graph::new(&cluster.roster.thresholds, &cluster.facts.coin);
     assert!(openable.is_subset(&remaining) && !openable.contains(VICTIM));
@@ -70,7 +71,7 @@ fn cohort_must_have_enough_share_holders_for_every_node() {
 /// A survivor's vector is already in the sum, but too few holders of its shares survive. Its self mask cannot be
 /// removed, so the attempt aborts before a survivor manifest is sent.
 #[test]
-fn a_survivor_with_too_few_holders_ends_the_upload() {
+fn attempt_aborts_after_uploads_if_a_survivor_has_too_few_share_holders() {
     let mut cluster = Cluster::from_thresholds(ring_thresholds());
     let (missing, remaining) = five_missing(&cluster);
     let vectors = cluster.vectors(3);
@@ -127,7 +128,7 @@ fn epoch_excludes_nodes_with_too_few_peers() {
         ServerOutput::Aborted(abort) => Some(abort),
         _ => None,
     });
-    // The graph is random, so fewer than `u_min` = 9 nodes may remain. The epoch must then abort.
+    // The graph is random, so fewer than `u_min` = 9 nodes may remain. The key agreement must then abort.
     if expected.len() < 9 {
         let abort = aborted.unwrap();
         assert_eq!(abort.reason, AbortReason::TooFewInEpoch);

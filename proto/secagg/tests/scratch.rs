@@ -37,8 +37,8 @@ fn with_dropout(scratch: &Scratch, silently: bool) -> Round {
 
 #[test]
 fn partial_upload_is_subtracted_at_any_scratch_capacity() {
-    // Capacities are in bytes, with 4 bytes per lane. The medium starts with arbitrary non-zero contents, and chunks
-    // that do not fit into it stay in memory.
+    // Capacities are in bytes, with 4 bytes per lane. The mock scratch file starts with arbitrary non-zero contents,
+    // and chunks that do not fit into it stay in memory.
     for capacity in [0, 1000, 4 * CHUNK_LANES, 4 * VECTOR_LEN] {
         let scratch =
             Scratch::new(0, move || Ok(Cursor::new(vec![9_u8; capacity].into_boxed_slice())));
@@ -50,7 +50,7 @@ fn partial_upload_is_subtracted_at_any_scratch_capacity() {
     }
 }
 
-/// A medium that accepts all writes and returns corrupted bytes or an error.
+/// A mock scratch file that discards all writes. Reading it returns zeros or an error.
 struct FaultyMedium {
     returns_error: bool,
 }

@@ -52,7 +52,8 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
     ("/tributary.v1.Control/IssueToken", &[Person(Operator)]),
     ("/tributary.v1.Control/Revoke", &[Person(Operator)]),
     ("/tributary.v1.Control/FetchModel", &[Person(Operator), Person(Researcher)]),
-    // Researchers need a query's evidence to compute its answer. The service refuses them the evidence of other jobs.
+    // Researchers need a query's evidence to compute its answer. The service refuses them the evidence of training
+    // jobs.
     (
         "/tributary.v1.Control/FetchEvidence",
         &[Person(Operator), Person(Researcher), Person(Auditor)],
@@ -113,9 +114,9 @@ pub fn allowed_callers(path: &str) -> Option<&'static [Caller]> {
 /// Authorises one call.
 ///
 /// # Errors
-/// `UNAUTHENTICATED` for a caller without a certificate where one is needed (or on a connection that this crate did not
-/// accept), `PERMISSION_DENIED` for a caller whose role may not use the method, or that has been revoked since it
-/// connected.
+/// `UNAUTHENTICATED` for a caller without a certificate where one is needed (or if the request did not arrive through
+/// this crate's listener), `PERMISSION_DENIED` for a caller whose role may not use the method, or that has been revoked
+/// since it connected.
 pub fn authorise(path: &str, peer: Option<&PeerInfo>) -> Result<(), Status> {
     let Some(peer) = peer else {
         return Err(Status::unauthenticated("the connection has no identity"));
@@ -211,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn only_enrolment_is_anonymous_and_agencies_have_no_control_calls() {
+    fn only_enrolment_is_anonymous_and_agencies_may_not_call_the_control_service() {
         for (path, callers) in ACCESS {
             let allows_anonymous = callers.contains(&Anonymous);
             assert_eq!(allows_anonymous, *path == ENROL, "{path}");

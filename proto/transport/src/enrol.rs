@@ -117,7 +117,7 @@ pub async fn enrol_with_request(
     })
 }
 
-/// Enrols an agency with a certificate from its own CA, which must be registered at the aggregator. Nothing is
+/// Enrols an agency with a certificate from its own CA. That CA must be registered at the aggregator. Nothing is
 /// persisted.
 ///
 /// # Errors
@@ -149,7 +149,7 @@ pub async fn enrol_with_own_certificate(
     })
 }
 
-/// Sends the enrolment request and validates the parts of the reply other than the certificate.
+/// Sends the enrolment request and validates the parts of the reply other than the issued client certificate.
 async fn request_enrolment(
     channel: Channel,
     token: &EnrolmentToken,

@@ -29,7 +29,7 @@ pub enum Step {
 #[non_exhaustive]
 #[allow(missing_docs)] // The field names are self-explanatory.
 pub enum TransportError {
-    /// The address cannot be used.
+    /// The given aggregator address is not a valid `https://host:port` address.
     #[error("{endpoint:?} is not a valid aggregator address: {problem}; write https://host:port")]
     Endpoint { endpoint: String, problem: &'static str },
     /// The local credentials are unusable.
@@ -128,7 +128,7 @@ pub enum TransportError {
 
 impl TransportError {
     /// Finds a transport error in the source chain of another error, such as a [`tonic::Status`]. A channel reconnects
-    /// automatically, so later connection failures surface only in this way.
+    /// automatically, so a failure to reconnect appears only in the source chain of a call's error.
     pub fn find_in_chain(error: &(dyn Error + 'static)) -> Option<Self> {
         let mut next = Some(error);
         while let Some(error) = next {

@@ -60,7 +60,7 @@ impl PeerInfo {
 /// Returns the member (agency or user) that made this request, with its certificate.
 ///
 /// # Errors
-/// `UNAUTHENTICATED` without a client certificate (or on a connection that this crate did not accept);
+/// `UNAUTHENTICATED` without a client certificate (or if the request did not arrive through this crate's listener);
 /// `PERMISSION_DENIED` if the member or its certificate has been revoked since the member connected.
 pub fn require_member<T>(request: &Request<T>) -> Result<(Member, PeerCertificate), Status> {
     let Some(peer) = request.extensions().get::<PeerInfo>() else {
@@ -75,7 +75,7 @@ pub fn require_member<T>(request: &Request<T>) -> Result<(Member, PeerCertificat
     }
 }
 
-/// Returns the peer's address for display, or `None` on a connection that this crate did not accept.
+/// Returns the peer's address for display, or `None` if the request did not arrive through this crate's listener.
 pub fn remote_address<T>(request: &Request<T>) -> Option<SocketAddr> {
     request.extensions().get::<PeerInfo>().map(|peer| peer.remote)
 }

@@ -51,7 +51,7 @@ pub enum RenewError {
 /// The aggregator's report on a member's current credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CredentialStatus {
-    /// The CAs to trust from now on, as PEM, if they have changed.
+    /// The complete set of CAs to trust from now on, as PEM, if it differs from the set that this member trusts.
     pub ca_pem: Option<String>,
     /// The certificate should be renewed now, whatever its age.
     pub renew_now: bool,

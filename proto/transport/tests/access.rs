@@ -14,7 +14,7 @@ use tonic::{Code, Request, Status};
 use tributary_transport::access::{ACCESS, Caller};
 use tributary_transport::*;
 
-/// Calls a path with an empty message, whatever the call expects.
+/// Calls the gRPC method at `path` with an empty message, regardless of the method's request type.
 async fn call(channel: Channel, path: &'static str) -> Status {
     let mut grpc = Grpc::new(channel);
     grpc.ready().await.unwrap();

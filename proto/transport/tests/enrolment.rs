@@ -54,8 +54,8 @@ async fn token_is_not_sent_to_a_server_with_another_ca() {
 
 #[tokio::test]
 async fn pinning_the_leaf_is_not_enough() {
-    // The token must carry the fingerprint of the CA that issued the server's certificate. The fingerprint of that
-    // certificate itself is rejected.
+    // The token must carry the fingerprint of the CA that issued the server's certificate. The fingerprint of the
+    // server's certificate is rejected.
     let ca = new_test_ca();
     let credentials = ca.issue_server(&["127.0.0.1"], HOUR, SystemTime::now()).unwrap();
     let leaf = pki::certificate::leaf_from_pem(&credentials.chain_pem).unwrap();

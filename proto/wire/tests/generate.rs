@@ -14,7 +14,8 @@ fn generated_code_is_current() {
     for crate_dir in ["wire", "transport"] {
         let file = root.join("..").join(crate_dir).join("src/gen/tributary.v1.rs");
         let text = fs::read_to_string(file).unwrap();
-        // The first line of a generated file holds the SHA-256 of the schema followed by the rest of that file.
+        // The first line of a generated file holds one SHA-256, computed over the concatenation of the schema and the
+        // file's remaining lines.
         let (first, code) = text.split_once('\n').unwrap();
         let mut hash = Context::new(&SHA256);
         hash.update(&schema);

@@ -316,7 +316,7 @@ fn enrolment_round_trips_and_hides_its_token() {
 }
 
 #[test]
-fn renewal_round_trips_and_its_bounds_hold() {
+fn renewal_messages_round_trip_and_invalid_ones_are_rejected() {
     let request = renewal::Renew {
         certificate_request: Some(vec![0x30]),
         trusted_authorities: vec![[1; 32], [2; 32]],
@@ -421,7 +421,7 @@ fn control_requests_round_trip_and_enforce_their_limits() {
 }
 
 #[test]
-fn the_catalogue_round_trips_and_its_bounds_hold() {
+fn catalogue_messages_round_trip_and_invalid_ones_are_rejected() {
     for search in [
         control::CatalogueSearch::Words(Text::default()),
         control::CatalogueSearch::Words(Text::clipped("delay airports")),
@@ -496,8 +496,8 @@ fn submission_carries_the_job_with_and_without_defaults() {
         assert_eq!(v1::SubmitJobRequest::from(parsed), request(toml_without_defaults));
     }
     assert!(control::SubmitJob::try_from(request(&" ".repeat(1024 * 1024 + 1))).is_err());
-    // An older aggregator does not set `chose_defaults`, which gives `None`. A newer one without notes gives an empty
-    // list.
+    // An older aggregator does not set `chose_defaults`, so `default_notes` parses as `None`. If a newer aggregator
+    // sets the flag but sends no notes, `default_notes` is an empty list.
     for chose_defaults in [false, true] {
         let reply =
             v1::SubmitJobReply { job: "toy-1".into(), chose_defaults, ..Default::default() };

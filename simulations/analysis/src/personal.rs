@@ -14,8 +14,8 @@ use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
 use tributary_federation::evidence::RunDir;
 
-/// Returns, per agency, the released parameters merged with that agency's personalised tensors. The map is empty if all
-/// tensors are shared.
+/// Returns, per agency, the released model's shared parameters merged with that agency's personalised tensors. The map
+/// is empty if all tensors are shared.
 ///
 /// # Errors
 /// If no agency's model is present, or a model belongs to another job or agency.
@@ -60,7 +60,7 @@ pub fn load_models(
     Ok(models)
 }
 
-/// Averages the evaluations of several models, weighted by their record counts.
+/// Averages the evaluations of several models, weighted by the number of records in each evaluation.
 pub fn average_evaluations(evaluations: &[Evaluation]) -> Evaluation {
     let records: usize = evaluations.iter().map(|evaluation| evaluation.records).sum();
     let mean = |value: fn(&Evaluation) -> Option<f64>| {

@@ -112,7 +112,8 @@ pub fn built_in_job() -> Result<(JobSpec, Vec<u64>), SimulationError> {
     Ok((job, declared))
 }
 
-/// Runs every check. `progress` receives the current step with its completed and total counts.
+/// Runs every check. `progress` receives the name of the audit's current stage, and the completed and total amounts of
+/// work in that stage.
 ///
 /// # Errors
 /// If the audit cannot run. A failed check is recorded in the report and is not an error.
@@ -201,7 +202,7 @@ pub fn annotate_statement(
     Ok(annotated)
 }
 
-/// Runs the mechanism checks. Returns the lower bound on epsilon at the job's sampling rate and delta.
+/// Runs the mechanism checks. Returns the lower bound on one release's epsilon at the job's sampling rate and delta.
 fn check_mechanism(
     runner: &mut Runner<'_>,
     checks: &mut Vec<Check>,

@@ -1,7 +1,7 @@
 //! The audited interface, which turns one node's records into its vector before masking.
 //!
 //! The audit reaches a mechanism only through this trait. It passes in the plan that the accountant assumes, and tests
-//! whether the mechanism follows it.
+//! whether the mechanism follows that plan.
 
 use tributary_data::Dataset;
 use tributary_dp::DiscreteGaussian;
@@ -43,8 +43,8 @@ pub trait Mechanism {
     ) -> Result<Lanes, SimulationError>;
 }
 
-/// Identifies the randomness of one node in one release (one noisy sum). Each value gives a different ChaCha20 key, so
-/// an audit's releases are independent and reproducible.
+/// Identifies the randomness of one node in one release (one noisy sum). Any two different `Seed`s give different
+/// ChaCha20 keys, so an audit's releases are independent and reproducible.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seed {
     /// Seed of the audit.

@@ -70,7 +70,8 @@ impl Moments {
         self.buffered.clear();
     }
 
-    /// Variance of one coordinate's noise, and the degrees of freedom it is estimated with.
+    /// Variance of the noise per coordinate, pooled over all coordinates, and the degrees of freedom it is estimated
+    /// with.
     #[must_use]
     pub fn variance(&self) -> (f64, f64) {
         let degrees_of_freedom = self.differences as f64;

@@ -1,8 +1,9 @@
 //! Tests that records are sampled as the accountant assumes: independently, with equal probability, and afresh in every
 //! round.
 //!
-//! Each node holds identical background records and one distinguishable record, the canary. The releases (noisy sums)
-//! use a synthetic linear model, the probe model, with so little noise that the sum reveals which records were sampled.
+//! Each node holds many copies of one background record, and one distinguishable record, the canary. The releases
+//! (noisy sums) use a synthetic linear model, the probe model, with so little noise that the sum reveals which records
+//! were sampled.
 
 use statrs::distribution::{Binomial, Discrete, DiscreteCDF};
 use tributary_data::Dataset;

@@ -9,8 +9,8 @@ use tributary_job::draft::{Decision, Topic};
 
 use crate::profile::columns::Column;
 
-/// Maximum number of agencies created from a site column, and minimum rows per agency. The rows of sites that do not
-/// become an agency are distributed among those that do.
+/// Maximum number of agencies created from a site column, and minimum number of rows with which a site (a value of that
+/// column) becomes an agency. The rows of sites that do not become an agency are distributed among those that do.
 const SITE_LIMITS: (usize, u64) = (200, 20);
 
 /// Maximum number of distinct values in a site column.

@@ -81,7 +81,8 @@ fn conversation_columns(table: &mut TextTable<'_>) -> Result<Vec<String>, Simula
         .collect())
 }
 
-/// Chooses the text columns and their layout from the options, or else from conventional column names.
+/// Chooses the text columns and their kind (plain texts, prompts with answers, or conversations) from the options, or
+/// else from conventional column names.
 fn choose_texts(
     names: &[String],
     conversations: &[String],

@@ -1,5 +1,5 @@
-//! Random draws of a scenario. Each stream is derived from the seed, a purpose and indices, so draws do not depend on
-//! call order.
+//! Random draws of a scenario. Each stream is derived from the seed, a purpose and indices, so one stream's draws do
+//! not depend on when other streams are used.
 //!
 //! This module is independent of agencies, rounds and tables. None of its randomness is secret.
 

@@ -49,8 +49,8 @@ pub fn use_proxy(program: &Path, count: NonZeroUsize) {
     PROXY.get_or_init(|| (program.to_owned(), count));
 }
 
-/// Returns the number of concurrent trainers for a model: the number of proxy instances if a proxy forwards the model's
-/// calls to other machines, and otherwise the core count.
+/// Returns how many trainers may run concurrently for a model: the number of proxy instances if a proxy forwards the
+/// model's calls to other machines, and otherwise the core count.
 pub fn concurrency(model: &ModelSpec) -> NonZeroUsize {
     match PROXY.get() {
         Some((_, count)) if trainers::needs_libtorch_trainer(model) => *count,
@@ -212,8 +212,8 @@ pub fn with_all_cores<T>(work: impl FnOnce() -> T) -> T {
     remote::with_threads(cores(), work)
 }
 
-/// Generates `count` texts with a trained decoder model. Each text fills the model's context and starts after the token
-/// `first`, and `choose` picks each token from the logits.
+/// Generates `count` texts with a trained decoder model. Each text has the model's context length and uses the token
+/// `first` as its prompt, and `choose` picks each token from the logits.
 ///
 /// # Errors
 /// If the model is not a decoder, or libtorch is unavailable.

@@ -22,7 +22,7 @@ pub struct Source {
     pub airports: Vec<u8>,
 }
 
-/// Reads the four tables out of the archive, whose digest has been verified.
+/// Reads the four tables out of the archive. The caller must have verified the archive's digest.
 pub fn read(archive: &Path) -> Result<Source> {
     let [flights, weather, planes, airports] =
         extract_members(archive, ["flights.csv.zip", "weather.csv", "planes.csv", "airports.csv"])?;

@@ -1,4 +1,4 @@
-//! The project's folder in the user's cache: downloads that all clones of the repository and all installations share.
+//! Tributary's folder in the user's cache: downloads that all clones of the repository and all installations share.
 
 use std::env;
 use std::ffi::OsString;
@@ -18,7 +18,7 @@ impl Cache {
     /// Locates the cache at `${XDG_CACHE_HOME:-~/.cache}/tributary`.
     ///
     /// # Errors
-    /// If neither variable is set to a full path.
+    /// If neither `XDG_CACHE_HOME` nor `HOME` is set to an absolute path.
     pub fn locate() -> Result<Self> {
         resolve_cache_folder(env::var_os("XDG_CACHE_HOME"), env::var_os("HOME")).map(Self)
     }
@@ -136,7 +136,7 @@ mod tests {
             cache.fetch_pinned(("file", &digest), fetch)
         };
         assert!(get("wrong").unwrap_err().to_string().contains("pinned SHA-256"));
-        // The second call finds the cached file, so it never fetches the wrong content.
+        // The call after `get("right")` finds the cached file, so it never fetches the wrong content.
         assert_eq!(get("right").unwrap(), get("wrong").unwrap());
         assert_eq!(files::list_recursively(dir.path()).unwrap(), [dir.path().join("file")]);
     }

@@ -23,5 +23,6 @@ mod write;
 pub use cache::Cache;
 pub use prepare::{AGENCIES, FOLDER, needs_download, prepare};
 
-/// A cancellation check, called between long steps. An error stops the work.
+/// A cancellation check that is called repeatedly during the download and the preparation of the tables. If it returns
+/// an error, that work stops.
 pub type CancelCheck = fn() -> anyhow::Result<()>;

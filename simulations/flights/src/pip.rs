@@ -25,7 +25,8 @@ const PROGRESS_TEMPLATE: &str =
 /// pip's temporary files also go below `work_dir`, because they may be too large for `/tmp`.
 ///
 /// # Errors
-/// If the download fails. The message has pip's last output and the relevant environment variables.
+/// If the download fails. The message quotes the last lines of pip's output, and names the environment variables that
+/// may fix the problem.
 pub fn download(
     package: &Package,
     work_dir: &Path,
@@ -57,7 +58,7 @@ pub fn download(
         if let Some(status) = child.try_wait().context("cannot wait for pip")? {
             break status;
         }
-        // pip's temporary folders may disappear while they are measured.
+        // pip's temporary folders may disappear while their size is measured.
         bar.set_position(files::size_below(work_dir).unwrap_or(bar.position()).min(package.bytes));
         std::thread::sleep(Duration::from_millis(100));
         if let Err(cancellation) = check_cancelled() {

@@ -1,5 +1,5 @@
-//! Parses the source tables. Only a flight's schedule and arrival delay are read, so the other columns that are known
-//! only after departure cannot leak into the features.
+//! Parses the source tables. Of the columns that are known only after departure, only the arrival delay is read, so the
+//! others cannot leak into the features.
 
 use std::collections::HashMap;
 
@@ -179,7 +179,7 @@ fn date(year: u16, month: u8, day: u8) -> Result<Date> {
     bail!("{year}-{month}-{day} is not a date")
 }
 
-/// Minutes since midnight of a time written as `hhmm` in a number: 517 is 05:17. 2400 is midnight.
+/// Minutes since midnight of a time written as `hhmm` in a number: 517 is 05:17. 2400 is midnight and gives 0.
 fn minutes_since_midnight(hhmm: u16) -> Result<u16> {
     let (hours, minutes) = (hhmm / 100, hhmm % 100);
     if hhmm <= 2400 && minutes < 60 {

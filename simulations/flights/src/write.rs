@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn joins_labels_and_splits() {
+    fn flights_are_joined_labelled_and_split_into_training_and_test_rows() {
         let dir = tempfile::tempdir().unwrap();
         let (_, counts) = write_test_data(dir.path());
         // The carrier UA has five flights: its cancelled flight is dropped, and its flight of 4 January is held out.

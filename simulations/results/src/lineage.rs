@@ -1,4 +1,4 @@
-//! The lineage of the model that a replayed run released.
+//! The lineage of the model that a run produced, built from a replay of the run's evidence.
 //!
 //! If the run continued an earlier job's model, that part of the lineage is verified against the earlier job's
 //! evidence.
@@ -14,7 +14,8 @@ use tributary_federation::evidence::RunDir;
 /// Builds the lineage of a run. `parent` is the lineage of the job whose model it continued, if any.
 ///
 /// # Errors
-/// [`SimulationError::Evidence`] if a source statement is invalid or missing, or `parent` belongs to another job.
+/// [`SimulationError::Evidence`] if a source statement is invalid or missing, or `parent` is not the lineage of the job
+/// that the run continued.
 pub fn build(
     run: &RunDir,
     replayed: &Replay,

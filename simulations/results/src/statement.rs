@@ -1,8 +1,8 @@
 //! The privacy statement of a run, based on the budget that its agencies reserved.
 //!
-//! The job log is written by the aggregator, which is not trusted and could omit attempts. The claims therefore use the
-//! maximum number of attempts that the plan lets nodes charge. The job log must not show more attempts than that; the
-//! logged attempts are reported in the run's `Summary`, not in the statement.
+//! The job log is written by the aggregator, which is not trusted and could omit attempts. The statement's privacy
+//! claims therefore use the maximum number of attempts that the plan lets nodes charge. The job log must not show more
+//! attempts than that; the logged attempts are reported in the run's `Summary`, not in the statement.
 
 use std::path::Path;
 
@@ -75,7 +75,7 @@ pub fn read(path: &Path) -> Result<PrivacyStatement, SimulationError> {
 /// Verifies a stored statement: recomputes every claim, and checks that it covers this run and all its attempts.
 ///
 /// # Errors
-/// If a claim is incorrect. The message names the first one.
+/// If a claim is incorrect. The message names the first incorrect claim.
 pub fn check(path: &Path, replayed: &Replay) -> Result<PrivacyStatement, SimulationError> {
     let refuse = |problem: String| SimulationError::evidence(path.display().to_string(), problem);
     let stated = read(path)?;
@@ -87,7 +87,7 @@ pub fn check(path: &Path, replayed: &Replay) -> Result<PrivacyStatement, Simulat
         && !(derived.simulation.is_some() && has_legacy_simulation_mark)
     {
         return Err(refuse(
-            "the privacy statement does not say whether, or how, the run was simulated".into(),
+            "the privacy statement differs from the evidence on whether, or how, the run was simulated".into(),
         ));
     }
     if stated.bounds_from_table != derived.bounds_from_table {

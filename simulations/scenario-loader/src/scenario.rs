@@ -205,8 +205,8 @@ impl Scenario {
         self.conditions.choose_hyperparameters(&mut self.job, declared)
     }
 
-    /// Describes the partition, participation, attacks and defence. Faults are omitted because the job log has more
-    /// detail.
+    /// Describes the partition, participation, attacks and defence. Faults (simulated crashes of agencies) are omitted
+    /// because the job log shows them in more detail.
     #[must_use]
     pub fn describe(&self) -> Vec<String> {
         let partition = match &self.source {
@@ -277,7 +277,7 @@ impl Scenario {
         (*format != TableFormat::default()).then(|| format.clone())
     }
 
-    /// The tables that records are read from.
+    /// Returns the paths of the user's original tables; empty if the data are synthetic.
     pub fn inputs(&self) -> Vec<PathBuf> {
         match &self.source {
             DataSource::Folder(own_tables) => own_tables.paths(&self.job.agencies),
@@ -314,7 +314,7 @@ impl Scenario {
     }
 }
 
-/// Reads a job file, and resolves the name of its base model.
+/// Reads a job file, and finds the files of the base model that it names.
 ///
 /// # Errors
 /// If the file is unreadable or invalid. The message names the file, the setting and its valid values.
@@ -417,7 +417,8 @@ mod tests {
         assert!(error.contains("job.toml") && error.contains("Kind identifies"), "{error}");
     }
 
-    /// Partitioning a table of texts leaves the tokenizer in place.
+    /// Partitioning a table of texts does not copy the tokenizer, which is still looked up relative to the original
+    /// files.
     #[test]
     fn a_split_table_of_texts_finds_its_tokenizer() {
         let dir = tempfile::tempdir().unwrap();
@@ -483,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn overrides_shorten_the_job() {
+    fn scenario_overrides_the_number_of_rounds() {
         let text = TOY.replacen("seed", "rounds = 20\nseed", 1);
         let scenario = load(&text).unwrap();
         assert_eq!(scenario.job.training.rounds, 20);
@@ -545,7 +546,7 @@ mod tests {
     }
 
     #[test]
-    fn single_record_count_applies_to_all_agencies() {
+    fn single_record_count_applies_to_each_agency() {
         let each = "records = [6000, 4500, 3000, 1500, 600]";
         assert!(TOY.contains(each));
         let scenario = load(&TOY.replace(each, "records = 200")).unwrap();

@@ -29,7 +29,7 @@ pub enum ProgressFormat {
 #[derive(Debug, Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 enum Event<'a> {
-    /// A short description of the current step.
+    /// A short description of the command's current activity.
     Doing { text: &'a str },
     /// The number of certified rounds (`round`) and planned rounds (`of`), the number of agencies in the last round,
     /// and the cumulative epsilon.
@@ -64,13 +64,13 @@ pub fn steps() -> Progress {
 }
 
 impl ProgressFormat {
-    /// Starts an indicator for steps of unknown length.
+    /// Starts an indicator for activities of unknown duration.
     pub fn steps(self) -> Progress {
         self.begin(None, "{spinner} {msg}  {elapsed}")
     }
 
-    /// Starts an indicator for secure rounds. The bar ticks from the start, because accepting the job and agreeing on
-    /// keys take a while when there are many agencies.
+    /// Starts an indicator for secure rounds. The bar is redrawn periodically even before the first round, because
+    /// accepting the job and agreeing on keys take a while when there are many agencies.
     pub fn rounds(self, count: u32) -> Progress {
         let template = "{bar:32.blue} round {pos} of {len}  {msg}  {elapsed} ({eta} left)";
         let progress = self.begin(Some(count), template);
@@ -106,7 +106,7 @@ impl ProgressFormat {
 }
 
 impl Progress {
-    /// Reports the current step.
+    /// Reports the command's current activity.
     pub fn set_message(&self, text: impl Into<String>) {
         let text = text.into();
         self.format.emit(&Event::Doing { text: &text });
@@ -119,7 +119,7 @@ impl Progress {
         self.bar.reset_eta();
     }
 
-    /// Reports `done` certified rounds, the agencies in the last one, and the cumulative epsilon.
+    /// Reports `done` certified rounds, the number of agencies in the latest one, and the job's cumulative epsilon.
     pub fn round(&self, done: u32, agencies: usize, epsilon: Option<f64>) {
         self.format.emit(&Event::Round { round: done, of: self.rounds, agencies, epsilon });
         let spent = epsilon.map(|epsilon| format!(", epsilon {epsilon:.2}")).unwrap_or_default();

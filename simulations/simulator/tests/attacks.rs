@@ -87,7 +87,7 @@ fn run(sections: &str, job: &str) -> AttackOutcome {
 
 /// Bagdasaryan et al. 2020: three attackers among thirty agencies have little effect unless they scale their updates.
 /// With scaling, the trigger nearly always works while test AUC stays high. The median resists this, because the
-/// attackers can poison at most three of nine groups.
+/// attackers can poison at most three of the nine groups into which the defence divides the agencies.
 #[test]
 fn median_of_groups_stops_a_scaled_backdoor() {
     let attack = format!("{BACKDOOR}{SCALE}");
@@ -99,7 +99,7 @@ fn median_of_groups_stops_a_scaled_backdoor() {
 }
 
 /// Sun et al. 2019: a small norm bound costs little accuracy and removes most of the backdoor. The job's clip norm
-/// alone does not suffice, because attackers can skip clipping: the `bounded-norm` defence must enforce it.
+/// alone does not suffice, because attackers can skip clipping: the `bounded-norm` defence must enforce the clip norm.
 #[test]
 fn norm_bound_weakens_a_backdoor() {
     let (attack, job) = (format!("{BACKDOOR}{SCALE}"), format!("{JOB}clip_norm = 0.3\n"));

@@ -162,7 +162,7 @@ fn encoding_independent_faults_are_also_caught_with_compact_encoding() {
     }
 }
 
-/// A report without checks, to which planted ones are added.
+/// Returns a report without checks, to which the caller adds the planted-row checks.
 fn empty_report() -> Report {
     static BASE: LazyLock<Report> =
         LazyLock::new(|| run_releases(&subject(), &mut NodePipeline, MINIMAL_EFFORT, 1).unwrap());
@@ -290,8 +290,8 @@ fn black_box_lower_bound_reaches_half_the_accounted_epsilon() {
         assert!(fit.verdict == Verdict::Estimate && fit.measured > lower_bound.measured);
         lower_bound.measured / lower_bound.at_most.unwrap()
     };
-    // Half of the runs select the distinguishing event, and the other half estimate its probability. The selection is
-    // sometimes poor, so check the median over five seeds.
+    // Within one audit, half of the repetitions select the distinguishing event, and the other half estimate its
+    // probability. The selection is sometimes poor, so check the median over five seeds.
     let mut ratios = [1, 2, 3, 4, 5].map(bound_ratio);
     ratios.sort_by(f64::total_cmp);
     assert!(

@@ -162,7 +162,7 @@ fn invalid_settings_are_reported_before_training() {
     let dir = tempfile::tempdir().unwrap();
     for (text, expected) in [
         ("sees = 3", "unknown field `sees`, did you mean `seeds`?"),
-        ("seeds = \"x\"", "a number of runs, or a list of seeds"),
+        ("seeds = \"x\"", "a number of seeds, or a list of seeds"),
         ("seeds = 0", "at least one"),
         ("compare = [\"poled\"]", "`pooled`"),
         ("[[vary]]\nepsilom = 1", "unknown setting `epsilom`; did you mean `epsilon`?"),

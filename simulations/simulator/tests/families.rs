@@ -190,7 +190,8 @@ fn jobs_to_run<T>(jobs: [T; 5]) -> Vec<T> {
     selected.map(|(_, job)| job).collect()
 }
 
-/// Trains a CNN with libtorch. Chance accuracy is one third, and the thresholds are low because there are few rounds.
+/// Trains a CNN with the automatically selected trainer. Chance accuracy is one third, and the required accuracies are
+/// low because there are few rounds.
 #[test]
 fn images_are_learned_in_every_mode() {
     use tributary_job::family::{Cnn, ImageShape, ModelSpec};
@@ -215,7 +216,8 @@ fn images_are_learned_in_every_mode() {
     ];
     for (job, min_quality) in jobs_to_run(jobs) {
         let dir = tempfile::tempdir().unwrap();
-        // Baselines are trained only under `cargo xtask test --all`. The tests below also cover libtorch baselines.
+        // Baselines are trained only under `cargo xtask test --all`. The tests below cover baselines of neural networks
+        // even without `--all`.
         let summary =
             run(dir.path(), &job, (TrainerKind::Auto, is_full_test_run()), images).unwrap();
         let case = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());

@@ -21,7 +21,7 @@ use tributary_training::Rows;
 const HOLDOUT: f64 = 0.4;
 
 /// Loads a scenario and reduces it to a small corpus and six training rounds, with an evaluation after every second
-/// round.
+/// training round.
 fn scenario(name: &str) -> Scenario {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios").join(name);
     let mut scenario = Scenario::load(&file).unwrap();
@@ -61,7 +61,7 @@ fn run(scenario: &Scenario, out: &Path, mut visit: impl FnMut(&ModelState)) -> R
     .unwrap()
 }
 
-/// Without noise, an evaluation equals a direct measurement on every agency's held-out windows.
+/// Without noise, an evaluation equals a direct measurement on the held-out windows of all agencies together.
 #[test]
 fn causal_evaluation_matches_a_direct_measurement() {
     assert_evaluation_matches_direct_measurement("babble.toml");

@@ -199,7 +199,7 @@ fn evidence_confirms_a_release_and_exposes_a_false_lineage() {
     let fingerprint = released.aggregator.verifying_key().fingerprint();
     let (findings, text) = verdict(&dir, Some(&fingerprint), Some(released.results.path()));
     assert!(findings.is_empty(), "{findings:?}");
-    // The job forbids naming its agencies, so the output only counts them.
+    // The job forbids naming its agencies, so the output gives only their number.
     for part in ["recomputed", "5 agencies", "41 of 41 rounds", "general research use"] {
         assert!(text.contains(part), "{part}: {text}");
     }
@@ -217,8 +217,8 @@ fn evidence_confirms_a_release_and_exposes_a_false_lineage() {
         matches!(&findings[..], [_, finding] if finding.contains(".hides_agencies")),
         "{findings:?}"
     );
-    // A withdrawal that the evidence does not mention is accepted, because it may have happened after the evidence was
-    // exported.
+    // The lineage may state a dataset's withdrawal that the evidence does not mention, because the withdrawal may have
+    // happened after the evidence was exported.
     released.write(|lineage| lineage.datasets[0].withdrawn = Some("2026-12-05".into()));
     let (findings, text) = verdict(&dir, None, Some(run.root()));
     assert!(findings.is_empty() && text.contains("withdrawn on 2026-12-05\n"), "{findings:?}");
@@ -278,8 +278,8 @@ fn job_log_without_certificates_does_not_prove_a_release() {
     }
 }
 
-/// A release omits a withdrawal if the release is older than the withdrawal, or if the aggregator conceals the
-/// withdrawal.
+/// A release omits an agency's withdrawal of its dataset if the release is older than the withdrawal, or if the
+/// aggregator conceals the withdrawal.
 #[test]
 fn release_that_omits_a_withdrawal_is_reported() {
     let released = ToyRelease::new();
@@ -325,7 +325,7 @@ fn release_verification_shows_the_fairness_verdict_and_waiver() {
 
 /// The verification of a run also checks the model card in its results folder, even without a signed release.
 #[test]
-fn card_terms_must_match_the_source_statements() {
+fn terms_of_use_in_the_model_card_must_match_the_source_statements() {
     let released = ToyRelease::new();
     let results = released.results.path();
     for name in ["model-card.json", "model-card.md"] {

@@ -171,7 +171,7 @@ fn a_statement_that_leaves_evaluations_out_is_refused() {
     };
     let mut forged = PrivacyStatement::for_job(&understated_privacy, about).unwrap();
     let error = verified_with(name, |_| serde_json::to_string(&forged).unwrap()).unwrap_err();
-    assert!(error.contains("does not say whether, or how, the run was simulated"), "{error}");
+    assert!(error.contains("differs from the evidence on whether, or how, the run"), "{error}");
     forged = forged.simulated(statement.simulation.unwrap());
     forged.verify().unwrap();
     let forged_epsilon = forged.claims.as_ref().unwrap().epsilon;

@@ -48,7 +48,7 @@ fn try_run(
 ) -> Result<Summary, SimulationError> {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy.toml");
     let mut scenario = Scenario::load(&file).unwrap();
-    // Use the full protocol, because most of these tests check round certificates.
+    // Run the full secure aggregation protocol, because most of these tests check round certificates.
     scenario.conditions.protocol = Protocol::Full;
     change(&mut scenario);
     let data = scenario.data(out).unwrap();
@@ -139,7 +139,7 @@ fn unmasked_protocol_gives_a_bit_identical_model() {
     assert_eq!((unmasked.survivors, unmasked.dropped), (masked.survivors, masked.dropped));
     let reported = verify(dir.path(), None).unwrap().to_string();
     assert!(reported.contains("NOT CERTIFIED: vectors were added without masking"), "{reported}");
-    // Only a simulation that is marked as unmasked may have uncertified sums.
+    // Only a simulation whose job log says that it ran without masks may have uncertified sums.
     edit(&dir.path().join("run/rounds.jsonl"), |text| text.replacen("unmasked", "epoch", 1));
     assert!(refusal(dir.path()).contains("rounds.jsonl"));
 }
@@ -174,7 +174,7 @@ fn the_federation_learns_with_privacy() {
         "{}",
         summary.pooled_quality().unwrap()
     );
-    // The stated epsilon covers all reserved attempts, although the job log shows fewer.
+    // The summary's epsilon covers all attempts that the plan reserves, although the job log shows that fewer ran.
     let (spent, planned) = (summary.epsilon.unwrap(), summary.planned_epsilon.unwrap());
     assert!(spent == planned && planned <= 2.0, "{spent} {planned}");
     assert!(*summary.epsilon_by_round.last().unwrap() < planned);
@@ -289,7 +289,7 @@ fn card_of_an_unmasked_run_without_noise_omits_min_survivors() {
         "{card}"
     );
     verify(dir.path(), None).unwrap();
-    // The privacy statement also claims no noise or masking that was not used.
+    // The privacy statement says that this run used neither noise nor masking.
     let statement = |folder: &Path| {
         let statement = std::fs::read_to_string(folder.join("privacy-statement.json")).unwrap();
         let words =
@@ -367,8 +367,8 @@ fn scaffold_survives_dropouts_and_verifies() {
     assert!(quality > best - 0.05, "{quality} against {best}");
 }
 
-/// Every agency personalises its last layer, including one that crashes and restarts. The sums and the released model
-/// contain only the shared parameters.
+/// Every agency, including one whose node crashes and restarts, personalises the last layer. The sums and the released
+/// model contain only the shared parameters.
 #[test]
 fn personalised_layer_stays_at_each_agency() {
     let dir = tempfile::tempdir().unwrap();
@@ -478,7 +478,8 @@ fn every_privacy_mode_runs_and_verifies() {
     assert_eq!(run_in_mode(PrivacyMode::Silo).0.about.unit, tributary_dp::Unit::Silo);
 }
 
-/// Adaptive clipping reduces a clip norm that is far too large, using the noisy counts that the rounds release.
+/// Adaptive clipping reduces a clip norm that is far too large, using the noisy clipping count in each training round's
+/// sum.
 #[test]
 fn adaptive_clipping_finds_its_norm_and_verifies() {
     let dir = tempfile::tempdir().unwrap();
@@ -525,7 +526,7 @@ fn evaluation_round_agrees_with_the_test_table() {
             job.privacy.mode = mode;
             job.privacy.epsilon = (mode == PrivacyMode::Record).then_some(4.0);
             if mode == PrivacyMode::None {
-                // Without noise, a sum is unmasked only if every agency contributes.
+                // Without noise, the aggregator can remove the masks from a sum only if every agency contributes.
                 scenario.conditions.faults.clear();
             }
             job.validate().unwrap();
@@ -574,7 +575,8 @@ fn compact_encoding_trains_as_well_on_fewer_bytes() {
         statement.verify().unwrap();
         let claims = statement.claims.as_ref().unwrap();
         assert!(claims.mechanism.contains("Hadamard"), "{}", claims.mechanism);
-        // Index 2 is `Adversary::Colluders`. Rounding adds 1e-15 to delta for each release.
+        // Index 2 is `Adversary::Colluders`. The compact encoding's rounding adds 1e-15 to delta for each reserved
+        // training attempt.
         let claim = claims.adversaries[2].guarantee.as_ref().unwrap();
         let release = claims.releases.last().unwrap();
         assert_eq!(claim.delta_terms.rounding, f64::from(release.count) * 1e-15);

@@ -68,8 +68,8 @@ impl ResultCache {
         Ok(Self(folder))
     }
 
-    /// Loads cached cells and trains the others, `jobs` at a time. A failed cell does not stop the rest. Returns the
-    /// results in cell order, and an error that summarises any failures.
+    /// Loads cached cells and trains the others, up to `jobs` cells in parallel. A failed cell does not stop the rest.
+    /// Returns the results in cell order, and an error that summarises any failures.
     ///
     /// `cells` holds each cell's name and key. `is_reusable` and `train` receive a cell's index; a cached result that
     /// is not reusable is replaced. `on_cells_done` is called after each finished cell.
@@ -185,7 +185,7 @@ impl ResultCache {
         self.put(name, key, &to_json_bytes(result)?)
     }
 
-    /// Writes a result. Another sweep's result of the same name is first archived under its key.
+    /// Writes a result. An existing result with the same name and another key is first archived under that other key.
     fn put(&self, name: &str, key: &str, text: &[u8]) -> Result<(), SimulationError> {
         let path = self.path(name);
         if let Ok(other) = fs::read(&path)
@@ -210,7 +210,8 @@ impl ResultCache {
             SavedRounds::open(&self.0.join(format!("{name}.{ROUNDS_EXTENSION}")), setup)?;
         let outcome =
             rounds::run_resumable(setup, &mut saved, observe, &mut |_| {}, &mut |_, _| {})?;
-        // Use a unique name, because a cluster task that was presumed lost may still be training the same cell.
+        // Use a unique name, because a compute cluster's task that was presumed lost may still be training the same
+        // cell.
         let folder = tempfile::Builder::new().prefix(name).suffix(".run").tempdir_in(&self.0);
         let folder = folder.map_err(SimulationError::io(&self.0))?;
         let evidence = outcome.evidence.write(folder.path())?;
@@ -232,7 +233,7 @@ impl ResultCache {
         self.0.join(format!("{name}.json"))
     }
 
-    /// Returns the path of a cell's failure marker, which holds its key.
+    /// Returns the path of a cell's failure marker, a file that contains the cell's key.
     fn failure_marker_path(&self, name: &str) -> PathBuf {
         self.0.join(format!("{name}.failed"))
     }

@@ -1,5 +1,6 @@
-//! Limits dependency cycles, because the files of a cycle can only be read, tested and changed together. A submodule
-//! may use its ancestors. Imports and paths are found by text search, so macros may hide some.
+//! Limits dependency cycles, because the files of a cycle can only be read, tested and changed together. A submodule's
+//! imports from its ancestors do not count towards a cycle. Imports and paths are found by text search, so macros may
+//! hide some.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -97,7 +98,7 @@ fn production_code(text: &str) -> String {
     lines.map(|line| line.split("//").next().unwrap_or_default()).collect::<Vec<_>>().join("\n")
 }
 
-/// Returns the paths in `code`, each with whether it is re-exported. `a::{b, c}` counts as two paths.
+/// Returns the Rust paths in `code`, each with whether it is re-exported. `a::{b, c}` counts as two paths.
 fn paths(code: &str) -> Vec<(bool, String)> {
     let mut found = Vec::new();
     let mut rest = String::new();

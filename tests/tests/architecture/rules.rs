@@ -287,7 +287,8 @@ const SIMULATOR: &[&str] = &[
 /// The other crates that may use both agency and aggregator crates.
 const USERS_OF_BOTH_SIDES: &[&str] = &["simulate", "tributary-tests", "tributary-benchmarks"];
 
-/// Each entry is a crate, the only workspace crates that may depend on it directly, and the reason.
+/// Each entry is an external or workspace crate, the only workspace crates that may depend on it directly, and the
+/// reason.
 const RESTRICTED_CRATES: &[(&str, &[&str], &str)] = &[
     ("tch", &["tributary-torch"], "a crate that links libtorch cannot be built without it"),
     ("torch-sys", &["tributary-torch"], "a crate that links libtorch cannot be built without it"),

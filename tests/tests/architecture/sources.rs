@@ -1,13 +1,14 @@
-//! Checks that source files are small and start with a module comment, that all database migrations are listed, and
-//! that only a few folders name the variants of `Operation` (the kinds of differentially private release).
+//! Checks that source files are small and start with a module comment, that all database migrations are listed in their
+//! crate's schema module, and that only code in a few folders refers to the variants of `Operation` (the kinds of
+//! differentially private release).
 
 use std::path::{Path, PathBuf};
 
 /// Maximum number of lines in a source file.
 const MAX_LINES: usize = 800;
 
-/// The folders that may name a variant of `Operation`: one defines the variants and their privacy costs, and the other
-/// computes a node's contribution.
+/// The folders whose code may refer to a variant of `Operation`: one defines the variants and their privacy costs, and
+/// the other computes a node's contribution.
 const RELEASE_KIND_FOLDERS: [&str; 2] =
     ["proto/job/src/release/", "agency-node/engine/src/contribution/"];
 

@@ -16,7 +16,7 @@ use tributary_tests::{Federation, SHORT_TIMEOUT, eventually, python, root, tool}
 
 use crate::identity::helpers::{call_with_identity, person};
 
-/// Time limit for one script, on a machine that is busy with other tests.
+/// Time limit for one script. It is long enough for a machine that is busy with other tests.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The agencies. `visits.py` writes one folder per agency, which contains that agency's table.
@@ -82,7 +82,7 @@ fn the_r_guide_runs_at_real_agencies() {
 struct Clinics {
     federation: Federation,
     identity: PathBuf,
-    /// The directory of the node that waits for approvals, and its data steward's key.
+    /// The data directory of the node that requires approvals, and its data steward's key file.
     steward: Option<(PathBuf, PathBuf)>,
 }
 

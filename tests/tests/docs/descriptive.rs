@@ -8,7 +8,7 @@ use std::fs;
 use super::guide::{chapter, page, run_script, script};
 
 #[test]
-fn the_guide_gives_curves_a_table_and_weighted_figures() {
+fn guide_commands_produce_survival_curves_table_1_and_weighted_estimates() {
     let dir = tempfile::tempdir().unwrap();
     let output = run_script(&script(&page("researchers/survival-and-table1.md")), dir.path());
     for (title, expected) in [

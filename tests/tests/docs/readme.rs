@@ -53,7 +53,7 @@ fn the_python_example_of_the_readme_prints_what_it_shows() {
         println!("skipped: no flights data; `cargo xtask setup` downloads it");
         return;
     }
-    // numpy is the package's only dependency.
+    // numpy is the only required dependency of the Python package `tributary`.
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let Some(python) = python::interpreter_with("numpy", "results.txt", temporary) else { return };
     let text = fs::read_to_string(root.join("README.md")).unwrap();

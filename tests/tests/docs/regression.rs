@@ -7,7 +7,7 @@ use std::fs;
 use super::guide::{chapter, page, run_script, script};
 
 #[test]
-fn the_guide_fits_every_family() {
+fn guide_commands_fit_a_model_of_every_regression_family() {
     let dir = tempfile::tempdir().unwrap();
     let output = run_script(&script(&page("researchers/regression.md")), dir.path());
     for (title, expected) in [

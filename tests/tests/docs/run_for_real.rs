@@ -50,7 +50,7 @@ const PASSPHRASE: &str = "a passphrase for a test";
 struct Terminal {
     child: Child,
     log: PathBuf,
-    /// Bytes of the log that were read already.
+    /// The byte offset in the log at which the last match of `expect` ended.
     seen: usize,
 }
 
@@ -64,7 +64,7 @@ impl Terminal {
         Self { child, log, seen: 0 }
     }
 
-    /// Waits until `words` appear on the terminal, and returns the output that preceded them.
+    /// Waits until `words` appear on the terminal, and returns the output between the previous match and them.
     fn expect(&mut self, words: &str) -> String {
         let shown = eventually(words, SHORT_TIMEOUT, || {
             let log = String::from_utf8_lossy(&fs::read(&self.log).unwrap()).into_owned();

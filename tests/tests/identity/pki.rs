@@ -152,13 +152,13 @@ fn agency_can_use_a_certificate_from_its_own_ca() {
             == Some(TransportError::Revoked { endpoint: endpoint.clone() })
     });
     federation.aggregator.process().wait_for_log("end=Revoked", SHORT_TIMEOUT);
-    // A new certificate from the same authority is accepted, because only the old one was revoked.
+    // A new certificate from the same authority is accepted, because only the old certificate was revoked.
     let log_offset = federation.node("north").process().log_len();
     agency_ca.issue(NODE_URI, &pki.join("good"));
     let next = credentials(&federation.nodes[2], &valid_certificate);
     assert_eq!(try_connect(&federation.aggregator, &next), None);
 
-    // After the whole agency is revoked, it needs a token and a certificate with a new key to rejoin.
+    // After the whole agency is revoked, it needs a token and a certificate with a new TLS key to rejoin.
     let process = federation.node("north").process();
     process.wait_for_more_log(log_offset, "session with the aggregator is open", SHORT_TIMEOUT);
     let log_offset = process.log_len();
@@ -216,7 +216,7 @@ fn invalid_crl_blocks_only_one_of_two_agencies_sharing_a_ca() {
     let checked = federation.aggregator.call(&["check-config"]);
     assert!(checked.stderr.contains("north cannot connect"), "{}", checked.stderr);
     assert!(checked.stderr.contains("must be PEM"), "{}", checked.stderr);
-    // The systemd unit runs `check-config` before each start, so it must succeed despite the warning.
+    // The systemd unit runs `check-config` before each start, so that command must succeed despite the warning.
     checked.ok();
 
     // The invalid list does not prevent the service from starting for the other agencies.

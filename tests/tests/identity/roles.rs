@@ -83,8 +83,8 @@ fn remote_client_runs_a_job_from_submission_to_evidence() {
         "an agency",
     ]);
 
-    // A researcher can hold or cancel only their own jobs. An operator can cancel any job, or move it to the front of
-    // the queue. These jobs stay queued, because west is not enrolled.
+    // A researcher can put on hold or cancel only their own jobs. An operator can cancel any job, or move it to the
+    // front of the queue. These jobs stay queued, because west is not enrolled.
     std::fs::write(file, Job::new(["north", "east", "west"], 3).to_toml()).unwrap();
     let first = call_with_identity(&ada, &["job", "submit", file]).last_line();
     let second = call_with_identity(&ada, &["job", "submit", file]).last_line();
@@ -133,7 +133,7 @@ fn remote_client_runs_a_job_from_submission_to_evidence() {
     call_with_identity(&olga, &["node", "revoke", "west"]).ok();
     let list = call_with_identity(&carl, &["agency", "list"]).ok();
     assert!(list.lines().any(|l| l.starts_with("west") && l.contains("revoked")), "{list}");
-    // An operator cannot create operators, and loses access when the role is revoked.
+    // An operator cannot create operators through the remote client, and loses access when the role is revoked.
     let role = ["role", "token", "--role", "operator", "--name", "eve"];
     call_with_identity(&olga, &role).refused(&["own machine", "aggregator role token"]);
     let token = call_with_identity(&olga, &["role", "token", "--role", "auditor", "--name", "eve"]);

@@ -95,8 +95,8 @@ fn whole_cohort_attempt_narrows_a_count_interval_at_equal_cost() {
 
 #[test]
 fn a_default_job_has_at_least_15_percent_less_noise_at_the_same_epsilon() {
-    // Trees are the default. The neural network saves less, because ten spare attempts are a smaller share of its 350
-    // rounds.
+    // Trees are the default. The noise reduction is smaller for the neural network, because ten spare attempts are a
+    // smaller share of its 350 rounds.
     let (trees, network) = ("family = 'trees'", "family = 'mlp'\nhidden = [16]");
     for (model, agencies, min_saving) in [(trees, 5, 0.17), (trees, 10, 0.15), (network, 5, 0.14)] {
         let [adaptive, in_advance] = plans(&format!("{TRAINING}{model}"), agencies);

@@ -50,7 +50,7 @@ fn files_of_sas_stata_and_spss_are_converted_as_pyreadstat_reads_them() {
 }
 
 #[test]
-fn the_estimators_follow_scikit_learn() {
+fn estimators_conform_to_the_scikit_learn_api() {
     run_python_tests(&["test_estimators.py"], INTEROP);
 }
 

@@ -1,6 +1,6 @@
 //! Tests statistical analyses with real daemons. Every round is charged to the privacy budget, the result agrees with
-//! that on local files, and `verify` recomputes it. Results without noise and per-agency regression terms need each
-//! agency's consent.
+//! that of a simulation on local files, and `verify` recomputes the result. Results without noise and per-agency
+//! regression terms must be allowed by each agency's policy.
 
 #![allow(clippy::unwrap_used)]
 
@@ -59,7 +59,8 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
         }
     });
 
-    // No budget is spent on a formula that does not match the dataset cards, or on an analysis without consent.
+    // No budget is spent on a formula that does not match the dataset cards, or on an analysis that the agencies'
+    // policies do not allow.
     federation
         .aggregator
         .call(&["regress", "x1 ~ kinds", "toy"])
@@ -113,7 +114,7 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     ];
     let exact = estimates_and_errors(&call(simulate().args(local).arg(&data)).ok());
     let noisy = estimates_and_errors(&result);
-    // The last two terms are swapped, because the dataset card lists green before blue.
+    // The two results list their last two terms in opposite order, because the dataset card lists green before blue.
     for ((estimate, error), (truth, _)) in noisy.iter().zip([exact[0], exact[2], exact[1]]) {
         assert!((estimate - truth).abs() < 6.0 * error, "{noisy:?} against {exact:?}");
     }

@@ -83,7 +83,7 @@ fn a_job_file_is_checked_when_it_is_submitted() {
         submit_edited("epsilon = 1.0", &format!("epsilon = {epsilon}"))
             .refused(&["job.toml", "privacy", "epsilon", rule]);
     }
-    // This epsilon is positive, but no noise level achieves it.
+    // This epsilon is positive, but below the smallest target that noise calibration accepts.
     submit_edited("epsilon = 1.0", "epsilon = 1e-9").refused(&[
         "the job cannot run",
         "privacy",

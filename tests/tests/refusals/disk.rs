@@ -53,7 +53,8 @@ fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
         !log.contains("backup"),
         "a full disk must not lead to advice to restore a backup: {log}"
     );
-    // Every status source reports the same cause, and no agency is blamed.
+    // `/readyz`, `/metrics`, the `status` command and the job's status all report the storage failure, and no agency is
+    // blamed.
     let (status, page) = crate::observe::get(metrics_address, "/readyz");
     assert!(status.contains("503") && page.contains("disk is full"), "{status} {page}");
     let (_, page) = crate::observe::get(metrics_address, "/metrics");
@@ -68,7 +69,7 @@ fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
     disk.free_space();
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 3);
-    // The service can be stopped while it waits, and reports why it did not shut down cleanly.
+    // The aggregator can be stopped while it waits for disk space, and then exits with an error status.
     disk.fill();
     wait_for_pause(&mut federation.aggregator, 2);
     assert_eq!(federation.aggregator.terminate(), Some(1));

@@ -72,7 +72,7 @@ fn stalled_handshakes_are_closed_and_do_not_block_a_job() {
 
 #[test]
 fn random_bytes_on_the_port_do_not_disturb_a_job() {
-    // A round needs all three agencies, so a disturbance of any one is visible.
+    // A round needs all three agencies, so the job cannot finish if any one of them is cut off.
     let federation = Federation::start(&AGENCIES[..3]);
     let address = federation.aggregator.address();
     let job = federation.aggregator.submit(&federation.job(20));

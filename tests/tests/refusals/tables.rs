@@ -1,5 +1,5 @@
-//! Tests of invalid tables. Errors are reported locally, where the operator can fix them, and never reveal a value to
-//! other parties.
+//! Tests of invalid tables. Errors are reported at the table's own node, whose operator can fix them, and never reveal
+//! a cell's value to other parties.
 
 use std::fs;
 
@@ -110,7 +110,7 @@ fn try_add_dataset(node: &Node, table: &str) -> Outcome {
     node.call(&["dataset", "add", "--name", "more", "--path", path.to_str().unwrap()])
 }
 
-/// Returns a valid table in which line `number`, counted from 1, is replaced.
+/// Returns an otherwise valid table in which line `number`, counted from 1, is replaced by `line`.
 fn table_with_line(number: usize, line: &str) -> String {
     replace_line(&table(1, 60), number, line)
 }

@@ -1,6 +1,6 @@
-//! Tests of restoring backups. A restored aggregator resumes its job if nothing was lost, and waits for the newest
-//! state if the agencies are ahead. A node is restored with or without its newest budget ledger. No differentially
-//! private release is ever repeated.
+//! Tests of restoring backups. A restored aggregator resumes its job if nothing was lost, and waits for an operator to
+//! restore the newest database if the agencies are at a later round. A node is restored with or without its newest
+//! budget ledger. No differentially private release is ever repeated.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -238,8 +238,8 @@ fn node_detects_its_rollback_from_the_certificate_and_releases_nothing() {
         s["survivors_last"].as_array().unwrap().len() == 5 && s["round"].as_u64() > Some(round + 3)
     };
     federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, has_rejoined);
-    // Stop while this agency is a survivor of the newest round. Shut down cleanly, because a killed aggregator might
-    // not have stored the head of the agency's budget ledger.
+    // Stop the aggregator while `isle` is a survivor of the newest round. Shut down cleanly, because a killed
+    // aggregator might not have stored the head of the agency's budget ledger.
     federation.aggregator.terminate();
     assert_eq!(federation.aggregator.status(&job)["survivors_last"].as_array().unwrap().len(), 5);
     federation.node("isle").kill();
@@ -263,7 +263,7 @@ fn node_detects_its_rollback_from_the_certificate_and_releases_nothing() {
     assert_eq!(
         federation.node("isle").charges(),
         charges_before,
-        "the rolled-back node made a release"
+        "the rolled-back node charged a further attempt"
     );
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_over(&job);

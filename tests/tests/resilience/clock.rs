@@ -56,7 +56,7 @@ fn clock_jumps_lose_no_round_and_keep_log_timestamps_monotonic() {
     };
     set_clock_offset("+0");
     let offset_file = offset_file.to_str().unwrap();
-    // The aggregator and one node use the same shifted clock, and the others use the real one.
+    // The aggregator and one node use the same shifted clock, and the other nodes use the real clock.
     assert_eq!(federation.aggregator.terminate(), Some(0));
     federation.aggregator.serve_with(&variables(library, offset_file));
     for node in &mut federation.nodes {

@@ -112,7 +112,7 @@ fn jobs_are_spread_handed_over_and_taken_from_a_process_that_is_frozen() {
         &["2 processes", &names[0], &names[1], "6 agencies connected"],
     );
 
-    // A job that shares agencies with both jobs takes turns with them, in one process.
+    // A job that shares agencies with both jobs takes turns with them, and one process then owns all three jobs.
     let overlapping_job = cluster.submit(&AGENCIES[1..5], 1);
     cluster.wait_for_progress(&overlapping_job);
     cluster.wait_for_progress(&second_job);
@@ -135,7 +135,8 @@ fn jobs_are_spread_handed_over_and_taken_from_a_process_that_is_frozen() {
     // The export also verifies each node's budget ledger.
     cluster.federation.nodes.iter().for_each(|node| drop(node.export_budget_ledger().unwrap()));
 
-    // A process that lacks the cluster's release key refuses to start, and the error names the missing file.
+    // A process that lacks the cluster's key for signing model releases refuses to start, and the error names the
+    // missing file.
     let third_process = &cluster.federation.aggregator;
     fs::remove_file(third_process.dir().join("release-key.pem")).unwrap();
     call(&mut third_process.command(&["serve"]))

@@ -53,14 +53,14 @@ fn older_node_copy_stays_offline_until_it_absorbs_the_newer_ledger() {
     let charge_count = |node: &Node| node.charges().len();
     // The copy's ledger has the charges of both jobs, and the original's only those of the first.
     assert_eq!(charge_count(&copy), 2 * charge_count(federation.node("isle")));
-    // The old node's spending can be imported. Here the copy already has all of it.
+    // The copy can import the original node's spending. Here the copy already has all of it.
     copy.terminate();
     let file = moved.join("old.jsonl");
     fs::write(&file, federation.node("isle").call(&["budget", "export"]).ok()).unwrap();
     let stdout = copy.call(&["budget", "absorb", file.to_str().unwrap()]).ok();
     assert!(stdout.contains("all charges of that ledger are already counted here"), "{stdout}");
 
-    // After the newer copy stops, the older one does not take over, even after a restart.
+    // After the copy stops, the original node does not take over, even if it is restarted.
     let isle = federation.node("isle");
     isle.process().wait_for_log(STOPPED_RECONNECTING, SHORT_TIMEOUT);
     isle.terminate();

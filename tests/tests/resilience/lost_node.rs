@@ -1,4 +1,5 @@
-//! Tests that killing and restarting a node or the aggregator loses no round and charges no privacy budget twice.
+//! Tests that killing and restarting a node or the aggregator loses no certified round and charges no privacy budget
+//! twice.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -84,7 +85,7 @@ fn round_interrupted_by_a_crash_leaves_the_model_unchanged_and_is_charged_once()
     let mut federation = Federation::start(&AGENCIES[..3]);
     let job = federation.aggregator.submit(&federation.job(MANY_ROUNDS));
     federation.aggregator.wait_for_round(&job, 3);
-    // A suspended node stalls the job in the middle of an attempt.
+    // A node whose process is frozen stalls the job in the middle of an attempt.
     federation.node("south").process().freeze();
     let round = stalled_at(&federation, &job) as u32;
     federation.aggregator.kill();
@@ -107,7 +108,7 @@ fn round_interrupted_by_a_crash_leaves_the_model_unchanged_and_is_charged_once()
 }
 
 #[test]
-fn a_node_that_missed_the_end_is_free_for_the_next_job() {
+fn node_that_was_down_when_a_job_ended_takes_part_in_the_next_job() {
     let mut federation = Federation::start(&AGENCIES);
     let first = federation.aggregator.submit(&federation.job(15));
     federation.aggregator.wait_for_round(&first, 2);

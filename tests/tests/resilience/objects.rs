@@ -164,7 +164,8 @@ fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
 
     // Once the rounds' sums are restored, the commands that `store check` suggests rebuild the model.
     let mut folders = fs::read_dir(aggregator.dir().join("objects")).unwrap();
-    // Find the state's object folder. The other folder, `probe`, is used only to test access to the store.
+    // Find the folder that holds this aggregator's objects. The other folder, `probe`, is used only to test access to
+    // the store.
     let folder = folders.find(|e| e.as_ref().unwrap().file_name() != "probe");
     let folder = folder.unwrap().unwrap().path();
     for sum in fs::read_dir(root.join(format!("earlier/{intact}/sums"))).unwrap() {
@@ -278,7 +279,8 @@ fn a_process_whose_settings_differ_from_its_cluster_is_refused() {
     try_with("/right", "/wrong", "serve").refused(&["does not belong to this state"]);
     let expected_words = ["timeouts.step_seconds", "stop all processes"];
     try_with("= 30", "= 31", "check-config").refused(&expected_words);
-    // This is slow: `serve` first waits for the other process's lease to expire, in case that process was killed.
+    // The next check is slow: `serve` first waits for the other process's lease to expire, in case that process was
+    // killed.
     if std::env::var_os("TRIBUTARY_ALL").is_some() {
         try_with("= 30", "= 31", "serve").refused(&expected_words);
     }

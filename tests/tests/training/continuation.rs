@@ -80,7 +80,7 @@ fn new_job_continues_from_the_model_of_a_cancelled_job() {
         .unwrap();
     verify(&run).refused(&["NOT VERIFIED", KEY_FROM_JOB]);
 
-    // The evidence of both jobs proves the model's origin.
+    // Verifying the model's whole lineage takes the evidence of the two jobs together.
     let release = federation.root().join("release");
     let out = release.to_str().unwrap();
     aggregator.call(&["model", "release", &next, "--out", out]).ok();

@@ -1,5 +1,5 @@
 //! Runs a shortened `cargo xtask demo`: five airlines as agencies, the reference trainer, and one node that is killed
-//! and restarted. It needs the prepared flights data and is skipped without it.
+//! and restarted. The test is skipped unless the flights data have been prepared.
 //!
 //! The test checks that the demo succeeds, that all result files are complete, and that no process is left running.
 //! Only the full demo checks model quality.

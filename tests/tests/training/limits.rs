@@ -53,7 +53,8 @@ fn drafted_job_fits_published_limits_and_all_violations_are_listed() {
     set_policy("publish_limits = true\npublish_budget = true\n");
     let card = federation.root().join("card.toml");
     federation.nodes.iter().for_each(|node| publish(node, &card, &format!("{CARD}{TARGET}")));
-    // Wait until all three agencies have published. `share` is the fraction of a privacy budget that remains.
+    // Wait until all three agencies have published their dataset cards and remaining budgets. `share` is the fraction
+    // of a privacy budget that remains.
     wait_for("catalogue search --json", &|json| {
         ["\"signature\": \"", "\"share\": 1.0"].iter().all(|part| json.matches(part).count() == 3)
     });
@@ -78,7 +79,7 @@ fn drafted_job_fits_published_limits_and_all_violations_are_listed() {
     federation.aggregator.wait_until_done(&job);
     wait_for("notifications list", &|text| text.contains(&format!("{job} is done")));
     wait_for("catalogue search --json", &|json| json.matches("\"share\": 0.").count() == 3);
-    // The study's remaining budget fits only a smaller job.
+    // The study's remaining budget fits only a job with a smaller epsilon.
     with_file("job submit", &draft).refused(&["its earlier jobs plus this job cost"]);
     let second = run(&format!("job new toy --target y --study {study}")).ok();
     federation.aggregator.wait_until_done(&with_file("job submit", &second).last_line());

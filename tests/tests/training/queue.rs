@@ -1,4 +1,4 @@
-//! Tests of the job queue as an operator sees it: service status, missing agencies and job order.
+//! Tests of the job queue as an operator sees it: service status, agencies that are not connected, and job order.
 
 #![allow(clippy::unwrap_used)]
 
@@ -45,7 +45,7 @@ fn status_distinguishes_the_service_from_another_program_on_its_port() {
         .refused(&["0 hours", "--valid-hours"]);
 }
 
-/// Names of the jobs in the order in which they began.
+/// Returns the identifiers of the jobs in the order in which they started running.
 fn started_jobs(aggregator: &Aggregator) -> Vec<String> {
     let audit_log = aggregator.call(&["audit", "export"]).ok();
     let entries = audit_log.lines().map(|line| serde_json::from_str::<Entry>(line).unwrap());

@@ -13,10 +13,11 @@ use tributary_tests::{binaries, eventually, memory, processor_time};
 const JOBS: usize = 10;
 const AGENCIES: usize = 10;
 
-/// Round-trip time between a node and the aggregator. It keeps the nodes mostly idle, as they are on separate machines.
+/// Round-trip time between a node and the aggregator. It keeps the nodes mostly idle, as they would be if they ran on
+/// separate machines.
 const ROUND_TRIP: Duration = Duration::from_millis(200);
 
-/// Duration of the measurement, during which the status is not polled.
+/// Duration of the measurement for each number of jobs, during which the aggregator's status is not polled.
 const MEASUREMENT_TIME: Duration = Duration::from_secs(15);
 
 #[test]

@@ -17,7 +17,7 @@ use tributary_tests::{python, tool};
 
 use super::walk::BrowserDriver;
 
-/// Timeout for the whole scenario on a busy machine.
+/// Timeout for one run of `sign_in.py` or of `npm ci`, long enough for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The lock file that lists the installed packages.

@@ -16,7 +16,7 @@ use tributary_tests::python;
 /// The modules that the scripts import, one per required package.
 const MODULES: &str = "axe_playwright_python, playwright";
 
-/// Environment variable that names a browser which is not on the PATH or not in [`BROWSERS`].
+/// Environment variable with the path of the browser to use. If it is unset, the PATH is searched for [`BROWSERS`].
 const BROWSER: &str = "TRIBUTARY_CHROMIUM";
 
 /// Executable names of Chromium.
@@ -26,7 +26,7 @@ const BROWSERS: [&str; 4] =
 /// Environment variable that names the folder for the guides' screenshots, relative to the repository.
 const PICTURES: &str = "TRIBUTARY_PICTURES";
 
-/// Timeout for one script, on a machine that is busy with other tests.
+/// Timeout for one script. It is long enough for a machine that is busy with other tests.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Chromium, and a Python that can drive it.

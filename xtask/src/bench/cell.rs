@@ -36,7 +36,7 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// Creates a cell with no required output.
+    /// Creates a cell that does not yet require any particular output line.
     pub fn new(name: impl Into<String>, program: Program, arguments: impl Into<String>) -> Self {
         Self { name: name.into(), program, arguments: arguments.into(), required_lines: Vec::new() }
     }

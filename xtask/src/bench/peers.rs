@@ -19,9 +19,9 @@ pub struct Peer {
     name: &'static str,
     /// Folder of the virtual environment, inside the results folder.
     venv: &'static str,
-    /// Folder of its scripts, below `benchmarks`.
+    /// Folder of the scripts that measure this system, below `benchmarks`.
     folder: &'static str,
-    /// File of its requirements, beside the scripts.
+    /// The system's pip requirements file, beside the scripts.
     requirements: &'static str,
     /// Python code that succeeds if the requirements are installed.
     probe: &'static str,

@@ -94,8 +94,8 @@ impl Federation {
         self.objects.as_ref().map_or("database", ObjectStore::kind)
     }
 
-    /// Starts an object store outage of the given length. Returns false if there is no store or an outage is already in
-    /// progress.
+    /// Starts an object store outage of the given length. Returns false if there is no object store or an outage is
+    /// already in progress.
     pub fn begin_outage(&mut self, outage: Outage, length: Duration) -> Result<bool> {
         let Some(objects) = self.objects.as_ref().filter(|_| self.outage_ends.is_none()) else {
             return Ok(false);
@@ -135,7 +135,8 @@ impl Federation {
         Ok(killed)
     }
 
-    /// Restarts processes and ends the outage if their time has come, or unconditionally with `all`.
+    /// Restarts processes and ends the object store outage if their scheduled time has passed, or regardless of that
+    /// time if `all` is true.
     pub fn revive(&mut self, all: bool) -> Result<()> {
         let now = Instant::now();
         if self.outage_ends.take_if(|ends| all || *ends <= now).is_some() {

@@ -72,7 +72,8 @@ impl BudgetLedger {
         self.charges.iter().filter(|(j, ..)| j == job).count() as u64
     }
 
-    /// Returns descriptions of a job's overcharges and undercharges.
+    /// Returns descriptions of a job's overcharges (duplicate or impossible charges) and undercharges (missing
+    /// charges).
     pub fn check(&self, agency: &str, job: &str, rounds: &[Round]) -> (Vec<String>, Vec<String>) {
         let (mut overcharges, mut undercharges) = (Vec::new(), Vec::new());
         let mut count: BTreeMap<(u32, u16), u32> = BTreeMap::new();
@@ -143,7 +144,8 @@ mod tests {
         // One failed attempt, the two certified ones, and one that may still be running.
         let good = vec![charge(0, 0), charge(0, 1), charge(1, 0), sent, charge(2, 0)];
         assert_eq!(check(&good), (0, 0));
-        // Invalid charges: a duplicate, one after the round was certified, and one for a round that was never reached.
+        // Invalid charges: a duplicate, one for an attempt after the round's certified attempt, and one for a round
+        // that was never reached.
         for wrong in [charge(0, 1), charge(1, 1), charge(3, 0)] {
             assert_eq!(check(&[good.clone(), vec![wrong]].concat()), (1, 0));
         }

@@ -1,9 +1,9 @@
 //! `cargo xtask chaos`: repeatedly kills the processes of a real federation, and checks that no round is lost, no
 //! differentially private release is repeated and no privacy budget is charged wrongly.
 //!
-//! Two jobs overlap at the same agencies. At seeded random times, one or all processes get SIGKILL and are restarted,
-//! and a cluster's object store fails. Afterwards the evidence and every budget ledger are audited through the
-//! programs' command-line interfaces, without calling their library code.
+//! Two jobs run concurrently at the same agencies. At seeded random times, one or all processes get SIGKILL and are
+//! restarted, and a cluster's object store fails. Afterwards the evidence and every budget ledger are audited through
+//! the programs' command-line interfaces, without calling their library code.
 
 mod draw;
 mod federation;

@@ -8,7 +8,7 @@ use serde::Serialize;
 pub struct Summary {
     /// The seed of all random choices.
     pub seed: u64,
-    /// Processes killed.
+    /// Number of times that a process was killed.
     pub kills: u32,
     /// Number of kills that hit the aggregator.
     pub kills_of_the_aggregator: u32,
@@ -20,7 +20,7 @@ pub struct Summary {
     pub takeover_seconds: Vec<f64>,
     /// Where models and sums were kept: `bucket`, `folder` or `database`.
     pub object_store: &'static str,
-    /// Outages of the bucket or the folder.
+    /// Number of injected outages of the object store (the bucket or the folder).
     pub outages: u32,
     /// Number of jobs that ran under fault injection (disturbed jobs).
     pub runs: u32,
@@ -35,8 +35,8 @@ pub struct Summary {
     pub wrong_sums: u32,
     /// Certified rounds that are missing from the job log, and rounds that a failed job did not reach.
     pub lost_rounds: u64,
-    /// Duplicate charges, charges for attempts that cannot have run according to the job log, and reservations that
-    /// were never released.
+    /// Duplicate charges, charges for attempts that cannot have run according to the job log, and budget reservations
+    /// that were never freed.
     pub overcharged: u64,
     /// Vectors that have no charge in their agency's budget ledger, although they are in a certified sum or the ledger
     /// records them as sent.

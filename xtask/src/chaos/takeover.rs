@@ -12,8 +12,8 @@ use crate::support::interrupt;
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(200);
 
-/// Forces a takeover and returns the seconds until the next certified round, or `None` if the job has no owner or has
-/// already ended. With `freeze`, the owner is suspended instead of killed.
+/// Forces a takeover and returns the seconds from stopping the owner to the next certified round, or `None` if the job
+/// has no owner or has already ended. With `freeze`, the owner is suspended instead of killed.
 pub fn force(processes: &mut Federation, job: &str, freeze: bool) -> Result<Option<f64>> {
     // A process that has just been restarted is still registered as the owner of its jobs. Suspending it during
     // start-up would make the start-up fail, so first wait until a round has been certified.
@@ -40,7 +40,7 @@ pub fn force(processes: &mut Federation, job: &str, freeze: bool) -> Result<Opti
     Ok(is_open(before.state).then_some(seconds))
 }
 
-/// Waits for the job's next round or its end; returns its status before and after.
+/// Waits until the job has completed another round or has ended. Returns the job's status before and after the wait.
 fn next_round(processes: &Federation, job: &str, since: Instant) -> Result<(JobStatus, JobStatus)> {
     let before = processes.status(job)?;
     let mut current = before.clone();

@@ -128,7 +128,7 @@ fn select(repo: &Repo, base: Option<&str>) -> Result<Selection> {
     Ok(selection)
 }
 
-/// Installs the programs that tests start. Returns whether the databases are available.
+/// Installs the third-party programs that tests start. Returns whether the databases are available.
 fn install(repo: &Repo, args: &TestArgs) -> bool {
     let has_databases = setup::apt::install_databases();
     setup::apt::install_syslog();

@@ -45,7 +45,7 @@ pub(super) struct Selection {
     /// Crates whose tests all run. The end-to-end crate is never among them: it depends on nearly every crate, and its
     /// tests, which start whole federations, take longer than all other tests together.
     pub(super) crates: BTreeSet<String>,
-    /// Modules of the end-to-end crate that run.
+    /// Modules of the end-to-end crate whose tests are selected.
     pub(super) end_to_end: BTreeSet<String>,
 }
 

@@ -1,4 +1,5 @@
-//! The job of the demo: the file under `simulations/scenarios/demo/`, shortened on request.
+//! The job of the demo: the file under `simulations/scenarios/demo/`, optionally with fewer agencies or another number
+//! of rounds.
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
@@ -11,7 +12,7 @@ const DEFAULT_MIN_SURVIVORS: i64 = 5;
 /// The job as it will be submitted.
 #[derive(Debug)]
 pub struct DemoJob {
-    /// The job file.
+    /// The text of the job file.
     pub text: String,
     /// Agencies in the order of the roster, which starts with the agency that has the most records.
     pub agencies: Vec<String>,
@@ -20,7 +21,7 @@ pub struct DemoJob {
     /// Name of the dataset at every agency.
     pub dataset: String,
     /// The job's `min_survivors`: the minimum number of agencies in a sum that may be unmasked. The protocol may
-    /// require more.
+    /// require more agencies than this.
     pub survivor_floor: i64,
     /// Whether the number of rounds or agencies was changed, in which case the full demo's accuracy and privacy targets
     /// do not apply.

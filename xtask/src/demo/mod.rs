@@ -126,7 +126,7 @@ pub struct DemoContext<'a> {
 }
 
 impl DemoContext<'_> {
-    /// Enrols, trains, stops and reports.
+    /// Enrols the nodes, trains the model, stops the federation's processes and reports the results.
     pub fn run(&self, phases: &mut Phases) -> Result<()> {
         ui::heading("Enrol");
         self.out.write("job.toml", &self.job.text)?;

@@ -111,7 +111,8 @@ fn a_whole_run_enrols_trains_kills_restarts_and_reports() {
     assert_eq!(count("enrolled"), 5, "{notes}");
     assert_eq!(count("dataset flights"), 5, "{notes}");
     assert_eq!(count("pinned"), 5, "{notes}");
-    // Five nodes start six times and shut down cleanly five times, because the node of `dl` is killed and restarted.
+    // The five nodes have six starts and five clean shutdowns in total, because the node of `dl` is killed and
+    // restarted.
     assert_eq!(notes.lines().filter(|line| is_node_event(line, "up")).count(), 6, "{notes}");
     assert_eq!(count("node dl up"), 2, "{notes}");
     assert_eq!(notes.lines().filter(|line| is_node_event(line, "down")).count(), 5, "{notes}");
@@ -128,7 +129,7 @@ fn a_whole_run_enrols_trains_kills_restarts_and_reports() {
 }
 
 #[test]
-fn data_directories_are_kept_on_request_but_no_token() {
+fn keep_option_retains_data_directories_but_not_enrolment_tokens() {
     let mut fixture = DemoFixture::new("");
     fixture.args.keep = true;
     fixture.args.no_kill = true;
@@ -159,7 +160,7 @@ fn a_refused_token_is_reported() {
 }
 
 #[test]
-fn an_unclean_end_is_a_failure() {
+fn demo_fails_if_a_daemon_exits_with_an_error_at_shutdown() {
     let error = DemoFixture::new("unclean end").failure();
     assert!(error.contains("did not exit cleanly"), "{error}");
 }

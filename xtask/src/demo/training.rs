@@ -17,7 +17,7 @@ const POLL: Duration = Duration::from_millis(150);
 /// The job counts as stuck if no round finishes for this long.
 const STALL: Duration = Duration::from_secs(180);
 
-/// Watches until the job is done; returns the crash plan, if it was carried out.
+/// Watches until the job is done; returns the crash plan if its node was both killed and restarted during the job.
 pub fn watch(
     federation: &mut Federation,
     job: &str,

@@ -19,7 +19,7 @@ pub struct Package {
     pub groups: &'static str,
     /// The state directory, which is kept when the package is removed.
     pub state: &'static str,
-    /// Its guide below `docs`.
+    /// The path of the package's guide, relative to `docs`.
     pub guide: &'static str,
     /// The folder below `docs` with the pages that the guide links to.
     pub pages: &'static str,

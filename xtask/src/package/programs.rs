@@ -64,8 +64,8 @@ impl Programs {
     }
 }
 
-/// Returns the build command. It selects the same packages as `python/build`, so that the wheel's build reuses the
-/// artefacts.
+/// Returns the build command. It selects the same Cargo packages as `python/build`, so that the wheel's build reuses
+/// the artefacts.
 fn command(repo: &Repo, profile: Profile, trainer: bool) -> Command {
     let mut args = vec!["build", "--locked", "--bins", "--profile", profile.name()];
     args.extend(["-p", "tributary-node", "-p", "tributary-server", "-p", "simulate"]);
@@ -74,8 +74,8 @@ fn command(repo: &Repo, profile: Profile, trainer: bool) -> Command {
     }
     args.push("--message-format=json-render-diagnostics");
     let mut command = cargo(repo, args);
-    // Only release packages omit this machine's libtorch path. Development packages are not distributed, so they keep
-    // the path, which avoids relinking the trainer.
+    // Only packages built with the release profile omit this machine's libtorch path. Other packages are not
+    // distributed, so they keep the path, which avoids relinking the trainer.
     if profile == Profile::Release {
         command.env(NO_RPATH, "1");
     }

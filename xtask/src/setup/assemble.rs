@@ -69,7 +69,7 @@ pub fn make(home: &Path, partial: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Names and digests of everything that the folder is made from, one per line.
+/// Names and digests of the wheels that the libtorch folder is made from, one per line.
 pub fn stamp() -> String {
     PARTS.iter().map(|(part, _)| format!("{} {}\n", part.sha256, part.requirement())).collect()
 }
@@ -99,7 +99,7 @@ fn try_loading(lib: &Path, scratch: &Path) -> Result<()> {
     )
 }
 
-/// A folder for unfinished work, emptied at the start and removed at the end, whatever happens.
+/// A folder for unfinished work, emptied at the start and removed on drop, whether or not the work succeeded.
 struct Workspace(PathBuf);
 
 impl Workspace {

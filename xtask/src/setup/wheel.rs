@@ -43,7 +43,8 @@ pub fn unpack(wheel: &Path, picks: &[WheelEntry], out: &Path, bar: &ProgressBar)
     let mut total = 0;
     for index in 0..archive.len() {
         let entry = archive.by_index_raw(index).context("damaged archive")?;
-        // `enclosed_name` refuses names that would leave the output folder.
+        // `enclosed_name` returns `None` for a path that would lead outside the output folder, so such an entry is
+        // skipped.
         let Some(name) = entry.enclosed_name().filter(|_| entry.is_file()) else { continue };
         let name = name.to_string_lossy().into_owned();
         for (pick, matched) in picks.iter().zip(&mut matched) {

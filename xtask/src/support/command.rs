@@ -12,9 +12,9 @@ pub use tributary_launcher::command::{describe, log_tail};
 use super::interrupt;
 use super::repo::Repo;
 
-/// Returns a `cargo` command that runs in the repository's root. The caller's `LIBTORCH` is removed, so that the value
-/// in `.cargo/config.toml` applies: a symlink that set-up has pointed at the caller's libtorch folder. A second path to
-/// the same folder would make cargo rebuild everything.
+/// Returns a `cargo` command that runs in the repository's root. The inherited environment variable `LIBTORCH` is
+/// removed, so that the value in `.cargo/config.toml` applies: a symlink that set-up has pointed at the user's libtorch
+/// folder. A second path to the same folder would make cargo rebuild everything.
 pub fn cargo<I, S>(repo: &Repo, args: I) -> Command
 where
     I: IntoIterator<Item = S>,

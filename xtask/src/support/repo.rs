@@ -1,6 +1,6 @@
 //! Paths of the repository, its `.cache` folder and the user's cache.
 //!
-//! Large downloads go to the user's cache, which all clones share; the repository only links to it.
+//! Large downloads go to the user's cache, which all clones share; the repository holds only links to those downloads.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -53,7 +53,7 @@ impl Repo {
         self.root.join("simulations/scenarios/demo/flights-trees.toml")
     }
 
-    /// The project's folder in the user's cache.
+    /// Tributary's folder in the user's cache.
     pub fn cache(&self) -> &Cache {
         &self.cache
     }

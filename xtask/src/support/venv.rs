@@ -24,8 +24,8 @@ pub struct Venv<'a> {
 }
 
 impl Venv<'_> {
-    /// Creates the environment in `folder` unless it is already complete, and returns its interpreter. `run` executes
-    /// each named step.
+    /// Creates the environment in `folder` unless it is already complete, and returns its interpreter. `run` receives
+    /// the name and the command of each installation step, and executes the command.
     pub fn ensure(
         &self,
         folder: &Path,

@@ -71,7 +71,8 @@ impl Columns<'_> {
     }
 
     /// Returns a number scaled by its public bounds, or a category's index in the job's list. Returns NaN if the value
-    /// is missing or unlisted, or the column does not exist.
+    /// is missing or unlisted, or the column does not exist. As an exception, a missing value is 0 in a numeric column
+    /// that needs no standardisation.
     ///
     /// # Panics
     /// If there is no such record.

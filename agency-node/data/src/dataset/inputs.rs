@@ -62,7 +62,7 @@ impl Inputs {
         }
     }
 
-    /// Appends the bytes of a record's inputs.
+    /// Appends a record's inputs to `out` as little-endian bytes, including the zeros of a sparse row.
     ///
     /// # Panics
     /// If there is no such record.
@@ -109,7 +109,7 @@ impl Row<'_> {
         }
     }
 
-    /// Appends the inputs in `range` to the current sparse row, which has `before` columns so far.
+    /// Appends the inputs in `range` to the unfinished last row of `out`, starting at column `before`.
     pub(super) fn write_sparse(self, range: Range<usize>, before: usize, out: &mut SparseRows) {
         match self {
             Self::Dense(dense) => out.extend_dense(before, &dense[range]),

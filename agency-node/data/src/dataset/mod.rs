@@ -92,7 +92,8 @@ impl Dataset {
         self.labels.len()
     }
 
-    /// Returns the maximum number of records, or of token windows for a text dataset. Records beyond it were not read.
+    /// Returns the limit on the number of records (for a text dataset, token windows) with which this dataset was
+    /// loaded. Records beyond the limit were not read.
     pub fn max_records(&self) -> u64 {
         self.max_records
     }
@@ -158,8 +159,9 @@ impl Dataset {
     }
 
     /// Returns the labels of the given records: 1.0 for positive, 0.0 for negative, or the class index; 0.0 if there
-    /// are no labels. A time to an event is positive if the event occurred, and negated (possibly to -0.0) if the
-    /// record is censored. Numbers and counts are in the table's units, clamped to their bounds.
+    /// are no labels. For a time to an event, the label is the follow-up time if the event occurred, and the negated
+    /// time (possibly -0.0) if the record is censored. Numbers and counts are in the table's units, clamped to their
+    /// bounds.
     pub fn labels(&self, rows: &[u32]) -> Vec<f32> {
         rows.iter().map(|row| self.label(*row)).collect()
     }

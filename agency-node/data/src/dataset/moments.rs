@@ -21,8 +21,8 @@ impl Dataset {
     /// summed, the sum is clipped to `clip_norm` in L2 as one vector, and the clipped vectors are
     /// summed. All zeros if the specification names no person column.
     ///
-    /// The plan clips at `sqrt(3 F)`, so a person's vector is never longer than the longest possible vector of a single
-    /// record.
+    /// The plan clips at `sqrt(3 F)`, so the L2 norm of a person's vector never exceeds the largest possible norm of a
+    /// single record's vector.
     ///
     /// # Errors
     /// [`ClipNormError`].

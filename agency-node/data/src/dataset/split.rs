@@ -1,5 +1,5 @@
-//! The train/holdout split of a [`Dataset`]. It is derived from the stored columns, so it needs no extra memory while a
-//! table is read.
+//! The train/holdout split of a [`Dataset`]. It is derived from the columns that are already in memory, so it needs no
+//! extra memory while a table is read.
 
 use std::ops::Range;
 
@@ -13,8 +13,8 @@ use crate::persons::Persons;
 
 impl Dataset {
     /// Returns whether a record is held out for evaluation when the holdout fraction is `share`. The result depends on
-    /// the record's content and the number of identical records before it, or on its person if there is a person
-    /// column. The token windows of a text stay together.
+    /// the record's content and the number of identical records before it, or only on its person identifier if there is
+    /// a person column. The token windows of a text are all on the same side of the split.
     ///
     /// The first call is slower, because it computes the split keys of all records. A split key is the 32-bit hash that
     /// decides whether a record is held out.
@@ -65,8 +65,8 @@ impl Dataset {
         });
     }
 
-    /// Returns a hash of all split keys, which determine the holdout set for any fraction. It is independent of record
-    /// order.
+    /// Returns a hash of all split keys, which determine the holdout set for any fraction. The hash is independent of
+    /// record order.
     ///
     /// The hash must stay private, because anyone who knows it can check a guess of the table's content.
     pub fn split_keys_hash(&self) -> Vec<u8> {
@@ -159,7 +159,7 @@ mod tests {
     }
 
     /// The split must stay stable for nodes that have already trained, so the hashed bytes must match those of earlier
-    /// versions.
+    /// software versions.
     #[test]
     fn split_key_derives_from_label_cells_and_duplicate_index() {
         let data = table(false);

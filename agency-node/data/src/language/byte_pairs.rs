@@ -22,9 +22,10 @@ pub const MIN_VOCABULARY: u32 = 257;
 pub struct BytePairs {
     /// The text of a `tokenizer.json`.
     pub json: String,
-    /// The vocabulary size. It is smaller than requested if no further pair occurs twice in the texts.
+    /// The vocabulary size. It is smaller than requested if no further pair of adjacent tokens occurs at least twice in
+    /// the texts.
     pub vocabulary: u32,
-    /// The number of tokens in the encoded training texts.
+    /// The total length of the encoded training texts, in tokens.
     pub tokens: u64,
 }
 

@@ -90,7 +90,7 @@ impl ConversationEncoder {
 
     /// Writes a conversation's `context + 1` token values to `out`. A conversation that is too long is truncated at the
     /// end. If the messages up to and including the first answer are already too long, the messages before the first
-    /// assistant message are shortened too.
+    /// assistant message are shortened too, unless they take up at most half of the row.
     pub(crate) fn encode(
         &self,
         json: &[u8],
@@ -147,7 +147,8 @@ impl ConversationEncoder {
         Ok(Truncation { cuts_prompt, cuts_answer })
     }
 
-    /// The messages up to the last answer that can begin within the context. `first` is the position of the first answer.
+    /// The messages up to and including the last answer that can begin within the context length. `first` is the
+    /// position of the first answer.
     fn messages_within_context<'a>(
         &self,
         all_messages: &'a [Message],
@@ -170,7 +171,7 @@ impl ConversationEncoder {
         messages
     }
 
-    /// The tokens that precede the assistant's answer to these messages.
+    /// The tokens of these messages, formatted up to the point where the assistant's next answer begins.
     pub(crate) fn encode_prompt(
         &self,
         messages: &[Message],

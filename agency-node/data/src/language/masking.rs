@@ -50,7 +50,7 @@ pub fn fingerprint(record: &[f32]) -> [u8; 32] {
 pub struct MaskedWindow {
     /// The model's input tokens, without padding.
     pub tokens: Vec<u32>,
-    /// The position and original token of each prediction target. Empty if no token may be masked.
+    /// The position and original token of each prediction target. Empty if the window has no maskable token.
     pub targets: Vec<(usize, u32)>,
 }
 

@@ -1,4 +1,4 @@
-//! Encodes prompt and answer pairs. The prompt is input only, and the loss covers the answer.
+//! Encodes prompt and answer pairs. The model receives the prompt as input, but the loss covers only the answer.
 //!
 //! Special tokens are recognised only in the job's template; in a cell, the name of a special token is treated as plain
 //! text. The tokens of a record depend only on that record's row of the table.
@@ -32,7 +32,7 @@ pub(crate) struct AnswerEncoder {
     /// word that follows. Empty if the prompt has no trailing space, or if the tokenizer adds the space itself.
     space: &'static str,
     end_tokens: Vec<u32>,
-    /// Whether an overlong record is shortened in its prompt first, to keep more of its answer. See
+    /// Whether the prompt of an overlong record may be cut to a single token, to keep more of the answer. See
     /// [`TextSpec::prefers_answer`].
     prefers_answer: bool,
 }

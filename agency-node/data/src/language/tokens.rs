@@ -151,8 +151,9 @@ pub(crate) fn windows(tokens: &[u32], context: usize, mut window: impl FnMut(&[f
 
 /// Builds windows for a masked language model: `context` positions followed by the mask token's ID.
 ///
-/// Each token is in exactly one window. The special tokens that the tokenizer puts around a text surround each window.
-/// These special tokens and the separators are input-only and never masked ([`input_only_token`]).
+/// Each token is in exactly one window. The special tokens that the tokenizer puts around a text surround the text in
+/// each window, within its `context` positions. These special tokens and the separators are input-only and never
+/// replaced by the mask token ([`input_only_token`]).
 #[derive(Debug)]
 pub(crate) struct MaskedWindows {
     context: usize,

@@ -10,8 +10,8 @@ pub(crate) struct Truncation {
     pub cuts_answer: bool,
 }
 
-/// Returns the token limit for a prompt in a row of `context + 1` tokens: the space that the answer leaves, but at
-/// least half of the row.
+/// Returns the token limit for a prompt in a sequence of `context + 1` tokens: the space that the answer leaves, but at
+/// least half of the sequence.
 pub(crate) fn max_prompt_tokens(context: usize, answer_tokens: usize) -> usize {
     let row = context + 1;
     row.saturating_sub(answer_tokens.max(1)).max(row / 2)

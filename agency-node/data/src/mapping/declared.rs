@@ -8,8 +8,9 @@ use crate::source::{ColumnType, ColumnTypes, column_key};
 
 impl Mapping {
     /// Returns the name and declared format of each source column that has one, keyed by [`column_key`]. A format in
-    /// the mapping's `[written]` section takes precedence over formats in column rules and expressions. If rules and
-    /// expressions disagree, the returned format is empty, and each rule or expression applies its own format.
+    /// the mapping's `[written]` section takes precedence over formats in column rules and expressions. If any two
+    /// rules or expressions give a column different formats, its returned format is empty, and each rule or expression
+    /// applies its own format.
     pub(crate) fn declared_formats(&self) -> BTreeMap<String, (String, ColumnFormat)> {
         let rule_formats = self.columns.values().flat_map(|rule| rule.declared_formats());
         let filter_formats = self.row_filter.iter().flat_map(|rows| rows.declared_formats());
@@ -39,7 +40,7 @@ impl Mapping {
         ColumnTypes::new(&types)
     }
 
-    /// The stored type of a column of the file.
+    /// The type that was recorded for a source column when the dataset was registered.
     pub(crate) fn column_type(&self, column: &str) -> Option<ColumnType> {
         self.types.get(column)
     }

@@ -92,7 +92,8 @@ fn first_non_digit(text: &[u8]) -> Option<u8> {
 }
 
 /// Returns whether a text could be an integer that is not written as plain digits, such as `-99.0` or `-9.9e1`. This
-/// pre-check rules out most cells; parsing each again would cost a tenth of the time needed to read a large table.
+/// pre-check rules out most cells; parsing every cell a second time would add about a tenth to the time needed to read
+/// a large table.
 fn may_be_integer(text: &[u8]) -> bool {
     match first_non_digit(text) {
         None => false,

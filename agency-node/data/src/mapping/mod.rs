@@ -56,7 +56,7 @@ pub struct Mapping {
     stored_encoding: Option<&'static Encoding>,
     types: ColumnTypes,
     encoding: Option<&'static Encoding>,
-    /// The time zone in which timestamps are interpreted, if one is declared.
+    /// The time zone to which timestamps with a UTC offset are converted, if one is declared.
     zone: Option<Zone>,
     image_shape: Option<Shape>,
     column_formats: BTreeMap<String, ColumnFormat>,
@@ -157,7 +157,8 @@ impl Mapping {
         Ok(mapping)
     }
 
-    /// Returns the options for reading a file. Settings that the mapping omits are inferred from the file name.
+    /// Returns the options for reading a file. If the mapping does not determine the file format, the format is
+    /// inferred from the file name.
     pub fn read_options(&self, path: &Path) -> ReadOptions {
         let from_file_name = ReadOptions::from_path(path);
         let by_layout = self.part.layout.as_ref().map(|_| Format::Fixed);
@@ -196,7 +197,7 @@ impl Mapping {
         self.format.is_some()
     }
 
-    /// Checks that the mapping preserves the job's person identifiers.
+    /// Checks that the mapping keeps distinct values of the job's person column distinct.
     ///
     /// # Errors
     /// If the rule for the person column could give two people the same identifier. They would then be bounded as one
@@ -260,7 +261,8 @@ impl Mapping {
         self.row_filter.is_some()
     }
 
-    /// Returns whether the file's format was detected and stored at registration.
+    /// Returns whether the CSV dialect, the text encoding or a folder's column list was detected and stored at
+    /// registration.
     pub fn has_detected_format(&self) -> bool {
         let DetectedFormat { lines_above, multiline, quoting, encoding, columns, .. } =
             &self.detected;

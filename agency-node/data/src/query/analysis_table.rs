@@ -19,8 +19,8 @@ use crate::error::DataError;
 use crate::persons::PersonKey;
 use crate::source::{Row, Table};
 
-/// Reads the whole table into privacy units. The second result holds only diagnostics (row counts, unparsable numbers
-/// and clamped columns) for the agency's local log; its `sums` is empty.
+/// Reads the whole table and groups its rows by privacy unit. The second result holds only diagnostics (row counts,
+/// unparsable numbers and clamped columns) for the agency's local log; its `sums` is empty.
 ///
 /// # Errors
 /// As [`Table::select`] for the analysis' columns, or if the file cannot be read to its end. Neither error depends on a

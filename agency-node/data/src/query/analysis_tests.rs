@@ -1,5 +1,5 @@
-//! Tests of the rows that an analysis reads: encoding, filtering, and independence of each person's sample from other
-//! persons.
+//! Tests of the rows that an analysis reads: encoding, filtering, and independence of each person's sampled rows from
+//! other persons' rows.
 
 use rand_core::SeedableRng as _;
 use serde_json::json;
@@ -9,7 +9,7 @@ use tributary_job::query::QuerySpec;
 use super::read_analysis_table;
 use crate::source::{CsvDialect, CsvTable};
 
-/// A round program that counts units and rows, and sums the first cell of each row unless it is missing.
+/// A round program that counts units and rows, and sums the first cell of each row unless that cell is missing.
 struct Totals;
 
 impl RoundProgram for Totals {

@@ -55,7 +55,7 @@ enum Cast {
 struct Numbers {
     min: f64,
     max: f64,
-    /// Count of numbers read so far.
+    /// Count of valid numbers read so far, including those out of bounds.
     count: u64,
     /// Count of out-of-bounds numbers read so far.
     out_of_bounds: u64,
@@ -256,7 +256,7 @@ impl Texts {
         if let Some(value) = self.cache.get(text).filter(|_| is_cacheable) {
             return *value;
         }
-        // A listed text is a value even if it looks like a missing-value marker.
+        // A text that the query lists for this column counts as present even if it looks like a missing-value marker.
         let value = match self.listed.find(text) {
             Some(number) => CellValue::Listed(number as usize),
             None if is_missing(text) && !is_invalid => CellValue::Missing,

@@ -1,12 +1,12 @@
 //! Contribution bounding: samples a limited number of rows per person in a single pass.
 //!
-//! Each row gets a rank in each table of sums (a set of aggregates that share a filter), and a person's matching rows
-//! with the lowest ranks are kept. The rank is derived from the person's identifier, the row's ordinal among that
-//! person's rows, and a random key that is drawn anew for each scan of the dataset. When distinct persons are counted,
-//! the row's result cell (the place in the table of sums to which the row is added) replaces the ordinal, so that all
-//! rows in one cell count as one. Without knowledge of the key, ranks are independent of each other and of the rows'
-//! content. Every subset of rows (or cells) of the allowed size is therefore equally likely, regardless of position in
-//! the dataset.
+//! Each row gets a rank in each table of sums (a set of aggregates that share a filter), and among a person's rows that
+//! match the table's filter, those with the lowest ranks are kept. The rank is derived from the person's identifier,
+//! the row's ordinal among that person's rows, and a random key that is drawn anew for each scan of the dataset. When
+//! distinct persons are counted, the row's result cell (the place in the table of sums to which the row is added)
+//! replaces the ordinal, so that all rows in one cell count as one. Without knowledge of the key, ranks are independent
+//! of each other and of the rows' content. Every subset of rows (or cells) of the allowed size is therefore equally
+//! likely, regardless of position in the dataset.
 //!
 //! **Adding a person does not affect any other person.** Neither the key nor a rank depends on other persons' rows,
 //! their number, or a row's position in the dataset. So for every key, not only on average, the sums with and without a
@@ -14,9 +14,10 @@
 //! [`QuerySpec::norm`](tributary_job::query::QuerySpec::norm) relies on this. Privacy does not depend on the key being
 //! secret.
 //!
-//! Because a row may still be replaced, its result cell and summed values are buffered, and added to the sums at the
-//! end. A non-matching row also occupies a buffer slot until a matching row replaces it. If it is never replaced, it
-//! adds zeros. Neither memory nor time therefore reveals how many rows match.
+//! Because a later row of the same person may still replace a sampled row, each sampled row's result cell and summed
+//! values are buffered, and added to the sums at the end. A non-matching row also occupies a buffer slot until a
+//! matching row replaces it. If it is never replaced, it adds zeros. Neither memory nor time therefore reveals how many
+//! rows match.
 
 use std::ops::Range;
 
@@ -45,8 +46,8 @@ pub(super) struct RowSampler {
     tables: Vec<TableSample>,
 }
 
-/// A person's first slot and row count. The slot index is stored as bytes to avoid padding, which matters with millions
-/// of persons.
+/// A person's first buffer slot and the number of their rows read so far, whether sampled or not. The slot index is
+/// stored as bytes to avoid padding, which matters with millions of persons.
 #[derive(Clone, Default)]
 struct PersonState {
     first_slot: [u8; size_of::<usize>()],
@@ -142,7 +143,8 @@ impl RowSampler {
         PersonRow { slots: first..first + new_capacity, seed, row: u64::from(state.rows) }
     }
 
-    /// Offers one of a person's rows to a table's sample.
+    /// Ranks one of a person's rows, and keeps it in the table's sample if its rank is among that person's lowest so
+    /// far.
     pub(super) fn offer(&mut self, person_row: &PersonRow, row_match: RowMatch, row: &[CellValue]) {
         let RowMatch { table, cell, once_per_person, holds } = row_match;
         // Clearing the top bit keeps the rank of every matching row below `UNMATCHED_RANK`.
@@ -202,7 +204,7 @@ impl TableSample {
         };
         let (at, highest) = stored.iter().enumerate().fold((0, 0), highest);
         let replaces = !is_present & (ranked < highest);
-        // Write unconditionally, so that timing does not depend on the outcome.
+        // Write unconditionally, so that timing does not depend on whether the new row replaces the stored one.
         if let Some(stored) = stored.get_mut(at) {
             *stored = if replaces { ranked } else { highest };
         }

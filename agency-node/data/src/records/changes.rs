@@ -29,7 +29,7 @@ pub enum Extent {
     Full,
 }
 
-/// Differences between a table and its stored format, each as a phrase for the operator.
+/// Differences between a table and its stored format, each as a phrase for the node's operator.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct FormatChanges {
     /// Format changes, which are resolved by detecting and storing the format again.
@@ -93,7 +93,7 @@ impl Records {
         FormatChanges { changed, outliers }
     }
 
-    /// Returns the first problem in a Parquet folder, such as an unreadable file, or a column that was stored at
+    /// Returns the first problem in a Parquet folder, such as an unreadable file, or a column whose name was stored at
     /// registration but that most rows no longer have.
     fn changed_folder(&self, options: ReadOptions) -> Option<String> {
         if !self.path.is_dir() {
@@ -187,7 +187,8 @@ fn contradicts(inferred: &ColumnFormat, stored: &ColumnFormat) -> bool {
     dates.is_some_and(|(a, b)| order(a) != order(b)) || marks.is_some_and(|(a, b)| a != b)
 }
 
-/// Renders a column format as the line of a mapping that declares it. `truth = true` reads `t` and `f` as booleans.
+/// Renders a column format as the line of a mapping that declares it. With the mapping line `truth = true`, the cells
+/// `t` and `f` are read as booleans.
 fn describe(format: &ColumnFormat) -> String {
     match (format.decimal, &format.date) {
         (Some(mark), _) => format!("decimal = \"{mark}\""),

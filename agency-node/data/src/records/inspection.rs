@@ -1,4 +1,4 @@
-//! Runs all local checks of a table for a job or query in one pass over the columns that it reads.
+//! Runs all local checks of a table for a job or query in one pass over the columns that the job or query reads.
 //!
 //! The results depend on records and stay at the agency.
 
@@ -22,7 +22,8 @@ pub struct Inspection {
     pub rows: Option<u64>,
     /// The result of [`Records::report`] or [`Records::report_for_query`].
     pub report: Report,
-    /// One message for each numeric or date column whose cells no longer match the stored format.
+    /// One message for each numeric or date column whose cells no longer match the format recorded in the dataset's
+    /// mapping.
     pub changed_columns: Vec<String>,
 }
 
@@ -101,7 +102,7 @@ impl Records {
 
 /// Observations of the rows before the mapping is applied.
 struct Observations {
-    /// Whether the column formats (decimal marks, date patterns) must be inferred from the rows by a survey.
+    /// Whether the column formats (decimal marks, date patterns) must be inferred from the rows by a `ColumnSurvey`.
     needs_survey: bool,
     survey: Option<ColumnSurvey>,
     /// The error for the first defective row.

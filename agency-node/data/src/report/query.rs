@@ -157,7 +157,8 @@ mod tests {
             let mut table = CsvTable::new(text.as_bytes(), b';').unwrap();
             Report::from_query(&mut table, &spec).unwrap().remarks()
         };
-        // `3/4/2020` is invalid because its day and month are ambiguous. `NA` is missing and does not count.
+        // `3/4/2020` is invalid because its day and month are ambiguous. `NA` is a missing value and is left out of the
+        // percentage.
         let found = report("weight;port;day\n3.5;JFK;3/4/2020\n3.5;JFK;2020-03-04\n1;JFK;NA\n");
         assert_eq!(found, ["day: 50 % derived from dates that cannot be read"]);
         assert!(report("weight;port;day\n3.5;JFK;31.1.2020\n3;JFK;\n").is_empty());

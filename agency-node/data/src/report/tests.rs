@@ -1,4 +1,5 @@
-//! Tests the counts for a table with every kind of defect, and that unlisted values are shown only on request.
+//! Tests the counts for a table with every kind of defect, and that cell values that the job or the mapping does not
+//! list are shown only on request.
 
 use tributary_job::spec::{FeatureSpec, GroupSpec, LabelSpec, Transform};
 
@@ -60,7 +61,7 @@ fn report_counts_all_defects_and_keeps_the_first_error() {
 }
 
 #[test]
-fn columns_are_counted_without_a_label_too() {
+fn per_column_counts_are_reported_for_a_job_without_a_label() {
     let spec = DataSpec { label: LabelSpec::next_token(), ..spec() };
     let table = b"who,age,sex,p0,p1\na,10,f,0,1\nb,,m,0,1\n";
     let report = Report::from_table(&mut CsvTable::new(&table[..], b',').unwrap(), &spec).unwrap();
@@ -219,7 +220,7 @@ fn rows_in_no_fairness_group_are_counted_and_reported() {
     assert!(!without_codes.contains("secret") && with_codes.contains("\"secret\""), "{with_codes}");
     let remarks = report.remarks().join("\n");
     assert!(remarks.contains("sex: 1 of 6 rows are in none of the groups"), "{remarks}");
-    // If the column uses different codes, no row falls into a group.
+    // If the column's codes differ from the values that the job lists for its groups, no row falls into a group.
     let table = b"who,age,sex,p0,p1,ill\na,3,f,0,1,1\nb,4,f,0,1,0\n";
     let mut spec = spec;
     spec.features.truncate(1);

@@ -1,8 +1,9 @@
 //! Dictionary-encoded column batches of a few thousand rows. Each row has a code per column, and each code identifies a
 //! cell value in that column's dictionary.
 //!
-//! A cell is delivered once, with the first batch that uses its code. Consumers process the cell on delivery, exactly
-//! as they would when reading row by row, and cache the result by code. Batches are independent of the file format.
+//! A dictionary entry is delivered once, with the first batch that uses its code. Consumers process its cell value on
+//! delivery, exactly as they would when reading row by row, and cache the result by code. Batches are independent of
+//! the file format.
 
 use std::ops::Range;
 

@@ -93,7 +93,7 @@ impl<R: Read> Utf8Reader<R> {
     }
 }
 
-/// Detects UTF-16 without a byte order mark: every other byte of a header in Latin letters is zero.
+/// Detects UTF-16 without a byte order mark: every second byte is zero if the file starts with Latin letters.
 fn detect_utf16(first: &[u8]) -> Option<&'static Encoding> {
     match first {
         [a, 0, b, 0, ..] if *a != 0 && *b != 0 => Some(UTF_16LE),

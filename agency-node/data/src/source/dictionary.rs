@@ -11,9 +11,9 @@ use super::row::Row;
 /// The code of a missing cell.
 pub(crate) const MISSING: u32 = 0;
 
-/// Maximum entries per column when at most `FEW_COLUMNS` columns are read; otherwise the limit is `MAX_BATCH_ROWS`.
-/// There are only two limits because resetting a full dictionary takes measurable time. If the limit varied with the
-/// number of columns, a researcher could vary that number and infer a column's cardinality from the timing.
+/// Maximum entries per column when at most `FEW_COLUMNS` columns are read; otherwise the limit is `MAX_BATCH_ROWS`. The
+/// limit takes only these two values because resetting a full dictionary takes measurable time. If the limit differed
+/// for every number of columns, a researcher could vary that number and infer a column's cardinality from the timing.
 const MAX_ENTRIES: usize = 1 << 16;
 const FEW_COLUMNS: usize = 8;
 
@@ -43,7 +43,7 @@ const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 pub(crate) struct Dictionary {
     /// An open-addressing hash table of codes. [`MISSING`] marks a free slot.
     slots: Vec<u32>,
-    /// A direct lookup table for keys below `2 * max_entries`, which takes one memory access instead of two.
+    /// The codes of keys below `2 * max_entries`, indexed by key. A lookup here takes one memory access instead of two.
     small_integer_codes: Vec<u32>,
     /// The key of each code: a number's bits, a short text, or a long text's end offset in `long_texts` (high half) and
     /// hash (low half).
@@ -312,8 +312,8 @@ mod tests {
             assert!(column.lookup_rows(&by_code, Number::Invalid).eq(expected));
             new_cells.push(column.new_cells.len());
         }
-        // The dictionary is empty at the start of batches 1, 4 and 5, so these also deliver the cell for the code
-        // `MISSING`.
+        // The dictionary is empty at the start of the first, fourth and fifth batches, so these also deliver the cell
+        // for the code `MISSING`.
         assert_eq!(new_cells, [101, 0, MAX_BATCH_ROWS - 100, MAX_BATCH_ROWS + 1, 101, 0]);
     }
 }

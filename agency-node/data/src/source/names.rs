@@ -1,7 +1,7 @@
 //! Column lookup by name.
 //!
 //! An exact match takes precedence. Otherwise a name matches regardless of case and of how accents and spaces are
-//! encoded, provided that only one column does.
+//! encoded, provided that only one column matches in this way.
 
 use std::borrow::Cow;
 use std::collections::HashMap;

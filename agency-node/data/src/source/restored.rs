@@ -2,8 +2,8 @@
 //!
 //! Programs such as pandas change the notation of a whole column because of one cell: `50` becomes `50.0` when a value
 //! is missing. This module reverses the changes that are evident from the cell itself. A cell's restored value depends
-//! only on the cell and the stored type. The module must never consult other rows, because one row could then change
-//! the value of all others, which would break the sensitivity bound.
+//! only on the cell and the column type that was stored at registration. The module must never consult other rows,
+//! because one row could then change the value of all others, which would break the sensitivity bound.
 
 use tributary_value::calendar::{Moment, Pattern};
 use tributary_value::number::{parse_with_decimal_comma, parse_with_decimal_point};
@@ -47,8 +47,8 @@ impl TypeRestoringTable {
     }
 }
 
-/// Parses `50.0` or `50,0` as an integer. Exactly three zeros are rejected, because the point or comma in `50.000` or
-/// `50,000` may be a thousands separator.
+/// Parses `50.0` or `50,0` as an integer. Returns `None` if exactly three zeros follow the mark, because the point or
+/// comma in `50.000` or `50,000` may be a thousands separator.
 pub(super) fn parse_integer_with_zero_fraction(text: &[u8]) -> Option<i64> {
     let text = text.trim_ascii();
     let mark = text.iter().position(|byte| matches!(byte, b'.' | b','))?;

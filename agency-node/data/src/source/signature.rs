@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-/// Bytes at the start of a file that are enough to recognise it.
+/// Number of bytes at the start of a file that are enough to recognise its format.
 pub const SIGNATURE_BYTES: usize = 512;
 
 /// The start of a gzip file (RFC 1952).
@@ -14,7 +14,7 @@ pub(super) const COMPOUND_FILE: &[u8] = b"\xd0\xcf\x11\xe0";
 /// The start of SAS data sets and catalogs. The next byte tells them apart.
 const SAS: &[u8] = b"\0\0\0\0\0\0\0\0\0\0\0\0\xc2\xea\x81";
 
-/// The conversion command that error messages suggest. `simulate` replaces it with its own command.
+/// The conversion command that error messages suggest. `simulate` replaces this text with `simulate convert`.
 pub const CONVERT_COMMAND: &str = "agency-node dataset convert";
 
 /// The message for a Parquet file that is read as text.

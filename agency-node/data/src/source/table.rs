@@ -95,8 +95,8 @@ pub struct Notes {
     pub unmapped: Vec<UnmappedCodes>,
 }
 
-/// Properties of a file's structure that its rows can influence. Registering a dataset stores these properties or asks
-/// the operator to set them, so that they are not detected again at reading time.
+/// Properties of a file's structure whose detection can depend on its data rows. Registering a dataset stores these
+/// properties or asks the operator to set them, so that they are not detected again at reading time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Structure {
     /// How the rows of a CSV file use quotation marks.

@@ -85,7 +85,8 @@ impl Zone {
         self.0.as_ref().map_or(0, |_| self.local_seconds(0).abs().max(SECONDS_PER_DAY))
     }
 
-    /// Converts a timestamp with a UTC offset (in seconds) to this zone. Without an offset or a time, it is unchanged.
+    /// Converts a timestamp with a UTC offset (in seconds) to this zone. A value that lacks the offset, or lacks a time
+    /// of day, is returned unchanged.
     pub(crate) fn to_local(&self, moment: Moment, offset: Option<i32>) -> Moment {
         let (Some(seconds), Some(offset)) = (moment.seconds, offset) else { return moment };
         let instant = moment.days * SECONDS_PER_DAY + i64::from(seconds) - i64::from(offset);
@@ -117,7 +118,8 @@ impl Zone {
         }
     }
 
-    /// Rewrites a timestamp with a UTC offset in this zone's local time. Returns `None` for any other text.
+    /// If `text` is a timestamp with a UTC offset, returns it converted to this zone's local time. Returns `None` for
+    /// any other text.
     pub(crate) fn localised(&self, text: &[u8]) -> Option<String> {
         // Fast path: the length and last bytes rule out nearly all cells. The shortest such timestamp,
         // `20240701T1200Z`, has 14 bytes. It must end with `Z`, `UTC`, `GMT`, a zone name in brackets, or an offset of

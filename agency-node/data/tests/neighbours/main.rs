@@ -1,7 +1,7 @@
 //! Registers and reads pairs of tables that differ by one row, in every file format and with every kind of column.
 //!
-//! The noise is calibrated to one row. So either one table of a pair must be refused, or a query's sums must differ by
-//! at most the sensitivity and the training records by at most one record. This must hold if both tables are
+//! The noise is calibrated to one row. So unless registration refuses at least one table of a pair, a query's sums must
+//! differ by at most the sensitivity and the training records by at most one record. This must hold if both tables are
 //! registered, if the row is added after registration, and if the file has since been re-exported with column `x`
 //! written in another notation. All random choices are seeded.
 
@@ -172,7 +172,7 @@ impl Outcome {
         }
     }
 
-    /// Grows one table row by row, and compares each state with the one before.
+    /// Grows one table row by row, and compares the table's vectors before and after each added row.
     fn grow(&mut self, format: &FileFormat, kind: &Kind, size: usize, random: &mut CaseGenerator) {
         let folder = tempfile::tempdir().unwrap();
         let (path, owner_mapping) =

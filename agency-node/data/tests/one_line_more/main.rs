@@ -22,7 +22,7 @@ use tributary_job::query::{
     Column, Formula, Grid, Key, Moments, Output, QuerySpec, Selection, Tally,
 };
 
-/// Number of tables of each kind.
+/// Number of tables for each tested combination of `Writer` and `has_line_breaks`.
 const TABLES: u64 = 20;
 
 /// Number of trials per table. Each trial inserts one line into the original table.
@@ -234,8 +234,8 @@ fn sums(path: &Path, mapping: &Mapping, spec: &QuerySpec) -> Vec<i64> {
     compute_sums(&mut table, spec, Grid::finest(1 << 60), rng).unwrap().sums
 }
 
-/// Returns the squared distance between two vectors of sums, divided by 16 to undo their scale of 4 grid steps per
-/// unit.
+/// Returns the squared distance between two vectors of sums, divided by 16 to undo their scale of 4 grid steps for a
+/// value of 1.
 fn distance(a: &[i64], b: &[i64]) -> u64 {
     a.iter().zip(b).map(|(a, b)| (a - b).unsigned_abs().pow(2)).sum::<u64>().div_ceil(16)
 }
@@ -339,8 +339,8 @@ fn two_stray_quotes_absorb_no_rows_if_every_text_is_quoted() {
         let others = row("fine", "1").repeat(between);
         fs::write(&path, registered_content.clone() + first + &others + last + &row("ok", "0"))
             .unwrap();
-        // The 40 original rows, the rows between the stray quotes and the final row count. The two malformed lines do
-        // not.
+        // The 40 original rows, the rows between the stray quotes and the final row are counted. The two malformed
+        // lines are not.
         assert_eq!(rows(&path, &mapping), 40 + between as u64 + 1, "{between}");
     }
     // A correctly quoted text whose lines imitate rows counts as one row.

@@ -1,5 +1,5 @@
-//! One-line descriptions of audit events. They include untrusted names and reasons from other parties, so display them
-//! only as plain text.
+//! One-line descriptions of audit events. The descriptions include untrusted names and reasons from other parties, so
+//! display every description only as plain text.
 
 use super::Event;
 use super::event::Job;

@@ -4,7 +4,7 @@
 //! This module defines the events and verifies a log. The daemon's `storage/audit.rs` appends entries and keeps the
 //! head (the log's length and last hash) in a file outside the database. Entries contain public values, the names of
 //! the people who made decisions, and this node's messages to the operator. They never contain a cell value, a table's
-//! exact count, a private key or a passphrase.
+//! exact record count, a private key or a passphrase.
 
 mod descriptions;
 pub mod event;

@@ -47,13 +47,13 @@ fn modified_missing_reordered_and_forged_entries_are_detected() {
     // A log whose entries are all signed with another key is rejected.
     let (forged, _) = signed_log(6, &other_key);
     assert!(verify_log(&forged, &public_key, None).is_err());
-    // A longer log still contains the head.
+    // A log with two further entries still verifies against the head of the first six.
     let (longer, _) = signed_log(8, &key);
     verify_log(&longer, &public_key, Some(&head)).unwrap();
 }
 
 #[test]
-fn events_of_earlier_versions_round_trip_unchanged() {
+fn events_written_by_earlier_software_versions_round_trip_unchanged() {
     let job = serde_json::json!({
         "hash": "ab", "name": "toy", "dataset": "d", "mode": "record", "epsilon": 1.5,
         "delta": 1e-6, "rounds": 3, "agencies": ["a", "b"]

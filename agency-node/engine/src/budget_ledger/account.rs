@@ -25,7 +25,8 @@ pub struct BudgetAccount {
     pub open: BTreeMap<String, Reservation>,
     /// Jobs that have ended. They are never reopened.
     pub closed: BTreeSet<String>,
-    /// Jobs without differential privacy. After the first one, no epsilon bounds the privacy loss of these records.
+    /// Jobs without differential privacy. After the first one, no epsilon bounds the privacy loss of the records in
+    /// this account's datasets.
     pub unprotected: BTreeSet<String>,
     /// Whether the account is treated as fully spent because ledger entries were lost.
     pub written_off: bool,
@@ -37,7 +38,7 @@ pub struct BudgetAccount {
     pub(super) history: Vec<super::year::Charge>,
     /// The charge of each closed job, in Gaussian differential privacy.
     pub(super) gaussian_by_job: BTreeMap<String, f64>,
-    /// Charges of closed jobs, keyed by the study and by the project that they name.
+    /// Charges of closed jobs, with one total for each study and one for each project that those jobs name.
     pub(super) studies: BTreeMap<String, Spent>,
 }
 
@@ -57,7 +58,7 @@ impl BudgetAccount {
         }
     }
 
-    /// Returns the total of all charges, which are permanent.
+    /// Returns the total charges of open and closed jobs. Unlike a reservation, a charge is never refunded.
     pub fn charged(&self) -> Spent {
         self.open.values().map(Reservation::charged).fold(self.settled, Spent::plus)
     }
@@ -161,19 +162,19 @@ impl BudgetAccount {
         }
     }
 
-    /// Returns whether the spending is within the Gaussian DP limit. Several open jobs count with their full
-    /// reservations; a single open job counts with its charges plus `additional`, the cost of its next release.
-    /// Reservations may exceed a limit that was lowered later, or that absorbed spending has consumed. A single open
-    /// job may then continue until its charges reach the limit. Several open jobs may not, because they would compete
-    /// for the remainder.
+    /// Returns whether the spending is within the Gaussian DP limit. If several jobs are open, each counts with its
+    /// full reservation; if only one is open, it counts with its charges plus `additional`, the cost of its next
+    /// release. Reservations may exceed a limit that was lowered later, or that absorbed spending has consumed. A
+    /// single open job may then continue until its charges reach the limit. Several open jobs may not, because they
+    /// would compete for the remainder.
     fn gaussian_accounting_covers(&self, additional: Spent) -> bool {
         let total =
             if self.open.len() > 1 { self.committed() } else { self.charged().plus(additional) };
         self.limit.terms().covers(&total, AccountingMethod::Gaussian)
     }
 
-    /// Opens a job from a reservation entry of version 0.1, which has only attempt counts for statistics and training.
-    /// Each later charge entry states its own cost.
+    /// Opens a job from a reservation entry that Tributary 0.1 wrote, which has only attempt counts for statistics and
+    /// training. Each later charge entry states its own cost.
     pub(super) fn reserve_v1(
         &mut self,
         dataset: &str,
@@ -228,7 +229,8 @@ impl BudgetAccount {
         if rdp == 0.0 || covered { Ok(()) } else { Err(self.exhausted_error(dataset, additional)) }
     }
 
-    /// Marks a charged attempt as sent. Fails if the attempt was not charged with this payload or is already marked.
+    /// Marks a charged attempt as sent. Fails if the attempt was not charged with this `payload` (the hash of the
+    /// masked vector) or is already marked.
     pub(super) fn mark_sent(
         &mut self,
         job: &str,

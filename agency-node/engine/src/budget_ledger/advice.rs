@@ -7,7 +7,7 @@ use tributary_dp::{Release, ReleaseParameters};
 
 use super::grant::{JobCost, PlannedReleases};
 
-/// Upper limit of the search, beyond any useful noise multiplier.
+/// The largest noise multiplier that the search tries. It exceeds any useful one.
 const MAX_NOISE_MULTIPLIER: f64 = 1e6;
 
 /// Number of bisection steps in the search for a number of rounds. Each step may take a few milliseconds.
@@ -100,8 +100,8 @@ fn find_noise_multiplier(
         if used_fraction <= 1.0 {
             break;
         }
-        // The cost falls roughly as `1 / noise^2`, or faster. The clamp makes each step raise the noise by a factor of
-        // about 1.1 to 10.
+        // The cost falls roughly as `1 / noise^2`, or faster. The clamp makes each iteration of this loop raise the
+        // noise by a factor of about 1.1 to 10.
         (low, high) =
             (high, round_up_to_thousandths(high * used_fraction.clamp(1.2, 100.0).sqrt()));
         if high > MAX_NOISE_MULTIPLIER {

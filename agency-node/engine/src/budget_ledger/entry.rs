@@ -103,7 +103,7 @@ pub enum BudgetEntry {
         /// The job's hash, hex.
         job: String,
     },
-    /// An attempt is charged. The entry is durable before the attempt's first byte is sent.
+    /// An attempt is charged. The entry is durable before the first byte of the attempt's masked vector is sent.
     Charged {
         /// The dataset.
         dataset: String,
@@ -112,8 +112,8 @@ pub enum BudgetEntry {
         /// The charged attempt.
         charge: ChargeEntry,
     },
-    /// A charged attempt was sent completely. If this entry is missing after a crash or disconnection, the attempt
-    /// remains charged.
+    /// The masked vector of a charged attempt was sent completely. If this entry is missing after a crash or
+    /// disconnection, the attempt remains charged.
     Sent {
         /// The dataset.
         dataset: String,
@@ -123,7 +123,7 @@ pub enum BudgetEntry {
         round: u32,
         /// The attempt number within the round.
         attempt: u16,
-        /// Hash of the masked vector, hex, as it was charged.
+        /// Hash of the masked vector, hex. It equals the hash in the attempt's `Charged` entry.
         payload: String,
     },
     /// A job has ended permanently, and its unused reservation is freed.
@@ -215,7 +215,7 @@ impl BudgetEntry {
 /// Entry kind of a charge.
 pub const CHARGED: &str = "budget-charged";
 
-/// Entry kind that marks an attempt as completely sent.
+/// Entry kind that marks an attempt's masked vector as completely sent.
 pub const SENT: &str = "budget-sent";
 
 /// The budget that one study's jobs have spent or reserved in another ledger.

@@ -31,7 +31,7 @@ pub enum BudgetError {
         dataset: String,
         /// The account's delta.
         delta: f64,
-        /// Number of closed jobs.
+        /// Number of jobs on this budget that have ended.
         jobs: usize,
     },
     /// The ledger whose spending is being imported has incompatible accounting terms for this dataset.
@@ -109,14 +109,14 @@ pub enum BudgetError {
     /// Two accounts cannot be merged.
     #[error(transparent)]
     Merge(#[from] MergeError),
-    /// The cost is invalid.
+    /// The privacy cost is invalid, or differs from the reserved cost.
     #[error(
         "a privacy cost must be finite, positive for a noisy release and zero otherwise, and equal to the reserved cost"
     )]
     BadCost,
     /// The stored ledger is inconsistent.
     #[error(
-        "the budget ledger is damaged at entry {at}: {problem}; nothing will be released until it is restored from a \
+        "the budget ledger is damaged at entry {at}: {problem}; this node uploads nothing until the ledger is restored from a \
          backup"
     )]
     Damaged {
@@ -176,7 +176,7 @@ pub enum MergeError {
     /// The datasets already share an account.
     #[error("datasets {0} and {1} already share one budget")]
     AlreadyShared(String, String),
-    /// One of the accounts has an open job.
+    /// One of the accounts holds a reservation for a job that has not ended.
     #[error(
         "job {job} is in progress on the budget of {dataset}: wait until it ends, or end it here (`agency-node job \
          abandon`)"

@@ -11,14 +11,14 @@ use tributary_ledger::Entry;
 use super::account::BudgetAccount;
 use super::{BudgetError, BudgetLedger};
 
-/// An account's balance at the end of a day.
+/// An account's cumulative spending up to the end of a day.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct DailyBalance {
     /// The day, in UTC.
     pub date: Date,
-    /// Epsilon of the charges.
+    /// Epsilon of all charges up to and including this day.
     pub spent: f64,
-    /// Epsilon of the charges and reservations.
+    /// Epsilon of those charges together with the reservations that remain at the end of the day.
     pub committed: f64,
 }
 
@@ -59,7 +59,7 @@ impl BudgetLedger {
                     continue;
                 }
                 let (status, balances) = (account.status(), days.entry(name.clone()).or_default());
-                // The clock may have been set back, so never date an entry earlier than the previous balance.
+                // The clock may have been set back, so never give a balance an earlier date than the previous balance.
                 let date = balances.last().map_or(date, |last| date.max(last.date));
                 balances.push(DailyBalance {
                     date,

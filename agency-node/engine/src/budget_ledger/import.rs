@@ -12,7 +12,8 @@ use super::{BudgetEntry, BudgetError, BudgetLedger, DeltaCost, StudyCost, unknow
 
 impl BudgetLedger {
     /// Adds the spending of another ledger of this agency that is not yet counted here: everything after the common
-    /// prefix, and after any part that was absorbed earlier. Returns one entry for each account with new spending.
+    /// prefix, and after any part that was absorbed earlier. Returns the entries that it appends to this ledger for the
+    /// accounts (privacy budgets) with new spending.
     ///
     /// # Errors
     /// [`BudgetError::UnknownDataset`] if a dataset has no budget here, and [`BudgetError::IncompatibleTerms`] if the
@@ -34,9 +35,9 @@ impl BudgetLedger {
         if counted_entries == other_entries.len() {
             return Ok(Vec::new());
         }
-        // The jobs that the other ledger has charged since the counted prefix. If such a job was open when the ledgers
-        // diverged, each ledger may have charged the job's whole reservation. If the job was open when an earlier part
-        // of the other ledger was absorbed, its whole reservation was counted then.
+        // The jobs that the other ledger has charged since the counted prefix. If such a job was open (held a
+        // reservation) when the ledgers diverged, each ledger may have charged the job's whole reservation. If the job
+        // was open when an earlier part of the other ledger was absorbed, its whole reservation was counted then.
         let uncounted_entries = other_entries.get(counted_entries..).unwrap_or_default().iter();
         let newly_charged_jobs: BTreeSet<String> = uncounted_entries
             .filter_map(|entry| match BudgetEntry::from_body(&entry.body) {
@@ -98,8 +99,9 @@ impl BudgetLedger {
                 let local_gaussian_cost = |gaussian: f64| {
                     local_account.limit.gaussian.map(|limit| match &account.limit.gaussian {
                         Some(other_limit) if limit.bounds(other_limit) => gaussian,
-                        // The other account's Gaussian costs are absent, or are not valid upper bounds under this
-                        // account's terms. `UNPRICED` is a cost that exceeds every budget limit.
+                        // The other account's Gaussian costs are absent, or are not valid upper bounds under the
+                        // accounting parameters of the local account. `UNPRICED` is a cost that exceeds every budget
+                        // limit.
                         _ => UNPRICED,
                     })
                 };

@@ -1,4 +1,5 @@
-//! The privacy unit of an account, which determines the jobs that may be charged to it.
+//! The privacy unit of an account (one privacy budget). The unit determines the jobs that may be charged to the
+//! account.
 
 use serde::{Deserialize, Serialize};
 use tributary_dp::Unit;

@@ -1,5 +1,5 @@
-//! Decides whether enough data stewards have approved a job or study. Any set of valid approvals of the required size
-//! is enough, even if other approvals are invalid.
+//! Decides whether enough data stewards have approved a job or study. The required number of valid approvals is always
+//! enough, even if other approvals are invalid.
 
 use std::collections::BTreeSet;
 

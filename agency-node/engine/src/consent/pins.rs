@@ -35,7 +35,7 @@ pub struct NewPin {
     pub fingerprint: String,
 }
 
-/// The problems with an untrusted roster, as messages for the operator.
+/// The problems with an untrusted roster, as messages for the node's operator.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the roster has keys that this agency does not know: {problems}. Confirm each key with its agency through a \
@@ -93,7 +93,7 @@ pub fn check_roster(
     if problems.is_empty() { Ok(new_pins) } else { Err(RosterProblem(problems)) }
 }
 
-/// Parses a fingerprint or a hex signing key that a user entered.
+/// Parses a fingerprint or a public signing key in hex that a user entered, and returns the fingerprint.
 ///
 /// # Errors
 /// Fails if the text has neither format.

@@ -2,7 +2,7 @@
 //!
 //! An agency joins separately for each dataset, by approving the project's charter (its epsilon limit, end date and
 //! agencies), which is stored and approved like a study (a data access request). Joining authorises no job: it is
-//! required in addition to the job's own approval. Only the aggregator knows which users are members.
+//! required in addition to the job's own approval. Only the aggregator knows which users are members of the project.
 
 use time::OffsetDateTime;
 use tributary_job::catalogue::Study;
@@ -14,7 +14,7 @@ use super::studies::{StudyCase, StudyStatus, study_status};
 use crate::budget_ledger::project_key;
 use crate::policy;
 
-/// The agency, dataset and time for which membership is checked.
+/// The agency, dataset and time for which the agency's membership of a project is checked.
 struct MembershipContext<'a> {
     agency: &'a str,
     dataset: &'a str,
@@ -78,8 +78,8 @@ pub(super) fn check_job(
         let reason = "has an epsilon limit, which a job without differential privacy cannot meet";
         return reject(reason.to_owned());
     }
-    // `committed` is the project's charged and reserved epsilon including this job, or `None` if the job is already in
-    // the budget ledger.
+    // `committed` is the epsilon that the project's jobs, including this one, have been charged or have reserved in
+    // this dataset's budget, or `None` if the job is already in the budget ledger.
     let committed = (case.study_epsilon)(&project_key(project));
     if let Some(committed) = committed.filter(|committed| *committed > charter.epsilon) {
         return reject(format!(

@@ -20,10 +20,10 @@ pub const SHOW_HINT: &str = ": `agency-node study show ";
 /// Maximum time by which an approval may be dated in the future, to allow for clock skew.
 const MAX_CLOCK_SKEW: Duration = Duration::minutes(10);
 
-/// The reason why an approval currently authorises nothing, with a message for the operator.
+/// The reason why an approval currently authorises nothing, with a message for the node's operator.
 #[derive(Debug)]
 pub(super) enum ApprovalLapse {
-    /// The approval is invalid, so a data steward has to decide.
+    /// The approval is invalid, so a data steward has to approve or deny the request again.
     Invalid(String),
     /// The dataset cannot be read, so its version is unknown. The approval is otherwise valid.
     Unreadable {
@@ -44,7 +44,7 @@ impl From<ApprovalError> for ApprovalLapse {
     }
 }
 
-/// The job, study or project that an approval must match.
+/// The job, study or project (the *subject*) that an approval must match.
 pub(super) struct ApprovalSubject<'a> {
     /// This agency.
     pub(super) agency: &'a str,
@@ -88,7 +88,8 @@ impl ApprovalSubject<'_> {
         policy.stewards_of(self.dataset).any(|name| consent.is_registered(name))
     }
 
-    /// Describes which stewards a subject without approvals is waiting for, and the next step.
+    /// Describes which stewards a subject without approvals is waiting for, and which command to run or setting to
+    /// change.
     pub(super) fn describe_awaited_stewards(
         &self,
         policy: &policy::Approval,

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::ContributionError;
 
-/// Computes this node's vector for the round that follows `state`, and consumes the noise.
+/// Computes this node's vector for the round that follows `state`, with `noise` added to it.
 ///
 /// # Errors
 /// Fails if the job is not an analysis, or if the plan requires noise and `noise` is `None`.

@@ -1,5 +1,5 @@
-//! Fairness repair (`[repair]` in a job file), which subsamples training records so that the label is equally frequent
-//! in each group.
+//! Fairness repair (`[repair]` in a job file), which subsamples training records so that all groups have the same
+//! fraction of positive labels.
 //!
 //! The probability of keeping a record is public and depends only on its group and label. A record's sampling rate is
 //! therefore at most the planned one, and the privacy cost is unchanged. Whether a record is kept depends neither on
@@ -93,7 +93,8 @@ mod tests {
             0.5 * expected_kept
         );
         assert!((unrepaired - 0.5 * records).abs() < 3.5, "{unrepaired} of {}", 0.5 * records);
-        // The samples of all five agencies together have about the planned batch size.
+        // Five times this agency's mean sample size is about the planned batch size, which is a total over the five
+        // agencies.
         assert!((5.0 * repaired / job.plan().batch - 1.0).abs() < 0.12, "{repaired}");
     }
 

@@ -3,8 +3,9 @@
 //!
 //! A round is repeated if the aggregator or an agency fails. Two different vectors from one agency would give two sums
 //! whose difference reveals information about that agency's data, with no noise to hide it. All randomness of such a
-//! round is therefore derived from this node's signing key, the job and the round's initial state. The vector's digest
-//! is stored in the budget ledger, which rejects a different digest in the same round.
+//! round is therefore derived from this node's signing key, the job's hash and the hash of the model state at the start
+//! of the round. The vector's digest is stored in the budget ledger, which rejects a different digest in the same
+//! round.
 
 use tributary_dp::SecretRng;
 use tributary_job::JobHash;

@@ -32,7 +32,8 @@ impl Engine {
         for job in self.jobs.iter_mut().filter(|job| interrupted_jobs.contains(&job.hash())) {
             job.abandon_round();
         }
-        // Pending offers can be dropped, because the aggregator offers their jobs again in the new session.
+        // Job offers that this node has deferred can be dropped, because the aggregator offers their jobs again in the
+        // new session.
         self.waiting.clear();
         self.study_replies.reset();
         self.published_limits.clear();

@@ -25,7 +25,7 @@ const MAX_READ_ATTEMPTS: usize = 2;
 /// A failure to read a dataset for a job. The message stays at the agency, because it may contain a path.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DatasetProblem {
-    /// The dataset is currently unreadable for any job.
+    /// No job can currently read the dataset.
     #[error("{0}")]
     Unreadable(String),
     /// The dataset does not match the job's specification, for example because it lacks a column.
@@ -43,7 +43,7 @@ impl From<DataError> for DatasetProblem {
     fn from(error: DataError) -> Self {
         let text = error.to_string();
         match error {
-            // An empty file or one in the wrong format is unusable for every job, regardless of its columns.
+            // An empty file or one in the wrong format is unusable for every job, whichever columns the job needs.
             DataError::Io { .. }
             | DataError::Database(_)
             | DataError::Empty
@@ -69,7 +69,7 @@ impl From<DatasetProblem> for Deferral {
 
 /// The data from which a job's vectors are computed.
 pub(super) enum JobInput {
-    /// The job's records and their trainer.
+    /// The job's records and the trainer for its model.
     Records {
         /// The records.
         data: Box<Dataset>,

@@ -4,8 +4,8 @@
 //! The engine uses no socket, file, database or clock. It receives frames and the time, and returns state to persist
 //! and frames to send, in the order in which the driver must process them. The driver is the daemon or the simulator.
 //!
-//! A round's secrets exist only in memory. After a crash the running attempt is lost and never repeated, because its
-//! number was durably marked as used before its first message was sent.
+//! A round's secrets exist only in memory. After a crash the running attempt is lost and never repeated under the same
+//! attempt number, because that number was durably marked as used before its first message was sent.
 
 pub(crate) mod admission;
 pub mod audit;
@@ -129,7 +129,8 @@ pub struct Engine {
     jobs: slots::JobSlots,
     /// Accepted queries that wait for other agencies and do not occupy the query slot.
     postponed_queries: Vec<Box<ActiveJob>>,
-    /// Stored jobs that cannot be resumed. No other training job is accepted until the operator resolves them.
+    /// Stored jobs that cannot be resumed. No other training job is accepted until they are repaired, abandoned or
+    /// ended by the aggregator.
     unresumable_jobs: Vec<UnresumableJob>,
     /// The agency's stewards, decisions and pinned keys.
     consent: Consent,
@@ -137,7 +138,8 @@ pub struct Engine {
     waiting: Vec<admission::offer::PendingOffer>,
     /// The trainer being created for an otherwise acceptable offer, with the job's hash.
     trainer: Option<([u8; 32], TrainerHandle)>,
-    /// Jobs from earlier sessions that are still waiting and have not been offered in this session.
+    /// Jobs that the aggregator offered in an earlier session, that are still waiting, and that it has not offered
+    /// again in this session.
     earlier_requests: BTreeSet<[u8; 32]>,
     /// Distinguishes this process from a copy of the node that runs elsewhere.
     process_id: Option<[u8; 16]>,
@@ -220,7 +222,8 @@ pub enum StateChange {
         /// Canonical manifest.
         manifest: String,
     },
-    /// An accepted job is preempted by an older one before key agreement. It is removed, and may be accepted again.
+    /// An accepted job is preempted by an older one before key agreement. The preempted job is removed, and may be
+    /// accepted again.
     Preempted {
         /// The budget ledger entry.
         entry: Entry,
@@ -267,7 +270,8 @@ pub enum StateChange {
         /// The encoded client state.
         client_state: Secret,
     },
-    /// Pins a job to the table that it has loaded, before the first release that depends on which records are held out.
+    /// Pins a job to the table that it has loaded, before the node first uploads a vector that depends on which records
+    /// are held out.
     HeldOut {
         /// The job's hash, hex.
         job: String,
@@ -363,8 +367,8 @@ pub struct StoredJob {
     pub answered: Option<(u32, u8)>,
     /// The encoded client state.
     pub client_state: Option<Vec<u8>>,
-    /// The fingerprint of the table to which the job is pinned. `None` until a release depends on which records are
-    /// held out.
+    /// The fingerprint of the table to which the job is pinned. It is set before the node first uploads a vector that
+    /// depends on which records are held out.
     pub held_out: Option<String>,
 }
 
@@ -435,7 +439,8 @@ impl Engine {
         self.process_id = Some(process);
     }
 
-    /// Replaces the policy. It also applies to running jobs from their next step.
+    /// Replaces the policy. The new policy also applies to running jobs, as soon as they next start a round or charge
+    /// an attempt.
     pub fn set_policy(&mut self, policy: Policy) {
         // Keep the current `machine` settings (trainers, device and precision), which come from `node.toml` and not
         // from the policy file.

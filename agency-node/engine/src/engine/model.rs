@@ -1,4 +1,5 @@
-//! This agency's model: the latest certified state, merged with its personalised tensors if the job has any.
+//! This agency's model: the parameters that the latest certified state selects for release, merged with the agency's
+//! personalised tensors if the job has any.
 //!
 //! The model is built from the stored state of a running or finished job. A model with personalised tensors must not
 //! leave this agency, because those tensors contain no noise. This module does no file I/O.
@@ -24,7 +25,7 @@ pub struct AgencyModel {
 }
 
 impl AgencyModel {
-    /// Builds the model of a simulation, which has no certificates. `personal_parameters` holds the agency's
+    /// Builds the model of a simulation, which has no round certificates. `personal_parameters` holds the agency's
     /// personalised tensors.
     ///
     /// # Errors

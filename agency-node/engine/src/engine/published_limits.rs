@@ -1,7 +1,7 @@
 //! The policy and budget limits that this node publishes to the aggregator if `publish_limits` is set.
 //!
-//! The limits are sent in a heartbeat frame, which older aggregators accept and ignore. The limits do not depend on any
-//! data record.
+//! The limits are sent in a heartbeat frame, so older aggregators accept the frame and ignore the limits in it. The
+//! limits do not depend on any data record.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ impl Engine {
         Some(FromNode::Limits(json))
     }
 
-    /// Returns the limits of each available dataset. The map is empty unless the policy publishes them.
+    /// Returns the limits of each dataset that is neither retired nor withdrawn. The map is empty unless the node has a
+    /// valid policy that sets `publish_limits`.
     fn published_limits(&self, now: &Now) -> BTreeMap<String, Limits> {
         if !self.setup.policy.publish_limits || self.missing_policy().is_some() {
             return BTreeMap::new();
@@ -79,7 +80,7 @@ mod tests {
     use crate::policy::Policy;
 
     #[test]
-    fn limits_are_sent_only_if_published_and_changed() {
+    fn limits_are_sent_only_if_publishing_is_enabled_and_they_changed() {
         let mut federation = Federation::new(JOB);
         let engine = &mut federation.engines[0];
         let published = |engine: &mut Engine, publish_limits, publish_budget| {

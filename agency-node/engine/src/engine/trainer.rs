@@ -1,6 +1,6 @@
 //! Tracks the creation of an offered job's trainer, which may have to load a base model or start a program. Another
-//! thread creates the trainer and the offer is answered afterwards, so other jobs, cancellations and heartbeats are not
-//! blocked.
+//! thread creates the trainer, and the node answers the aggregator's job offer afterwards, so other jobs, cancellations
+//! and heartbeats are not blocked.
 //!
 //! This module starts no thread and is independent of the model.
 
@@ -17,7 +17,7 @@ use crate::policy::Policy;
 /// The result of creating a trainer.
 pub type TrainerResult = Result<Box<dyn Trainer>, MakeTrainerError>;
 
-/// Creates, or starts creating, a trainer for a model and its data under the current policy.
+/// Creates, or starts creating, a trainer for a job's model and data specifications under the current policy.
 pub type TrainerFactory = Box<dyn Fn(&ModelSpec, &DataSpec, &Policy) -> TrainerHandle + Send>;
 
 /// A trainer that is ready or still being created.
@@ -52,8 +52,8 @@ impl TrainerHandle {
 }
 
 impl Engine {
-    /// Returns whether a job's trainer is ready. The first call starts creating it. Only one trainer is created at a
-    /// time, because a base model needs much memory.
+    /// Returns whether the creation of a job's trainer has finished, successfully or not. It starts the creation if
+    /// necessary. Only one trainer is created at a time, because a base model needs much memory.
     pub(super) fn poll_trainer(&mut self, job: &Job) -> bool {
         let hash = job.hash().0;
         if job.spec().query.is_some() {

@@ -1,5 +1,5 @@
 //! Datasets that this agency has withdrawn. No job may use them again, regardless of approvals, and every hello frame
-//! lists them.
+//! lists the withdrawn datasets.
 //!
 //! The engine's caller supplies the signed withdrawals, which do not include the agency's reasons.
 

@@ -1,8 +1,8 @@
 //! Estimates a job's memory, disk and time from public numbers, so that it can be refused before anything is loaded.
 //! The service manager's limits (`MemoryMax=`, `CPUQuota=`) apply regardless.
 //!
-//! The estimates use the trainer settings but never read a dataset, because the reply to an offer must not depend on
-//! any record.
+//! The estimates use the trainer settings but never read a dataset, because the node's reply to the aggregator's job
+//! offer must not depend on any record.
 
 use std::collections::BTreeSet;
 
@@ -44,7 +44,7 @@ const DISK_PER_PARAMETER: u64 = 3 * 8;
 /// the current state, the next state, the encoded state and its copy for writing.
 const MEMORY_PER_EXTRA_VECTOR: u64 = 16;
 
-/// Bytes on disk per parameter for each additional state vector, which is also stored three times.
+/// Bytes on disk per parameter for each additional state vector, which is stored three times, like the parameters.
 const DISK_PER_EXTRA_VECTOR: u64 = 3 * 4;
 
 /// Additional bytes on disk per parameter with SCAFFOLD: the shared control variate, this agency's variate and the
@@ -157,7 +157,7 @@ fn query_bytes(query: &QuerySpec, declared_records: u64) -> u64 {
         (1 + columns.len() as u64) * BYTES_PER_RETAINED_VALUE
     };
     let retained_bytes: u64 = query.tables.iter().map(retained_bytes).sum();
-    // Take the worse case: one person per row, or at least two rows per person, which share that person's
+    // Take the worse case: one row per person, or at least two rows per person, which share that person's
     // `BYTES_PER_PERSON`.
     let single_row_bytes = BYTES_PER_PERSON + retained_bytes;
     let bytes_per_record = if person.records == 1 {
@@ -196,8 +196,8 @@ fn extra_state_vectors(job: &Job) -> u64 {
     u64::from(keeps_best) + u64::from(job.spec().training.has_second_moment())
 }
 
-/// Returns the number of values that a job stores per row: the features or text tokens, the label and its duration or
-/// exposure, the person, and the groups.
+/// Returns the number of values per dataset row that a node keeps in memory for a job: the features or text tokens, the
+/// label and its duration or exposure, the person identifier, and the fairness group columns.
 fn values_per_row(spec: &JobSpec) -> u64 {
     let width = |feature: &FeatureSpec| match feature {
         FeatureSpec::Block { count, .. } => u64::from(*count),

@@ -34,7 +34,7 @@ use crate::state::{audit, halt};
 const RESTORE_END_REASONS: (&str, &str) =
     ("a backup was restored", "backups do not contain the job's keys");
 
-/// Copy the state while the daemon runs, or restore a copy.
+/// Back up the node's database and configuration, even while the daemon runs, or restore a backup.
 #[derive(Debug, Subcommand)]
 pub enum Backup {
     /// Write the state, configuration, policy and CA certificates into one file, with checksums. The daemon may keep

@@ -100,7 +100,7 @@ enum Command {
     /// List the problems that prevent this node from working, each with the command that fixes it. Exits with code 1 if
     /// there are any.
     Doctor(setup::doctor::Doctor),
-    /// Create keys, and get a certificate with a one-time token. The keys never leave this machine.
+    /// Create keys, and get a certificate with a one-time token. The private keys never leave this machine.
     #[command(alias = "enroll")]
     Enrol(enrol::Enrol),
     /// Renew the certificate now. The node authenticates with its current certificate if that is still valid, or else
@@ -146,7 +146,7 @@ enum Command {
     /// Show or reset the time that the node uses.
     #[command(subcommand)]
     Clock(clock::Clock),
-    /// Copy the state while the daemon runs, or restore a copy.
+    /// Back up the node's database and configuration, even while the daemon runs, or restore a backup.
     #[command(subcommand)]
     Backup(backup::Backup),
     /// Run the daemon until SIGTERM or Ctrl-C.

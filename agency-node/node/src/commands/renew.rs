@@ -15,8 +15,8 @@ use crate::commands::support::io::read_secret;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 
-/// Renew the certificate now. The node authenticates with its current certificate if that is still valid, or else with
-/// a one-time token. The signing key, budget ledger and datasets are unchanged. The daemon must be stopped.
+/// Renew the certificate now. The node authenticates with its current certificate, or with a one-time token if you give
+/// --token-file. The signing key, budget ledger and datasets are unchanged. Stop the daemon first.
 #[derive(Debug, Args)]
 pub struct Renew {
     #[command(flatten)]

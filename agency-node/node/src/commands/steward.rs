@@ -178,8 +178,9 @@ pub(super) async fn register_steward(
     Ok(())
 }
 
-/// Registers the steward's pending passkey with this fingerprint. Pending passkeys are never listed, so that the
-/// operator must obtain the fingerprint from the steward.
+/// Registers the passkey that has this fingerprint, among the steward's pending passkeys (created at the desk but not
+/// yet registered). Pending passkeys are never listed, so that the node's operator must obtain the fingerprint from the
+/// steward.
 pub(crate) async fn add_passkey(
     context: &CommandContext,
     name: &str,
@@ -234,8 +235,8 @@ enum KeyKind {
     Passkey,
 }
 
-/// Permanently withdraws a steward's approvals of open requests that were signed with one kind of key. Otherwise they
-/// would count again if the same key were registered again. Returns the number of withdrawn approvals.
+/// Permanently withdraws the approvals of studies and of unfinished jobs that a steward signed with this kind of key.
+/// Otherwise they would count again if the same key were registered again. Returns the number of withdrawn approvals.
 async fn void_approvals(
     context: &CommandContext,
     name: &str,

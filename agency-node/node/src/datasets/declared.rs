@@ -2,7 +2,8 @@
 //!
 //! All parties choose the integer range of their sums from the declared number, and larger totals are clamped. Other
 //! parties must not learn whether a total was clamped, because that reveals something about the row count. Counting
-//! requires reading the table, so the daemon saves the count from each query in a small file for `status`.
+//! requires reading the table, so the daemon saves the table's row count in a small file for the `status` command
+//! whenever a query reads all rows.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,9 +21,9 @@ const LEADING_DIGITS: [u64; 7] = [10, 15, 20, 30, 40, 60, 80];
 /// Returns the default declared count for a table: the smallest of 100, 150, 200 and so on (see `LEADING_DIGITS`) that
 /// is at least `1.1 * rows`.
 ///
-/// The count is public and is not charged to any budget. All tables of up to 90 rows get the count 100. Above that, a
-/// single row changes the count only at the boundaries 136, 181, 272, 363, 545, 727, 909 and so on. These boundaries
-/// avoid round numbers, because a data extract often has a round number of rows.
+/// The declared count is public and is not charged to any budget. All tables of up to 90 rows get the count 100. Above
+/// that, a single row changes the count only at the boundaries 136, 181, 272, 363, 545, 727, 909 and so on. These
+/// boundaries avoid round numbers, because a data extract often has a round number of rows.
 pub fn default_for(rows: u64) -> u64 {
     let with_headroom = rows.saturating_add(rows.div_ceil(10));
     let powers = std::iter::successors(Some(MIN_DEFAULT_RECORDS / 10), |power_of_ten| {

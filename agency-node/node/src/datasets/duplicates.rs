@@ -1,8 +1,8 @@
 //! Detects registered files that hold the same records: the same file, a copy, or overlapping rows.
 //!
-//! The results are for the operator and stay at the agency. A copy whose cells or columns were changed, by editing or
-//! by a new export, may go undetected, so the agency's staff must still check for themselves whether two tables contain
-//! the same people.
+//! The results are for the node's administrator and stay at the agency. A copy whose cells or columns were changed, by
+//! editing or by a new export, may go undetected, so the agency's staff must still check for themselves whether two
+//! tables contain the same people.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::{File, Metadata};
@@ -164,7 +164,7 @@ fn conflicts_by(
 
 /// Returns the fraction of the smaller table's distinct rows that the other table also contains. Rows are compared by
 /// their cells, regardless of file format and of row and column order. JSON lines are compared as text, and only with
-/// other JSON lines. Tables with few columns share rows by chance.
+/// other JSON lines. Unrelated tables with few columns can have equal rows by chance.
 ///
 /// # Errors
 /// Fails if a table cannot be read.
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_in_common_are_counted_in_whatever_order() {
+    fn overlap_ignores_the_order_of_rows_and_columns() {
         let dir = tempfile::tempdir().unwrap();
         let table = |name: &str, text: &str| {
             let path = dir.path().join(name);

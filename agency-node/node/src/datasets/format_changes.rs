@@ -1,5 +1,5 @@
-//! Warns the operator, in the log and in commands, when a dataset's file (typically a regular export from another
-//! system) no longer matches the format that was stored at registration.
+//! Warns the operator, in the daemon's log and in the output of `agency-node` commands, when a dataset's file
+//! (typically a regular export from another system) no longer matches the format that was stored at registration.
 //!
 //! Nothing that leaves the node may depend on this comparison, including response times. The daemon therefore compares
 //! in the background, triggered only by the file's modification time.
@@ -30,11 +30,11 @@ pub fn warnings(dataset: &str, records: &Records, extent: Extent) -> Vec<String>
     warning(dataset, &changed).into_iter().chain(outliers).collect()
 }
 
-/// Logs the warnings of a dataset once for each version of its file.
+/// Logs the warnings of a dataset once for each new modification time of its file.
 #[derive(Debug)]
 pub struct FormatWatch {
     dataset: String,
-    /// Modification time of the version that was compared last.
+    /// The file's modification time at the last comparison.
     last_compared: Mutex<Option<SystemTime>>,
 }
 

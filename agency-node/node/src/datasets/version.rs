@@ -100,7 +100,8 @@ impl VersionTracker {
     }
 }
 
-/// Derives a dataset's salt from its format and mapping, so that they affect its version.
+/// Derives a dataset's salt from the node's `salt` and the dataset's format and mapping, so that the format and mapping
+/// affect the dataset's version.
 pub fn source_salt(source: &Source, salt: &[u8]) -> Vec<u8> {
     if *source == Source::default() {
         return salt.to_owned();
@@ -123,8 +124,9 @@ impl FileStamp {
         Self { length: meta.len(), modified: meta.modified().ok(), inode_and_ctime }
     }
 
-    /// Returns whether any further change would get a different timestamp. The absolute difference between `now` and
-    /// the last change is used, because a wrong clock may have dated the last change in the future.
+    /// Returns whether the last change is far enough from `now` that every further change gets a different timestamp.
+    /// The absolute difference between `now` and the last change is used, because a wrong clock may have dated the last
+    /// change in the future.
     fn is_settled(&self, now: SystemTime) -> bool {
         let (_, _, seconds, nanoseconds) = self.inode_and_ctime;
         let since_epoch = Duration::new(seconds.unsigned_abs(), nanoseconds.unsigned_abs() as u32);

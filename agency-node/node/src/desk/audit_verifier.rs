@@ -1,4 +1,4 @@
-//! Incremental verification of the audit log, for a page that is loaded repeatedly.
+//! Incremental verification of the audit log, for a web page of the desk that is loaded repeatedly.
 //!
 //! A modified line can only be detected by reading it, so all lines are hashed in batches every time. Each line is
 //! parsed and its signature verified only once, unless the hash of the already verified lines changes.
@@ -12,7 +12,7 @@ use crate::state::storage::Storage;
 /// Number of lines in memory at a time. Tests use a small value to exercise several batches.
 const BATCH_LINES: u32 = if cfg!(test) { 3 } else { 1000 };
 
-/// The result of the last verification.
+/// The result of the last successful verification.
 #[derive(Debug, Default)]
 pub struct AuditVerifier {
     verified: VerifiedAuditLog,
@@ -57,7 +57,8 @@ impl AuditVerifier {
                 hash.update(line.as_bytes());
                 match verified_lines_left {
                     0 => new_lines.push(line),
-                    // At the last verified line, the running hash must equal the stored digest.
+                    // At the last verified line, the running hash must equal `self.digest` from the previous
+                    // verification.
                     1 if hash.clone().finish().as_ref() != self.digest => return Ok(false),
                     _ => verified_lines_left -= 1,
                 }

@@ -45,7 +45,8 @@ pub struct DeskRequest {
 }
 
 impl DeskRequest {
-    /// Returns the signed-in steward, or a "not found" page if the desk runs locally.
+    /// Returns the signed-in steward, or a "not found" page if the desk was opened with a local one-time link instead
+    /// of running as a service.
     pub fn signed_in(&self) -> Result<&Steward, PageContent> {
         self.steward.as_deref().ok_or_else(no_such_page)
     }
@@ -87,7 +88,7 @@ pub fn error_page(status: StatusCode, title: &str, text: &str) -> PageContent {
     PageContent { status, ..PageContent::new(title, html! { p.problem { (text) } }) }
 }
 
-/// The page for an address that this desk does not have.
+/// The page for a URL path that this desk does not have.
 pub fn no_such_page() -> PageContent {
     error_page(
         StatusCode::NOT_FOUND,
@@ -96,7 +97,7 @@ pub fn no_such_page() -> PageContent {
     )
 }
 
-/// Builds an error page with the message that a command would print.
+/// Builds an error page with the message that a CLI command would print for `error`.
 pub fn failure_page(error: impl Into<anyhow::Error>) -> PageContent {
     let error: anyhow::Error = error.into();
     error_page(StatusCode::CONFLICT, "The action could not be completed", &format!("{error:#}"))

@@ -41,7 +41,7 @@ const ENTER_PATH: &str = "/enter/{secret}";
 /// The target of the sign-out form.
 const LEAVE_PATH: &str = "/leave";
 
-/// Maximum size of a form in bytes, which fits the largest dataset card after URL encoding.
+/// Maximum size of a form in bytes, which is large enough for the largest dataset card after URL encoding.
 const MAX_FORM_BYTES: usize = 4 * MAX_CARD_BYTES;
 
 /// The content of a page.
@@ -60,7 +60,7 @@ struct Desk {
     audit_verifier: tokio::sync::Mutex<audit_verifier::AuditVerifier>,
 }
 
-/// The owner of a session: a steward in service mode, or `None` for the user of a local desk's one-time link.
+/// The owner of a browser session: a steward in service mode, or `None` for the user of a local desk's one-time link.
 type SessionOwner = Option<Arc<Steward>>;
 
 /// The authentication method.
@@ -87,7 +87,8 @@ pub struct DeskServer {
 }
 
 impl DeskServer {
-    /// Binds a loopback port, or any free one if `port` is 0. Also returns the link that opens the desk.
+    /// Binds `port` on the loopback address, or a free loopback port if `port` is 0. Also returns the one-time sign-in
+    /// link.
     ///
     /// # Errors
     /// Fails if the port is in use or the system's random number generator fails.

@@ -93,7 +93,7 @@ pub(super) fn header<'a>(response: &'a str, name: &str) -> &'a str {
     lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or_default()
 }
 
-/// Checks that headings are in order and that every input has a label.
+/// Checks that the page has one `h1`, that no heading skips a level, and that every input has a label.
 pub(super) fn check_accessibility(page: &str, path: &str) {
     let headings = page.match_indices("<h").filter_map(|(at, _)| page[at + 2..].chars().next());
     let levels: Vec<u32> = headings.filter_map(|level| level.to_digit(10)).collect();
@@ -272,7 +272,7 @@ async fn form_and_command_produce_the_same_study_approval() {
     let response = approve(PASSPHRASE).await;
     assert!(status(&response) == 200 && response.contains("jane approved the study"), "{response}");
 
-    // The signed statement, ignoring its timestamps.
+    // The contents of the study's signed approval, ignoring its timestamps.
     let signed = |context: &CommandContext| match &context.consent.decisions[&hash] {
         Decision::Approved { approval } => {
             let (issued, expires) = (String::new(), String::new());
@@ -398,7 +398,7 @@ async fn approval_from_a_page_loaded_before_a_refusal_is_rejected() {
     let response = approve(&stale_page).await;
     assert!(status(&response) == 409 && response.contains("another purpose"), "{response}");
     assert!(load_context(&dir).await.consent.decisions[&job].refusal().is_some());
-    // A refusal ends the job, so the next page has no approval form.
+    // A refusal ends the job, so the reloaded page has no approval form.
     let fresh_page = site.get(&address).await;
     assert!(
         fresh_page.contains("ended permanently at this node")

@@ -48,7 +48,7 @@ pub struct Metrics {
     /// The path of the node's certificate chain.
     chain: PathBuf,
     last_observed: Mutex<LastObserved>,
-    /// The status file for local commands.
+    /// The file from which CLI commands on this machine read the daemon's status.
     status_file: StatusFile,
     ready: Gauge,
     connected: Gauge,
@@ -82,7 +82,7 @@ struct LastObserved {
     entries: u64,
     /// Why there is no session.
     offline: Option<String>,
-    /// Why there is no policy.
+    /// Why the node has no usable policy.
     no_policy: Option<String>,
 }
 
@@ -186,7 +186,7 @@ impl Metrics {
         }
     }
 
-    /// Sets the number of requests that await a data steward.
+    /// Sets the number of jobs and studies that await a data steward's decision.
     pub fn set_requests_waiting(&self, waiting: u64) {
         self.requests_waiting.set(i64::try_from(waiting).unwrap_or(i64::MAX));
     }
@@ -198,7 +198,7 @@ impl Metrics {
         self.skew.set(seconds(local).saturating_sub(seconds(remote)));
     }
 
-    /// Records a frame from the aggregator.
+    /// Updates the status file and the count of received bytes for a frame from the aggregator.
     pub fn received(&self, frame: &ToNode) {
         self.status_file.record_frame(frame);
         let bytes = match frame {
@@ -287,8 +287,8 @@ impl Metrics {
         self.last_observed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the expiry time of the certificate on disk, in Unix seconds. The file is reread because it may have been
-    /// renewed.
+    /// Returns the expiry time of the certificate on disk, in Unix seconds. The file is read on every call, because the
+    /// certificate may have been renewed.
     fn certificate_expiry(&self) -> Option<i64> {
         let pem = std::fs::read_to_string(&self.chain).ok()?;
         let end = validity(&leaf_from_pem(&pem).ok()?).ok()?.not_after;

@@ -1,5 +1,5 @@
-//! Sends notifications about audit events to the `[[follow]]` targets, and writes an audit event when the certificate
-//! is about to expire.
+//! Sends notifications about audit events to the `[[follow]]` targets, and writes an audit event when the node's client
+//! certificate is about to expire.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -26,7 +26,7 @@ pub(crate) struct NotificationTasks {
 }
 
 impl NotificationTasks {
-    /// Starts the tasks, beginning with the events that an earlier daemon left unsent.
+    /// Starts the tasks, beginning with the events that an earlier run of this node's daemon left unsent.
     pub(crate) async fn start(
         dir: &DataDir,
         config: &Config,

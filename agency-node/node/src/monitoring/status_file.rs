@@ -25,7 +25,8 @@ pub const FILE: &str = "daemon.json";
 /// The idle reason of a node that has no job.
 pub const NOTHING_TO_DO: &str = "the aggregator has offered no job that runs here";
 
-/// The contents of the file. Fields may only be added, because a newer command may run beside an older daemon.
+/// The contents of the file. Fields must never be removed or renamed, because a command from a newer software version
+/// may read the file of an older daemon.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DaemonStatus {
@@ -167,7 +168,7 @@ impl StatusFile {
         });
     }
 
-    /// Applies a change to the state, and rewrites the file if the status has changed.
+    /// Applies a change to the in-memory `State`, and rewrites the file if its `DaemonStatus` has changed.
     fn change(&self, change: impl FnOnce(&mut State)) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let before = state.status.clone();

@@ -1,4 +1,5 @@
-//! The daemon's main loop, which keeps one session open, reconnects after failures and shuts down gracefully.
+//! The daemon's main loop, which keeps one session with the aggregator open, reconnects after failures and shuts down
+//! gracefully.
 //!
 //! If the disk becomes unwritable, only the in-memory state is lost. The node waits for the disk and restarts from its
 //! durable state, as after a power cut.
@@ -79,7 +80,7 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
                 metrics.set_offline(
                     "a command has locked the data directory; the node resumes when it finishes",
                 );
-                tracing::info!("the node pauses for a command that changes its state");
+                tracing::info!("the node pauses for a command that changes the node's stored state");
                 node.close().await;
                 drop(lock);
                 let Some(new_lock) = ledger_handover::reacquire(dir.path(), &mut stop).await?
@@ -117,7 +118,8 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
 enum LoopExit {
     /// The node is shutting down.
     Shutdown,
-    /// A command is waiting to lock the data directory, so the daemon must release it.
+    /// An `agency-node` command in another process is waiting to lock the data directory, so the daemon must release
+    /// its lock.
     Handover,
 }
 
@@ -199,7 +201,7 @@ async fn maintain_session(
                 }
             }
             Err(error) if error.is_transient() => SessionEnd::Lost(error.to_string()),
-            // Retrying cannot fix this. Exit, so that the operator notices.
+            // Retrying cannot fix this. Exit, so that the node's operator notices.
             Err(error) if is_local_fault(&error) && config.tls.is_none() => bail!("{error}"),
             // The aggregator's operator may fix this error at any time, or the agency may replace its own certificate
             // (`config.tls`), so keep retrying.

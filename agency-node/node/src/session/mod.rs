@@ -42,7 +42,8 @@ use crate::stop::{ShutdownSignal, Stop, immediate_stop_requested, stop_requested
 /// writes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After this long without a job message, the node assumes that no job message is in flight.
+/// After this long without a job message (a job offer, state chunk or secure aggregation frame) from the aggregator,
+/// the node assumes that no job message is in flight.
 const IDLE_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// Time allowed for the last frames when a session closes.
@@ -60,7 +61,7 @@ pub enum SessionEnd {
     Halted(String),
     /// This node received a shutdown signal.
     Stopped,
-    /// A command is waiting to lock the data directory.
+    /// An `agency-node` command in another process is waiting to lock the data directory.
     HandoverRequested,
     /// There is a fresh certificate to connect with.
     Renewed,
@@ -74,7 +75,7 @@ pub struct SessionResources<'a> {
     pub engine: &'a mut Engine,
     /// The state database.
     pub storage: &'a Storage,
-    /// The operator's and stewards' decisions, and the clock.
+    /// The decisions of this node's operator and data stewards, and the clock.
     pub operator: &'a mut OperatorState,
     /// The write buffer, which holds back an upload until the upload's privacy budget charge is durable. The buffer
     /// outlives the session because an upload may resume in the next session.
@@ -195,7 +196,7 @@ async fn report_abandoned_attempt(
     let _ = tokio::time::timeout(CLOSE_TIMEOUT, drain_incoming).await;
 }
 
-/// Exchanges frames and applies local decisions until the session ends.
+/// Exchanges frames and applies the decisions of this node's operator and data stewards until the session ends.
 async fn exchange_frames(
     (incoming, to_server): (&mut ServerFrames, &mpsc::Sender<NodeFrame>),
     SessionResources { engine, storage, operator, gate, metrics, directory: (dir, lock) }: SessionResources<'_>,
@@ -370,7 +371,8 @@ fn classify_status(status: &tonic::Status) -> SessionEnd {
 /// Maximum clock skew without a warning, in seconds.
 const MAX_SKEW_SECONDS: u64 = 60;
 
-/// Returns a warning if the clocks differ. Certificates depend on clocks, but rounds do not.
+/// Returns a warning if this node's clock and the aggregator's differ by more than `MAX_SKEW_SECONDS`. Certificates
+/// depend on clocks, but rounds do not.
 pub(crate) fn skew_warning(local: u64, remote: u64) -> Option<String> {
     let (skew, direction) = match local.checked_sub(remote) {
         Some(ahead) => (ahead, "ahead of"),
@@ -431,7 +433,7 @@ mod tests {
             tokio::time::timeout(Duration::from_secs(5), session_end).await.unwrap().unwrap();
         assert_eq!(ended, Some(SessionEnd::Stopped));
         assert_eq!(storage.open_jobs().await.unwrap().len(), 1);
-        // A stop request persists after it has been observed.
+        // The stop signal stays set after it has been observed.
         let _stop_sender = stop_task.await.unwrap();
         immediate_stop_requested(&mut stop).await;
     }

@@ -27,7 +27,7 @@ pub struct OperatorState {
     /// SQLite's `data_version` at the last reload of the decisions, and the time of that reload.
     last_load: Option<(i64, Instant)>,
     policy: PolicyWatcher,
-    /// Why there is no policy.
+    /// The error message while the policy file is missing or unusable.
     policy_problem: Option<String>,
     /// The database rows of the datasets that the engine was last given.
     pub(super) datasets: Vec<DatasetRow>,
@@ -133,7 +133,8 @@ impl OperatorState {
             Some(Ok(policy)) => {
                 tracing::info!("the policy file has changed and applies from now on");
                 policy.warnings().into_iter().for_each(|remark| tracing::warn!("{remark}"));
-                // The hello frame states the number of training slots, so a new hello frame is needed.
+                // The hello frame states how many training jobs the node can run at once, so a new hello frame is
+                // needed.
                 if policy.max_training_jobs != engine.max_training_jobs() {
                     self.retired_datasets.mark_changed();
                 }
@@ -156,9 +157,9 @@ impl OperatorState {
         Ok(())
     }
 
-    /// Records which requests need a data steward, and runs the hook once for each that does. `needs` pairs each
-    /// request's hash, in hex, with whether it needs a steward. Without a usable policy the node cannot tell which
-    /// requests need a steward, so it stores only who made each request.
+    /// Records which requests (jobs and studies) need a data steward's decision, and runs the hook once for each that
+    /// does. `needs` pairs each request's hash, in hex, with whether it needs a steward. Without a usable policy the
+    /// node cannot tell which requests need a steward, so it stores only who made each request.
     pub(super) async fn update_pending(
         &mut self,
         storage: &Storage,
@@ -226,7 +227,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_policy_that_is_gone_stops_jobs_until_it_is_back() {
+    async fn missing_policy_file_pauses_jobs_until_it_is_restored() {
         let (_root, dir) = enrolled_data_dir();
         let path = dir.path().join("policy.toml");
         std::fs::write(&path, EXAMPLE).unwrap();
@@ -257,7 +258,7 @@ mod tests {
             outputs.iter().any(|output| matches!(output, Output::Send(FromNode::JobReply(_))))
         };
         assert!(pauses_job(&engine.reconsider(&now)));
-        // The repaired policy may require no approval, so no steward is notified while the policy is unusable.
+        // The repaired policy might not require approval, so no steward is notified while the policy is unusable.
         let hash = offer(&dir, |_| {}).await;
         operator.update_pending(&storage, vec![(hash.clone(), true)]).await.unwrap();
         assert_eq!(storage.count_pending_studies().await.unwrap(), 0);

@@ -9,14 +9,15 @@ use tokio::task::JoinHandle;
 use tributary_wire::session::{FromNode, ToNode};
 use tributary_wire::v1::NodeFrame;
 
-/// Interval between `Computing` frames. No frame is sent for a step that finishes sooner.
+/// Interval between `Computing` frames. None is sent if the node finishes handling the aggregator's message within this
+/// time.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Background task that sends the frames until it is dropped.
 pub(super) struct Progress(JoinHandle<()>);
 
 impl Progress {
-    /// Starts the task if `frame` is a step of a round.
+    /// Starts the task if `frame` carries a secure aggregation message.
     pub(super) fn start(frame: &ToNode, to_server: &mpsc::Sender<NodeFrame>) -> Option<Self> {
         let ToNode::Secagg(step) = frame else { return None };
         let (job, to_server) = (step.job, to_server.clone());

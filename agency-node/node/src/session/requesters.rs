@@ -1,8 +1,8 @@
 //! Keeps in memory which researcher submitted each offered job or study, and writes that requester to the node's
 //! database once the offer needs a data steward's approval.
 //!
-//! A job may need approval long after its offer, when an earlier approval expires. Storing the requester at every offer
-//! would add a database transaction and its disk sync to each query that needs no steward.
+//! A job may need approval long after the aggregator offered it to this node, when an earlier approval expires. Storing
+//! the requester at every offer would add a database transaction and its disk sync to each query that needs no steward.
 
 use std::collections::VecDeque;
 
@@ -39,7 +39,7 @@ impl Requesters {
         self.0.push_front((hash, requester.into()));
     }
 
-    /// Stores the requester of a job or a study, if one is remembered.
+    /// Writes the requester of a job or a study to the node's database, if that requester is in memory.
     pub(super) async fn store(&self, storage: &Storage, hash: &str) -> Result<(), StorageError> {
         match self.0.iter().find(|(known, _)| known == hash) {
             Some((_, requester)) => storage.set_requester(hash, requester).await,

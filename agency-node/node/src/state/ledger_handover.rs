@@ -2,8 +2,9 @@
 //!
 //! For a command that appends to the ledger or changes a dataset, the daemon *pauses* between two frames (messages) of
 //! its session with the aggregator. It lends the ledger lock, keeps its session and in-memory state, and afterwards
-//! reads the command's changes. For any other command the daemon *releases the directory* between two rounds. It drops
-//! its in-memory state and the directory lock, and afterwards reloads its durable state as after a restart.
+//! reads the command's changes. For any other command that needs the directory lock, the daemon *releases the
+//! directory* between two rounds. It drops its in-memory state and the directory lock, and afterwards reloads its
+//! durable state as after a restart.
 //!
 //! The command signals the daemon with a request file. This module handles only that file and the locks.
 
@@ -103,8 +104,8 @@ pub async fn lock_ledger(dir: &Path, command: &str) -> Result<DirLock, LockError
 }
 
 /// Returns whether the daemon supports lending the ledger, which it does if it holds the ledger lock. A daemon of an
-/// older release never holds that lock. The check waits briefly, because right after another command the lock is free
-/// until the daemon polls again.
+/// older software version never holds that lock. The check waits briefly, because right after another command the lock
+/// is free until the daemon polls again.
 async fn can_lend(dir: &Path) -> Result<bool, LockError> {
     let started = Instant::now();
     while !is_ledger_held(dir)? {
@@ -229,7 +230,8 @@ mod tests {
         };
         let ((), daemon) = tokio::join!(command, daemon);
         assert!(DirLock::take(dir, "dataset add").is_err());
-        // A command that holds the lock does not hand it over, and a stopping daemon does not wait for the lock.
+        // A command that holds the directory lock does not hand it over to another command, and a stopping daemon does
+        // not wait for the lock.
         drop(daemon);
         let other = DirLock::take(dir, "dataset map").unwrap();
         assert!(lock_directory(dir, "dataset add").await.is_err() && !is_requested(dir));

@@ -31,7 +31,7 @@ pub enum LedgerHeadError {
     /// Entries are missing at the end.
     #[error(
         "the budget ledger has {found} entries, but {path} says that it had {}: newer charges are missing (an older \
-         database was restored, or it was truncated), and nothing will be released. Restore the newest {database}, \
+         database was restored, or it was truncated), so the node contributes to no job. Restore the newest {database}, \
          or recover the ledger from its newest export with `agency-node budget recover --export FILE`; only if those \
          entries are permanently lost, write off the budgets with `agency-node budget recover --write-off`",
         head.length,
@@ -43,13 +43,13 @@ pub enum LedgerHeadError {
         path: PathBuf,
         /// The head in the file.
         head: Head,
-        /// Entries in the database.
+        /// The number of ledger entries in the database.
         found: u64,
     },
-    /// The ledger has a different history.
+    /// The ledger's entry at the position of the stored head has another hash than the head file states.
     #[error(
         "entry {} of the budget ledger is not the one that {path} names ({}): this is another ledger, or it was \
-         rewritten. Nothing will be released until the right {database} and {path} are restored together. If the \
+         rewritten. The node contributes to no job until the right {database} and {path} are restored together. If the \
          right head file is lost and the ledger is known to be the newest, move the existing head file away and \
          accept the ledger with `agency-node budget recover --accept-head LENGTH:HASH`",
         head.length.saturating_sub(1),
@@ -119,7 +119,7 @@ impl LedgerHeadFile {
     /// Advances the stored head.
     ///
     /// # Errors
-    /// [`LedgerHeadError::Behind`] if the stored head is already later, or a file system error.
+    /// [`LedgerHeadError::Behind`] if the head in the file has more entries than `head`, or a file system error.
     pub fn advance(&self, head: &Head, flush: Flush) -> Result<(), LedgerHeadError> {
         if let Some(newest) = self.read()?.filter(|newest| newest.length > head.length) {
             let path = self.path.clone();

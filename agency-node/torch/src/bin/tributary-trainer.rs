@@ -29,7 +29,7 @@ impl Backend for Torch {
             gpu.map(|gpu| sandbox::lock_files(assets.folder(), Some(&gpu))).transpose()?;
         let device = configure(compute).map_err(|e| e.to_string())?;
         self.assets = assets.clone();
-        // On the CPU, libtorch reads its system information during `warm_up` and needs no files afterwards.
+        // On the CPU, libtorch reads its system information during `warm_up` and needs no system files afterwards.
         warm_up().map_err(|e| e.to_string())?;
         let file_restriction =
             gpu_file_restriction.map_or_else(|| sandbox::lock_files(assets.folder(), None), Ok)?;
@@ -90,7 +90,7 @@ fn unix_stream_from_fd(descriptor: impl AsFd) -> io::Result<UnixStream> {
     Ok(stream)
 }
 
-/// Exits this process as soon as its parent exits, even during a call.
+/// Exits this process as soon as its parent exits, even while it is computing the reply to a request.
 fn exit_with_parent() -> io::Result<()> {
     let mut parent = unix_stream_from_fd(io::stdout())?;
     std::thread::spawn(move || {

@@ -99,7 +99,7 @@ pub(super) fn attention(
 }
 
 /// Maps `[B, n, time steps, features]`, for `B` records with `n` sequences each, to the hidden states of all time
-/// steps. The tape sums the recurrent weights' gradients over time.
+/// steps. The tape sums the recurrent weights' gradients over the time steps.
 pub(super) fn recurrent(
     tape: &mut Tape<'_>,
     x: &Tensor,

@@ -1,7 +1,7 @@
 //! Shape operations and reductions of custom networks.
 //!
-//! A job numbers dimensions without the batch dimension. The tensors here have the batch dimension first, so every
-//! index is one higher.
+//! A job numbers dimensions without the batch dimension. The tensors here have the batch dimension first, so a
+//! dimension's index in a tensor is one higher than its index in the job.
 
 use tch::{Kind, Tensor};
 use tributary_job::family::graph::{Constant, Pad, Permute, Reduce, Reduction, Slice, Softmax};

@@ -30,7 +30,7 @@ pub(super) fn pool(x: &Tensor, step: &Pool, size: &[i64]) -> Result<Tensor, PerS
     let (output_size, ceil, count_padding) =
         (pad_dims(&step.to, dims, 1), step.ceil, !step.without_padding);
     let divisor_override = None::<i64>;
-    // A step with an output size (`to`) uses adaptive pooling.
+    // A pooling operation with an output size (`to`) uses adaptive pooling.
     let pooled = match (step.f, step.to.is_empty(), dims) {
         (Pooling::Max, true, 3) => images.f_max_pool3d(window, stride, padding, [1; 3], ceil),
         (Pooling::Max, true, _) => images.f_max_pool2d(window, stride, padding, [1; 2], ceil),

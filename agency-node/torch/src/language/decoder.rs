@@ -29,7 +29,7 @@ pub trait CausalNetwork: std::fmt::Debug + Send + Sync {
     /// A token outside the vocabulary, or a failure of libtorch.
     fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PerSampleError>;
 
-    /// Maps tokens `[B, T]` to the logits of the next token, `[B, vocabulary]`.
+    /// Maps tokens `[B, T]` to the logits of the token that follows each row's last one, `[B, vocabulary]`.
     ///
     /// # Errors
     /// As [`logits`](Self::logits).
@@ -98,8 +98,8 @@ impl<N> Decoders<N> {
     }
 }
 
-/// A decoder whose loss is divided by the context's length, so that neither learning rates nor clip norms depend on
-/// that length.
+/// A decoder whose loss is divided by the configured context length, whatever a window's number of targets, so that
+/// neither learning rates nor clip norms depend on that length.
 #[derive(Debug)]
 pub struct LengthNormalised<N> {
     pub(super) network: N,
@@ -123,7 +123,7 @@ impl LanguageTrainer {
     /// is the vocabulary size.
     ///
     /// # Errors
-    /// A network that does not fit the job's layout, or a failure of libtorch.
+    /// A network that does not fit the job's parameter layout, or a failure of libtorch.
     pub fn new(
         model: &family::Decoder,
         inputs: usize,

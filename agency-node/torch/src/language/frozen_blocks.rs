@@ -1,4 +1,4 @@
-//! A text classifier that caches the output of the blocks below the first adapter.
+//! A text classifier that caches the output of the encoder blocks that precede the first block with an adapter.
 //!
 //! Those blocks are frozen, so their output depends only on the text, and training runs only the remaining blocks. Each
 //! text is computed separately and without padding, so its cached output cannot depend on other texts in the batch. In

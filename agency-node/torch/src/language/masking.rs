@@ -83,8 +83,8 @@ mod tests {
     #[test]
     fn masked_positions_are_padded_and_invalid_windows_are_bad() {
         let masking = Masking { vocabulary: 12, mask_rate: 0.25, context: 8 };
-        // Each of three rows has 8 positions and then the mask token, 11. Row 0 is full, row 1 has three tokens, and
-        // row 2 has a token outside the vocabulary. Row 3 does not exist, and so counts as bad.
+        // Each of three rows has 8 positions and then the mask token, 11. Row 0 has no padding, row 1 has three tokens,
+        // and row 2 has a token outside the vocabulary. Row 3 does not exist, and so counts as bad.
         let mut values: Vec<f32> = (0..27).map(|i| (i % 9) as f32).collect();
         (values[8], values[17], values[26]) = (11.0, 11.0, 11.0);
         values[12..17].fill(PADDING);

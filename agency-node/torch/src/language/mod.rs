@@ -28,8 +28,8 @@ pub use decoder::LanguageTrainer;
 pub use masked::MaskedTrainer;
 pub use pretrained::PretrainedTrainer;
 
-/// Computes the losses of one window of `T` tokens from logits `[1, T, vocabulary]` and targets `[1, T]`. Negative
-/// targets are ignored.
+/// Computes the losses of one window of `T` tokens from logits `[1, T, vocabulary]` and targets `[1, T]`. Positions
+/// whose target token ID is below 0 are ignored.
 fn token_losses(logits: &Tensor, targets: &Tensor) -> Result<TokenLosses, PerSampleError> {
     let nats = cross_entropy(logits, targets)?.f_sum(Kind::Double)?;
     let count = |mask: Tensor| -> Result<u64, PerSampleError> {

@@ -149,7 +149,7 @@ fn invalid_window_zeroes_its_whole_privacy_unit() {
         assert!(found.sum.iter().all(|v| *v == 0.0));
         assert_eq!(found.non_finite, if units.is_some() { 2 } else { 4 });
     }
-    // An empty sample gives a full-length zero vector.
+    // A batch without windows gives a full-length zero vector.
     let empty_sum =
         trainer.clipped_gradient_sum(&parameters, &batch(&[], &labels, None), 0.1).unwrap();
     assert_eq!(empty_sum, ClippedSum::zeros(parameters.len()));
@@ -173,7 +173,7 @@ fn person_gradient_is_bitwise_independent_of_other_persons() {
 }
 
 #[test]
-fn losses_are_those_of_a_uniform_guess_before_training_and_fall() {
+fn loss_starts_at_that_of_a_uniform_guess_and_falls_with_training() {
     let model = model(NormKind::Rms, 4);
     let mut parameters = initial_parameters(&model);
     let mut trainer = LanguageTrainer::new(&model, INPUTS, VOCABULARY_SIZE).unwrap();

@@ -34,7 +34,8 @@ pub(super) fn make_inputs(
     Inputs::new(bad).with_integers(token_ids, context, -1).with_labels(classes)
 }
 
-/// Converts labels to class indices. An invalid label marks its row as bad, and bad rows get the ignored label.
+/// Converts labels to class indices. An invalid label marks its row as bad, and bad rows get the label `IGNORED`, which
+/// the loss skips.
 fn classes(labels: &[f32], outputs: usize, bad: &mut [bool]) -> Vec<i64> {
     let classes = labels.iter().zip(bad).map(|(label, bad)| {
         let class = softmax::class(*label, outputs.max(2)).filter(|_| !*bad);
@@ -125,7 +126,7 @@ mod tests {
         // exist.
         let bad: Vec<_> = (0..6).map(|row| texts.is_bad(row)).collect();
         assert_eq!(bad, [false, false, true, true, true, true]);
-        // Take rows 1 and 2, padded to three rows. The bad row and the padding get the label `IGNORED` (-100).
+        // Take rows 1 and 2, padded to three rows. The bad row and the added third row get the label `IGNORED` (-100).
         let tensors = texts.tensors(1, 3, 3, Device::Cpu).unwrap();
         let all = |tensor: &Tensor| Vec::<i64>::try_from(tensor.flatten(0, -1)).unwrap();
         assert_eq!(all(&tensors[0]), [2, -1, -1, -1, -1, -1]);

@@ -63,8 +63,8 @@ mod tests {
         ]
         .concat();
         let windows = make_inputs(Rows::new(&values, 4).unwrap(), 5);
-        // Rows 2 to 5 have a token outside the vocabulary, a fraction, a token after padding, and a NaN. Row 6 is empty
-        // but valid, and row 7 does not exist.
+        // Rows 2 to 5, counted from 0, have respectively a token outside the vocabulary, a fraction, a token after
+        // padding, and a NaN. Row 6 has only padding but is valid, and row 7 does not exist.
         let bad: Vec<_> = (0..8).map(|row| windows.is_bad(row)).collect();
         assert_eq!(bad, [false, false, true, true, true, true, false, true]);
         // Take the padded row 1 and the invalid row 2. The target -100 is `IGNORED`.

@@ -65,7 +65,7 @@ impl Convolutional {
     /// `[B, outputs]`.
     ///
     /// # Errors
-    /// Rows whose width differs from the image size, or a failure of libtorch.
+    /// Rows whose length differs from `height * width * channels`, or a failure of libtorch.
     pub fn logits(&self, tape: &mut Tape<'_>, rows: &Tensor) -> Result<Tensor, PerSampleError> {
         let ConvolutionalOptions { image: [height, width, channels], pool, .. } = self.options;
         let value = rows.f_view([-1, height, width, channels])?;

@@ -101,8 +101,8 @@ pub(crate) fn row_forms(
 
 impl Gradients {
     /// Adds each unit's gradient, times its weight, to the sums. `weigh` is called in order with each unit's index and
-    /// an upper bound on its squared norm, which is non-finite if any gradient value is non-finite. If `weigh` returns
-    /// `None`, the unit is skipped.
+    /// an upper bound on its gradient's squared norm. That bound is non-finite if any value of that gradient is
+    /// non-finite. If `weigh` returns `None`, the unit is skipped.
     ///
     /// Gradients are materialised for a few units at a time and added while they are in the CPU cache. This takes as
     /// much memory as a few gradients of the whole network.

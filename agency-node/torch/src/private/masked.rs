@@ -2,7 +2,7 @@
 //!
 //! Tensors are named and laid out as in Hugging Face's `BertForMaskedLM`: the head has a linear layer, a normalisation
 //! and a bias, and its output layer is tied to the word embeddings. The caller chooses the masked tokens. In shapes,
-//! `B` is the batch size, `T` the number of tokens per text and `K` the number of masked positions.
+//! `B` is the batch size, `T` the number of tokens per text and `K` the number of masked positions per text.
 
 use tch::Tensor;
 use tributary_job::spec::ENCODER_EPSILON;
@@ -63,8 +63,8 @@ impl MaskedEncoder {
 
 impl Network for MaskedEncoder {
     /// Inputs are tokens `[B, T]`, masked positions `[B, K]` and their original tokens `[B, K]` (-100 for ignored
-    /// positions). The loss is divided by K, so that neither learning rates nor clip norms depend on the context
-    /// length.
+    /// positions). Each text's summed loss is divided by K, so that suitable learning rates and clip norms do not
+    /// depend on the context length.
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         let [tokens, positions, targets] = expect_inputs(inputs)?;
         let logits = self.logits(tape, tokens, positions)?;

@@ -20,8 +20,9 @@ const PROBED_SLOTS: usize = 5;
 pub struct Independence {
     /// Whether a row's result is bit-identical regardless of the other rows. Private training requires this.
     pub of_other_rows: bool,
-    /// Whether a row's result is also independent of its position (slot) in the microbatch. Batching requires this too,
-    /// because adding a privacy unit shifts the positions of the later ones.
+    /// Whether a row's result is also independent of its position (slot) in the microbatch. Private training with
+    /// several rows per microbatch requires this too, because adding a privacy unit shifts the positions of the later
+    /// ones.
     pub of_position: bool,
 }
 

@@ -8,7 +8,7 @@
 //! machine's kernels, which [`probe_independence`](super::probe_independence) tests.
 //!
 //! If **each person is a unit**, each person's gradient is computed separately, so that no tensor holds two persons'
-//! rows. This uses ordinary backward passes and costs as much as non-private training.
+//! rows. This uses ordinary backward passes and takes as much computation as non-private training.
 
 use std::ops::Range;
 
@@ -146,7 +146,8 @@ fn sum_by_person(
     Ok(parts.into_iter().map(|(_, sum, _)| sum).collect())
 }
 
-/// Computes the gradient of `rows`, and calls `visit` with each parameter's flat offset and gradient values.
+/// Computes the gradient of `rows`, and calls `visit` with each parameter tensor's offset in the flat vector and its
+/// gradient values.
 pub(crate) fn read_gradient(
     network: &dyn Network,
     parameters: &Parameters,

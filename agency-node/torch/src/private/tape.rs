@@ -34,7 +34,7 @@ enum Mode {
     Recording,
 }
 
-/// A recorded operation with its parameters, input and pre-activation.
+/// A recorded operation with its parameters, input and output (before any activation function).
 pub(crate) struct RecordedOp {
     pub(crate) op: Op,
     pub(crate) weight: Option<ParameterId>,
@@ -119,7 +119,7 @@ impl<'a> Tape<'a> {
     }
 
     /// Convolution in one to three dimensions with `n` images per row: x `[B, n, channels, ..]`, weight
-    /// `[out, channels / groups, ..]` or, transposed, `[channels, out / groups, ..]`, bias `[out]`.
+    /// `[out, channels / groups, ..]` or, for a transposed convolution, `[channels, out / groups, ..]`, bias `[out]`.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.

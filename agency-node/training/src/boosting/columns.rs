@@ -13,12 +13,12 @@ use crate::local::Source;
 pub(super) struct Column {
     /// Number of categories, or 0 for a numeric column.
     cardinality: u32,
-    /// The column's range among the bins of all columns. The last bin holds missing values and categories that the job
-    /// does not list.
+    /// The column's range among the bins of all columns. The column's last bin holds missing values and categories that
+    /// the job does not list.
     pub(super) bins: Range<usize>,
 }
 
-/// The bin index of every record in every column, row major.
+/// The bin index of every record in every column, counted from that column's first bin, in row-major order.
 #[derive(Debug)]
 pub(super) struct Bins {
     width: usize,

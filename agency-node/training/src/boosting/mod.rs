@@ -70,8 +70,8 @@ pub struct BoostedTrees {
 impl BoostedTrees {
     /// Trains on `training` with early stopping on `validation`, and keeps the trees up to the boosting round with the
     /// lowest validation loss. For a survival target, `intervals` holds the end time of each time interval. Returns
-    /// `None` for texts, more than `MAX_COLUMNS` features (as with images), an unsupported [`Target`], or an empty
-    /// training or validation set.
+    /// `None` for a text dataset, more than `MAX_COLUMNS` features (as with images), an unsupported [`Target`], or an
+    /// empty training or validation set.
     pub fn fit(
         (spec, intervals): (&DataSpec, &[f64]),
         training: &[Source<'_>],

@@ -27,7 +27,7 @@ pub enum Target {
 }
 
 impl Target {
-    /// Returns the target of a job's data, or `None` for texts and unlabelled data.
+    /// Returns the kind of label in a job's data, or `None` for texts and unlabelled data.
     pub fn from_spec(spec: &DataSpec) -> Option<Self> {
         match &spec.label.values {
             _ if spec.text.is_some() => None,

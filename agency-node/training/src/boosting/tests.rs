@@ -35,7 +35,7 @@ fn table(is_multiclass: bool) -> (DataSpec, Dataset) {
 }
 
 #[test]
-fn category_sets_ranges_and_missing_values_are_learned() {
+fn splits_on_category_subsets_numeric_ranges_and_missing_values_are_learned() {
     for is_multiclass in [false, true] {
         let (spec, dataset) = table(is_multiclass);
         let parts = [0..2400, 2400..2700, 2700..3000].map(|part| part.collect::<Vec<u32>>());

@@ -65,7 +65,7 @@ impl Tree {
 }
 
 impl TreeBuilder<'_> {
-    /// Grows a subtree of at most `depth` levels. `sums` is the gradient histogram of `records`.
+    /// Grows a subtree with at most `depth` levels of splits. `sums` is the gradient histogram of `records`.
     fn grow_subtree(self, records: &mut [u32], sums: Vec<Sums>, depth: usize) -> Tree {
         let split = if depth > 0 { self.best_split(&sums) } else { None };
         let Some((column, first)) = split else {
@@ -167,7 +167,7 @@ impl TreeBuilder<'_> {
         let missing = sums.len() - 1;
         let threshold_bin = first_bins.iter().copied().filter(|bin| *bin != missing).max();
         // An empty bin of an ordered column goes to its side of the split's threshold. An empty category or
-        // missing-value bin goes to the larger child.
+        // missing-value bin goes to the child with the larger sum of second derivatives.
         let goes_first = |bin: usize| {
             if sums[bin][1] > 0.0 {
                 first_bins.contains(&bin)

@@ -125,7 +125,7 @@ impl Case {
         OracleModel::new(&self.model, self.inputs, self.outputs, self.label_kind)
     }
 
-    /// Returns the gradient sum with per-unit clipping.
+    /// Returns the gradient sum with each privacy unit clipped separately. `lengths` holds each unit's number of rows.
     pub(super) fn clipped_units(
         &mut self,
         records: &Records,

@@ -58,8 +58,9 @@ pub fn suite_for_models(make: MakeTrainer<'_>, models: &[Model]) {
     });
 }
 
-/// Runs every check on a trainer that has separate code paths for units and single records. One-record units may then
-/// differ from plain records in the last bits.
+/// Runs every check on a trainer that has separate code paths for batches that are grouped into privacy units and for
+/// ungrouped records. The gradient of a one-record unit may then differ in the last bits from that of the same
+/// ungrouped record.
 ///
 /// # Panics
 /// As [`suite`].

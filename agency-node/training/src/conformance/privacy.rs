@@ -9,7 +9,7 @@ use crate::trainer::TrainerError;
 /// Relative tolerance by which one record's gradient norm may exceed the clip norm.
 const NORM_SLACK: f64 = 1e-9;
 
-/// Checks the norm bound for single records and batches with extreme features and parameters.
+/// Checks the norm bound for single records and for batches, both with extreme features and model parameters.
 pub(super) fn no_contribution_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
     const EXTREME_VALUES: [f32; 12] =
         [0.0, -0.0, 1e-45, -1e-40, 1.0, -1.0, 6.0, 1e10, -1e19, 3e38, f32::NAN, f32::INFINITY];

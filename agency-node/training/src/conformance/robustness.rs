@@ -5,8 +5,8 @@ use super::fixtures::{cases, distance, norm};
 use crate::batch::{MICROBATCH, Rows};
 use crate::trainer::TrainerError;
 
-/// For batch sizes around a full microbatch, the batch's gradient sum equals the sum of the records' individual
-/// gradients, for any order of the records.
+/// For batch sizes around a full microbatch, the batch's clipped gradient sum equals the sum of the records'
+/// individually computed clipped gradients, for any order of the records.
 pub(super) fn padding_and_order_are_harmless(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random_records(MICROBATCH + 1, 2.0, 20);
@@ -27,7 +27,7 @@ pub(super) fn padding_and_order_are_harmless(config: &SuiteConfig<'_>) {
     }
 }
 
-/// An empty batch gives a sum of exact zeros and no predictions.
+/// An empty batch gives a gradient sum whose elements are all exactly zero, and no predictions.
 pub(super) fn an_empty_batch_is_exact_zeros(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let empty = case.random_records(0, 1.0, 0);

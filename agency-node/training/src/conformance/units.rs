@@ -66,7 +66,8 @@ pub(super) fn a_unit_is_clipped_by_the_norm_of_its_sum(config: &SuiteConfig<'_>)
     }
 }
 
-/// Checks the norm bound for single units with extreme features, whose gradients add up or cancel.
+/// Checks the norm bound for one unit at a time. The unit's records have extreme features, or gradients that nearly
+/// cancel.
 pub(super) fn no_unit_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
     const EXTREME_VALUES: [f32; 9] = [0.0, 1e-45, 1.0, -1.0, 6.0, 1e10, -1e19, 3e38, f32::NAN];
     for mut case in cases(config) {
@@ -134,8 +135,8 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConf
 /// the rounding error bound `unit_float_error` covers.
 pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
-        // The other units contribute exact zeros: units with NaN features are left out, and saturated records have a
-        // zero gradient.
+        // The other units contribute exact zeros: units with NaN features are left out, and saturated records, which
+        // the model predicts exactly, have a zero gradient.
         let nan_records = case.constant_records(MICROBATCH + 40, f32::NAN);
         let saturated = case.saturated_records(MICROBATCH + 40);
         for (length, positions) in

@@ -22,7 +22,8 @@ pub(super) const MAX_ROWS: usize = 256;
 
 /// The state of a network during gradient descent.
 pub(super) struct Descent {
-    /// The initial parameters and network. They are cached because all agencies of a round start from the same model.
+    /// The parameters and network from which the descent started. They are cached because, in a simulation, all
+    /// agencies of a round start from the same model.
     origin: (Vec<f32>, Network),
     /// Whether `origin` has its first layer's weights loaded. They are not needed if `sparse_layer` computes that
     /// layer.
@@ -224,7 +225,8 @@ mod tests {
         (0..count).map(|i| if i % 3 > 0 || i % 7 > 4 { 0.0 } else { value(i) }).collect()
     }
 
-    /// Each model is trained twice: on five sparse batches, and with the third batch replaced by a dense one.
+    /// For each model, the two paths are compared twice: on five sparse batches, and with the third batch replaced by a
+    /// dense one.
     #[test]
     fn sparse_and_dense_paths_give_identical_weights() {
         for (inputs, hidden, outputs, rows) in [

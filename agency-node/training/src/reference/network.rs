@@ -8,7 +8,7 @@ use crate::numerics::target::Target;
 #[derive(Debug, Clone)]
 pub(super) struct Network {
     pub(super) layers: Vec<Layer>,
-    /// The objective of the last layer's outputs.
+    /// The loss function that is applied to the last layer's outputs.
     pub(super) target: Target,
 }
 

@@ -1,6 +1,6 @@
 //! Sums of outer products, which form the weight gradients.
 //!
-//! Products are accumulated in f32, in the order of the records or positions.
+//! Products are accumulated in f32, in the order of the input rows.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use pulp::{Arch, Simd, WithSimd};

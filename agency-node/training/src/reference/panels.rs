@@ -47,7 +47,7 @@ impl<T: Copy + Default> Panels<T> {
         self.width
     }
 
-    /// Size of the values in bytes.
+    /// Total size of the matrix's values in bytes, including the padding lanes.
     pub(super) fn bytes(&self) -> usize {
         size_of_val(&self.values[..])
     }
@@ -179,7 +179,7 @@ impl<T: Copy + Default> Panels<T> {
 }
 
 impl Panels<f32> {
-    /// Adds a matrix of the same shape, times a factor.
+    /// Adds `factor * other` to this matrix. Both matrices must have the same shape.
     pub(super) fn add_scaled(&mut self, other: &Self, factor: f32) {
         for (to, from) in self.values.iter_mut().zip(&other.values) {
             to.0.iter_mut().zip(&from.0).for_each(|(to, from)| *to += factor * from);

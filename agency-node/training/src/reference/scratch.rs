@@ -1,5 +1,5 @@
-//! Microbatch buffers that are reused between calls to the trainer, because allocation would dominate the cost of a
-//! short step.
+//! Microbatch buffers that are reused between calls to the trainer, because allocation would dominate the running time
+//! of a training step on few records.
 //!
 //! A call reads only values that it wrote itself.
 

@@ -28,7 +28,7 @@ use super::{NAME, frame};
 /// clip norm. Rounding errors stay below this tolerance.
 const NORM_TOLERANCE: f64 = 1e-3;
 
-/// Number of frames allowed per call in addition to one progress report per row.
+/// Number of response frames, including the final answer, allowed per call in addition to one progress report per row.
 const MAX_LOADING_REPORTS: usize = 16;
 
 /// The client for one neural network in a trainer program.
@@ -68,7 +68,7 @@ enum Response {
 }
 
 impl RemoteTrainer {
-    /// Opens a network in the trainer program, and starts the process if necessary.
+    /// Builds a neural network in the trainer program, and starts the process if necessary.
     ///
     /// # Errors
     /// The network cannot be built, or the process fails.

@@ -92,7 +92,7 @@ fn find_sibling(executable: &Path, name: &str) -> Option<PathBuf> {
 
 impl Libtorch {
     /// Searches `LIBTORCH`, `../lib/tributary` relative to the program, and the program's Python environment, in that
-    /// order. `None` leaves the search to the dynamic linker.
+    /// order. Returns `None` if libtorch is in none of them, which leaves the search to the dynamic linker.
     pub(super) fn locate(program: &Path) -> Option<Self> {
         Self::search(std::env::var_os("LIBTORCH"), program, Path::new(NVIDIA_DEVICE_FILE).exists())
     }

@@ -36,7 +36,7 @@ pub use split::SplitTrainer;
 /// [`Trainer::name`](crate::Trainer::name) of the libtorch trainer.
 const NAME: &str = "torch";
 
-/// Overrides, for every call, the thread count with which the trainer processes were started.
+/// Overrides, for every call to a remote trainer, the thread count with which the trainer processes were started.
 static THREAD_OVERRIDE: Mutex<Option<NonZeroUsize>> = Mutex::new(None);
 
 /// Returns the path of the libtorch trainer next to the current executable.
@@ -48,7 +48,7 @@ pub fn installed_program() -> Result<PathBuf, String> {
 }
 
 /// Runs `work` with every remote trainer using `threads` threads. Use this only when no other training runs
-/// concurrently.
+/// concurrently in this process, because the override is global.
 pub fn with_threads<T>(threads: NonZeroUsize, work: impl FnOnce() -> T) -> T {
     let set = |threads| {
         std::mem::replace(

@@ -25,7 +25,8 @@ use super::queue::Queue;
 const INHERITED_VARIABLES: [&str; 6] =
     ["CUDA_VISIBLE_DEVICES", "HOME", "LANG", "NVIDIA_VISIBLE_DEVICES", "TMPDIR", "TZ"];
 
-/// Number of failed calls after which all further calls are refused.
+/// Number of failed calls after which all further calls to the same process of the pool are refused. The count survives
+/// restarts of that process.
 const MAX_FAILED_CALLS: u32 = 2;
 
 /// The failure count is reset after more than this many consecutive successful calls. This value exceeds the number of
@@ -65,7 +66,7 @@ pub struct Program {
     pub compute: Compute,
     /// The folder of base models.
     pub assets: Option<PathBuf>,
-    /// Maximum wait for a response or a progress report.
+    /// Maximum time to wait for the trainer's next response or progress report.
     pub timeout: Duration,
 }
 
@@ -292,8 +293,8 @@ impl Connection {
         }
     }
 
-    /// Kills the process and returns its exit status. A process that was already exiting keeps its own status. A
-    /// background thread reaps a process that hangs in the kernel.
+    /// Kills the process and returns its exit status. A process that was already exiting keeps its own status. If the
+    /// process has not exited within `EXIT_TIMEOUT`, returns `None` and lets a background thread reap it.
     fn terminate(mut self) -> Option<ExitStatus> {
         let mut child = self.child.take()?;
         let _ = child.kill();

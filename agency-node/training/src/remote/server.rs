@@ -16,7 +16,8 @@ use super::call::{Answer, Call, Method, Network, Refusal, Start, StartReply, VER
 use super::descent::ReceivedBatches;
 use super::frame;
 
-/// Maximum number of cached networks. In a simulation, all agencies share one neural network.
+/// Maximum number of cached networks. In a simulation, all agencies use the same neural network, and so need only one
+/// cache entry.
 const MAX_CACHED_NETWORKS: usize = 4;
 
 /// The tensor library behind the serving loop.

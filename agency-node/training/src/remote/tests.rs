@@ -145,8 +145,8 @@ fn disconnect_or_invalid_frame_triggers_a_restart() {
 /// Every frame resets the socket's timeout, so the number of progress frames per call must be limited.
 #[test]
 fn reports_of_progress_precede_an_answer_and_are_limited() {
-    // The call that opens a trainer has no rows, so its limit is `MAX_LOADING_REPORTS`, which lies between these two
-    // counts.
+    // The call that opens a trainer has no rows, so its frame limit is `MAX_LOADING_REPORTS`, which lies between the
+    // two numbers of progress reports below.
     for (reports, is_accepted) in [(3, true), (100, false)] {
         let process = with_peer(move |mut stream| {
             let _: call::Call = frame::read(&mut stream).unwrap().unwrap();

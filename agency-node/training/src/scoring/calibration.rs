@@ -3,7 +3,8 @@
 //!
 //! [`tributary_job::calibration`] defines the rounds and their statistics. A record's vector has an L2 norm of at most
 //! 1 by construction, so nothing is clipped and the sums are unbiased. A person contributes the mean of their records'
-//! vectors. The result is sensitive and leaves an agency only through the privacy mechanism. The caller adds the noise.
+//! vectors. The result is confidential and leaves an agency only through the privacy mechanism. The caller adds the
+//! noise.
 
 use tributary_job::calibration::{
     Adjustment, DERIVATIVE_GAIN, DERIVATIVE_WEIGHT, NUMBER_RANGE, Response, SLOPE_WEIGHT, Statistic,
@@ -36,9 +37,9 @@ pub struct CalibrationRound<'a> {
 }
 
 impl CalibrationRound<'_> {
-    /// Returns the sum of the privacy units' vectors, which have [`Response::coordinates`] values and an L2 norm of at
-    /// most 1. `units` lists the row indices of each unit. A record whose score or label is not finite contributes
-    /// zeros.
+    /// Returns the sum of the privacy units' vectors, each of which has [`Response::coordinates`] values and an L2 norm
+    /// of at most 1. `units` lists the row indices of each unit. A record whose score or label is not finite
+    /// contributes zeros.
     ///
     /// # Errors
     /// As [`Trainer::predict`].
@@ -114,7 +115,7 @@ impl CalibrationRound<'_> {
         Ok(scores)
     }
 
-    /// Writes one record's statistic into a vector of zeros.
+    /// Writes one record's statistic into `vector`, which the caller must have filled with zeros.
     fn write_record(&self, scores: &[f32], label: &[f32], vector: &mut [f64]) {
         let class = match self.response {
             Response::Binary | Response::Classes(_) => {

@@ -109,7 +109,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn concordance_is_the_fraction_of_ordered_pairs(records in
+        fn concordance_matches_a_brute_force_pair_count(records in
             proptest::collection::vec((0u8..5, 0u8..6, any::<bool>()), 2..40)) {
             // Each record is (risk, time, whether the event occurred).
             let risks: Vec<f32> = records.iter().map(|r| f32::from(r.0)).collect();

@@ -1,6 +1,7 @@
 //! Classification metrics: accuracy, log-loss and, for binary models, AUC.
 //!
-//! A metric computed on real records is as sensitive as any other statistic. The caller controls its release.
+//! A metric computed on real records is as confidential as any other statistic of those records. The caller decides
+//! whether to disclose it.
 
 use crate::numerics::softmax;
 

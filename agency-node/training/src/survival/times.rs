@@ -127,8 +127,8 @@ mod tests {
         assert!((probability - (1.0 - (-1.4f32).exp())).abs() < 1e-6);
         let mut total = EventLosses::default();
         times.add_loss(&baseline, (2f32.ln(), 2.0), &mut total);
-        // The loss is the expected events during the follow-up, 2 * 0.6, minus the log of the hazard at the event, 2 *
-        // 0.2.
+        // The loss is the expected events during the follow-up, 2 * 0.6, minus the log of the hazard at the event,
+        // `ln(2 * 0.2)`.
         assert!((total.nats - (1.2 - 0.4f64.ln())).abs() < 1e-6, "{total:?}");
     }
 

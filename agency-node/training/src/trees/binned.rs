@@ -8,8 +8,8 @@ use tributary_job::family::trees::{Split, bin, bins};
 
 use crate::batch::Rows;
 
-/// Leaves are computed for the whole row range that encloses a selection, rather than record by record, if that range
-/// has at most this many rows per selected record.
+/// The records' leaf indices are computed for the whole row range that encloses a selection, rather than record by
+/// record, if that range has at most this many rows per selected record.
 const MAX_SPAN_PER_RECORD: usize = 4;
 
 /// Selections smaller than this, such as one person's records, are evaluated record by record.
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_selection_of_records_gets_the_same_leaves() {
+    fn leaf_of_a_record_does_not_depend_on_which_other_records_are_selected() {
         // The table has a numeric column, and two categorical columns with 40 and 300 categories.
         let trees = Trees { columns: vec![0, 40, 300], ..Trees::default() };
         let cell = |record: usize, column: usize| match (column, record % 11) {

@@ -28,7 +28,7 @@ pub(super) struct HistogramSum<'a> {
     /// of values per bucket.
     sketch: Vec<f32>,
     stages: Vec<Stage>,
-    /// The splits of the completed tree, whose leaf values this round determines.
+    /// The splits of the tree that has passed all pipeline stages. This round determines that tree's leaf values.
     completed_splits: Vec<Split>,
 }
 

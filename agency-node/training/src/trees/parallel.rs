@@ -7,8 +7,8 @@ use std::ops::Range;
 /// cache.
 pub(super) const UNITS_PER_BLOCK: usize = 1 << 12;
 
-/// Splits `0..units` into consecutive ranges, runs `compute` on them in parallel, and returns the results in order.
-/// Zero units give one empty range. A single range is computed on the calling thread.
+/// Splits `0..units` into consecutive ranges, runs `compute` on them in parallel, and returns the results in order. If
+/// `units` is 0, there is one empty range. If there is only one range, it is computed on the calling thread.
 pub(super) fn map_ranges<T: Send>(
     units: usize,
     threads: NonZeroUsize,

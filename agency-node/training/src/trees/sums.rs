@@ -333,7 +333,8 @@ impl FixedPointSum {
     }
 }
 
-/// Converts a value to fixed point. Rounding towards zero ensures that no contribution grows.
+/// Converts a value to fixed point. Rounding towards zero ensures that the conversion never increases a contribution's
+/// magnitude.
 pub(super) fn to_fixed_point(value: f64) -> i64 {
     (value.clamp(-MAX_CONTRIBUTION, MAX_CONTRIBUTION) * FIXED_POINT_SCALE) as i64
 }

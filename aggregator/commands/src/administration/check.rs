@@ -135,8 +135,8 @@ pub fn is_address_in_use(address: SocketAddr) -> bool {
     TcpListener::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
 }
 
-/// Tests that the service could bind `address`, the value of the setting named `key`. Returns a warning if this user
-/// lacks permission to bind it.
+/// Tests that the service could bind `address`, the value of the setting named `key`. Returns a warning if the
+/// operating system user who runs this command lacks permission to bind it.
 fn check_port(key: &str, address: SocketAddr) -> anyhow::Result<Option<String>> {
     match TcpListener::bind(address) {
         Ok(_) => Ok(None),

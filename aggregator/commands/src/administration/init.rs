@@ -86,7 +86,8 @@ impl Init {
         Ok(format!("\n[cluster]\n{}", toml::to_string(&section)?))
     }
 
-    /// Creates the data directory of an additional cluster process, without touching the shared state.
+    /// Creates the data directory of an additional cluster process, without accessing the database that the cluster
+    /// shares.
     fn join_cluster(&self, text: &str, keys: &KeyBundle) -> anyhow::Result<()> {
         let dir = DataDir::create(&self.data_dir)?;
         keys.install(&dir)?;

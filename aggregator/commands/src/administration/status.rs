@@ -38,8 +38,8 @@ struct Overview {
     agencies: Vec<Agency>,
     /// Members whose recorded certificates have all expired or been revoked.
     locked_out_members: BTreeSet<String>,
-    /// Agencies whose nodes refuse to connect because their budget ledger is outdated, each with the time at which that
-    /// began.
+    /// Agencies whose nodes refuse to connect because their budget ledger is outdated, each with the time since which
+    /// its node has refused.
     refusing_since: BTreeMap<String, i64>,
     /// The connected agencies. Empty if no service is running.
     connected: Vec<ConnectedAgency>,

@@ -1,5 +1,5 @@
-//! The `aggregator store` command, which moves the aggregator's state to another database or object store, or checks
-//! its objects. Objects are the models and round sums that are stored outside the database.
+//! The `aggregator store` command, which moves all of the aggregator's stored data to another database or object store,
+//! or checks its objects. Objects are the models and round sums that are stored outside the database.
 
 use std::path::{Path, PathBuf};
 

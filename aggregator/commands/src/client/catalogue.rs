@@ -30,7 +30,8 @@ impl Client {
         entries.into_iter().map(|entry| Ok(entry.try_into()?)).collect()
     }
 
-    /// Searches the catalogue and verifies each dataset card locally, because the aggregator could forge cards.
+    /// Searches the catalogue and verifies each dataset card's signature locally, with the agency's public key from the
+    /// same catalogue entry.
     ///
     /// # Errors
     /// If the call fails.
@@ -46,7 +47,7 @@ impl Client {
     /// Submits a study. Returns its hash and notes for the requester.
     ///
     /// # Errors
-    /// If the call fails, or the stored study differs from the file.
+    /// If the call fails, or the study that the aggregator stored differs from `study_toml`.
     pub async fn request_access(
         &mut self,
         study_toml: &str,
@@ -117,7 +118,8 @@ impl Client {
         Ok(studies::find_by_prefix(all_studies, hash, |study| study.hash.clone())?)
     }
 
-    /// Returns the privacy budget that a study's jobs have used, or `None` if the aggregator is too old to report it.
+    /// Returns the privacy budget that a study's jobs have used, or `None` if the aggregator's software version does
+    /// not report it.
     ///
     /// # Errors
     /// If the call fails.

@@ -28,8 +28,8 @@ pub enum FairnessCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Write a copy of the job file with a `[repair]` section. Training then omits records so that positive labels are
-    /// equally frequent in all groups. The repair is based on counts that the job has published.
+    /// Write a copy of the job file with a `[repair]` section. Training then omits records so that all groups have the
+    /// same fraction of positive labels. The repair is based on the counts from the original job's fairness round.
     Repair {
         /// The job's identifier, or a prefix of its hash (8 digits or more).
         job: String,

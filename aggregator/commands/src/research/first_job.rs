@@ -143,8 +143,8 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// Returns the caller's newest open study that allows training on `dataset`, or `None` if there is none or the
-/// aggregator does not support studies.
+/// Returns the caller's newest study that has not ended and allows training on `dataset`, or `None` if there is none or
+/// the aggregator does not support studies.
 async fn newest_own_study(client: &mut Client, dataset: &str) -> Option<StudyStatus> {
     client.studies().await.ok()?.into_iter().find(|status| {
         !status.is_over

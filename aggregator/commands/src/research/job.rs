@@ -24,8 +24,8 @@ pub enum JobCommand {
     /// Print a job file for a model that predicts a column of a dataset, using the bounds and categories that agencies
     /// publish.
     ///
-    /// The job includes the agencies whose dataset cards describe the column, and respects their published policy
-    /// limits. Edit it as needed, then submit it.
+    /// The job includes the agencies whose dataset cards describe the target column, and respects their published
+    /// policy limits. Edit the job file as needed, then submit it.
     #[command(
         after_help = "Example:\n  aggregator job new flights --target late > job.toml\n  aggregator job submit job.toml"
     )]
@@ -56,8 +56,9 @@ pub enum JobCommand {
         /// Use only the first AGENCIES entries of the job file's list of agencies.
         #[arg(long)]
         agencies: Option<usize>,
-        /// Start from the model of this job (its identifier, or a prefix of its hash), which must have ended. Both jobs
-        /// must have the same model, features and label; agencies, rounds, learning rates and noise may differ.
+        /// Start from the model of the earlier job JOB (its identifier, or a prefix of its hash), which must have
+        /// ended. Both jobs must have the same model architecture, features and label; agencies, rounds, learning rates
+        /// and noise may differ.
         #[arg(long, value_name = "JOB")]
         from_job: Option<String>,
         /// Run under this study (its hash, or a prefix of it), which agencies have approved: see `aggregator
@@ -105,7 +106,7 @@ pub enum JobCommand {
     Cancel(JobArg),
     /// Keep a waiting job from starting until you run `job resume`. Later jobs may overtake it.
     Hold(JobArg),
-    /// Return a held job to the queue.
+    /// Undo `job hold`, so that the waiting job can start.
     #[command(alias = "release")]
     Resume(JobArg),
     /// Move a waiting job to the front of the queue. Running jobs are not interrupted.

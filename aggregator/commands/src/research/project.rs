@@ -22,7 +22,7 @@ use crate::target::TargetArgs;
 /// The template that `--new` prints.
 const EXAMPLE: &str = include_str!("../../../../deploy/config/project.toml");
 
-/// The template's end date, which is replaced by a date half a year ahead.
+/// The template's end date, which is replaced by the date half a year from today.
 const TEMPLATE_END_DATE: &str = "2027-06-30";
 
 /// Create and manage projects.
@@ -53,8 +53,8 @@ pub enum ProjectCommand {
     },
     /// Add members. They can also see all of the project's earlier work. Requires the operator role.
     Add(Members),
-    /// Remove members. They lose access to the project, and their open jobs and studies in it end. Requires the
-    /// operator role.
+    /// Remove members. They lose access to the project, and their waiting or running jobs and their studies in it end.
+    /// Requires the operator role.
     Remove(Members),
     /// Close a project permanently, which ends its jobs and studies. Members can still see its results. Requires the
     /// operator role.

@@ -1,4 +1,5 @@
-//! Identifies the caller of the control API: a member by its certificate, or a local user by the system account.
+//! Identifies the caller of the control API: a member by its certificate, or a local user by the name of their
+//! operating system account.
 
 use std::fmt;
 
@@ -40,7 +41,7 @@ impl LocalAccount {
 pub struct AccountInterceptor(Option<MetadataValue<Binary>>);
 
 impl AccountInterceptor {
-    /// Creates an interceptor with the current system account.
+    /// Creates an interceptor with the operating system account that runs this process.
     pub fn for_local_user() -> Self {
         Self(Some(MetadataValue::from_bytes(tributary_process::describe_account().as_bytes())))
     }

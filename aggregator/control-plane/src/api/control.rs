@@ -55,14 +55,14 @@ pub struct ControlService {
     pub portal: Option<String>,
     /// The key that signs the audit log.
     pub identity: Arc<Identity>,
-    /// The location of the service that runs jobs, if one is running.
+    /// Whether the service that runs jobs is in this process, in another process, or not running.
     pub location: ServiceLocation,
 }
 
 /// The location of the service that runs submitted jobs.
 #[derive(Clone)]
 pub enum ServiceLocation {
-    /// The service runs in this process and is woken immediately.
+    /// The service runs in this process and is woken as soon as a job or study is submitted.
     InProcess {
         /// The certificates and members that the service accepts.
         trust: Arc<Trust>,
@@ -127,7 +127,7 @@ impl Control for ControlService {
         }
         let from_job = parsed.from_job.as_ref().map(JobName::as_str);
         let (submitter, actor) = (caller.submitter(), self.actor(&caller));
-        // Operators and local callers, for whom `required_owner` is `None`, have no queue quota.
+        // Operators and local callers, for whom `required_owner` is `None`, may have any number of jobs in the queue.
         if caller.required_owner().is_some() {
             submission::check_queue_quota(&self.store, &submitter).await?;
         }
@@ -226,7 +226,7 @@ impl Control for ControlService {
         if let ServiceLocation::InProcess { trust, .. } = &self.location {
             trust.refresh(&self.store).await;
         }
-        // Notify the agencies immediately.
+        // Wake the scheduler, so that it tells the agencies of the revocation immediately.
         self.location.wake_scheduler();
         Ok(Response::new(revoked.into()))
     }

@@ -21,7 +21,8 @@ pub(super) struct VisibleLimits {
     unseen_projects: Vec<Project>,
 }
 
-/// Reduces a node's published limits to the valid, known fields; `None` if none remain.
+/// Reduces a node's published limits to the known fields of the datasets whose limits are valid; `None` if no dataset
+/// remains.
 pub fn normalise(json: &[u8]) -> Option<String> {
     let limits = Limits::by_dataset(json);
     serde_json::to_string(&limits).ok().filter(|_| !limits.is_empty())
@@ -44,7 +45,8 @@ impl VisibleLimits {
     pub(super) fn json_for_dataset(&self, agency: &str, dataset: &str) -> Option<Vec<u8>> {
         let mut limits = self.published.get(agency)?.get(dataset)?.clone();
         if let Some(Budget { remaining, .. }) = &mut limits.budget {
-            // A budget that several datasets share may be spent through any of the agency's datasets.
+            // The limits do not say which datasets share a budget, so assume that a shared budget may be spent through
+            // any of the agency's datasets.
             let is_shared = remaining.is_some_and(|remaining| remaining.is_shared);
             let may_use_budget = |project: &Project| {
                 let mut datasets = project.datasets.iter();

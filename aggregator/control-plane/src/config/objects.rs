@@ -93,8 +93,8 @@ impl StoreConfig {
         })
     }
 
-    /// Selects the bucket's credentials. Settings take precedence over environment variables, and among the variables
-    /// an access key takes precedence over a role, as in Amazon's SDKs.
+    /// Selects the bucket's credentials. The `[store]` settings take precedence over environment variables, and among
+    /// the variables an access key takes precedence over a role, as in Amazon's SDKs.
     fn credentials(
         &self,
         data_dir: &Path,

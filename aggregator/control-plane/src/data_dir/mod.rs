@@ -67,7 +67,7 @@ impl DataDir {
         self.0.join(crate::config::FILE)
     }
 
-    /// The CA's key.
+    /// The path of the certificate authority's private key.
     pub fn ca_key(&self) -> PathBuf {
         self.0.join("ca-key.pem")
     }
@@ -82,7 +82,7 @@ impl DataDir {
         self.0.join("release-key.pem")
     }
 
-    /// The state database.
+    /// The path of the SQLite database file.
     pub fn database(&self) -> PathBuf {
         self.0.join("aggregator.db")
     }
@@ -95,7 +95,7 @@ impl DataDir {
         Ok(Config::load(&self.0)?)
     }
 
-    /// The signing identity.
+    /// Loads the aggregator's signing key.
     ///
     /// # Errors
     /// If the file is missing, readable by others or malformed.
@@ -111,8 +111,8 @@ impl DataDir {
         signing_key::save(&self.signing_key(), identity)
     }
 
-    /// Returns the `[store]` settings. If `aggregator.toml` does not mention the store, errors in that file do not
-    /// block access to the database.
+    /// Returns the `[store]` settings. If `aggregator.toml` does not contain the text `store` outside comments, errors
+    /// in that file do not block access to the database.
     ///
     /// # Errors
     /// As [`Config::load`].

@@ -62,8 +62,8 @@ struct ClientTrust {
 type FileStamps = BTreeMap<PathBuf, Option<(SystemTime, u64, i64)>>;
 
 impl Trust {
-    /// Loads the trust state and starts polling for changes. Also returns the task that watches the files, which runs
-    /// until the Tokio runtime shuts down.
+    /// Loads the trust state and starts polling for changes. Also returns the task that watches the certificate
+    /// authorities' files, which runs until the Tokio runtime shuts down.
     ///
     /// # Errors
     /// If the database or one of the federation's certificate authorities cannot be read.
@@ -119,7 +119,7 @@ impl Trust {
         self.revocations.list()
     }
 
-    /// How long certificates are valid.
+    /// Returns the configured lifetime of newly issued member and server certificates.
     pub fn lifetime(&self) -> Duration {
         self.config.certificate_lifetime.duration()
     }
@@ -340,8 +340,9 @@ async fn revocation_set(store: &Store) -> anyhow::Result<RevocationSet> {
             .iter()
             .filter_map(|(text, seconds)| Some((member(text)?, to_time(*seconds))))
             .collect(),
-        // A member is signed out when one of its certificates is revoked. Add one second to each sign-out time, so that
-        // the sign-out covers the whole second in which it happened. The order of events within that second is unknown.
+        // A user is signed out of the portal when one of their certificates is revoked. Add one second to each sign-out
+        // time, so that the sign-out covers the whole second in which it happened. The order of events within that
+        // second is unknown.
         signed_out: revoked
             .signed_out
             .iter()
@@ -357,7 +358,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn revoking_a_certificate_ends_sessions_begun_before_it() {
+    async fn revoking_a_certificate_ends_portal_sessions_begun_before_the_revocation() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         // Times are Unix seconds: the token expires at 100, ada enrols at 10, and her certificate is revoked at 20.

@@ -12,10 +12,10 @@ use crate::jobs::status::JobStatus;
 use crate::view::View;
 
 /// Cancels a waiting or running job. `who` names the user or cause in the job's end reason. If `required_owner` is set,
-/// the job must belong to that member.
+/// that member must have submitted the job.
 ///
 /// # Errors
-/// [`OperationError::Refused`] if the job has ended or belongs to another user.
+/// [`OperationError::Refused`] if the job has ended or, if `required_owner` is set, another user submitted it.
 pub async fn cancel(
     store: &Store,
     id: &str,

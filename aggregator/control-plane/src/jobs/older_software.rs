@@ -22,7 +22,8 @@ pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
         known_versions.filter(|(_, version)| *version < required_version).unzip();
     let mut limited_spec = spec.clone();
     limited_spec.limit_defaults_to(versions.into_iter().min()?);
-    // If the file itself needs the newer version, the job waits for the upgrade and can keep its defaults.
+    // If an explicit setting in the job file needs the newer version, the job waits for the older nodes to be upgraded
+    // and can keep its defaults.
     if Version::minimum_for(&limited_spec).number() == required_version {
         return None;
     }
@@ -36,7 +37,7 @@ pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
 }
 
 /// Adds more noise to evaluations if the job may get a manifest version before 12. Under those versions the privacy
-/// costs of evaluations and of training add up, and the extra noise leaves most of the privacy budget to training. Here
+/// costs of evaluations and of training add up, and the extra noise leaves most of the job's epsilon to training. Here
 /// an agency that has not connected yet is assumed to run older software, because a job that can run under an older
 /// version does so instead of waiting for an upgrade.
 pub fn limit_evaluations(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Option<String> {

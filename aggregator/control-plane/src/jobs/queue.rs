@@ -27,7 +27,7 @@ pub struct QueuePositions {
     /// For each job, the names of its stored values (model or sums) whose data in the object store is missing or
     /// changed.
     lost: BTreeMap<String, Vec<String>>,
-    /// Jobs that cannot store a round now, with the cause.
+    /// Jobs whose round results the aggregator currently cannot write to its store, with the cause.
     stalled: BTreeMap<String, String>,
     /// Agencies whose nodes refuse to connect because their budget ledger is outdated, with the time at which each node
     /// began to refuse.
@@ -66,8 +66,8 @@ impl QueuePositions {
         self.status_with_topic(job, job.topic(), None)
     }
 
-    /// Returns a job's status from a known topic and project, which avoids parsing thousands of specifications for a
-    /// list.
+    /// Returns a job's status using the given topic (dataset and purpose) and project. Passing them in avoids parsing
+    /// thousands of specifications for a list.
     pub fn status_with_topic(
         &self,
         job: &StoredJob,
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn job_is_stalled_while_its_process_reports_an_outage() {
+    async fn job_is_stalled_while_its_aggregator_process_reports_a_store_outage() {
         use tributary_store::{Outage, OutageKind};
         use tributary_wire::reasons::PauseReason;
 

@@ -1,9 +1,9 @@
 //! Moves a finished job's data from the store to an evidence folder, and restores it from there.
 //!
 //! The folder holds the output of `aggregator job export`, plus `job.json`. Before anything is removed from the store,
-//! the folder is verified with the checks that an auditor would run. The model is not written, because replaying the
-//! sums rebuilds it byte for byte. A copy of the last certified model state is added to the folder only if the evidence
-//! fails verification.
+//! the folder is verified with the checks that an auditor would run. The folder gets no model file, because replaying
+//! the sums rebuilds it byte for byte. A copy of the last certified model state is added to the folder only if the
+//! evidence fails verification.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -41,7 +41,8 @@ pub struct ArchivedJob {
 }
 
 /// Writes a job's evidence into a subfolder of `out` named after the job, verifies it, and removes the job's data from
-/// the store. With `allow_incomplete`, lost sums are omitted and evidence that fails verification is archived too.
+/// the store. With `allow_incomplete`, round sums that the store has lost are omitted and evidence that fails
+/// verification is archived too.
 ///
 /// # Errors
 /// The job is unfinished, already archived or needed by another job; its evidence cannot be written or fails
@@ -234,7 +235,8 @@ fn split_defect<T>(result: anyhow::Result<T>) -> anyhow::Result<Result<T, String
     if is_defect { Ok(Err(format!("{error:#}"))) } else { Err(error) }
 }
 
-/// Copies the last certified state and its certificate into a folder, unless they are lost too.
+/// Copies the last certified model state and its round certificate into a folder, unless the store has no intact copy
+/// of them.
 async fn save_last_state(store: &Store, job: &StoredJob, folder: &Path) -> anyhow::Result<()> {
     let Ok(Some(state)) = split_defect(store.state(&job.id).await.map_err(Into::into))? else {
         return Ok(());

@@ -16,7 +16,7 @@ use crate::view::View;
 /// The subfolder of a job's evidence that holds its predecessor's files.
 const FOLDER: &str = "start";
 
-/// A finished job with its last certified model state.
+/// A job that has ended, successfully or not, with its last certified model state.
 #[derive(Debug, Clone)]
 pub struct StoredPredecessor {
     /// The job.
@@ -60,7 +60,7 @@ impl StoredPredecessor {
         Ok(Self { job: parse_manifest(&job)?, round, state: state.bytes.into(), certificate })
     }
 
-    /// Returns the reference to this job for the next job's manifest.
+    /// Returns the reference to this job for the manifest of the job that continues it.
     ///
     /// # Errors
     /// If the stored round certificate is invalid.

@@ -14,11 +14,12 @@ use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::identity::authorities::Authorities;
 
-/// Warning period for the authority. It is long because a rotation involves every member.
+/// How long before the certificate authority expires a warning becomes due. It is long because a rotation involves
+/// every member.
 const AUTHORITY_WARNING_PERIOD: Duration = Duration::from_secs(90 * 24 * 3600);
 
-/// A user's certificate with at most this lifetime is treated as coming from a sign-in. Its expiry causes no warning,
-/// because the user simply signs in again.
+/// A user's certificate with at most this lifetime is assumed to have been issued through single sign-on. Its expiry
+/// causes no warning, because the user simply signs in again.
 const MAX_SIGN_IN_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The party that a certificate identifies.
@@ -55,7 +56,7 @@ pub struct Expiry {
     pub is_old: bool,
 }
 
-/// Returns an audit event for each certificate whose renewal is due.
+/// Returns an audit event for each certificate that is close enough to expiry for a notification.
 pub(super) async fn expiry_events(
     dir: &DataDir,
     config: &Config,

@@ -28,7 +28,7 @@ use crate::data_dir::DataDir;
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Runs the task until it is dropped, which is safe at any moment: the next run, in any process, resumes from the
-/// store. Two concurrent runs append no event twice, but both notify the targets.
+/// store. Two concurrent runs append no event twice, but a target may be notified of the same event by both.
 pub async fn run(
     dir: DataDir,
     config: Config,

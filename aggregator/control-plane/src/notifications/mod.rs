@@ -62,7 +62,7 @@ async fn log_first_failure_and_sleep(
 }
 
 /// Returns the name under which a submitter's notifications are stored. The portal's `operator/local` is mapped to
-/// `local`, the submitter name for the aggregator's own machine.
+/// `local`, the submitter name of commands that are run on the aggregator's own machine.
 fn recipient(submitter: &str) -> &str {
     if submitter.strip_prefix("operator/") == Some(LOCAL) { LOCAL } else { submitter }
 }

@@ -148,7 +148,7 @@ async fn change_members(
     Ok(notes)
 }
 
-/// Closes a project and ends its jobs and studies. Members can still see its results.
+/// Closes a project and ends its jobs and studies. Members can still see the results of its jobs.
 async fn close(store: &Store, name: &str, actor: &Actor) -> Result<Vec<String>, OperationError> {
     let (project, now) = (status(&View::unrestricted(store), name).await?.project, unix_now());
     if store.close_project(name, now).await? {

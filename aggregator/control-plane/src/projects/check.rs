@@ -1,5 +1,5 @@
-//! Checks jobs and studies against their project before any agency is asked. Agencies repeat these checks, except the
-//! check that the submitter is a member of the project.
+//! Checks jobs and studies against their project before they are sent to any agency. Agencies repeat these checks,
+//! except the check that the submitter is a member of the project.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,7 +81,7 @@ pub async fn hidden_from(
     Ok(all)
 }
 
-/// Returns the named project if it is open and covers the dataset and all the agencies.
+/// Returns the named project if it has not ended and covers `dataset` and all of `agencies`.
 async fn covering_project(
     view: &View,
     name: &str,

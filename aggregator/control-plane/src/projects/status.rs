@@ -19,7 +19,7 @@ use crate::text::sanitize_json;
 pub struct ProjectStatus {
     /// The project, with the members that it has now.
     pub project: Project,
-    /// Whether the viewer is a member.
+    /// Whether the user who requested this status (the viewer) is a member of the project.
     pub is_member: bool,
     /// Whether the project has passed its end date or was closed.
     pub is_over: bool,
@@ -136,12 +136,12 @@ pub fn find_by_name<'a>(
 }
 
 /// Selects the project for work on a dataset at `agencies` (any, if empty): the project named `wanted` if that is
-/// given, or no project if `wanted` is `NO_PROJECT`. Otherwise, if exactly one of the viewer's open projects matches,
-/// selects that project.
+/// given, or no project if `wanted` is `NO_PROJECT`. Otherwise, if exactly one of the viewer's projects has not ended
+/// and covers the dataset and the agencies, selects that project.
 ///
 /// # Errors
-/// As [`find_by_name`], and [`OperationError::InvalidField`] if several projects match, or if every project with the
-/// dataset lacks one of the agencies.
+/// As [`find_by_name`], and [`OperationError::InvalidField`] if several projects match, or if the viewer has current
+/// projects with the dataset but each of them lacks one of the agencies.
 pub fn choose_project<'a>(
     all: &'a [ProjectStatus],
     wanted: Option<&str>,

@@ -1,4 +1,4 @@
-//! Tests of creating, changing, closing and using projects, on a store in which the agency `nih` offers the dataset
+//! Tests of creating, changing, closing and using projects, on a store in which the agency `nih` provides the dataset
 //! `flights`.
 
 use tributary_job::JobSpec;

@@ -27,7 +27,7 @@ struct MergedColumn {
     name: String,
     /// The lowest minimum and the highest maximum on any card.
     bounds: Option<(f64, f64)>,
-    /// The first and last date.
+    /// The earliest and the latest date on any card.
     days: Option<(Moment, Moment)>,
     /// Whether any card has dates without a time of day.
     lacks_time: bool,
@@ -165,7 +165,7 @@ impl Columns {
             return None;
         }
         // Exclude the agency if its card lists a category value that matches several values of the merged column,
-        // because that value could not be assigned to any of them.
+        // because that value could not be assigned to exactly one of them.
         let values = merged_column.values();
         let index = ValueIndex::new((0..).zip(values.iter().copied()));
         let listed = column.category.iter().flat_map(|category| &category.values);
@@ -295,7 +295,8 @@ impl MergedColumn {
                 let values: Vec<String> = self.values().into_iter().map(str::to_owned).collect();
                 let sorted: BTreeSet<&str> = values.iter().map(String::as_str).collect();
                 let is_boolean = sorted.into_iter().eq(["false", "true"]);
-                // A column with too many values has no list, but queries can still filter on it.
+                // The schema lists no values for a column with more than `MAX_VALUES` distinct values, but queries can
+                // still filter on it.
                 let values = (1..=MAX_VALUES).contains(&values.len()).then_some(values);
                 if is_boolean { Kind::Boolean } else { Kind::texts(values) }
             }

@@ -14,15 +14,15 @@ pub struct EarlierQuery {
     pub job: String,
     /// The agencies that the job queries.
     pub agencies: Vec<String>,
-    /// The refusals of earlier jobs with this query. Each refusing agency is left out of `agencies`.
+    /// The refusals that agencies gave to earlier jobs with this query. Each refusing agency is left out of `agencies`.
     pub refused: Vec<QueryRefusal>,
     /// Whether the job has finished successfully.
     pub is_done: bool,
 }
 
-/// Searches `jobs`, given oldest first, for a finished or active job with the same query. It looks first for a job over
-/// all eligible agencies, and then for one over only the connected agencies. If an agency refused such a job, it also
-/// looks for a job without that agency.
+/// Searches `jobs`, given oldest first, for a successfully finished or active job with the same query. It looks first
+/// for a job over all eligible agencies, and then for one over only the connected agencies. If an agency refused such a
+/// job, it also looks for a job without that agency.
 pub fn find_earlier_query(prepared: &PreparedQuery, jobs: &[JobStatus]) -> Option<EarlierQuery> {
     let all_eligible = prepared.agencies.iter().map(|agency| agency.name.clone()).collect();
     [all_eligible, prepared.connected_agencies()]
@@ -40,7 +40,7 @@ fn find_for_agencies(
         let name = prepared.job(&agencies).ok()?.name;
         // The newest first.
         let same_name: Vec<&JobStatus> = jobs.iter().rev().filter(|job| job.name == name).collect();
-        // The answer of an archived job cannot be read here any more.
+        // The answer of an archived job can no longer be read from the aggregator's store.
         let done =
             same_name.iter().find(|job| job.state == JobState::Done && job.archived_at.is_none());
         if let Some(job) = done.or_else(|| same_name.iter().find(|job| is_progressing(job))) {

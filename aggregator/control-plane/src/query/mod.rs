@@ -1,7 +1,7 @@
 //! SQL queries over the agencies' data: a table's public schema, the eligible agencies, and the job that queries them.
 //!
 //! Agencies receive only the compiled query. This module works from dataset cards, job statuses and evidence. It uses
-//! no connection or store, so it runs in both the client and the aggregator.
+//! no connection or store, so it runs in both the user's command-line client and the aggregator.
 
 mod columns;
 pub mod driver;

@@ -26,7 +26,7 @@ impl AcceptedBounds {
             // of the maxima, so that neither half of the cards is rejected.
             let (low, high) =
                 (minima.get(minima.len().checked_sub(1)? / 2)?, maxima.get(maxima.len() / 2)?);
-            // A column with a single value has zero range, so use 1 instead.
+            // If the two medians are equal, as for a column with a single value, use a width of 1 instead of 0.
             let range = if high > low { high - low } else { 1.0 };
             Some((name, low - MAX_RANGE_FACTOR * range, high + MAX_RANGE_FACTOR * range))
         };

@@ -247,7 +247,7 @@ impl PreparedQuery {
         }
     }
 
-    /// Omits these agencies. Returns whether any of them was eligible.
+    /// Omits these agencies. Returns whether any of them was among the eligible agencies before this call.
     pub fn leave_out(&mut self, agencies: &[String], why: &str) -> bool {
         let before = self.agencies.len();
         for agency in agencies {

@@ -45,8 +45,8 @@ impl QueryRefusal {
         Some(Self { agency, reason })
     }
 
-    /// Returns whether the refusal concerns the job's study or project, so that the agency may accept the same query in
-    /// another job.
+    /// Returns whether the refusal concerns the job's study or project, so that the agency might accept the same query
+    /// under another study or project.
     pub fn is_about_study(&self) -> bool {
         matches!(
             self.reason.cause(),

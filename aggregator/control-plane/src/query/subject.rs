@@ -95,7 +95,8 @@ pub fn analysis_schema(
 }
 
 /// Returns the SQL schema for the row filter, the schema for the analysis, and notes. A request for all columns gets
-/// those that every card has, so that no agency is left out for a column that was not explicitly requested.
+/// those that every dataset card lists with a compatible type and values, so that no agency is left out for a column
+/// that was not explicitly requested.
 fn schemas(
     question: &AnalysisQuery<'_>,
     cards: &[(&Entry, &DatasetCard)],
@@ -116,7 +117,7 @@ fn schemas(
     if !inconsistent.is_empty() {
         let names: Vec<String> = inconsistent.into_iter().map(|(name, _)| name).collect();
         notes.push(format!(
-            "left out, because the agencies' cards describe them inconsistently: {}",
+            "columns left out, because the agencies' cards describe them inconsistently: {}",
             names.join(", ")
         ));
     }

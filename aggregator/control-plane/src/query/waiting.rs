@@ -42,7 +42,8 @@ impl MissingAgencies {
         Some(Self::new(agencies, why))
     }
 
-    /// Returns the agencies that did not accept a job before its deadline, if it ended for that reason.
+    /// Returns the agencies that did not accept a job before the deadline for accepting it, if the job ended for that
+    /// reason.
     pub fn from_timeout(status: &JobStatus) -> Option<Self> {
         let Some(EndReason::NotAccepted { agencies }) = &status.end_reason else { return None };
         Some(Self::new(
@@ -73,7 +74,8 @@ impl ProgressMessages {
     }
 }
 
-/// Describes each agency that defers the query, for example for an approval or its operating hours.
+/// Describes each agency that defers the query, for example until a steward approves it or until the agency's operating
+/// hours begin.
 fn describe_deferrals(status: &JobStatus) -> Vec<String> {
     let describe = |AgencyRefusal { agency, reason: why }: &AgencyRefusal| match why.cause() {
         Some(RefusalCode::NotApproved) => {

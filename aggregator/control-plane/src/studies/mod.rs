@@ -51,7 +51,8 @@ const HALF_A_YEAR: i64 = 182 * 24 * 3600;
 pub struct SubmittedStudy {
     /// The hash that identifies the study.
     pub hash: Digest,
-    /// Notes for the requester on the recipients, disconnected agencies, and terms that exclude the study.
+    /// Notes for the requester on the agencies that receive the study, disconnected agencies, and datasets whose terms
+    /// of use exclude the study.
     pub submission_notes: Vec<String>,
 }
 
@@ -108,7 +109,7 @@ pub(crate) async fn statuses(
     view: &View,
     studies: Vec<StoredStudy>,
 ) -> Result<Vec<StudyStatus>, OperationError> {
-    // Skip studies that this version cannot parse.
+    // Skip studies that this software version cannot parse.
     let read = |stored: StoredStudy| Some((Study::from_canonical(&stored.text).ok()?, stored));
     let (studies, stored): (Vec<_>, Vec<_>) = studies.into_iter().filter_map(read).unzip();
     let (snapshot, mut all) = (AgencySnapshot::load(view, &studies).await?, Vec::new());
@@ -178,7 +179,7 @@ fn is_operator(submitter: &str) -> bool {
         || matches!(submitter.parse::<Member>(), Ok(Member::Person(Role::Operator, _)))
 }
 
-/// If an identical study is already stored, checks that it belongs to the same requester and is still open.
+/// If an identical study is already stored, checks that it belongs to the same requester and has not been closed.
 async fn check_resubmission(
     store: &Store,
     resubmitted: &StoredStudy,

@@ -33,7 +33,7 @@ pub fn propose(entries: &[Entry]) -> Proposal {
         let study = placeholder_study(research);
         terms().all(|terms| !matches!(fit(terms, &study), TermsMatch::Excluded(_)))
     };
-    // If no entry has a dataset card, the terms are unknown, and this result is discarded below.
+    // If no entry has a dataset card, the terms are unknown, and `research` is discarded below.
     let research =
         RESEARCH_CATEGORIES.map(str::to_owned).into_iter().chain(diseases).find(is_permitted);
     let months = terms().flat_map(|terms| &terms.modifiers);

@@ -128,8 +128,8 @@ async fn open_study_quota_applies_per_researcher_and_not_to_operators() {
     }
 }
 
-/// A user opens and closes studies in a loop. Agencies receive each study, so closed ones count too. The oldest closed
-/// studies are pruned at the user's next request.
+/// A user submits and closes studies in a loop. Agencies receive each study, so closed ones also count towards the
+/// daily quota. The oldest closed studies are deleted when the user next submits a study.
 #[tokio::test]
 async fn closed_studies_count_towards_daily_quota_and_oldest_are_pruned() {
     let fixture = Fixture::new().await;
@@ -158,7 +158,7 @@ async fn closed_studies_count_towards_daily_quota_and_oldest_are_pruned() {
     let remaining = fixture.store.studies().await.unwrap();
     let titles: BTreeSet<String> =
         remaining.iter().map(|study| Study::from_canonical(&study.text).unwrap().title).collect();
-    // Two more studies than the limit remain: the new open one, and study 0, which a job refers to.
+    // Two more studies than `MAX_STUDIES_PER_DAY` remain: the new open one, and study 0, which a job refers to.
     assert_eq!(titles.len(), MAX_STUDIES_PER_DAY + 2);
     let is_retained = |i: usize| titles.contains(&i.to_string());
     assert!(
@@ -220,7 +220,7 @@ async fn approval_state_follows_each_agencys_latest_answer() {
     assert_eq!(
         fixture.approval_states(&study_hash).await,
         to_owned_states(&expected),
-        "an approval does not count once the dataset is withdrawn"
+        "an approval does not count once the agency stops listing the dataset"
     );
     // A revoked agency is omitted from the study's status.
     assert!(fixture.store.revoke("nih", None, 9).await.unwrap().is_some());

@@ -10,8 +10,8 @@ use tributary_secagg::{NodeIndex, NodeSet, ServerPhase};
 use super::{Attempt, Coordinator, Stage};
 use crate::event::{Effect, Now, Timeouts};
 
-/// One batch of uploads (as many as are planned to run concurrently) may take at most this multiple of the training
-/// timeout.
+/// The upload phase may take at most this multiple of the training timeout, times the number of batches. A batch is as
+/// many uploads as are planned to run concurrently.
 const MAX_TIMEOUT_FACTOR: u64 = 20;
 
 /// Maximum number of additional upload turns that stalls may cause, as a multiple of the planned number of concurrent
@@ -26,7 +26,8 @@ pub(super) struct UploadTurns {
     uploads: usize,
     /// The time at which each node's turn began or its upload last progressed. Entries are never removed.
     last_progress: BTreeMap<NodeIndex, u64>,
-    /// Nodes that have stalled. Only a node's first stall can give another node an additional turn.
+    /// Nodes whose upload has stalled at least once in this attempt. Only a node's first stall can give another node an
+    /// additional turn.
     stalled: NodeSet,
     /// The number of additional turns granted so far.
     extra: usize,

@@ -26,7 +26,7 @@ impl Coordinator {
         self.on_hold = true;
     }
 
-    /// Releases a held job, and starts the step that the hold postponed.
+    /// Ends the hold, and starts the key agreement or attempt that the hold postponed, if any.
     pub fn release_hold(&mut self, now: Now) -> Vec<Effect> {
         let (mut effects, was_blocked) = (Vec::new(), self.is_blocked_by_hold());
         self.on_hold = false;
@@ -39,7 +39,7 @@ impl Coordinator {
     }
 
     /// Restarts the acceptance deadline if an agency has replied that it is busy. The driver calls this while another
-    /// job may be the cause.
+    /// job may be what keeps the agency busy.
     pub fn wait_for_busy(&mut self, now: Now) {
         if let Stage::Offering { deadline } = &mut self.stage
             && self.members.iter().any(|member| member.busy.is_some())
@@ -80,7 +80,8 @@ impl Coordinator {
         }
     }
 
-    /// Returns the duration in milliseconds of the latest attempt without a dropout, or 0 if this process has had none.
+    /// Returns the duration in milliseconds of the latest attempt without a dropout, or 0 if the job has had no such
+    /// attempt in this process.
     pub fn last_attempt_millis(&self) -> u64 {
         self.last_attempt_millis
     }

@@ -15,8 +15,8 @@ use crate::record::KIND_EPOCH;
 const MAX_EPOCH_RESTARTS: u32 = 3;
 
 impl Coordinator {
-    /// Opens the next epoch, unless the job is on hold while its agencies run another job. The epoch's number is
-    /// persisted before any node receives it.
+    /// Starts the key agreement of the next key epoch, unless the job is on hold while its agencies run another job.
+    /// The epoch's number is persisted before any node receives it.
     pub(super) fn start_epoch(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if self.epoch >= MAX_EPOCHS {
             let text = format!("key agreement failed in {MAX_EPOCHS} epochs");
@@ -95,7 +95,7 @@ impl Coordinator {
 
     /// Handles a node that preempts this job in favour of a job with higher priority just as the key agreement starts.
     /// This is not a fault, and the job returns to the offer stage. After epoch [`MAX_EPOCH_RESTARTS`], the node counts
-    /// as having left, so that it cannot use up the job's epochs.
+    /// as having left, so that it cannot use up the job's `MAX_EPOCHS` key epochs.
     pub(super) fn on_busy_in_keying(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if matches!(self.stage, Stage::Keying { .. }) && self.epoch <= MAX_EPOCH_RESTARTS {
             self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };

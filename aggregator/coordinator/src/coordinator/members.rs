@@ -23,8 +23,8 @@ pub(super) struct Member {
     pub(super) resume: Resume,
     /// The reason why the agency defers the job.
     pub(super) deferral: Option<RefusalReason>,
-    /// The agency's reason for being busy. A busy agency has a session, but counts as disconnected until it gets a new
-    /// offer.
+    /// The agency's reason for being busy. A busy agency has a session, but counts as disconnected until this job is
+    /// offered to it again.
     pub(super) busy: Option<String>,
     /// The previous busy reason, kept so that repeated offers do not log it again.
     busy_last: Option<String>,
@@ -33,7 +33,7 @@ pub(super) struct Member {
     /// The number of attempts (0 or 1) for which the agency is suspended because it was late, dropped out or violated
     /// the protocol in the last attempt.
     pub(super) suspended_attempts: u8,
-    /// The number of protocol violations.
+    /// The number of this agency's protocol violations in this job.
     pub(super) strikes: u8,
 }
 
@@ -140,8 +140,8 @@ impl Coordinator {
         self.epoch_members().iter().all(|n| self.member(n).is_some_and(has_reconnected))
     }
 
-    /// Shortens the wait before the next attempt to a tenth of the step timeout once enough agencies are connected,
-    /// because the missing nodes may have crashed, in which case a longer wait would not help.
+    /// Shortens the wait before the next attempt to a tenth of the timeout of a protocol step once at least `u_min`
+    /// agencies can take part, because the missing nodes may have crashed, in which case a longer wait would not help.
     fn shorten_rejoin_wait(&mut self, now: Now) {
         if self.cohort().len() < usize::from(self.job.plan().thresholds.u_min) {
             return;
@@ -200,7 +200,7 @@ impl Coordinator {
         self.members.iter().enumerate().filter_map(why).collect()
     }
 
-    /// Handles a refusal. It is ignored if the node is disconnected or excluded.
+    /// Handles a node's refusal of the job offer. The refusal is ignored if the node is disconnected or excluded.
     pub(super) fn on_refused(
         &mut self,
         now: Now,
@@ -278,7 +278,7 @@ impl Coordinator {
         }
     }
 
-    /// Handles a deferral. The node takes no part until it accepts, but keeps its session and keys.
+    /// Handles a deferral. The node takes no part until it accepts the job, but keeps its session and keys.
     fn on_deferred(
         &mut self,
         now: Now,
@@ -365,7 +365,7 @@ impl Coordinator {
         }
     }
 
-    /// Handles a protocol fault that also closes the node's session.
+    /// Logs a node's protocol fault and closes that node's session.
     pub(super) fn on_fault(
         &mut self,
         now: Now,
@@ -397,7 +397,8 @@ impl Coordinator {
             Stage::Running(attempt) => {
                 attempt.dropped.insert(node);
             }
-            // The node was evicted during certification, because its state differs from the quorum's.
+            // The node was evicted while the round was being certified, because its model state differs from the
+            // quorum's.
             _ => self.forget_state(node),
         }
         self.log_incident(now, node, "evicted", (why, evidence), effects);

@@ -1,5 +1,6 @@
-//! Detects agencies that are ahead of the aggregator. An honest agency is ahead if the aggregator's state was restored
-//! from an older backup, in which case the missing rounds cannot be repeated.
+//! Detects agencies that are ahead of the aggregator: they report more certified rounds or a later key epoch. An honest
+//! agency is ahead if the aggregator's state was restored from an older backup, in which case the missing rounds cannot
+//! be repeated.
 //!
 //! This module must stay independent of backups and of a round's contents.
 
@@ -36,8 +37,8 @@ impl Coordinator {
         effects.push(self.persist(DurableUpdate::default()));
     }
 
-    /// Halts because the model cannot be read from scratch space. The certified state is stored, so the job need not
-    /// end.
+    /// Halts because the model cannot be read from scratch space. The certified state is still in the aggregator's
+    /// durable store, so the job need not end.
     pub(super) fn halt_on_scratch_error(
         &mut self,
         error: &std::io::Error,

@@ -127,8 +127,8 @@ impl Coordinator {
         }
     }
 
-    /// Persists an attempt's number. If the previous round was just certified, the number is stored in that round's
-    /// transaction.
+    /// Persists the attempt counters. If the previous round was just certified, they are written in the database
+    /// transaction that stores that round's result.
     fn persist_with_round(&self, effects: &mut Vec<Effect>) {
         let newest = effects.iter_mut().rev().find_map(|effect| match effect {
             Effect::Persist(update) => Some(update),
@@ -266,7 +266,7 @@ impl Coordinator {
         effects.extend(nodes.iter().filter(connected).map(|n| Effect::Secagg(n, frame.clone())));
     }
 
-    /// Handles the unmasked sum by computing the state that every survivor must reach.
+    /// Handles the unmasked sum by computing the next model state, which every survivor must also compute.
     fn on_sum_unmasked(&mut self, now: Now, sum: PackedSum, effects: &mut Vec<Effect>) {
         let Stage::Running(attempt) = &self.stage else { return };
         let Some(survivors) = attempt.round.survivors().map(NodeSet::len) else { return };
@@ -409,8 +409,8 @@ impl Coordinator {
         }
     }
 
-    /// Sends the newest certified state to cohort members that missed rounds or, before the first certified round, the
-    /// job's starting model.
+    /// Sends the newest certified state to cohort members that missed rounds. Before the first certified round, sends
+    /// the predecessor's model instead, if this job continues another job.
     fn bring_up_to_date(&mut self, cohort: &NodeSet, effects: &mut Vec<Effect>) {
         let completed = self.state.completed;
         let certificate = self.certificate.as_ref().map(ResultQc::encode);
@@ -465,7 +465,7 @@ impl Coordinator {
             self.timeouts.rejoin.max(if has_deferrals { self.timeouts.gather } else { 0 });
         let rejoin_deadline = now.millis + self.timeouts.rejoin;
         let deadline = match self.stage {
-            // `u64::MAX` means that the job had no deadline, for example while it was held, so start one now.
+            // `u64::MAX` means that the job had no deadline, for example while it was on hold, so set a deadline now.
             Stage::Waiting { deadline: u64::MAX, .. } => now.millis + timeout,
             Stage::Waiting { deadline, .. } if !has_deferrals || deadline > rejoin_deadline => {
                 deadline

@@ -23,7 +23,7 @@ use crate::request::visitor::Visitor;
 pub struct LoadedAnswer {
     /// The answer.
     pub verified: VerifiedAnswer,
-    /// The privacy cost of one attempt for each agency.
+    /// The privacy cost that one attempt of the query's round incurs at each agency.
     pub cost: Option<Cost>,
     /// Warnings about columns whose unit of measurement differs between agencies.
     pub warnings: Vec<String>,

@@ -18,10 +18,10 @@ const RECENT_ROUNDS: usize = 20;
 /// The metrics on a job's page.
 #[derive(Debug, Default)]
 pub struct JobMetrics {
-    /// The maximum epsilon, including all spare attempts (the retries that the plan allows). `None` for a job without
-    /// noise.
+    /// The maximum epsilon that this job can spend, including all spare attempts (the retries that the plan allows).
+    /// `None` for a job without noise.
     pub reserved: Option<Epsilon>,
-    /// The cumulative epsilon after each logged round.
+    /// This job's cumulative epsilon after each logged round.
     pub spent: Vec<f64>,
     /// The evaluation results.
     pub evaluations: Vec<EvaluationPoint>,

@@ -31,7 +31,7 @@ pub struct Operations {
     pub people: Vec<PersonState>,
     /// Every project.
     pub projects: Vec<ProjectStatus>,
-    /// The processes that share a database server; empty with SQLite.
+    /// The aggregator processes that share a database server; empty with SQLite.
     pub processes: Vec<Process>,
     /// The certificates in use, sorted by expiry.
     pub certificates: Vec<Expiry>,
@@ -39,7 +39,7 @@ pub struct Operations {
     pub open_jobs: Vec<JobStatus>,
     /// Faults of the disk, the object store and the cluster, one sentence each.
     pub faults: Vec<String>,
-    /// Number of stored objects that are missing or changed.
+    /// Number of objects in the object store that are recorded as missing or altered.
     pub lost_objects: usize,
 }
 
@@ -53,7 +53,7 @@ pub struct AgencyState {
     /// The time since which the node has stayed disconnected because its budget ledger lacks recent entries (for
     /// example after a restore from a backup), in Unix seconds.
     pub away_since: Option<i64>,
-    /// The newest manifest version that its node understood when it last connected.
+    /// The newest manifest format version that the agency's node supported when it last connected.
     pub manifest_version: Option<u32>,
     /// Names of the datasets that it offers.
     pub datasets: Vec<String>,
@@ -181,7 +181,7 @@ async fn read_people(portal: &Portal, store: &Store) -> Result<Vec<PersonState>,
 }
 
 /// Joins the first non-empty full name and organisation in `details`. The name falls back to the account's display
-/// name, because an account that an older version created has no details.
+/// name, because an account that an older version of Tributary created has no details.
 fn describe(details: &[&PersonDetails], account: Option<&Account>) -> String {
     let names =
         details.iter().map(|one| &one.full_name).chain(account.map(|one| &one.display_name));

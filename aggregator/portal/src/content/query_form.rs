@@ -34,7 +34,7 @@ static SUBMISSIONS: Semaphore = Semaphore::const_new(1);
 pub struct QueryForm {
     /// The SQL text.
     pub sql: String,
-    /// The target accuracy of a count, in rows.
+    /// The target accuracy: the desired half-width of a count's confidence interval, in rows.
     pub within: String,
     /// The noise multiplier, as an alternative to the target accuracy in `within`.
     pub noise: String,
@@ -303,7 +303,7 @@ fn project_field_error(error: OperationError) -> FieldError {
     }
 }
 
-/// Attributes an error to the study field, unless it comes from the store.
+/// Attributes an error to the study field, unless the error is a failure of the store.
 fn study_field_error(error: OperationError) -> PortalError {
     match error {
         OperationError::Store(_) => error.into(),

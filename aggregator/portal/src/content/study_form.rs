@@ -34,7 +34,7 @@ pub struct StudyForm {
     pub project: String,
 }
 
-/// The study file, with its fields in the template's order.
+/// The study file, with its fields in the order of the study file template.
 #[derive(Serialize)]
 struct File {
     title: String,

@@ -2,8 +2,8 @@
 //! return.
 //!
 //! A pending sign-in is stored only in a browser cookie, as `SECRET:ROLE:NEXT`. The state, nonce and PKCE verifier are
-//! hashes of the whole cookie, so a response matches no other cookie, and anonymous visitors cause no writes at the
-//! aggregator.
+//! hashes of the whole cookie, so the provider's response matches only the cookie that started the sign-in, and
+//! anonymous visitors cause no writes at the aggregator.
 
 use std::sync::Arc;
 

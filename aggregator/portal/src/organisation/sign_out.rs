@@ -39,7 +39,8 @@ impl Organisation {
         self.signed_out.set("1", SIGNED_OUT_SECONDS, Redirect::to(SIGN_OUT))
     }
 
-    /// Adds the ID token cookie that a later sign-out needs, valid for `seconds`, and clears the signed-out cookie.
+    /// Stores the ID token for a later sign-out in a cookie that expires after `seconds`, and clears the signed-out
+    /// cookie.
     pub(super) fn after_sign_in(
         &self,
         headers: &HeaderMap,
@@ -91,7 +92,7 @@ pub async fn page(
     organisation.id_token.clear(response)
 }
 
-/// Ends the sessions of the user whom the provider's logout token names. See OpenID Connect Back-Channel Logout,
+/// Ends the portal sessions of the user whom the provider's logout token names. See OpenID Connect Back-Channel Logout,
 /// section 2.8, for the response.
 pub async fn back_channel_logout(
     visitor: Visitor,

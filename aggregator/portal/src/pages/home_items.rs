@@ -51,7 +51,8 @@ impl Render for Item {
 }
 
 impl Item {
-    /// Creates the item for a job, titled by its query if that is given. A finished job links to its result.
+    /// Creates the item for a job, titled by its query if that is given. A successfully completed job links to its
+    /// model or answer.
     pub fn job(job: &JobStatus, query_title: Option<&str>) -> Self {
         let (badge_label, section) = match job.state {
             JobState::Done if query_title.is_some() => ("answer", "answers"),
@@ -121,8 +122,9 @@ fn agencies_in_states(status: &StudyStatus, states: &[ApprovalState]) -> Option<
     names(matching.map(|one| one.agency.as_str()))
 }
 
-/// Returns the items that need the visitor's action: disconnected agencies and stalled jobs for an operator, and
-/// expiries for a study's owner. `now` is in Unix seconds, and `owns` tests whether a submitter is the visitor.
+/// Returns the items that need the visitor's action: disconnected agencies and stalled jobs for an operator, and, for a
+/// study's owner, studies that end soon and approvals that end soon or have ended. `now` is in Unix seconds, and `owns`
+/// tests whether a submitter is the visitor.
 pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> Vec<Item> {
     let mut items = Vec::new();
     if let Some(agencies) = &overview.agencies {
@@ -200,7 +202,8 @@ pub fn pending_projects(overview: &Overview) -> Vec<Item> {
     overview.projects.iter().filter_map(pending_item).collect()
 }
 
-/// Returns the agencies' decisions, publications and withdrawals of the last [`RECENT_DAYS`] days, newest first.
+/// Returns the agencies' decisions on studies, published dataset cards and dataset withdrawals of the last
+/// [`RECENT_DAYS`] days, newest first.
 pub fn recent_changes(overview: &Overview, now: i64) -> Vec<Item> {
     let earliest = format_utc_date(now - RECENT_DAYS * SECONDS_PER_DAY);
     let mut all: Vec<(String, Item)> = Vec::new();

@@ -18,7 +18,7 @@ use crate::request::visitor::Visitor;
 /// The path of the page and of its forms' action.
 pub const PATH: &str = "/notifications";
 
-/// The fields of the page's three forms. Each form submits only one field.
+/// The fields of the page's three forms. Each form submits only one of these fields.
 #[derive(Debug, Default, Deserialize)]
 pub struct SettingsForm {
     address: Option<String>,

@@ -101,7 +101,8 @@ pub async fn page(visitor: Visitor, Path(name): Path<String>) -> Result<PageCont
     Ok(PageContent::new(project.project.title.clone(), main))
 }
 
-/// Renders a form's project selector. Empty if the visitor sees no open project.
+/// Renders a form's project selector. Empty if every project that the visitor may see has ended and there is no
+/// `problem` to show.
 pub(super) async fn field(
     view: &View,
     selected: &str,

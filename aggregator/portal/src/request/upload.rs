@@ -118,8 +118,8 @@ impl Upload {
 /// and PowerShell write it.
 ///
 /// # Errors
-/// The message states the problem and the remedy. Legacy code pages are refused, because a wrong guess would change the values
-/// of categories.
+/// The message states the problem and the remedy. Legacy code pages are refused, because a wrong guess would corrupt
+/// the category names that the job file lists.
 pub fn decode_job_file(bytes: &[u8]) -> Result<String, String> {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, odd) = rest.as_chunks::<2>();
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_are_refused_with_the_cause() {
+    fn undecodable_empty_or_oversized_files_are_refused_with_the_cause() {
         let largest = "#".repeat(MAX_JOB_BYTES);
         assert!(decode_job_file(largest.as_bytes()).is_ok());
         // In order: Latin-1, a ZIP archive, UTF-32, UTF-16 of odd length, an unpaired surrogate, a blank file with a

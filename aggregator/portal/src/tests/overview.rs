@@ -11,8 +11,8 @@ fn section_under<'a>(page: &'a str, heading: &str) -> &'a str {
     after.split("</section>").next().unwrap()
 }
 
-/// Stores an agency's decision on the study of `researcher/ada`, made `ago` days ago and valid until `days` days from
-/// now.
+/// Stores an agency's decision on the study of `researcher/ada`, as if the agency had decided `ago` days ago. The
+/// decision is valid until `days` days from now.
 async fn store_decision(site: &Site, agency: &str, answer: &str, ago: i64, days: i64) {
     let mut hash = [0; 32];
     hex::decode_to_slice(&site.study, &mut hash).unwrap();

@@ -141,7 +141,8 @@ async fn every_role_sees_the_answers_to_other_users_queries() {
     let audit_log = site.store.audit_log().await.unwrap();
     assert!(audit_log.last().unwrap().contains("evidence-given"), "{audit_log:?}");
 
-    // A repeated query reuses the stored answer. A fresh answer costs as much as the first.
+    // Entering the same query again shows the stored answer. "Run again" instead creates a new job, which has the same
+    // privacy cost as the first.
     let ada = site.sign_in("researcher/ada").await;
     let known = site.get(&form_url(SQL), &ada).await;
     assert!(known.contains("at no further cost") && known.contains(&answer_url), "{known}");

@@ -8,7 +8,8 @@ use tributary_model_files::provenance::{FILES, sha256};
 
 use super::*;
 
-/// Splits a response into head and body, and checks its content length.
+/// Splits a response into its head (status line and headers) and its body, and checks that `Content-Length` matches the
+/// body.
 fn parts(response: &[u8]) -> (String, &[u8]) {
     let end = response.windows(4).position(|four| four == b"\r\n\r\n").unwrap();
     let (head, body) = (String::from_utf8(response[..end].to_vec()).unwrap(), &response[end + 4..]);

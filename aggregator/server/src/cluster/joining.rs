@@ -16,9 +16,9 @@ use tributary_store::{Process, Store};
 
 use super::{Cluster, LEASE, RENEWAL_INTERVAL};
 
-/// Checks that this process's shared settings match those of the running cluster members. Call it before anything uses
-/// the settings. A killed process remains a member until its lease expires, so a conflict is rechecked for one lease
-/// period.
+/// Checks that this process agrees with the running cluster members on the settings that must be the same in all of
+/// them. Call it before anything uses the settings. A killed process remains a member until its lease expires, so a
+/// conflict is rechecked for one lease period.
 ///
 /// # Errors
 /// Fails on a conflict; the message lists the settings that differ.
@@ -88,7 +88,7 @@ pub(super) async fn join(
 }
 
 /// Returns the other processes, after waiting for the lease of any incompatible one to expire: it may just have been
-/// killed.
+/// killed. Two processes are incompatible if either lacks a `[cluster]` section.
 async fn wait_for_compatible_processes(
     store: &Store,
     name: &str,
@@ -114,7 +114,7 @@ async fn wait_for_compatible_processes(
 }
 
 /// Ensures that all processes share one release key. The first process creates it now; otherwise each would create its
-/// own at its first release.
+/// own when it first signs a model release.
 fn share_release_key(dir: &DataDir, others: &[Process]) -> anyhow::Result<()> {
     let (own_fingerprint, path) = (signed_release::key::fingerprint(dir)?, dir.release_key());
     let mut key_holders = others.iter().filter(|other| !other.release_key.is_empty());

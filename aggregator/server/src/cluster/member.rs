@@ -32,7 +32,8 @@ impl Member {
     /// Binds the relay listener, joins the cluster and starts renewing the lease.
     ///
     /// # Errors
-    /// Fails if the cluster address cannot be bound, or the configuration conflicts with that of other members.
+    /// Fails if the cluster address cannot be bound, or the configuration conflicts with that of the cluster's other
+    /// processes.
     pub(crate) async fn join(
         dir: &DataDir,
         config: &Config,
@@ -88,7 +89,7 @@ impl Member {
         }
     }
 
-    /// Releases the lease, so that other processes can take over the jobs immediately.
+    /// Releases the lease, so that other processes can take over this process's jobs immediately.
     pub(crate) async fn leave(self) {
         self.lease.abort();
         // If this fails, the other processes wait for the lease to expire.

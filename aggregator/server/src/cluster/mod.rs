@@ -112,8 +112,8 @@ impl Cluster {
         state.held_since.is_some_and(|since| !state.has_lapsed || since.elapsed() >= LEASE / 2)
     }
 
-    /// Waits until the lease expires while other processes exist. Those processes may take over the jobs, so agencies
-    /// must reconnect to those processes.
+    /// Waits until this process's lease has expired and the last renewal found other processes. Those processes may
+    /// take over its jobs, so agencies must reconnect to those processes.
     pub(crate) async fn wait_for_lease_loss(&self) {
         self.wait_until(|state| state.held_since.is_none() && !state.others.is_empty()).await;
     }

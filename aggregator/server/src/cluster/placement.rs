@@ -43,7 +43,8 @@ pub(crate) fn place_jobs<'a>(
         let group_jobs = || group.iter().map(|index| &jobs[*index]);
         let agencies = || group_jobs().flat_map(|job| job.agencies);
         let started_jobs = group_jobs().filter(|job| job.has_started);
-        // Running jobs stay with their owner.
+        // A group goes to the owner of its oldest running job that has one, or else to the owner of a job that has not
+        // started.
         let assigned_process =
             started_jobs.clone().chain(group_jobs()).find_map(|job| job.owner).or_else(|| {
                 let training_job_count = group_jobs().filter(|job| !job.is_query).count();
@@ -63,7 +64,7 @@ pub(crate) fn place_jobs<'a>(
         placement
             .agency_processes
             .extend(agencies().map(|agency| (agency.as_str(), assigned_process)));
-        // Sessions stay with a running job's owner until the job is handed over.
+        // Sessions stay with a running job's owner until the job is handed over to the group's assigned process.
         for job in started_jobs {
             let Some(owner) = job.owner.filter(|owner| *owner != assigned_process) else {
                 continue;
@@ -136,7 +137,7 @@ mod tests {
             (&[][..], "", "BBBBB-"),
             (&["ab waits", "cd waits", "ef waits"], "BAB", "BBAABB"),
             (&["ab runs A", "de waits", "cd waits", "bc waits"], "AAAA", "AAAAA-"),
-            // A query goes to the process that has its agencies, however busy that process is.
+            // A query goes to the process that its agencies are connected to, however busy that process is.
             (&["ab runs B", "cd asks"], "BB", "BBBBB-"),
             (&["ab runs B", "cd waits"], "BA", "BBAAB-"),
             // The second job's owning process has left the cluster.

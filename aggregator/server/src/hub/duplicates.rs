@@ -1,10 +1,10 @@
 //! Detects two running copies of one agency's data directory, as when a node is migrated and the old one left running.
 //!
 //! Each node process reports its start time and budget ledger head. While one process is connected, a second one (the
-//! copy) is refused if it started earlier, or if its ledger is behind the last head known to the aggregator. The
-//! refusal gives the reason. A copy with a longer ledger must first check that its ledger contains the known head,
-//! because an old copy may have spent budget independently. Nothing is persisted: after the aggregator restarts,
-//! duplicates are detected again.
+//! copy) is refused if it started before the connected process, or if its ledger is behind the last head known to the
+//! aggregator. The refusal gives the reason. A copy with a longer ledger must first check that its ledger contains the
+//! known head, because an old copy may have spent budget independently. Nothing is persisted: after the aggregator
+//! restarts, duplicates are detected again.
 
 use std::collections::HashMap;
 
@@ -15,7 +15,7 @@ use super::{Hub, ledger_heads};
 /// A node's process identifier: the big-endian start time followed by random bytes, so later processes sort higher.
 type ProcessId = [u8; 16];
 
-/// The process and address of each agency's newest session.
+/// The node's process identifier and network address for each agency's newest session.
 #[derive(Debug, Default)]
 pub(super) struct DuplicateNodes {
     newest: HashMap<String, (ProcessId, String)>,

@@ -72,8 +72,8 @@ impl Hub {
         Ok(self.store.job_state(id).await?.map(|(state, _)| state))
     }
 
-    /// Releases a node from jobs that have ended, so that it can join others. An unknown job does not count as ended,
-    /// because an older backup may have been restored.
+    /// Releases a node from jobs that have ended, so that it can join other jobs. A job that is not in the store does
+    /// not count as ended, because the aggregator may have been restored from an older backup.
     pub(super) async fn release_from_ended_jobs(
         &mut self,
         agency: &str,
@@ -100,8 +100,8 @@ impl Hub {
         Ok(())
     }
 
-    /// Notifies a node of the end of jobs that still await approval at that node. An unknown job does not count as
-    /// ended, because an older backup may have been restored.
+    /// Notifies a node of the end of jobs that still await approval at that node. A job that is not in the store does
+    /// not count as ended, because the aggregator may have been restored from an older backup.
     pub(super) async fn notify_ended_waiting_jobs(
         &mut self,
         hello: &Hello,

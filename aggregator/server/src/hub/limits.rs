@@ -1,5 +1,5 @@
 //! Stores the policy limits that agencies publish for planning jobs. Writes wait for the next tick of the hub's
-//! periodic timer, so a node cannot flood the database, and a failed write is repeated.
+//! periodic timer, so a node cannot flood the database. A failed write is retried on a later tick.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,12 @@ use super::Hub;
 /// Maximum number of agencies whose limits are written per tick, because the writes delay rounds.
 const WRITES_PER_TICK: usize = 32;
 
-/// Each agency's newest limits, until they are stored. `None` means that the agency publishes no limits.
+/// Each agency's newest limits, until they are written to the database. `None` means that the agency publishes no
+/// limits.
 pub(super) type UnwrittenLimits = BTreeMap<String, Option<String>>;
 
 impl Hub {
-    /// Clears an agency's limits when a session starts, because the agency may have stopped publishing them or
+    /// Clears an agency's limits when its node starts a session, because the agency may have stopped publishing them or
     /// downgraded its software.
     pub(super) fn forget_limits(&mut self, agency: &str) {
         self.unwritten_limits.insert(agency.to_owned(), None);

@@ -181,8 +181,8 @@ impl Hub {
     }
 
     /// Runs until every sender of `messages` is dropped or `stop` resolves. After `stop` resolves, running attempts may
-    /// continue for at most the duration `drain`, and no new attempt starts. State is always durable, so only
-    /// unfinished attempts are lost. All work waits while the disk rejects writes.
+    /// continue for at most the duration `drain`, and no new attempt starts. Each job's progress is stored as the job
+    /// runs, so stopping loses only unfinished attempts. All work waits while the disk rejects writes.
     ///
     /// # Errors
     /// If the whole database is damaged, or shutdown is requested while the disk rejects writes.
@@ -235,7 +235,8 @@ impl Hub {
         // Store the ledger heads received since the last tick; they are used to detect a node that runs on an outdated
         // copy of its budget ledger.
         self.store_ledger_heads().await;
-        // Dropping the job handles makes each job task exit after its current step.
+        // Dropping the job handles makes each job task exit once it has handled the commands that were already sent to
+        // it.
         self.jobs.clear();
         while let Some(ended) = self.tasks.join_next().await {
             match ended.map_err(anyhow::Error::from).and_then(|exit| exit) {
@@ -261,7 +262,8 @@ impl Hub {
         self.store_withdrawals().await;
         self.store_pending_limits().await;
         self.store_dataset_offers().await;
-        // Nodes do not announce that they have a free slot, so repeat the offers periodically.
+        // Nodes do not announce that they have capacity for another job, so repeat the job offers to busy agencies
+        // periodically.
         if self.last_busy_retry.elapsed() >= Duration::from_millis(self.timeouts.step) {
             self.last_busy_retry = Instant::now();
             self.retry_busy_agencies(|_| true);
@@ -278,8 +280,8 @@ impl Hub {
         self.jobs.iter_mut().for_each(|job| job.send(Command::Drain));
     }
 
-    /// Checks that the disk is writable, even when idle, so that the aggregator reports readiness only if it can serve
-    /// a job.
+    /// Checks that the disk is writable, even when no job is running, so that the aggregator reports readiness only if
+    /// it can serve a job.
     async fn check_disk(&mut self) {
         // A stalled writer reports the problem itself. Check the disk again on the first tick after the writer
         // recovers.

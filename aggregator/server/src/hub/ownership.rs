@@ -91,7 +91,7 @@ impl Hub {
             place_jobs(&names, &unfinished_jobs, &sessions);
 
         let mut local_jobs = HashSet::new();
-        // This process changes nothing until its own lease is renewed.
+        // While its own lease is expired, this process neither claims nor gives up jobs, and moves no sessions.
         if !names.contains(&cluster.name.as_str()) {
             return Ok(local_jobs);
         }
@@ -138,8 +138,9 @@ impl Hub {
         Ok(local_jobs)
     }
 
-    /// Drops ended jobs, loads new ones, and stops jobs that another process has claimed. Jobs that may have started
-    /// elsewhere are also added to the hub's cache of job hashes, `self.started_jobs`.
+    /// Removes ended jobs from `cluster_jobs`, adds new ones, and stops this process's tasks for jobs that another
+    /// process has claimed. Jobs that may have started elsewhere are also added to the hub's cache of job hashes,
+    /// `self.started_jobs`.
     async fn refresh_cluster_jobs(
         &mut self,
         cluster_jobs: &mut ClusterJobs,
@@ -196,8 +197,8 @@ impl Hub {
         false
     }
 
-    /// Reloads a disconnected agency's budget ledger head and decisions on studies, which the agency may have updated
-    /// through another process.
+    /// Reloads an agency's budget ledger head and decisions on studies, unless the agency has a session with this
+    /// process. The agency may have updated both through another process.
     pub(super) async fn reload_agency_state(&mut self, agency: &str) -> Result<(), StoreError> {
         if self.sharing.is_none() || self.sessions.contains_key(agency) {
             return Ok(());

@@ -6,13 +6,14 @@ use tributary_store::ConnectedAgency;
 
 use super::Hub;
 
-/// The stored session identifier of each agency; `None` while the store still lists the sessions from before this
-/// process started.
+/// Each agency's session identifier at the time of the last successful write to the store; `None` while the store still
+/// lists the sessions from before this process started.
 #[derive(Debug, Default)]
 pub(super) struct StoredPresence(Option<HashMap<String, u64>>);
 
 impl Hub {
-    /// Stores connection changes. A failed write is retried on the next tick.
+    /// Writes to the store which agencies have connected or disconnected since the last write. A failed write is
+    /// retried on the next tick.
     pub(super) async fn store_presence(&mut self) {
         let stored = self.stored_presence.0.as_ref();
         let process = self.sharing.as_ref().map_or("", |sharing| &sharing.cluster.name);

@@ -39,7 +39,8 @@ impl ProjectMemberships {
         datasets.insert(study.dataset.clone(), i64::try_from(until).unwrap_or(i64::MAX));
     }
 
-    /// Returns whether the agency is currently in the project with this dataset.
+    /// Returns whether the agency has approved the project's charter for this dataset, and that approval has not
+    /// expired.
     pub(super) fn is_member(&self, (project, dataset): (&str, &str)) -> bool {
         let until = self.0.get(project).and_then(|datasets| datasets.get(dataset));
         until.is_some_and(|until| *until > unix_now())

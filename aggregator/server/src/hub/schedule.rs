@@ -47,8 +47,8 @@ impl Hub {
     }
 
     /// Returns the waiting jobs whose agencies are ready and that fit within the resource limits, in the order of their
-    /// admission. Among queries, those that an operator prioritised come first, then those of the least recently served
-    /// submitter.
+    /// admission. Among queries, those that an operator prioritised come first, then those of the submitter whose
+    /// latest query started longest ago.
     fn admit(&mut self) -> Vec<String> {
         let waiting = &self.waiting;
         self.queue

@@ -16,8 +16,8 @@ use crate::runner::messages::Command;
 /// copied.
 const FRAME_QUEUE_CAPACITY: usize = 16384;
 
-// A model state has up to four 4-byte floats per parameter plus a small overhead, for which 64 frames are allowed. A
-// round sum has one lane (vector element) per parameter.
+// A model state has up to four 4-byte floats per parameter plus a small overhead. The 64 extra frames cover that
+// overhead. A round sum has one lane (vector element) per parameter.
 const _: () = assert!(
     FRAME_QUEUE_CAPACITY as u64
         > MAX_PARAMETERS * 16 / MAX_STATE_CHUNK_BYTES as u64
@@ -217,7 +217,7 @@ impl Hub {
 }
 
 impl Session {
-    /// Sends a refusal frame. The session's task stops when the session is dropped.
+    /// Tells the node that its session is refused. The session's task stops when the session is dropped.
     fn refuse(&self, code: SessionRefusalCode, text: &str) {
         let _ = self.frames.try_send(ToNode::Refused(Refused { code, text: Text::clipped(text) }));
     }

@@ -19,16 +19,17 @@ pub(super) struct Wait {
 
 /// A job that waits for its agencies.
 pub(super) struct WaitingJob {
-    /// Collects the declared record counts and supported manifest versions of the agencies that are present.
+    /// Collects the declared record counts and supported manifest versions of the agencies that are present, that is,
+    /// connected and listing the job's dataset.
     pub(super) gathering: Gathering,
-    /// The wait reason that was last stored.
+    /// The wait reason that was last written to the database.
     pub(super) stored_reason: Option<Wait>,
     /// The current wait reason.
     pub(super) reason: Option<Wait>,
     /// The manifest, if the job can start. It is `None` while an agency is not ready, and while the job waits for
     /// `aggregator job resume`.
     pub(super) ready_manifest: Option<Manifest>,
-    /// Estimated memory in bytes, computed on demand.
+    /// The job's estimated memory use at the aggregator, in bytes, computed on demand.
     pub(super) memory: Option<u64>,
     /// The job whose model this job continues training.
     pub(super) from_job: Option<String>,
@@ -49,7 +50,7 @@ impl WaitingJob {
         }
     }
 
-    /// Updates which agencies are connected and offer the dataset.
+    /// Updates which agencies are connected and list the job's dataset in their `Hello` message.
     pub(super) fn update_presence(&mut self, sessions: &HashMap<String, Session>) {
         let spec = self.gathering.spec();
         let (agencies, dataset) = (spec.agencies.clone(), spec.dataset.clone());

@@ -102,8 +102,9 @@ impl MembershipService {
         // tokens.
         let expires_at =
             codes::allowed_until(&self.store, &token).await.map_err(unavailable_status)?;
-        // Read the enrolment time before issuing the certificate. A certificate that predates its member's last
-        // enrolment counts as replaced, so reading the time after issuing could invalidate the new certificate.
+        // Read the clock for the enrolment's timestamp before issuing the certificate. A certificate that predates its
+        // member's last enrolment counts as replaced, so reading the time after issuing could invalidate the new
+        // certificate.
         let now = unix_now();
         // Validate the request before consuming the token, so that an invalid request leaves the token usable.
         let (chain, certificate) = match &parsed.certificate_request {

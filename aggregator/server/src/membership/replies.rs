@@ -23,7 +23,7 @@ pub(super) struct EnrolmentRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct IssuedCertificate {
     pub(super) chain_pem: String,
-    /// The SHA-256 of the certificate's public key, under which the certificate is stored.
+    /// The SHA-256 of the certificate's public key, by which the aggregator's database identifies the certificate.
     pub(super) key: [u8; 32],
 }
 

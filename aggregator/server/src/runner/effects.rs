@@ -98,11 +98,12 @@ impl Runner {
         Ok(())
     }
 
-    /// Commits a step and returns whether it is durable. If the commit fails for a reason that affects only this job,
-    /// marks the job as failed and notifies its agencies that the job has ended.
+    /// Writes one update of the job's state to the store, and returns whether the update is durable. If the commit
+    /// fails for a reason that affects only this job, marks the job as failed and notifies its agencies that the job
+    /// has ended.
     ///
     /// # Errors
-    /// If the store as a whole fails, or another process owns the job.
+    /// If the store fails in a way that is not specific to this job, or another process owns the job.
     pub(super) async fn commit(&mut self, commit: Commit<StoredBlob>) -> anyhow::Result<bool> {
         self.clock.begin_wait();
         let stored = self.context.writer.commit(&self.id, commit).await;
@@ -113,7 +114,7 @@ impl Runner {
             Err(error) if error.failure_cause() != FailureCause::Operation => {
                 return Err(error.into());
             }
-            Err(error) => format!("a step of this job cannot be stored: {error}"),
+            Err(error) => format!("an update of this job's state cannot be stored: {error}"),
         };
         self.context.writer.fail(&self.id, reason.clone()).await?;
         for node in self.node_indices() {

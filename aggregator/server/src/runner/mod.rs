@@ -211,7 +211,7 @@ impl Runner {
                 let text = reasons::job_log_text(job.reason, job.reason_code.as_deref());
                 self.handle_event(Event::Cancelled(text)).await
             }
-            // This task has not finished the job, so another process must have done so.
+            // The store shows the job as done. This task did not complete it, so another aggregator process must have.
             Ok(Some(job)) if job.state == JobState::Done => {
                 Err(StoreError::NotOwner(self.id.clone()).into())
             }
@@ -231,7 +231,7 @@ impl Runner {
         self.apply_effects(effects).await
     }
 
-    /// Publishes the job's state, and wakes the hub if scheduling may depend on it.
+    /// Updates the hub's `View` of the job, and wakes the hub if scheduling may depend on it.
     fn publish_view(&self, view: &watch::Sender<View>, handled: u64, affects_turn: bool) {
         let (previous_view, job) = (view.borrow().clone(), &self.coordinator);
         // The claim (the job's reservations of privacy budget and memory at its agencies) is fixed after the offer

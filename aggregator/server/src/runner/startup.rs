@@ -89,8 +89,8 @@ async fn create_coordinator(
 /// Restores a job's coordinator from the store.
 ///
 /// # Errors
-/// Fails on a database error, if the job's snapshot or state is damaged, or if the job whose model it continues is
-/// missing. These errors do not end the job, because an operator can repair them.
+/// Fails on a database error, if the job's coordinator snapshot or model state is damaged, or if the job whose model it
+/// continues is missing. These errors do not end the job, because an operator can repair them.
 async fn restore_coordinator(
     context: &Context,
     job: tributary_store::Job,
@@ -150,7 +150,7 @@ impl Runner {
     }
 
     /// Resumes a restored job. A query in progress is cancelled instead, because nodes that also restarted have already
-    /// closed it. A query that awaits acceptance keeps waiting.
+    /// ended it. A query that awaits the agencies' acceptance keeps waiting.
     async fn resume_after_restart(&mut self) -> anyhow::Result<()> {
         self.coordinator.hold();
         let (job, state) = (self.coordinator.job(), self.coordinator.state());

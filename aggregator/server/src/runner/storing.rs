@@ -1,4 +1,5 @@
-//! Writes state while rounds run. If the store is temporarily unavailable, a write is retried until the store recovers.
+//! Writes changes to jobs, and audit events, to the store while rounds run. If the store is temporarily unavailable, a
+//! write is retried until the store recovers.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError};
@@ -35,8 +36,8 @@ pub(crate) struct Writer {
     term: Option<i64>,
     /// The writes that wait for the store.
     stalled: Arc<StalledWrites>,
-    /// Queues writers in order. SQLite allows one writer at a time, and without this lock the others would sleep and
-    /// poll.
+    /// Admits writers one at a time, in order of arrival. SQLite allows one writer at a time, and without this lock the
+    /// others would sleep and poll.
     write_lock: Arc<Mutex<()>>,
 }
 
@@ -72,7 +73,7 @@ impl Writer {
         Self { store, identity, metrics, scratch_folder, stop, term: None, stalled, write_lock }
     }
 
-    /// Returns a writer whose commits require this ownership term.
+    /// Returns a writer whose commits succeed only while `term`, if given, is the job's current ownership term.
     pub(crate) fn with_term(self, term: Option<i64>) -> Self {
         Self { term, ..self }
     }

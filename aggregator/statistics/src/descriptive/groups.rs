@@ -88,7 +88,7 @@ pub(super) fn level_names(factor: &Factor, context: &Context) -> Vec<String> {
     }
 }
 
-/// Returns the encoding of a column.
+/// Returns the kind of variable, such as a number or a category, as which the analysis reads a column.
 pub(super) fn variable_kind<'a>(context: &'a Context, name: &str) -> Option<&'a VariableKind> {
     context.variables.iter().find(|variable| variable.name == name).map(|variable| &variable.kind)
 }
@@ -137,8 +137,8 @@ pub(super) fn describe_counts(weight: Option<&str>, context: &Context) -> Vec<St
     persons.into_iter().chain(weights).collect()
 }
 
-/// Returns the weight that forecasts assume for every record, which is half the weight column's upper bound (1 without
-/// a weight column), and a note that states this assumption.
+/// Returns the survey weight that the precision forecasts of `--plan` assume for every record, which is half the weight
+/// column's upper bound (1 without a weight column), and a note that states this assumption.
 pub(super) fn assumed_weight(weight: Option<&str>, context: &Context) -> (f64, String) {
     match weight.and_then(|name| variable_kind(context, name)) {
         Some(VariableKind::Number { max, .. }) => (

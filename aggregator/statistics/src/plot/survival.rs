@@ -13,10 +13,11 @@ const PLOT_BOTTOM: f64 = 382.0;
 const ROW_HEIGHT: f64 = 20.0;
 const LEGEND_KEY_WIDTH: f64 = 30.0;
 
-/// Maximum number of curves for which confidence bands are drawn, because more bands would hide each other.
+/// A plot with more curves than this has no confidence bands, because the bands would hide each other.
 const MAX_BANDS: usize = 6;
 
-/// Points that are closer than this along the time axis are drawn as one.
+/// A point other than the first or last is skipped if it is closer than this to the previous drawn point along the time
+/// axis.
 const MIN_POINT_DISTANCE: f64 = 0.5;
 
 /// The contents of a survival plot.
@@ -60,8 +61,8 @@ pub fn survival_curves(plot: &SurvivalPlot) -> Figure {
     let points = || plot.series.iter().flat_map(|series| &series.points);
     let last_time = points().map(|(time, _)| *time).fold(0.0, f64::max);
     let lowest = points().map(|(_, [_, low, _])| *low).fold(1.0, f64::min);
-    // Start the axis above 0 for rare events, whose curves would otherwise look flat. The start is rounded down to a
-    // multiple of 0.05.
+    // Start the survival axis above 0 for rare events, whose curves would otherwise look flat. The start is rounded
+    // down to a multiple of 0.05.
     let axis_min = if lowest > 0.6 { ((lowest * 20.0).floor() / 20.0).min(0.95) } else { 0.0 };
     let x_scale = Scale::new((0.0, last_time), (left, right));
     let y_scale = Scale::new((axis_min, 1.0), (PLOT_BOTTOM, PLOT_TOP));

@@ -7,8 +7,8 @@ use tributary_analyses::{Context, Method, Table, Variable, VariableKind};
 use super::inputs::column_kind;
 use crate::{ColumnKind, Schema};
 
-/// Number of random rows for the collinearity check. Even in the largest model, each combination of category levels
-/// then has dozens of rows.
+/// Number of randomly generated rows for the collinearity check. Even in the largest model, each combination of
+/// category levels then has dozens of rows.
 const RANDOM_ROWS: usize = 4000;
 
 pub(super) fn context(model: &Regression, schema: &Schema) -> Result<Context> {

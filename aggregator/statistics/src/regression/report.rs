@@ -36,7 +36,8 @@ struct Term<'a> {
 }
 
 impl Term<'_> {
-    /// Returns the estimate and the ends of its interval, exponentiated to odds, rate or hazard ratios if `is_ratio`.
+    /// Returns the estimate and the ends of its 95 % confidence interval, exponentiated to odds, rate or hazard ratios
+    /// if `is_ratio`.
     fn interval(&self, is_ratio: bool) -> Option<[f64; 3]> {
         let (estimate, std_error) = self.result.ok()?;
         let interval = [estimate, estimate - Z_95 * std_error, estimate + Z_95 * std_error];

@@ -26,7 +26,7 @@ pub(super) enum Node {
     Dot,
     Negation(Box<Expression>),
     Binary(&'static str, Box<Expression>, Box<Expression>),
-    /// A function and its arguments, which may have names.
+    /// A function's name and its arguments. An argument that is written as `name = value` has that name.
     Call(String, Vec<(Option<String>, Expression)>),
 }
 

@@ -16,7 +16,7 @@ const README: &str = "README.md";
 /// The offset basis of 64-bit FNV-1a. The checksum guards against accidents, not against forgery.
 const EMPTY_CHECKSUM: u64 = 0xcbf2_9ce4_8422_2325;
 
-/// A folder in which one table's files may be written.
+/// An output folder that has been checked for writing the files of `table`.
 pub(super) struct OutputFolder {
     root: PathBuf,
     table: String,

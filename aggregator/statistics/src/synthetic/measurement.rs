@@ -48,7 +48,7 @@ pub(super) struct Measurement {
     pub(super) counts: Counts,
 }
 
-/// How a column is written.
+/// How a column's values are written in the synthetic table.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Column {

@@ -31,7 +31,8 @@ use crate::{ColumnInfo, ColumnKind, Forecast, Outcome, Report, Request, Schema};
 /// local files rather than from dataset cards. A column with more is counted in bins, which reduces the relative noise.
 const MAX_LOCAL_LIST: usize = 100;
 
-/// The options of `synthesize`. Only `--columns` and `--target` affect what is measured.
+/// The options of `synthesize`. Of the named options here, only `--columns` and `--target` affect which counts a
+/// measurement contains.
 #[derive(Debug, Clone, clap::Args)]
 pub struct SynthesizeArgs {
     /// The table for which to generate synthetic rows.

@@ -60,7 +60,8 @@ fn read_rows(out: &Path, agency: &str) -> Vec<csv::StringRecord> {
         .collect()
 }
 
-/// Measures 6,000 rows in which the ward determines the age, and the dose is missing in the first ward.
+/// Runs the counting rounds of `synthesize` on 6,000 rows in which the ward determines the age, and the dose is missing
+/// in the first ward.
 fn measure(args: &SynthesizeArgs) -> Report {
     let schema = schema();
     let analysis = args.compile(&schema).unwrap();
@@ -205,7 +206,7 @@ fn row_count_and_seed_do_not_change_the_analysis() {
 }
 
 #[test]
-fn only_its_own_unchanged_files_are_replaced_without_force() {
+fn only_unchanged_output_of_an_earlier_run_is_replaced_without_force() {
     let out = tempfile::tempdir().unwrap();
     let out = out.path();
     from_cards(out, &schema()).unwrap();
@@ -217,7 +218,7 @@ fn only_its_own_unchanged_files_are_replaced_without_force() {
     let file = out.join("north/visits.csv");
     fs::write(&file, "real").unwrap();
     assert!(from_cards(out, &schema()).unwrap_err().to_string().contains("--force"));
-    // The measurement is refused before any privacy budget is spent.
+    // The changed file also makes a run on real records fail, before any privacy budget is spent.
     assert!(args(out).compile(&schema()).is_err());
     assert_eq!(fs::read_to_string(&file).unwrap(), "real");
     let forced = SynthesizeArgs { from_cards: true, force: true, ..args(out) };
@@ -228,7 +229,7 @@ fn only_its_own_unchanged_files_are_replaced_without_force() {
 }
 
 #[test]
-fn names_and_links_cannot_lead_out_of_the_folder() {
+fn names_and_symlinks_cannot_lead_out_of_the_output_folder() {
     let parent = tempfile::tempdir().unwrap();
     let out = parent.path().join("out");
     for name in ["..", "../x", "a\\b", "", "."] {

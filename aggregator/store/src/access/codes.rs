@@ -83,7 +83,7 @@ impl Store {
         Ok(result.rows_affected() == 1)
     }
 
-    /// Applies an account holder's action to a code. Wrong codes count against the user across all roles and sessions.
+    /// Applies an account holder's action to a code. All roles and sessions of a user share one count of wrong codes.
     pub async fn use_code(
         &self,
         code_hash: &[u8; 32],
@@ -114,7 +114,7 @@ impl Store {
         Ok(found.ok_or(CodeRefusal::Unknown))
     }
 
-    /// Returns a command's status. Writes nothing, because callers are unauthenticated.
+    /// Returns the sign-in status for a polling CLI command. Writes nothing, because callers are unauthenticated.
     pub async fn code_answer(
         &self,
         secret_hash: &[u8; 32],
@@ -132,8 +132,8 @@ impl Store {
         }))
     }
 
-    /// Stores the single enrolment token of an approved command, valid until `expires_at`. Returns true for exactly one
-    /// caller.
+    /// Stores the single enrolment token of an approved command, valid until `expires_at`. Returns true only for the
+    /// first call after the approval.
     pub async fn put_code_token(
         &self,
         secret_hash: &[u8; 32],
@@ -183,8 +183,8 @@ impl Store {
     }
 }
 
-/// Counts an attempt as wrong before checking it, so that concurrent attempts cannot exceed the limit. Returns `false`
-/// at the limit.
+/// Counts an entered code as wrong before the caller checks it, so that concurrent entries cannot exceed the limit.
+/// Returns `false` if the user had already reached the limit.
 async fn count_attempt(tx: &mut Transaction, name: &str, now: i64) -> Result<bool, StoreError> {
     let reset_window = "UPDATE account SET wrong_codes = 0, wrong_since = $1
          WHERE name = $2 AND (wrong_codes = 0 OR wrong_since <= $3)";

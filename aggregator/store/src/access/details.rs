@@ -11,7 +11,7 @@ use crate::sql::{map_rows, query, query_scalar};
 /// change.
 pub const OPERATOR: &str = "operator";
 
-/// One party's description of a person. Unknown fields are empty.
+/// One party's description of a person. A detail that the party has not given is an empty string.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PersonDetails {
     /// The person who is described. If the source is [`OPERATOR`], this is a member name, or `local` for the person who

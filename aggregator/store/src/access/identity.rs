@@ -14,7 +14,7 @@ const INSERT: &str = "INSERT INTO certificate
      ON CONFLICT (key) DO NOTHING";
 
 impl Store {
-    /// Stores a certificate from an agency's own authority when it is first presented.
+    /// Stores a certificate that an agency's own certificate authority issued, unless its key is already stored.
     pub async fn put_foreign_certificate(
         &self,
         certificate: &NewCertificate,
@@ -71,7 +71,7 @@ impl Store {
         })
     }
 
-    /// Returns all people with a role, ordered by member name.
+    /// Returns all users of any role, including revoked users, ordered by member name.
     pub async fn persons(&self) -> Result<Vec<Person>, StoreError> {
         let rows = query("SELECT member, enrolled_at, revoked_at FROM person ORDER BY member")
             .fetch_all(&self.pool)
@@ -156,7 +156,7 @@ pub(crate) async fn renew(
     Ok(Ok(()))
 }
 
-/// Builds the statement that inserts a certificate, unless its key is already stored.
+/// Builds the SQL statement that inserts a certificate, unless its key is already stored.
 pub(crate) fn insert(certificate: &NewCertificate, now: i64) -> Query {
     query(INSERT)
         .bind(certificate.key)

@@ -1,6 +1,7 @@
 //! Portal sessions, shared by all processes that use this database.
 //!
-//! Cookies are stored only as hashes. This module does not check revocations.
+//! The secrets in session cookies are stored only as hashes. This module does not check whether a session's user has
+//! been revoked.
 
 use crate::Store;
 use crate::model::StoreError;
@@ -24,7 +25,7 @@ pub struct StoredSession {
 }
 
 impl Store {
-    /// Stores a session and deletes expired ones.
+    /// Stores a session and deletes the expired sessions of all users.
     pub async fn put_session(
         &self,
         secret_hash: &[u8; 32],

@@ -54,7 +54,8 @@ fn certificate(key: u8) -> NewCertificate {
 }
 
 /// Runs the device code flow until the enrolment token is issued. The secret, code and token hashes all consist of the
-/// byte `n`. The token expires at time 100, and its certificate at time 5000.
+/// byte `n`. The token expires at time 100, and the client certificate for which it can be exchanged expires at
+/// time 5000.
 async fn issue_code_token(store: &Store, n: u8) {
     let command = WaitingCommand { machine: "desk".into(), begun_at: 10 };
     assert!(store.put_code(&[n; 32], &[n; 32], &command, 600).await.unwrap());
@@ -192,7 +193,7 @@ async fn wrong_codes_count_against_a_person_in_all_roles() {
         for _ in 0..MAX_WRONG_CODES {
             assert!(
                 inspect(1, ADA, 20).await.is_ok(),
-                "a correct code neither increases nor resets the count"
+                "a correct code neither increases nor resets the count of wrong codes"
             );
             assert_eq!(inspect(2, ADA, 20).await, Err(CodeRefusal::Unknown));
         }

@@ -157,8 +157,8 @@ async fn lost_object_is_recorded_in_backups_and_copies_and_can_be_restored() {
         fs::write(object(&moved), piece).unwrap();
         assert_eq!(moved.state("damaged").await.unwrap().unwrap().bytes, model);
 
-        // Once the lost object is restored, the next incremental backup includes it, so the backups together are
-        // complete again.
+        // Once the lost object is put back into the original object store, the next incremental backup includes it, so
+        // the backups together are complete again.
         fs::write(object(&store), piece).unwrap();
         store.recheck_lost_objects().await.unwrap();
         let repaired_backup = store.snapshot_since(&file("mended"), Some(&base)).await.unwrap();

@@ -25,7 +25,7 @@ pub(super) const JOB_LENGTHS_SQL: &str =
     "(SELECT coalesce(max(sequence), -1) + 1 FROM record WHERE record.job = job.id),
      (SELECT coalesce(max(round), -1) + 1 FROM published_sum WHERE published_sum.job = job.id)";
 
-/// A summary of the state that a backup restores, including the data in its base backups.
+/// A summary of the database contents that a backup restores, including the data in its base backups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupIndex {
     /// The versions of the migrations that had been applied to the database.
@@ -63,7 +63,7 @@ pub(super) struct Changes {
 }
 
 /// The part of one job that an incremental backup contains: its log from `first_line`, its sums from `first_round`, and
-/// possibly its model.
+/// its model if `has_model` is set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct JobChange {
     first_line: u64,
@@ -113,7 +113,7 @@ impl BackupIndex {
                 query(select.clone()).bind_all(jobs.key_of(first)).bind_all(last_key.clone());
             for (row, details) in rows.iter().zip(range.fetch_all(&mut *tx).await?) {
                 let mut hash = Context::new(&SHA256);
-                // Skip the first value, the `rowid`, which a copy may change.
+                // Skip the first value, the `rowid`, which may change when the database is copied.
                 row.iter().skip(1).for_each(|value| hash_value(&mut hash, value));
                 hash_value(&mut hash, &Value::Integer(details.try_get(5)?));
                 let line: Option<String> = details.try_get(3)?;
@@ -132,7 +132,7 @@ impl BackupIndex {
     }
 
     /// Turns this index into that of an incremental backup relative to `base`. The backup stays full if `base` has a
-    /// different schema or is not an earlier version of this state.
+    /// different schema or its audit log is not a prefix of the current audit log.
     pub(super) async fn make_incremental(
         &mut self,
         base: &Self,
@@ -197,7 +197,8 @@ impl LogHead {
 }
 
 impl Changes {
-    /// Returns filters for the rows of a table that the backup replaces. `None` selects all rows.
+    /// Returns filters for the rows of a table that this incremental backup contains, and that replace those of its
+    /// base backup on restore. `None` selects all rows.
     pub(super) fn filters(&self, table: &str) -> Vec<Option<Filter>> {
         let condition = match table {
             "own_record" => {

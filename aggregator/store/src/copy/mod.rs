@@ -69,8 +69,8 @@ impl Store {
     ///
     /// # Errors
     /// If the destination is not empty, another process uses this state, or anything cannot be read, written or read
-    /// back. Then the destination holds no state, unless the error reports that only marking the source as moved
-    /// failed.
+    /// back. After any of these errors the destination holds no state, unless the error reports that only marking the
+    /// source as moved failed.
     pub async fn copy_to(
         &self,
         destination: &Destination,
@@ -277,7 +277,8 @@ impl CopyEndpoint {
         }
     }
 
-    /// Commits the copy. An SQLite file is checkpointed, so that it is self-contained.
+    /// Commits the copy. For SQLite, the write-ahead log is then merged into the database file, so that this file is
+    /// self-contained.
     async fn finish(mut self) -> Result<(), StoreError> {
         if !self.store.is_shared() {
             self.tx.commit().await?;

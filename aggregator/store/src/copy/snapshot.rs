@@ -21,8 +21,8 @@ use crate::values::object_rows::lost::PARALLEL_READS;
 use crate::values::piecewise;
 
 impl Store {
-    /// Writes and verifies a consistent copy of the whole state, including objects, as a new SQLite file. Concurrent
-    /// writes are allowed.
+    /// Writes and verifies a consistent copy of the whole state, including objects, as a new SQLite file. The store may
+    /// be written to while the copy is made.
     ///
     /// # Errors
     /// If the file exists or cannot be written, or the object store belongs to another aggregator database or cannot be
@@ -32,7 +32,7 @@ impl Store {
     }
 
     /// As [`Store::snapshot`], with only the changes since `base`. The copy is a full one if `base` has a different
-    /// schema or is not an earlier version of this state.
+    /// schema or does not describe an earlier backup of this state.
     ///
     /// # Errors
     /// As [`Store::snapshot`].

@@ -1,4 +1,4 @@
-//! Hashes a store's tables in one pass, and optionally writes them to another store.
+//! Hashes a store's tables in one pass, and optionally copies the tables to another store.
 //!
 //! Hashes do not depend on where large values (round sums and model states) are stored or how they are split. At most a
 //! megabyte of rows, or one piece of a value, is in memory at a time.
@@ -107,8 +107,8 @@ async fn hash_and_copy_value(
 /// The result of reading one piece of a large value.
 enum Part {
     Bytes(Vec<u8>),
-    /// The object that stores the piece is missing or corrupt; the string gives the reason. The copy records the loss
-    /// too, so that the object can still be restored later.
+    /// The object that stores the piece is missing or corrupt; the string gives the reason. The destination store
+    /// records the object as lost, so that the object can still be restored later.
     Lost(Object, &'static str),
     End,
 }

@@ -37,8 +37,8 @@ pub struct Ownership {
     pub job: String,
     /// Whether the job has started.
     pub has_started: bool,
-    /// The process that last claimed the job, or `None` if the job is unclaimed or was released. The owner's lease may
-    /// have expired.
+    /// The process that last claimed the job, or `None` if the job was never claimed or its owner gave it up. The
+    /// owner's lease may have expired.
     pub owner: Option<String>,
     /// The fencing token, incremented with each change of owner.
     pub term: i64,
@@ -54,7 +54,8 @@ impl Store {
         self.upsert_lease(process, lease, "").await.map(drop)
     }
 
-    /// Extends a lease, even an expired one. Returns false if another process has joined under this name.
+    /// Extends a lease, even an expired one. Returns false if another process has since acquired the lease under the
+    /// same name.
     pub async fn renew_lease(
         &self,
         process: &Process,
@@ -102,9 +103,9 @@ impl Store {
         })
     }
 
-    /// Claims a job and returns its new term. Returns `None` if the term has changed, another owner's lease is valid,
-    /// or another transaction has locked the job's row to commit progress. It never waits for a row lock, which a
-    /// frozen process may hold.
+    /// Claims a job and returns its new term. Returns `None` if the job's term is no longer `ownership.term`, another
+    /// owner's lease is valid, or another transaction has locked the job's row to commit progress. It never waits for a
+    /// row lock, which a frozen process may hold.
     pub async fn claim_job(
         &self,
         ownership: &Ownership,

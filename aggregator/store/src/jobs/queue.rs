@@ -84,7 +84,8 @@ impl Store {
         Ok(result.rows_affected() > 0)
     }
 
-    /// Hides a finished job from lists without deleting anything. Returns false if there is no such finished job.
+    /// Hides a completed or failed job from lists without deleting anything. Returns false if there is no such finished
+    /// job.
     pub async fn retire(&self, job: &str, now: i64) -> Result<bool, StoreError> {
         let result = query(
             "INSERT INTO arrangement (job, retired_at)
@@ -152,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn queue_query_uses_the_index_of_open_jobs() {
+    async fn sql_that_reads_the_queue_uses_the_index_of_unfinished_jobs() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let plan = query(format!("EXPLAIN QUERY PLAN {SELECT_QUEUE}"));

@@ -1,4 +1,5 @@
-//! Stores users' notifications about their own work, and finds events that have no notification yet.
+//! Stores users' notifications about their own work, and finds events that have not yet been considered for a
+//! notification.
 //!
 //! This module is independent of access control and of the notifications' wording.
 
@@ -89,8 +90,8 @@ impl Store {
         notification: Option<&Notification>,
     ) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
-        // Both statements match on the submitter's name. A revocation appends a suffix to the stored name, so the
-        // statements then update no row and no notification is stored.
+        // Both statements match on the submitter's name. Revoking a user appends a suffix to the stored submitter name,
+        // so the statements then update no row and no notification is stored.
         let mark = match event {
             Event::JobEnded { job, submitter } => query(
                 "UPDATE job SET end_notified = 1 WHERE id = $1 AND submitter = $2 AND end_notified = 0",

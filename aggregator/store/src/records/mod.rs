@@ -55,7 +55,7 @@ impl Store {
         let insert = query("INSERT INTO own_record (sequence, line) VALUES ($1, $2)");
         insert.bind(sequence).bind(&line).execute(&mut tx).await?;
         let commit_result = tx.commit().await;
-        // Check whether the commit succeeded, because a retry would log the event twice.
+        // Check whether an unconfirmed commit took effect. If it did, a retry would log the event twice.
         if matches!(commit_result, Err(StoreError::CommitUnconfirmed { .. })) {
             for _ in 0..MAX_COMMIT_CHECKS {
                 match self.audit_entry(sequence).await {

@@ -6,8 +6,8 @@ use sqlx::{AssertSqlSafe, SqlSafeStr as _};
 
 use super::MIGRATIONS;
 
-/// The baseline's migration number, name and SQL. It is equivalent to the SQLite migrations up to and including that
-/// number.
+/// The baseline's migration number, name and SQL. The baseline creates the same schema as the SQLite migrations up to
+/// and including that number.
 const BASE: (i64, &str, &str) = (98, "base", include_str!("base.sql"));
 
 /// Type translations. As in SQLite, text sorts bytewise regardless of locale, and integers have 64 bits.

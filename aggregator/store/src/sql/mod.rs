@@ -97,7 +97,8 @@ impl<T: Send + 'static> Query<T> {
         Box::pin(async move { result.await?.rows.into_iter().map(decode_row).collect() })
     }
 
-    /// Returns the first row, if any. All rows are fetched, so the result should be small.
+    /// Returns the first row, if any. All rows are fetched, so use this method only for a statement that returns few
+    /// rows.
     pub(crate) fn fetch_optional<'a>(
         self,
         target: impl Into<QueryTarget<'a>>,

@@ -81,7 +81,7 @@ pub(crate) fn map_rows<C: FromRow, T>(
     rows.iter().map(|row| make(C::from_row(row)?)).collect()
 }
 
-/// Converts a key, hash or signature to a fixed-size array.
+/// Converts a cryptographic key, hash or signature to a fixed-size array.
 pub(crate) fn array<const N: usize>(
     bytes: Vec<u8>,
     column: &'static str,

@@ -1,7 +1,7 @@
 //! The default backend: one SQLite file in WAL mode, with every commit synced to disk.
 //!
-//! The daemon and the operator's commands may open the same file concurrently. SQLite's own locks serialise their
-//! writes.
+//! The daemon and the operator's command-line processes may open the same file concurrently. SQLite's own locks
+//! serialise their writes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Row as _, TypeInfo as _, ValueRef as 
 
 use super::{Row, Statement, StatementResult, Value};
 
-/// Maximum wait for another process's write. A commit that stores a round of the largest model writes several
+/// Maximum wait for another process's write. A commit that stores a round of the largest supported model writes several
 /// gigabytes.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(120);
 

@@ -14,7 +14,7 @@ impl Value {
     }
 }
 
-/// A type that can be bound to a statement.
+/// A type that can be bound as a parameter of an SQL statement.
 pub(crate) trait ToValue {
     /// The NULL of this type.
     const NULL: Value;

@@ -1,8 +1,8 @@
 //! Writes a large value (a round sum or model state) piece by piece, without holding all of it in memory.
 //!
-//! Neither database accepts a value above 1 GB. The first piece is stored in `published_sum.lanes` or `state.bytes`,
-//! and the remaining pieces in the `piece` table. A small value, or one that an early version of Tributary wrote whole,
-//! has no rows in that table.
+//! Neither SQLite nor PostgreSQL accepts a value above 1 GB. The first piece is stored in `published_sum.lanes` or
+//! `state.bytes`, and the remaining pieces in the `piece` table. A small value, or one that an early version of
+//! Tributary wrote whole, has no rows in that table.
 
 use std::io;
 
@@ -64,7 +64,8 @@ pub(crate) async fn write(
     read(value, 0, piece_size)
 }
 
-/// Builds the statement that stores the 0-based piece `number` of a value whose row already exists.
+/// Builds the statement that stores the 0-based piece `number` of a value whose row in `state` or `published_sum`
+/// already exists.
 pub(crate) fn put((job, value_key): (&str, &str), number: i64, bytes: Vec<u8>) -> Query {
     match (number, value_key) {
         (0, "state") => query("UPDATE state SET bytes = $1 WHERE job = $2").bind(bytes).bind(job),

@@ -135,8 +135,9 @@ impl StagingFolder {
         &self.0
     }
 
-    /// Writes the backup, verifies it and renames it to `out`. `state` is the copy to store for the part with
-    /// [`RestoreRule::MustBeAbsent`], `keys` selects whether secret parts are included, and `now` is in Unix seconds.
+    /// Writes the backup, verifies it and renames it to `out`. `state` is the path of the database copy that is
+    /// archived in place of the part with [`RestoreRule::MustBeAbsent`], `keys` selects whether secret parts are
+    /// included, and `now` is in Unix seconds.
     ///
     /// # Errors
     /// If a file cannot be read or written. No backup is created in that case.
@@ -281,7 +282,7 @@ pub fn restore_with_state(
     Ok(contents)
 }
 
-/// Atomically extracts each file that does not exist yet.
+/// Extracts each part's file unless its destination exists. Each file is written atomically on its own.
 fn extract(file: &Path, dir: &Path, parts: &[BackupPart]) -> Result<(), ArchiveError> {
     let read_context = || format!("reading {}", file.display());
     let mut archive = tar::Archive::new(File::open(file).map_err(io_context(read_context))?);
@@ -322,7 +323,7 @@ pub fn verify(path: &Path) -> Result<Contents, ArchiveError> {
 }
 
 /// Returns a backup's list of contents, and the bytes of one small file if the backup has it. The other files are
-/// skipped, so only this one's hash and the length of the backup are checked.
+/// skipped, so the checks cover only this file's hash, the number of files, and that no file is truncated.
 ///
 /// # Errors
 /// As [`verify`].

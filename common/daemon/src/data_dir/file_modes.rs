@@ -13,7 +13,7 @@ pub struct FilePermissions {
     pub mode: u32,
     /// User ID of the file's owner.
     pub user: u32,
-    /// User ID of the directory's owner.
+    /// User ID of the data directory's owner.
     pub directory_owner: u32,
 }
 

@@ -5,10 +5,11 @@ use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
-/// Delay between attempts to acquire the lock. Retries are needed because checking for a holder briefly takes the lock.
+/// Delay between attempts to acquire the lock. Retries are needed because another process that calls `read_holder`
+/// takes the lock briefly.
 pub const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Maximum length of the holder's description, in bytes.
+/// Maximum number of bytes of the holder's description that `read_holder` reads.
 const MAX_HOLDER_BYTES: u64 = 4096;
 
 /// The lock, held until it is dropped or the process ends.

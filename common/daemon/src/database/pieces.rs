@@ -1,8 +1,8 @@
 //! Stores large values in pieces, because SQLite limits values and rows to 1 GB.
 //!
 //! The first piece is stored in the value's own column. The overflow pieces are in the table `piece`, keyed by job,
-//! name and number. A small value, or one written whole by an earlier version, has no overflow. Callers must access the
-//! column and the overflow in one transaction.
+//! value name and piece number. A small value, or one written whole by an earlier version of Tributary, has no
+//! overflow. Callers must access the column and the overflow in one transaction.
 
 use sqlx::Row;
 use sqlx::sqlite::SqliteConnection;
@@ -29,7 +29,7 @@ pub async fn write<'v>(
     Ok(first)
 }
 
-/// Inserts one overflow piece. Pieces are numbered from 1.
+/// Inserts one overflow piece. Overflow pieces are numbered from 1.
 ///
 /// # Errors
 /// From the database.

@@ -20,7 +20,7 @@ use super::notice::{Notification, Sender, truncate_text};
 use super::smtp::{self, RecipientOutcome};
 use crate::https::read_certificates;
 
-/// Maximum length of the text in a subject line, in characters.
+/// Maximum length of the notification's text within a subject line, in characters.
 const MAX_SUBJECT_CHARS: usize = 120;
 
 /// The recipients and SMTP settings of a mail target.
@@ -34,8 +34,9 @@ pub(super) struct Mail {
     encryption: Encryption,
     account: Option<Account>,
     ca: Option<PathBuf>,
-    /// For each partly delivered notification, by `id`, the recipients that have received or refused it. A retry skips
-    /// them, so that one full mailbox neither blocks the other recipients nor causes duplicates.
+    /// For each partly delivered notification, by `id`, the recipients for whom the SMTP server has accepted or
+    /// permanently refused it. A retry skips them, so that one full mailbox neither blocks the other recipients nor
+    /// causes duplicates.
     finished_recipients: Arc<Mutex<BTreeMap<String, BTreeSet<Address>>>>,
 }
 

@@ -55,7 +55,7 @@ pub struct Paragraph {
 /// Why a message was not delivered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MailError {
-    /// The server is unavailable or defers the message.
+    /// The server is unavailable or rejects the message temporarily, so the caller may send it again.
     Temporary(String),
     /// The server refuses this recipient or this message.
     Refused(String),
@@ -69,7 +69,7 @@ pub struct Mailer {
 }
 
 impl Mailer {
-    /// Checks the settings, without connecting.
+    /// Creates a mailer after validating the settings. It does not connect to the server.
     ///
     /// # Errors
     /// If a setting is invalid. The message names it.
@@ -84,7 +84,7 @@ impl Mailer {
     /// Checks the files that the settings name.
     ///
     /// # Errors
-    /// If a file cannot be read, or the connection to a remote server would be unencrypted.
+    /// If a file cannot be read, or the connection to a server at a non-loopback address would be unencrypted.
     pub fn check(&self) -> Result<(), String> {
         self.mail.check()
     }

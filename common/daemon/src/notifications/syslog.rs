@@ -1,8 +1,8 @@
 //! The syslog target (RFC 5424): datagrams to a local socket, or octet-counted frames over TCP (RFC 6587) and TLS (RFC
 //! 5425).
 //!
-//! Syslog has no acknowledgements. Each call therefore uses a new connection, and succeeds if the server initially
-//! keeps it open, then reads everything and closes it.
+//! Syslog has no acknowledgements. Over TCP and TLS, each call to `Syslog::send` therefore uses a new connection, and
+//! succeeds if the server initially keeps it open, then reads everything and closes it.
 
 use std::io::{self, ErrorKind, Read, Write as _};
 use std::net::{Shutdown, TcpStream, ToSocketAddrs as _};

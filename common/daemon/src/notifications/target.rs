@@ -24,7 +24,7 @@ pub(super) const WHOLE_LOG_SUFFIX: &str = " (whole record)";
 /// Maximum length of a failure message in characters, since it may come from a server.
 const MAX_PROBLEM_CHARS: usize = 400;
 
-/// `EX_DATAERR` of `sysexits.h`, with which a command refuses a notification permanently.
+/// `EX_DATAERR` of `sysexits.h`, with which the program of a `command:` target refuses a notification permanently.
 const REFUSED_EXIT_CODE: i32 = 65;
 
 /// A destination for notifications.
@@ -171,7 +171,8 @@ impl Target {
             let mut report = Report::default();
             Ok((target.send(&notices, &sender, &mut report), report))
         });
-        // `TIMEOUT` limits each step of a call, so the whole call may take several times as long.
+        // `TIMEOUT` limits each network operation, such as connecting or writing, so the whole delivery may take
+        // several times as long.
         let sent = tokio::time::timeout(4 * TIMEOUT, sent).await;
         let sent = sent.unwrap_or_else(|_| Err("the delivery timed out".into()));
         let (mut result, mut report) =

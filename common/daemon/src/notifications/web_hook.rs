@@ -146,13 +146,14 @@ impl WebHook {
         };
         let (status, retry_after) = (response.status(), retry_after(response.headers()));
         let mut bytes = Vec::new();
-        // The status applies even if the body is truncated.
+        // Ignore read errors: the HTTP status determines the outcome even if the body is truncated.
         let _ = response.into_body().into_reader().take(MAX_RESPONSE_BYTES).read_to_end(&mut bytes);
         let text = String::from_utf8_lossy(&bytes).into_owned();
         let text = without_secrets(text, &address, token.as_ref().map(|token| token.as_str()));
         let kind = match status.as_u16() {
             200..=299 => return Ok(text),
-            // OTLP defines these statuses as bad data. Other servers also return them for a wrong key or URL.
+            // OTLP defines these statuses as bad data. Servers other than OTLP collectors also return them for wrong
+            // credentials or a wrong URL.
             400 | 422 if self.is_collector => FailureKind::Refused,
             413 => FailureKind::RefusedTogether,
             401 | 407 | 408 | 425 | 429 | 502..=504 => FailureKind::Temporary { retry_after },

@@ -74,7 +74,7 @@ impl Claims {
 }
 
 /// Whether to call the UserInfo endpoint: the settings allow it, and the ID token lacks the groups or the verified
-/// email address that the site needs.
+/// email address that the portal or desk needs.
 pub(super) fn needs_user_info(token: &Value, settings: &ProviderSettings) -> bool {
     let lacks_email = settings.needs_email && verified_email(token).is_none();
     let lacks_groups =
@@ -104,7 +104,7 @@ pub(super) fn check_required(token: &Value, settings: &ProviderSettings) -> Resu
 }
 
 /// Returns the email address only if `email_verified` is true, because some providers let users enter any address.
-/// Amazon Cognito sends that claim as a string.
+/// Amazon Cognito sends `email_verified` as a string.
 fn verified_email(claims: &Value) -> Option<String> {
     let is_verified =
         claims.get("email_verified").is_some_and(|flag| *flag == true || *flag == "true");

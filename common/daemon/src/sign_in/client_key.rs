@@ -22,8 +22,8 @@ pub const ASSERTION_TYPE: &str = "urn:ietf:params:oauth:client-assertion-type:jw
 /// How long an assertion is valid, in seconds. Login.gov asks for about five minutes.
 const ASSERTION_SECONDS: i64 = 300;
 
-/// The client's private key. Signing does not use `jsonwebtoken`, because that crate reads RSA keys only as PKCS #1,
-/// and OpenSSL writes PKCS #8.
+/// The private key of this daemon as an OpenID Connect client. Signing does not use `jsonwebtoken`, because that crate
+/// reads RSA keys only as PKCS #1, and OpenSSL writes PKCS #8.
 pub enum ClientKey {
     Rsa(RsaKeyPair),
     /// An ECDSA key pair and its JWT `alg` name.
@@ -31,7 +31,7 @@ pub enum ClientKey {
 }
 
 impl ClientKey {
-    /// Reads a PEM file that only its owner may read.
+    /// Reads a PEM file, and rejects it if its permissions expose it to other users.
     pub fn from_file(path: &Path) -> Result<Self, String> {
         let pem = tributary_files::read_secret(path).map_err(|error| error.to_string())?;
         let unusable = || {

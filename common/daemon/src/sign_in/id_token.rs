@@ -104,7 +104,8 @@ fn logout_claims(
     Ok((subject(claims)?.to_owned(), issued_at))
 }
 
-/// Checks that a token is from the provider and for this client.
+/// Checks that a token names the identity provider as its issuer, and the configured OpenID Connect client ID as its
+/// audience.
 fn check_issuer_and_audience(claims: &Value, settings: &ProviderSettings) -> Result<(), Refusal> {
     if claims.get("iss").and_then(Value::as_str) != Some(settings.issuer.as_str()) {
         return Err(Refusal::Token("it names another issuer"));

@@ -23,8 +23,8 @@ use super::unix_now;
 /// one page.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the discovery document is cached. The time is short so that this site detects a provider outage and shows
-/// an error, instead of redirecting the browser to an unreachable provider.
+/// How long the discovery document is cached. The time is short so that the daemon's web interface detects a provider
+/// outage and shows an error, instead of redirecting the browser to an unreachable provider.
 const DISCOVERY_CACHE_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A client for the organisation's identity provider.
@@ -142,9 +142,9 @@ impl Provider {
         }
     }
 
-    /// Checks the client's secret or key by redeeming a code that does not exist: a provider normally authenticates the
-    /// client before it looks at the code (RFC 6749, 4.1.3 and 5.2). If it checks the code first, wrong credentials go
-    /// undetected.
+    /// Checks this daemon's OAuth client secret or key by redeeming an authorization code that does not exist: a
+    /// provider normally authenticates the client before it looks at the code (RFC 6749, 4.1.3 and 5.2). If it checks
+    /// the code first, wrong credentials go undetected.
     pub fn check_credentials(&self) -> Result<(), Refusal> {
         let dummy_secret = Secret::generate().map_err(Refusal::Internal)?;
         let (status, document) = self.request_tokens(&dummy_secret, &dummy_secret.state())?;
@@ -189,7 +189,7 @@ impl Provider {
         format!("{}{}", self.site, super::CALLBACK_PATH)
     }
 
-    /// Sends a code to the token endpoint, and returns the response's status and body.
+    /// Sends an authorization code to the token endpoint, and returns the response's status and body.
     fn request_tokens(&self, browser: &Secret, code: &str) -> Result<(u16, Value), Refusal> {
         let (endpoints, verifier, redirect_uri) =
             (self.endpoints()?, browser.verifier(), self.redirect_uri());

@@ -48,7 +48,8 @@ pub enum Refusal {
         /// "past" or "future".
         side: &'static str,
     },
-    /// The token lacks a value that the settings require, such as an assurance level in the `acr` claim.
+    /// The ID token lacks a claim value that this site's sign-in settings require, such as an assurance level in the
+    /// `acr` claim.
     #[error(
         "This site needs the claim \"{claim}\" to be {accepted}, but your organisation's sign-in provider sent \
          \"{found}\"."

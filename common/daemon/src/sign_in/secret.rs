@@ -1,5 +1,5 @@
-//! A random secret held by one browser or command, and the values derived from it. The derivations are one-way, so a
-//! derived value that appears in the store, a URL or a form does not reveal the secret.
+//! A random secret held by one browser or command-line client, and the values derived from it. The derivations are
+//! one-way, so a derived value that appears in the store, a URL or a form does not reveal the secret.
 
 use std::fmt;
 
@@ -43,7 +43,7 @@ impl Secret {
         hex::encode(self.hash("state"))
     }
 
-    /// Whether a callback's `state` belongs to this browser.
+    /// Whether a callback's `state` was derived from this secret.
     pub fn has_state(&self, state: &str) -> bool {
         constant_time::verify_slices_are_equal(self.state().as_bytes(), state.as_bytes()).is_ok()
     }

@@ -58,7 +58,8 @@ pub struct ProviderSettings {
     /// address and this site needs that information.
     #[serde(default = "default_userinfo")]
     pub userinfo: bool,
-    /// How a sign-out is forwarded to the provider. The calling code sets this field and the following ones.
+    /// How a sign-out is forwarded to the provider. The calling code sets this field and the following ones; they are
+    /// not deserialised.
     #[serde(skip)]
     pub sign_out: SignOutMethod,
     /// The claim that lists a person's groups, if the site needs them.

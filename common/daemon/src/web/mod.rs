@@ -43,7 +43,8 @@ pub use self::site::check_site;
 
 /// Maximum number of concurrent connections. Further ones wait in the listen backlog.
 const MAX_CONNECTIONS: usize = 128;
-/// Maximum number of concurrent connections per client IP address. A proxy on the loopback address is exempt.
+/// Maximum number of concurrent connections per client IP address. Loopback addresses are exempt, because all requests
+/// through a local reverse proxy come from one address.
 const MAX_CONNECTIONS_PER_ADDRESS: usize = 32;
 /// Time limit for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -179,8 +180,8 @@ async fn handle_request(request: Request, pages: Router) -> Response {
     response
 }
 
-/// Whether `Sec-Fetch-Site` marks a state-changing request as cross-origin. Such requests are rejected regardless of
-/// their credentials.
+/// Whether `Sec-Fetch-Site` marks a request other than `GET` or `HEAD` as cross-origin. Such requests are rejected
+/// regardless of their credentials.
 fn is_sent_by_another_site(method: &Method, headers: &HeaderMap) -> bool {
     let fetch_site = headers.get("sec-fetch-site").map(HeaderValue::as_bytes);
     !matches!(*method, Method::GET | Method::HEAD)

@@ -19,10 +19,10 @@ use super::cookie::Cookie;
 
 /// Maximum number of sessions. A new session beyond it evicts the oldest.
 const MAX_SESSIONS: usize = 1000;
-/// How long a session lasts.
+/// How long a session lasts from sign-in, regardless of activity.
 const LIFETIME: Duration = Duration::from_secs(8 * 3600);
 
-/// The sessions of a site.
+/// The sessions of one website.
 pub struct Sessions<T> {
     cookie: Cookie,
     /// Keyed by the hash of the secret, so that lookup timing reveals nothing about stored secrets.
@@ -61,7 +61,7 @@ struct CsrfForm {
 
 impl<T: Clone + Send> Sessions<T> {
     /// Creates an empty session store. `is_secure` means that browsers connect only over TLS, which a proxy may
-    /// terminate. Sites on one host need different cookie names, because cookies are not scoped by port.
+    /// terminate. Websites on one host need different cookie names, because cookies are not scoped by port.
     pub fn new(cookie_name: &str, is_secure: bool) -> Self {
         Self {
             cookie: Cookie::new(cookie_name, "Strict", is_secure),
@@ -154,7 +154,7 @@ impl<T: Clone + Send> Sessions<T> {
 }
 
 impl<T> Session<T> {
-    /// Whether a form carries this session's token.
+    /// Whether a form carries this session's CSRF token.
     pub fn has_form_token(&self, token: &str) -> bool {
         constant_time::verify_slices_are_equal(self.form_token.as_bytes(), token.as_bytes()).is_ok()
     }

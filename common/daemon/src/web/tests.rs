@@ -82,7 +82,7 @@ async fn responses_have_security_headers_and_requests_have_size_limits() {
 }
 
 #[test]
-fn a_proxy_on_this_machine_may_have_all_connections() {
+fn loopback_addresses_are_exempt_from_the_per_address_connection_limit() {
     for (address, limit) in [
         ("127.0.0.1", MAX_CONNECTIONS),
         ("::1", MAX_CONNECTIONS),

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 
 use crate::Node;
 
-/// The dataset card of the airline `ua`. The other agencies use it with their own names.
+/// The dataset card of the airline `ua`. Each other agency publishes a copy in which its own name replaces `ua`.
 const CARD: &str = include_str!("../../../../simulations/scenarios/demo/portal/card.toml");
 
 /// The agency that excludes commercial use.

@@ -4,8 +4,8 @@ use super::text_layout::{ticks, truncate_to_width, width};
 use super::{COLOURS, Canvas, Chart, LINE_HEIGHT, Mark, WIDE, index_series, padded, range};
 use crate::svg::{Scale, Svg};
 
-/// Maximum number of bars. Further groups are not drawn, and a note below the chart states this. Dot charts have no
-/// limit.
+/// Maximum number of bars in the whole chart. Further bars are not drawn, and a note below the chart states this. Dot
+/// charts have no limit.
 pub(super) const MAX_BARS: usize = 40;
 
 /// Heights of a bar and of its row.

@@ -8,7 +8,7 @@ use crate::svg::Scale;
 /// Maximum number of lines in a paragraph.
 const MAX_LINES: usize = 8;
 
-/// Reduces text to one line without characters that XML forbids.
+/// Replaces line breaks, other unprintable characters and characters that XML forbids with spaces.
 pub fn clean(text: &str) -> String {
     printable(text).replace(['\u{fffe}', '\u{ffff}'], " ")
 }
@@ -52,7 +52,8 @@ fn take_within_width(
     })
 }
 
-/// Wraps a paragraph to `max_width`. The last allowed line takes the remainder and is truncated.
+/// Wraps a paragraph to `max_width`. The last allowed line takes all remaining words. Any line that is too wide is
+/// truncated.
 pub fn wrap_to_width(text: &str, max_width: f64) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in clean(text).split_whitespace() {

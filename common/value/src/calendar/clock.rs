@@ -36,7 +36,7 @@ pub fn parse_time_of_day(text: &str) -> Option<i64> {
 }
 
 impl Reader<'_> {
-    /// Reads the optional time after a date, and its optional UTC offset in seconds.
+    /// Reads the optional time after a date, and its optional UTC offset, which is converted to seconds.
     pub(super) fn read_optional_time(&mut self, days: i64) -> Option<(Moment, Option<i32>)> {
         if self.0.is_empty() {
             return Some((Moment { days, seconds: None }, None));
@@ -124,9 +124,9 @@ impl Reader<'_> {
         length > 0
     }
 
-    /// Reads a UTC offset in seconds: `Z`, `UTC`, or `+hh`, `+hhmm` or `+hh:mm` with either sign. A preceding space and
-    /// a following zone name in brackets are allowed. Returns `Some(None)` if the offset is absent, and `None` if it is
-    /// invalid.
+    /// Reads a UTC offset and converts it to seconds. The accepted forms are `Z`, `UTC`, or `+hh`, `+hhmm` or `+hh:mm`
+    /// with either sign. A preceding space and a following zone name in brackets are allowed. Returns `Some(None)` if
+    /// the offset is absent, and `None` if it is invalid.
     #[expect(clippy::option_option, reason = "an absent offset differs from an invalid one")]
     pub(super) fn read_offset(&mut self) -> Option<Option<i32>> {
         if self.0.is_empty() {

@@ -1,5 +1,5 @@
-//! Dates and times of the Gregorian calendar, as numbers and as text. Times are wall-clock times; the caller determines
-//! the column's time zone.
+//! Dates and times of the Gregorian calendar, as numbers and as text. Times carry no time zone; the caller decides in
+//! which zone to interpret them.
 
 mod clock;
 mod names;

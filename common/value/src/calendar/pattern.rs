@@ -42,7 +42,8 @@ impl<'a> Pattern<'a> {
     }
 
     /// Parses `text`, and also returns the UTC offset in seconds if the pattern or text specifies one. A pattern
-    /// without a day implies the first of the month, and one without a time accepts any trailing time.
+    /// without a day implies the first of the month, and a pattern without a time still reads a time that follows the
+    /// date in `text`.
     pub fn read(self, text: &str) -> Option<(Moment, Option<i32>)> {
         // A lone `M` or `D` is a field only if the pattern has no `MM` or `DD`, respectively. Otherwise it is a
         // literal.

@@ -47,7 +47,7 @@ impl LossGrid {
         }
     }
 
-    /// Largest loss with mass.
+    /// Largest finite loss with nonzero mass.
     pub fn max_finite_loss(&self) -> f64 {
         let last = self.mass.iter().rposition(|m| *m > 0.0).unwrap_or(0);
         (self.first + last as i64) as f64 * self.step

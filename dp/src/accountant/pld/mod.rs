@@ -38,7 +38,8 @@ pub const PLD_LABEL: &str = "estimate";
 /// explains why it is not a proven bound.
 ///
 /// # Errors
-/// If a parameter is outside its domain, or if the loss is too large for any grid. Use the Renyi bound in that case.
+/// If a parameter is outside its domain, or if the loss is too large for any grid. If the loss is too large, use the
+/// Renyi bound instead.
 pub fn pld_epsilon(uses: &[(LossMechanism, u32)], delta: f64) -> Result<f64, DpError> {
     check_range("delta", delta, 1e-200, 1.0 - f64::EPSILON, "between 1e-200 and 1")?;
     for (mechanism, _) in uses {
@@ -56,7 +57,8 @@ pub fn pld_epsilon(uses: &[(LossMechanism, u32)], delta: f64) -> Result<f64, DpE
 }
 
 /// Drops mechanisms with no releases, and composes the Gaussian mechanisms without sampling in closed form: the
-/// precision `1/z^2` of the result is the sum of the precisions of their releases, where `z` is the noise multiplier.
+/// precision `1/z^2` of the merged mechanism is the sum of the precisions of their releases, where `z` is the noise
+/// multiplier.
 fn merge_gaussians(uses: &[(LossMechanism, u32)]) -> Vec<(LossMechanism, u32)> {
     let (mut precision, mut merged) = (0.0, Vec::new());
     for (mechanism, count) in uses.iter().filter(|(_, count)| *count > 0) {

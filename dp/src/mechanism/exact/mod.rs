@@ -10,15 +10,16 @@
 //!
 //! Let one dataset have a unit that the other lacks, and let an adversary see the randomness of every rounding in
 //! addition to the noisy sum; an adversary that does not see it learns less. Each value is rounded with its own
-//! randomness, whose distribution is the same in both cases. Given that randomness the two sums differ by exactly what
-//! the one unit adds: integers of L2 norm at most D, because [`Grid::round`] never leaves `[-steps, steps]`, whatever
-//! the value. For two discrete Gaussians whose centres differ by an integer vector of norm D, the Renyi divergence is
-//! the one that the privacy accountant assumes, in both directions (see `accountant/gaussian.rs`). As this holds for
-//! every outcome of the randomness, it holds for the joint distribution, and for an adversary that sees only the sum.
+//! randomness, whose distribution is the same for both datasets. Given that randomness the two sums differ by exactly
+//! what the one unit adds: integers of L2 norm at most D, because [`Grid::round`] never leaves `[-steps, steps]`,
+//! whatever the value. For two discrete Gaussians whose centres differ by an integer vector of norm D, the Renyi
+//! divergence is the one that the privacy accountant assumes, in both directions (see `accountant/gaussian.rs`). As
+//! this holds for every outcome of the randomness, it holds for the joint distribution, and for an adversary that sees
+//! only the sum.
 //!
-//! The clamp comes before the noise and never increases the distance between two integers; the reduction modulo 2^b
-//! (for lanes of b bits) comes after the noise. Neither therefore affects the argument, but an answer is wrong if
-//! either changes a value.
+//! The clamping of a node's sums comes before the noise and never increases the distance between two integers; the
+//! reduction modulo 2^b (for lanes of b bits) comes after the noise. Neither therefore affects the argument, but an
+//! answer is wrong if either changes a value.
 
 use rand_core::{CryptoRng, RngCore};
 
@@ -105,7 +106,7 @@ impl Release {
     }
 }
 
-/// Checks that the other parameters are compatible with exact encoding.
+/// Checks that the parameters other than `exact` are compatible with exact encoding.
 pub(super) fn check(p: &ReleaseParameters) -> Result<(), DpError> {
     if p.compact.is_some() || p.count_noise.is_some() || p.sampling_rate < 1.0 {
         let requirement =

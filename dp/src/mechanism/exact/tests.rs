@@ -64,7 +64,7 @@ fn scale_is_the_finest_that_fits_the_lanes() {
         );
         assert!(
             release.clamp as f64 >= release.scale * rows as f64,
-            "the clamp must hold all declared rows"
+            "a count of all declared rows must not exceed the clamp"
         );
     }
     let error = derive_with(|p| p.max_units_per_node = 300_000_000).unwrap_err();

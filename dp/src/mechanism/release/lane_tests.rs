@@ -16,7 +16,7 @@ fn fewer_units_per_node_give_narrower_lanes() {
     // Scale times clip norm is 10^4. With one privacy unit at each of 20 nodes, a signed lane must span 2 * (largest
     // sum + noise bound) = 2 * (2e5 + 1.9e5) < 2^20. A large `max_units_per_node` needs 32 bits.
     assert_eq!([1, 100, 1000, 1 << 20].map(bits), [20, 26, 29, 32]);
-    // A minimal release needs only two bytes per lane.
+    // A release with one coordinate, three nodes and little noise needs only two bytes per lane.
     let p = ReleaseParameters {
         dimension: 1,
         noise_multiplier: 0.05,
@@ -42,8 +42,8 @@ fn privacy_is_independent_of_clamp_and_lane_width() {
     assert_eq!(narrow.rdp().unwrap(), wide.rdp().unwrap());
 }
 
-/// With `apart`, each coordinate belongs to one of the thousand nodes. That node can use the lane's whole range, which
-/// all nodes otherwise share.
+/// With `apart`, only one of the thousand nodes adds data to each coordinate. That node can use the lane's whole range,
+/// which all nodes otherwise share.
 #[test]
 fn a_node_may_fill_the_lanes_of_its_own_coordinates() {
     let release = |apart| {

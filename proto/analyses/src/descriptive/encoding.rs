@@ -19,7 +19,7 @@ const SQUARES_SHARE: f64 = 0.15;
 /// Sums without noise are multiplied by this, so that rounding them for secure aggregation loses less precision.
 const EXACT_SCALE: f64 = 256.0;
 
-/// Maximum length of a vector.
+/// Maximum number of elements in a vector.
 const MAX_LENGTH: usize = 1 << 19;
 
 /// How a block of cells is scaled in the vector.
@@ -73,13 +73,14 @@ impl Encoding {
         Ok(encoding)
     }
 
-    /// Returns the size of the analysis.
+    /// Returns the analysis's number of rounds and the length of its vector.
     pub fn shape(&self) -> Shape {
         let blocks = if self.squares_scale.is_some() { 2 } else { 1 };
         Shape { rounds: 1, length: blocks * self.block_length + 1 }
     }
 
-    /// Returns a row's weight, or `None` if it is missing or negative.
+    /// Returns a row's survey weight, or `None` if the weight is missing or negative. Without a weight column, the
+    /// weight is 1.
     fn weight(&self, row: &[f64]) -> Option<f64> {
         match self.weight_position {
             Some(position) => read_cell(row, position).filter(|weight| *weight >= 0.0),

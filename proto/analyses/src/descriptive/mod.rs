@@ -2,7 +2,7 @@
 //! 1" (baseline characteristics by group).
 //!
 //! Both add each record to the sums (cells) of its group. [`Encoding`] applies survey weights, averages each person's
-//! records, and scales the result to a norm of at most 1.
+//! records, and scales each privacy unit's contribution to a norm of at most 1.
 
 mod encoding;
 mod factor;

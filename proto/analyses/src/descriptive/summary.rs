@@ -17,8 +17,8 @@ pub const MAX_CHARACTERISTICS: usize = 200;
 pub const CELLS_PER_NUMBER: usize = 5;
 
 /// The sums of a Table 1. The block has one part for each group and, if there are grouping columns, one more for the
-/// records whose group is missing or not listed. A part is the number of records, followed by each characteristic's
-/// cells.
+/// records whose group is missing or not listed. Each part consists of one cell that counts its records, followed by
+/// each characteristic's cells.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Summary {
@@ -40,9 +40,9 @@ pub enum Characteristic {
     /// `2x² - 1` to the second. The sum of `x²` derived from the second cell has half the noise that a cell of `x²`
     /// would have, at the same sensitivity. A missing value adds `√2` to the third.
     ///
-    /// A value also adds `3x(1 - x²)` and `(1 - x²)(1 - 4x²)` to the last two, which give skewness and kurtosis. They
-    /// need no extra noise: with `t = x²`, the squared L2 norm of a value's contribution to all five cells is
-    /// `2 - t(1 - t)(16t² - 15t + 4)`, which is at most 2.
+    /// A value also adds `3x(1 - x²)` and `(1 - x²)(1 - 4x²)` to the last two, which give skewness and kurtosis. These
+    /// two cells do not increase the sensitivity: with `t = x²`, the squared L2 norm of a value's contribution to all
+    /// five cells is `2 - t(1 - t)(16t² - 15t + 4)`, which is at most 2.
     Number {
         /// The column's name.
         column: String,

@@ -13,9 +13,9 @@ pub const MAX_NOISY_INTERVALS: usize = 200;
 /// Maximum number of intervals without noise.
 pub const MAX_EXACT_INTERVALS: usize = 40_000;
 
-/// An interval has three cells. An event adds 1 to the first. A record that is censored after the fraction `f` of the
-/// interval adds `f` to the second and `1 - f` to the third, so that the record counts as at risk only for as long as
-/// it was observed.
+/// A time interval has three cells (elements of the round's vector) for each group. An event adds 1 to the first. A
+/// record that is censored after the fraction `f` of the interval adds `f` to the second and `1 - f` to the third, so
+/// that the record counts as at risk only for as long as it was observed.
 pub const CELLS_PER_INTERVAL: usize = 3;
 
 /// Relative tolerance within which a time counts as equal to an interval's end, since 3 * 0.1 is not 0.3 in floating

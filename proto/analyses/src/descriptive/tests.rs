@@ -55,7 +55,7 @@ fn survival_counts_events_and_splits_censored_records() {
         &[12.5, 0.0, 0.0, 1.0],
         // An event after the last interval is censored at the end of that interval.
         &[21.0, 1.0, 1.0, 1.0],
-        // A person with two usable records, which get a weight of 0.5 each, and one record without a time.
+        // A person with two usable records, which each count as half a record, and one record without a time.
         &[0.0, 1.0, 1.0, 1.0, 20.0, 1.0, 1.0, 1.0, NAN, 1.0, 1.0, 1.0],
         // Three unusable records: a missing event indicator, an unlisted arm and a negative time.
         &[5.0, NAN, 0.0, 1.0],

@@ -1,8 +1,8 @@
 //! Groups a column's histogram cells into the coarser bins that the two-way and three-way marginals use.
 //!
-//! Each bin adds noise to every table of its column, and within a bin all relations to other columns are lost. Rare
-//! categories therefore share a bin, and neighbouring ranges are merged while the estimated number of misplaced rows
-//! (see `group_numbers`) is below a multiple of the noise's standard deviation.
+//! Each bin adds noisy counts to every marginal that includes its column, and within a bin all relations to other
+//! columns are lost. Rare categories therefore share a bin, and neighbouring ranges are merged while the estimated
+//! number of misplaced rows (see `group_numbers`) is below a multiple of the noise's standard deviation.
 
 use super::grid::Grid;
 use super::{BinnedColumn, CellValue, WeightedCell};
@@ -11,7 +11,7 @@ use super::{BinnedColumn, CellValue, WeightedCell};
 const MIN_CATEGORY_SIZE: f64 = 3.0;
 
 /// Ranges are merged while a merger misplaces fewer than `MAX_LOSS * noise` rows, where `noise` is the standard
-/// deviation of a count. The value was tuned on census data.
+/// deviation of a count's noise. `MAX_LOSS` was tuned on census data.
 const MAX_LOSS: f64 = 15.0;
 
 /// A column of at most this many distinct numbers is binned as finely as a categorical column, so that a rare value,
@@ -28,7 +28,8 @@ pub(super) struct Binning {
 
 impl Binning {
     /// Groups the grid's cells into 1 to `max_bins` bins; `max_bins` must be at least 3. `rows` has the estimated row
-    /// count in each cell, and `noise` is the expected standard deviation of a count in a table of two columns.
+    /// count in each cell, and `noise` is the expected standard deviation of the noise in one count of a two-way
+    /// marginal.
     pub(super) fn new(
         grid: &Grid,
         decimals: Option<u8>,
@@ -102,8 +103,8 @@ fn group_numbers(rows: &[f64], noise: f64, max_groups: usize) -> Vec<Vec<usize>>
     let (base_distance, limit) = if occupied.len() <= FEW_VALUES {
         (1.0, min_limit)
     } else {
-        // Cap the allowed loss at `total / MAX_LOSS`, so that even a small dataset keeps several bins, although their
-        // counts are noisy.
+        // Cap the number of rows that one merger may misplace at `total / MAX_LOSS`, so that even a small dataset keeps
+        // several bins, although their counts are noisy.
         (jaggedness(&occupied), (MAX_LOSS * noise).min(total / MAX_LOSS).max(min_limit))
     };
     let loss = |a: f64, b: f64| {

@@ -1,4 +1,5 @@
-//! Lays out contingency tables in one round's vector, adds rows to them, and decodes them from the published sum.
+//! Lays out contingency tables in one round's vector, counts dataset rows in their cells, and decodes them from the
+//! published sum.
 //!
 //! A row adds `w_t / R` to one cell of each table t, where the squares of all `w_t` add up to 1 and a privacy unit has
 //! at most R rows. A unit's contribution thus has a norm of at most 1.
@@ -10,8 +11,8 @@ use crate::{Context, Contribution, PublishedSum, RoundProgram, Unit};
 /// The first round has the most axes: two per column (grid cell and decimal places), and one for the rows per person.
 const MAX_AXES: usize = 2 * MAX_COLUMNS + 1;
 
-/// A table's weight is proportional to its number of cells raised to this power. Larger tables get more weight because
-/// their noise adds up over more cells.
+/// A table's weight `w_t` is proportional to its number of cells raised to this power. Larger tables get more weight
+/// because their noise adds up over more cells.
 const WEIGHT_EXPONENT: f64 = 0.2;
 
 /// The values of a published sum are clamped to this magnitude, so that a malicious party cannot make later arithmetic

@@ -10,7 +10,7 @@ pub struct Counts {
     pub rows: f64,
     /// The standard deviation of the noise in `rows`.
     pub rows_noise: f64,
-    /// The columns, in the order of the analysis.
+    /// The columns, in the order in which the analysis lists them.
     pub columns: Vec<BinnedColumn>,
     /// The one-way, two-way and three-way contingency tables.
     pub tables: Vec<CountTable>,
@@ -35,7 +35,7 @@ pub struct BinnedColumn {
 pub struct WeightedCell {
     /// The values that the cell represents.
     pub value: CellValue,
-    /// The cell's weight relative to the other cells of its bin; always positive.
+    /// The cell's estimated frequency relative to the other cells of its bin; always positive.
     pub weight: f64,
 }
 

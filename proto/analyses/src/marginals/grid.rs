@@ -1,5 +1,5 @@
-//! The cells in which one column is counted: the first round uses a grid built from public knowledge, and cells that
-//! hold many rows are then split.
+//! The cells (histogram bins) in which one column's values are counted: the first round uses a grid built from public
+//! knowledge, and cells that hold many rows are then split.
 //!
 //! Edges are round decimal numbers, because real values cluster at round numbers, and researchers use them as group
 //! boundaries.
@@ -30,7 +30,8 @@ pub(super) enum Grid {
     Categories(usize),
     /// A cell for each of these ascending numbers.
     Listed(Vec<f64>),
-    /// Ascending lower edges. A cell ends before the next edge, and the last edge is the column's upper bound.
+    /// Ascending lower edges. A cell ends before the next edge. The last edge is the column's upper bound, which has a
+    /// cell of its own.
     Ranges(Vec<f64>),
 }
 
@@ -163,7 +164,7 @@ pub fn lattice_range(low: f64, high: f64, decimals: u8) -> Option<(f64, f64)> {
     (low <= first && first <= last && last <= high).then_some((first, last))
 }
 
-/// Returns a number's decimal places, or `MAX_DECIMALS + 1` if it has more.
+/// Returns a number's decimal places, or `MAX_DECIMALS + 1` if it has more than `MAX_DECIMALS`.
 pub(super) fn decimal_places(value: f64) -> u8 {
     (0..=MAX_DECIMALS)
         .find(|&places| lattice_range(value, value, places).is_some())

@@ -1,7 +1,8 @@
 //! Estimates one column's distribution from the noisy counts of the first two rounds.
 //!
-//! Most cells of a wide grid are empty. Keeping their positive noise would create spurious outliers and missing values,
-//! so a cell keeps its count only if it is statistically significant, alone or together with its neighbours.
+//! A grid divides the column's values into cells (histogram bins). If it spans a wide range, most cells contain no
+//! rows. Keeping their positive noise would create spurious outliers and missing values, so a cell keeps its count only
+//! if it is statistically significant, alone or together with its neighbours.
 
 use super::CountTable;
 use super::grid::Grid;
@@ -10,7 +11,8 @@ use super::grid::Grid;
 /// 30,000 empty cells.
 pub(super) const SIGNIFICANCE: f64 = 4.0;
 
-/// The lengths of runs of neighbouring cells that are tested together, which finds thin tails.
+/// The lengths of runs of neighbouring cells that are tested together, which finds tails whose cells each have too few
+/// rows to be significant alone.
 const WINDOWS: [usize; 3] = [4, 16, 64];
 
 /// Returns a non-negative number of rows for each cell of the refined grid. `parts` has the number of refined cells in each

@@ -32,7 +32,7 @@ const MAX_PAIR_CELLS: usize = 60_000;
 /// Maximum number of cells of all triples together.
 const MAX_TOTAL_TRIPLE_CELLS: usize = 30_000;
 
-/// Persons with more rows than this are counted as having this many.
+/// In the histogram of rows per person, persons with more rows than this are counted as having this many.
 const MAX_PERSON_SIZE: u32 = 50;
 
 /// The schedule of rounds, derived from public information before the first round.
@@ -156,7 +156,8 @@ impl<'a> Stages<'a> {
         counts
     }
 
-    /// Returns the typical noise of a pair's count after all its rounds, given the noise of one round's sum.
+    /// Returns the typical noise in one cell of a pair, after averaging over all rounds that count pairs, given the
+    /// noise of one round's sum.
     pub(super) fn pair_noise(&self, noise: f64) -> f64 {
         self.table_noise(noise, all_pairs(self.grids.len()).len(), self.pair_rounds)
     }

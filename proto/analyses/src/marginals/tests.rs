@@ -83,7 +83,7 @@ fn measure(settings: &Marginals, context: &Context, table: &Table, noise: f64) -
     settings.counts(context, &run(settings, context, table, noise)).unwrap()
 }
 
-/// Returns the share of a column's weight in the cells that satisfy a condition.
+/// Returns the share of a column's weight in the grid cells that satisfy a condition.
 fn share(column: &BinnedColumn, condition: impl Fn(CellValue) -> bool) -> f64 {
     let cells = || column.bins.iter().flatten();
     cells().filter(|cell| condition(cell.value)).map(|cell| cell.weight).sum::<f64>()
@@ -185,7 +185,7 @@ fn wide_bounds_create_no_outliers_and_decimal_places_are_detected() {
 }
 
 #[test]
-fn rare_categories_share_a_bin_and_a_rare_label_keeps_its_own() {
+fn rare_categories_share_a_bin_and_the_rare_value_of_a_binary_column_keeps_its_own() {
     let (settings, context) = analysis(vec![category(200), number(0.0, 1.0)], None);
     let rows = table(2, 10_000, |row| {
         vec![if row < 9800 { row % 2 } else { row % 200 } as f64, f64::from(row % 50 == 0)]

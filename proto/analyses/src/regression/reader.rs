@@ -16,7 +16,7 @@ const POLE_DISTANCE: f64 = 1e-5;
 /// Reads a numeric or categorical model input, resolved against the analysis' variables.
 #[derive(Debug, Clone)]
 pub(super) struct Reader {
-    /// The index of the cell in a row, or `None` for the agency's index.
+    /// The index of the cell in a row, or `None` if the input is the index of the row's agency.
     cell: Option<usize>,
     operations: Vec<Transformation>,
     /// The number of values that the dataset card lists, for a categorical column; infinite otherwise.
@@ -106,8 +106,8 @@ impl Reader {
         }
     }
 
-    /// Returns the value of a numeric input, or the level index of a categorical input; `None` if the cell is missing,
-    /// unlisted or has no finite result.
+    /// Returns the value of a numeric input, or the level index of a categorical input; `None` if the cell is missing
+    /// or is not a listed category or level, or if a transformation gives a non-finite value.
     #[inline]
     pub fn read(&self, row: &[f64], agency: usize) -> Option<f64> {
         let mut value = match self.cell {

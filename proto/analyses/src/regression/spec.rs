@@ -18,7 +18,7 @@ pub struct Regression {
     /// The column of sampling weights.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub weight: Option<String>,
-    /// Whether every agency but the first gets an indicator term.
+    /// Whether every agency but the first in the job's list gets an indicator term.
     pub agency_effects: bool,
 }
 
@@ -96,10 +96,10 @@ pub enum Transformation {
     Equals(f64),
     /// Whether the number differs from a constant.
     Differs(f64),
-    /// Whether a categorical column has this value. It must be the first operation.
+    /// Whether a categorical column has this value. This transformation must come first in `Quantity::operations`.
     Is(String),
-    /// Whether a categorical column has one of the other values that the job declares for that column. It must be the
-    /// first operation.
+    /// Whether a categorical column has one of the other values that the job declares for that column. This
+    /// transformation must come first in `Quantity::operations`.
     IsNot(String),
 }
 

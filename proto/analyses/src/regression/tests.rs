@@ -342,8 +342,8 @@ fn score_gets_more_than_its_default_share_of_the_sensitivity_when_noise_dominate
     let row = |index: u32| [libm::exp(1.5 * random.normal()), f64::from(index % 2), 0.0, 1.0];
     let rows: Vec<Row> = (0..20_000).map(row).collect();
     let sums = publish(&model, &context, &table(&rows, 1), 16.0, &mut random);
-    // The sixth round is the first of those that are averaged into the estimate. This row's score (its gradient of the
-    // log-likelihood) exceeds the clip norm.
+    // The sixth round is the first of those that are averaged into the estimate. The score (the gradient of the
+    // log-likelihood) of the single row below exceeds the clip norm.
     let values = sum_round(&model, &context, &sums[..5], &table(&[[2000.0, 1.0, 0.0, 1.0]], 1));
     let squared_norm = |part: &[f64]| part.iter().map(|value| value * value).sum::<f64>();
     let score_share = squared_norm(&values[scores::SCORE..][..2]);

@@ -56,7 +56,8 @@ impl LowerTriangle {
         Self { blocks: (0..size).step_by(4).flat_map(block).collect(), size }
     }
 
-    /// Writes the product with `vector`, which is padded with zeros if it is shorter than a matrix row.
+    /// Writes this matrix times `vector` to `product`. `vector` is treated as padded with zeros if it is shorter than a
+    /// matrix row.
     #[inline]
     pub fn apply(&self, vector: &[f64], product: &mut [f64]) {
         let mut rest = self.blocks.as_slice();

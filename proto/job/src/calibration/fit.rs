@@ -1,22 +1,23 @@
 //! The running estimate of a recalibration: Newton steps on noisy sums, each damped as in a Kalman filter.
 //!
-//! A recalibration replaces each score by `scale * score + shift`. Every coefficient (the scale, and one shift per
-//! output) has a variance. A step is multiplied by the gain `variance / (variance + variance of the step's noise)`, so
-//! exact sums give a full step and very noisy sums leave the model nearly unchanged. The code uses only `+ - * /` on
-//! f64 in a fixed order, so that all parties get bit-identical results.
+//! A recalibration replaces each score (a raw model output, such as a logit) by `scale * score + shift`. Every
+//! coefficient (the scale, and one shift per output) has a variance. A step is multiplied by the gain
+//! `variance / (variance + variance of the step's noise)`, so sums without noise give a full step and very noisy sums
+//! leave the model nearly unchanged. The code uses only `+ - * /` on f64 in a fixed order, so that all parties get
+//! bit-identical results.
 
 use super::{DERIVATIVE_GAIN, DERIVATIVE_WEIGHT, NUMBER_RANGE, Response, SLOPE_WEIGHT, Statistic};
 use crate::arithmetic::ln_ratio;
 
-/// Standard deviation of a shift before the first round, in logits. Trees learn their intercept with little bias,
-/// whereas the odds from a network trained with clipped gradients are often off by a factor of three.
+/// Standard deviation of a shift before the first calibration round, in logits. Trees learn their intercept with little
+/// bias, whereas the odds from a network trained with clipped gradients are often off by a factor of three.
 const FOREST_SHIFT_PRIOR: f64 = 0.25;
 const NETWORK_SHIFT_PRIOR: f64 = 1.0;
 
 /// Prior standard deviation of the shift for a continuous target, in standard deviations of the target.
 const NUMBER_SHIFT_PRIOR: f64 = 0.1;
 
-/// Standard deviation of the relative error of the scale before the first round.
+/// Standard deviation of the relative error of the scale before the first calibration round.
 const SCALE_PRIOR: f64 = 0.3;
 
 /// Relative error of a Newton step, whose curvature is approximate. Each step adds `(STEP_ERROR * damped step)^2` to
@@ -51,7 +52,7 @@ pub(super) struct Fit {
 }
 
 impl Fit {
-    /// The fit before the first round: no correction.
+    /// The fit before the first calibration round: no correction.
     pub(super) fn new(response: Response, is_forest: bool) -> Self {
         let prior = match (response, is_forest) {
             (Response::Number, _) => NUMBER_SHIFT_PRIOR,
@@ -122,7 +123,8 @@ impl Fit {
     /// predicted total (iterative scaling: Darroch and Ratcliff 1972), which stays accurate when predictions are
     /// several times too low.
     fn update_shift(&mut self, output: usize, residual: f64, noise: f64) {
-        // `observed + residual` is the predicted total. Its floor keeps the ratio positive and at most 8 under noise.
+        // `observed + residual` is the predicted total. Its floor keeps the ratio `observed / predicted` positive and
+        // at most 8 under noise.
         let scaling = |observed: f64, residual: f64| {
             ln_ratio(observed, (observed + residual).max(observed / 8.0))
         };

@@ -1,5 +1,5 @@
-//! Tests which jobs get calibration rounds, and how those rounds update the model state. The engine's
-//! `contribution/tests/learning.rs` tests their effect on predictions.
+//! Tests which jobs get calibration rounds (final rounds that recalibrate the model's predictions), and how those
+//! rounds update the model state. The engine's `contribution/tests/learning.rs` tests their effect on predictions.
 
 use super::*;
 use crate::family::trees::Method;
@@ -36,7 +36,7 @@ fn a_private_job_with_defaults_ends_with_calibration_rounds() {
 }
 
 #[test]
-fn calibration_rounds_cost_what_training_rounds_cost() {
+fn calibration_rounds_have_the_same_privacy_cost_as_training_rounds() {
     let privacy = |rounds: u32| {
         let training = format!("[training]\nrounds = 50\ncalibration_rounds = {rounds}");
         let text = network_job_toml(&training).replace("delta =", "clip_norm = 1.0\ndelta =");
@@ -53,7 +53,7 @@ fn label_totals_of_a_large_table_do_not_overflow_the_lanes() {
 }
 
 #[test]
-fn explicit_clip_norm_and_older_nodes_get_no_calibration_rounds() {
+fn calibration_is_off_by_default_with_an_explicit_clip_norm_or_an_older_manifest_version() {
     let tuned = network_job_toml("").replace("delta =", "clip_norm = 1.0\ndelta =");
     assert_eq!(JobSpec::from_toml(&tuned).unwrap().training.calibration_rounds, 0);
     for text in [tree_job_toml(), network_job_toml("")] {
@@ -81,7 +81,7 @@ fn uncalibrated_network_gets_a_larger_clip_norm() {
 }
 
 #[test]
-fn an_explicit_zero_and_an_explicit_method_survive_rewriting_the_file() {
+fn explicit_zero_calibration_rounds_and_tree_method_survive_rewriting_the_job_file() {
     let text = tree_job_toml().replace("\"trees\"", "\"trees\"\nmethod = \"random\"");
     let round_trip = |text: &str| {
         JobSpec::from_toml(&JobSpec::from_toml(text).unwrap().to_toml().unwrap()).unwrap()
@@ -123,7 +123,7 @@ fn a_huge_model_is_refused_before_its_parameter_layout_is_computed() {
 
 /// The fit must tolerate any sum, because other agencies are untrusted and noise is unbounded.
 #[test]
-fn no_sum_makes_the_scale_negative_or_a_parameter_infinite() {
+fn extreme_sums_leave_the_scale_positive_and_the_parameters_finite() {
     for response in [Response::Binary, Response::Classes(3), Response::Number, Response::Rate] {
         for (value, noise) in [(0.0, 0.0), (2e9, 0.0), (-2e9, 1.0), (1e-9, 1e9), (-1.0, 1e-9)] {
             let (mut fit, mut buffer) = (Fit::new(response, false), vec![0.0; Fit::len(response)]);

@@ -56,7 +56,7 @@ impl UnpublishedColumns {
         unpublished
     }
 
-    /// Whether the card shows all the columns.
+    /// Whether the card lists every column of the job or study and hides none of them.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.hidden.is_empty() && self.not_on_card.is_empty()
@@ -64,8 +64,8 @@ impl UnpublishedColumns {
 }
 
 impl Study {
-    /// Returns the columns that a job reads but the study does not name. A study that names no columns covers all of
-    /// them. `persons` is as in [`UnpublishedColumns::from_job`].
+    /// Returns the columns that a job reads but the study does not name. For a study that names no columns, the result
+    /// is empty. `persons` is as in [`UnpublishedColumns::from_job`].
     #[must_use]
     pub fn uncovered_columns(&self, spec: &JobSpec, persons: Option<&str>) -> Vec<String> {
         if self.columns.is_empty() {

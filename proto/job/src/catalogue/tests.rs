@@ -103,7 +103,7 @@ fn all_card_mistakes_are_reported_together() {
 }
 
 #[test]
-fn missing_field_hides_no_other_error_and_facts_are_reserved() {
+fn missing_field_hides_no_other_error_and_a_card_file_may_not_set_facts() {
     let contact = "contact = { name = \"Data office\", email = \"data@nih.example\" }\n";
     let text = edited_card(&[(contact, ""), ("\"GRU\"", "\"NCU\"")]);
     let found = mistakes(&text);

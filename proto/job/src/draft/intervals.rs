@@ -4,7 +4,8 @@
 /// not stretch the last interval.
 const QUANTILES: [f64; 10] = [0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 0.98];
 
-/// Returns interval ends at quantiles of the unsorted event times. Empty if no event has a positive time.
+/// Returns interval ends at quantiles of the event times, which may be given in any order. Empty if no event has a
+/// positive time.
 #[must_use]
 pub fn intervals_from_events(mut times: Vec<f64>) -> Vec<f64> {
     times.retain(|time| time.is_finite() && *time > 0.0);
@@ -30,7 +31,7 @@ fn round_and_dedup(ends: impl Iterator<Item = f64>) -> Vec<f64> {
 fn round_up(end: f64) -> f64 {
     let precision = 10f64.powf(end.log10().floor() - 1.0);
     // Subtract a tolerance, so that floating-point error (7 * 0.1 is slightly above 0.7) does not round an end up by
-    // one more step.
+    // one more unit of `precision`.
     let rounded = (end / precision - 1e-9).ceil() * precision;
     format!("{rounded:.1e}").parse().unwrap_or(end)
 }

@@ -33,7 +33,7 @@ const NEGATIONS: [&str; 7] = ["no", "not", "non", "none", "never", "without", "f
 /// The index of the value that `requested` means, under the spelling rules of a job (`1.0` is `1`, `YES` is `yes`).
 ///
 /// # Errors
-/// If it is none of `values`. The message names `flag` and lists the first values.
+/// If it is none of `values`. The message names `flag` and lists the first ten of `values`.
 pub fn find_value(
     column: &str,
     values: &[&str],
@@ -49,7 +49,7 @@ pub fn find_value(
 /// The two-class target whose positive value is the event. `requested` is the user's `--event`.
 ///
 /// The event is inferred from the values' wording if that is unambiguous. Their frequency is never used, because the
-/// event is the common outcome in many studies.
+/// event is the more frequent of the two values in many datasets.
 ///
 /// # Errors
 /// If `requested` is neither value, or the meaning is unclear and the user gives no answer.

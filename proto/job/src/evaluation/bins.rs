@@ -5,8 +5,8 @@
 use crate::spec::{JobSpec, LabelValues};
 use crate::version::Version;
 
-/// Absolute log-odds at which the outer bins end (probabilities of 0.03 % and 99.97 %). More extreme values fall into
-/// those bins.
+/// Absolute log-odds at the outer edges of the first and last bins (probabilities of 0.03 % and 99.97 %). More extreme
+/// values fall into those bins.
 const MAX_LOG_ODDS: f64 = 8.0;
 
 /// Number of log-odds bins in a job without noise, enough for an AUC that is exact to three digits.
@@ -28,7 +28,7 @@ pub enum Bins {
     Regression {
         /// Whether the label is a count.
         counts: bool,
-        /// Whether the counts have exposures.
+        /// Whether the count label has an exposure column.
         exposed: bool,
     },
 }
@@ -54,8 +54,8 @@ impl Bins {
     }
 
     /// Returns the actual number of bins for a job that requests `bins`. Log-odds binning doubles `bins`, because its
-    /// bins are wider than probability bins near a probability of one half. Without noise, more bins cost no accuracy,
-    /// so log-odds binning uses `NOISELESS_BINS`.
+    /// bins are wider than probability bins near a probability of one half. Without noise, more bins do not make the
+    /// metrics less precise, so log-odds binning uses `NOISELESS_BINS`.
     pub(super) fn count(self, bins: u32, private: bool) -> u32 {
         match self {
             Self::LogOdds if private => bins * 2,
@@ -87,7 +87,7 @@ impl Bins {
                 0.5 + log_odds / (2.0 * MAX_LOG_ODDS)
             }
         };
-        // Negative values and NaN go to the first bin, and values above 1 to the last.
+        // A `share` that is negative or NaN selects the first bin, and a `share` above 1 the last.
         ((share * bins as f64) as usize).min(bins.saturating_sub(1))
     }
 

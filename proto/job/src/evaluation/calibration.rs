@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::interval::z_score;
 
-/// Maximum number of groups in a calibration curve.
+/// Maximum number of groups in a calibration curve. A group holds records with similar predictions.
 pub const CURVE_BINS: usize = 10;
 
 /// A mean prediction may differ from the observed mean by this fraction of the outcome's typical magnitude (`scale` in
@@ -30,12 +30,13 @@ const FALSE_ALARM_DIVISOR: u32 = 20;
 pub enum PredictionKind {
     /// The probability of the positive label.
     Binary,
-    /// The probability of each class. The curve is that of the most probable class.
+    /// The probability of each class. The calibration curve uses each record's most probable class.
     Classes,
     /// The probability of the most probable class alone, which is all that an evaluation round counts. The class shares
     /// are unknown, so the constant prediction that serves as the baseline gives every class the same probability.
     TopClass,
-    /// The probability of the event by the end of the last interval. Observed rates are Kaplan-Meier estimates.
+    /// The probability of a survival model's event by the end of the last time interval. Observed rates are
+    /// Kaplan-Meier estimates.
     Event,
     /// A number; the loss is the mean squared error.
     Number,

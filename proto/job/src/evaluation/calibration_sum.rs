@@ -85,7 +85,7 @@ fn bins(counts: &Counts<'_>, scale: Bins) -> Vec<Bin> {
     misses.iter().zip(hits).enumerate().map(bin).collect()
 }
 
-/// Compares the predicted and observed rates over bins that together hold at least one record.
+/// Compares the predicted and observed rates over all of `bins`, which must together hold at least one record.
 fn compare(bins: &[Bin], source: &SumProperties) -> Comparison {
     let records: f64 = bins.iter().map(|bin| bin.records).sum();
     let mean = |value: fn(&Bin) -> f64| bins.iter().map(value).sum::<f64>() / records;
@@ -103,7 +103,7 @@ fn compare(bins: &[Bin], source: &SumProperties) -> Comparison {
     Comparison { records, predicted, observed, margin }
 }
 
-/// Merges neighbouring bins into groups of about equal size whose counts clearly exceed their noise.
+/// Merges neighbouring bins into groups whose record counts are about equal and clearly exceed their noise.
 fn curve(bins: &[Bin], source: &SumProperties, total: f64) -> Vec<Comparison> {
     // `share` is the required size as a fraction of the nominal group size, `total / CURVE_BINS`.
     let is_enough = |records: f64, bins: usize, share: f64| {
@@ -142,7 +142,7 @@ fn binary_losses(counts: &Counts<'_>, source: &SumProperties) -> Option<LossComp
 }
 
 /// Compares the model's loss with that of always predicting the training mean. `loss_scale` converts the sum's
-/// normalised loss to the label's units.
+/// normalised loss back to the unnormalised loss.
 fn regression_losses(
     counts: &Counts<'_>,
     source: &SumProperties,

@@ -18,7 +18,7 @@ pub(super) struct Counts<'a> {
     high: &'a [f64],
     loss: f64,
     bins: Bins,
-    /// Total number of records.
+    /// Total number of evaluated records: the sum of all counts, including their noise.
     pub(super) records: f64,
 }
 
@@ -39,10 +39,11 @@ impl<'a> Counts<'a> {
 
     /// Whether the record count is at least three standard deviations of its noise, and the loss is plausible for that
     /// count. `sigma` is the noise's standard deviation in each value of the sum. Sums that fail this test must be
-    /// discarded: after clamping they could look like the best result.
+    /// discarded: once their metrics are clamped to the valid range, they could look like the job's best evaluation.
     pub(super) fn exceeds_noise(&self, sigma: f64) -> bool {
         let noise = sigma * (2.0 * self.bin_count() as f64).sqrt();
-        // A record adds at most 1 to the loss. The factors 3 and 4 are margins in standard deviations of the noise.
+        // A record adds at most 1 to `self.loss`, which is in units of `LOSS_CAP`. The factors 3 and 4 are margins in
+        // standard deviations of the noise.
         let max_loss = self.records + 4.0 * (sigma + noise);
         self.records >= 3.0 * noise && self.loss >= -4.0 * sigma && self.loss <= max_loss
     }
@@ -114,8 +115,8 @@ impl<'a> Counts<'a> {
         )
     }
 
-    /// Returns the noise standard deviation of `mean`, which must be the sum of `bin_count()` of the counts divided by
-    /// the sum of all `2 * bin_count()` counts.
+    /// Returns the standard deviation of the noise in `mean`. `mean` must be the sum of `bin_count()` of the counts
+    /// divided by the sum of all `2 * bin_count()` counts.
     pub(super) fn mean_noise(&self, mean: f64, sigma: f64) -> f64 {
         let variance =
             self.bin_count() as f64 * sigma * sigma * (1.0 - 2.0 * mean + 2.0 * mean * mean);

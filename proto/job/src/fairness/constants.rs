@@ -19,8 +19,9 @@ pub(crate) const ATTRIBUTION_NOISE_FACTOR: f64 = 2.0;
 /// score in the attribution round. It is the most that a record adds to one coordinate.
 pub(crate) const PRIMARY_WEIGHT: f64 = 0.8;
 
-/// Weight of the remaining part: the record's term of the fairness gap's gradient in the direction round, and its count
-/// in the attribution round. The squares of both weights sum to 1, so a record's norm is at most 1 in both rounds.
+/// Weight of the remaining part: the record's term of the fairness gap's gradient in the direction round, and its
+/// increment of a record count in the attribution round. The squares of both weights sum to 1, so the L2 norm of a
+/// record's contribution is at most 1 in both rounds.
 pub(super) const SECONDARY_WEIGHT: f64 = 0.6;
 
 /// The ridge, which is added to the diagonal of the noisy Hessian, exceeds the noise matrix's expected largest
@@ -43,5 +44,5 @@ pub(super) const MAX_SCORE: f64 = 1.5;
 /// noise in the scores.
 pub(super) const CLIPPED_SCORE_FACTOR: f64 = 2.0;
 
-/// Relative standard deviation of the first-order approximation error in a predicted change of the gap.
+/// Standard deviation of the first-order approximation error, as a fraction of the predicted change of the gap.
 pub(super) const FIRST_ORDER_ERROR: f64 = 0.1;

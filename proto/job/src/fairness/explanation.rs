@@ -1,4 +1,4 @@
-//! Explains the verdict on a gate criterion. The text is stored in model cards, so never reword it.
+//! Explains the verdict on a criterion of the fairness gate. The text is stored in model cards, so never reword it.
 
 use super::gate::Criterion;
 use super::pair::{Pair, Remedy, Verdict};

@@ -32,9 +32,9 @@ pub struct GroupFigure {
     pub name: String,
     /// Noisy count of held-out records.
     pub records: f64,
-    /// Noisy count of records with a positive label.
+    /// Noisy count of the group's held-out records with a positive label.
     pub positives: f64,
-    /// Every metric that is distinguishable from noise, with a pointwise 95 % interval.
+    /// Every metric whose denominator, a noisy record count, is well above its noise, with a pointwise 95 % interval.
     pub figures: BTreeMap<Metric, Interval>,
 }
 

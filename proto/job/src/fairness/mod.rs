@@ -3,9 +3,9 @@
 //!
 //! After the last evaluation, one round counts held-out records by group, label and prediction. If the model does not
 //! pass the gate, two more rounds can estimate how the gap would change without each agency's records. All three rounds
-//! use the parameters that would be released. Every party computes the verdict, the influence direction (`H^-1 g`, see
-//! `direction`) and each agency's estimated effect on the gap from the certified sums in its own state. This module
-//! accesses neither records nor trainers.
+//! use the parameters of the model that would be released. Every party computes the verdict, the influence direction
+//! (`H^-1 g`, see `direction`) and each agency's estimated effect on the gap from the certified sums in its own state.
+//! This module accesses neither records nor trainers.
 
 mod cells;
 mod clipping;

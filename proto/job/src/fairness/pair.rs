@@ -37,7 +37,7 @@ pub(super) struct Pair {
     /// The estimate's distance from the bound, divided by the margin of error. The verdict is conclusive if this is at
     /// least 1.
     decisiveness: f64,
-    /// The fraction of the variance that is due to noise.
+    /// The fraction of the variance that is due to privacy noise rather than sampling.
     noise_share: f64,
 }
 
@@ -80,7 +80,8 @@ impl Pair {
             (_, true) => Verdict::Fail,
             _ => Verdict::Inconclusive,
         };
-        // The statistic that is zero at the bound: `high - low - difference`, or `ratio * high - low`.
+        // The statistic that is zero at the bound: `high - low - bound` for a bound on the difference, or
+        // `bound * high - low` for a bound on the ratio. Here `high` and `low` are the two rates.
         let (weight, allowed_difference) = match criterion.ratio {
             Some(ratio) => (ratio, 0.0),
             None => (1.0, criterion.difference.unwrap_or_default()),

@@ -44,7 +44,8 @@ impl Job {
     /// returns `None`.
     ///
     /// An agency uses this to inspect its own records. The change in the fairness gap that is attributed to an agency
-    /// with `n` records is about `sum(score - mean) / (1 - n / count)`, summed over those records.
+    /// with `n` records is about `sum(score - mean) / (1 - n / count)`, where the sum is over that agency's `n`
+    /// records.
     #[must_use]
     pub fn mean_score(&self, state: &ModelState) -> Option<(f64, f64)> {
         mean_score(self.spec(), self.plan(), state)

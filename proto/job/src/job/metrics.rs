@@ -38,7 +38,7 @@ impl Job {
     }
 
     /// Computes the metrics from an evaluation's published sum (a packed integer vector) and survivor count. `None` if
-    /// the job has no evaluation, or the sum is malformed or dominated by noise.
+    /// the job has no evaluation, the sum is malformed, or its noisy record count is below 1.
     #[must_use]
     pub fn quality(&self, sum: &[u8], survivors: usize) -> Option<Quality> {
         let operation = self.plan.evaluation()?;
@@ -66,7 +66,8 @@ impl Job {
         Calibration::from_sum(&values, &self.evaluation_source()?, &data.label, scale)
     }
 
-    /// Returns the binning and noise of evaluation sums, assuming the full roster; `None` if the job has no evaluation.
+    /// Returns the binning and noise of evaluation sums, assuming that every agency of the job added noise; `None` if
+    /// the job has no evaluation.
     #[must_use]
     pub fn evaluation_source(&self) -> Option<SumProperties> {
         let (spec, operation) = (self.spec(), self.plan.evaluation()?);

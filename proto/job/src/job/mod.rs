@@ -1,6 +1,6 @@
 //! A validated job: its manifest, canonical JSON, hash, roster and plan.
 //!
-//! A `Job` can be built only from a valid manifest, so its users need no further checks.
+//! A `Job` can be built only from a valid manifest, so code that receives one need not validate it again.
 
 mod answer;
 mod groups;
@@ -142,7 +142,8 @@ impl Job {
         }
     }
 
-    /// Computes the next state from a round's sum, given as signed integers of the planned length.
+    /// Computes the next state from a round's sum, given as a vector of signed integers with the planned number of
+    /// coordinates.
     ///
     /// # Errors
     /// If the job is over or the length is wrong.
@@ -189,8 +190,8 @@ impl Job {
         Ok(operation)
     }
 
-    /// Returns a warning if delta exceeds 1 over the number of records. Such a delta permits a mechanism that publishes
-    /// a whole record.
+    /// Returns a warning if delta exceeds 1 over the total declared records of all the job's agencies. Such a delta
+    /// permits a mechanism that publishes a whole record.
     #[must_use]
     pub fn delta_warning(&self) -> Option<String> {
         let (delta, records) = (self.plan.privacy.as_ref()?.delta, self.declared_records());

@@ -1,4 +1,5 @@
-//! A job's initial state, the size limits that receivers enforce, and the decoding of states from other parties.
+//! A job's initial model state, the limits on the size of an encoded model state, and the decoding of model states from
+//! other parties.
 
 use tributary_secagg::ResultQc;
 

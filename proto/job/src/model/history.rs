@@ -1,5 +1,5 @@
-//! The evaluation history of a job with periodic evaluations: the sums so far and, if the job keeps the best model,
-//! that model's parameters.
+//! The evaluation history of a job with periodic evaluations: the sum of each evaluation round so far and, if the job
+//! keeps the best model, that model's parameters.
 //!
 //! The history is part of the model state, so the quorum's signature covers it and no party has to trust another about
 //! earlier results. This module only encodes and decodes.
@@ -47,8 +47,9 @@ impl Evaluations {
         );
     }
 
-    /// Decodes canonical bytes, given the parameter count and the `planned` length of each sum; `None` if they do not
-    /// match. Allocation is bounded by the size of `bytes`, whatever number of sums their header claims.
+    /// Decodes canonical bytes, given the parameter count and the `planned` length of each sum; `None` if the bytes are
+    /// malformed or do not match those sizes. Allocation is bounded by the size of `bytes`, whatever number of sums
+    /// their header claims.
     pub(crate) fn decode(bytes: &[u8], parameters: usize, planned: usize) -> Option<Self> {
         let bytes = bytes.strip_prefix(TAG)?;
         let (count, bytes) = read_u32(bytes)?;

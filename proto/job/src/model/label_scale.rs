@@ -1,10 +1,10 @@
 //! Scaling of numeric and count labels for training, and the inverse for predictions.
 //!
-//! Normalised labels make learning speed and signal-to-noise ratio independent of the label's unit. A number is
-//! standardised. A count is divided by a multiple of its mean or standard deviation, whichever is larger. The
-//! statistics round estimates the label's mean and standard deviation, as for standardised features. A model output of
-//! 0 predicts the label's mean. For counts with an exposure, it predicts a rate: the mean count divided by the
-//! geometric mean of the exposures.
+//! Normalised labels make learning speed and signal-to-noise ratio independent of the label's unit of measurement. A
+//! numeric label is standardised. A count is divided by a multiple of its mean or standard deviation, whichever is
+//! larger. The statistics round estimates the label's mean and standard deviation, as for standardised features. A
+//! model output of 0 predicts the label's mean. For counts with an exposure, it predicts a rate: the mean count divided
+//! by the geometric mean of the exposures.
 //!
 //! This module uses the platform's `exp` and `ln`, so no value that parties must agree on may depend on it.
 
@@ -218,8 +218,8 @@ impl LabelScale {
     }
 
     /// Returns the constant baseline prediction: the label's mean or, for counts with exposures,
-    /// `exposure * mean count / mean exposure`. The latter is approximate, because noise obscures the spread of the
-    /// exposures.
+    /// `exposure * mean count / mean exposure`. The prediction with exposures is approximate, because noise obscures
+    /// the spread of the exposures.
     #[must_use]
     pub fn constant_prediction(&self, exposure: Option<f64>) -> f64 {
         self.prediction(-self.log_mean_excess as f32, exposure)

@@ -15,7 +15,7 @@
 
 use crate::spec::{LocalSpec, OptimiserKind, PrivacyMode, SpecError, TrainingSpec, require};
 
-/// Minimum local learning rate after decay.
+/// A job is rejected if its local learning rate decays below this value.
 const MIN_LEARNING_RATE: f64 = 1e-9;
 
 /// Returns the number K of local steps per round, for `epochs` passes over `records`. `records` is the expected size of
@@ -51,8 +51,8 @@ pub(crate) fn power(base: f64, mut exponent: u32) -> f64 {
 /// An agency's c_i changes by `(x - y_i) / (K eta) - c` (Algorithm 1, line 12, option II), where x is the shared model
 /// and y_i the agency's locally trained model. Hence `c += sum / divisor - share * c`. `sums` holds the fixed-point
 /// sums of x - y_i, `divisor` is the fixed-point scale times `K eta` times the number N of all agencies, and `share` is
-/// the fraction of agencies that survived. As in line 17, c thus remains the mean of all c_i, whichever agencies drop
-/// out.
+/// the fraction of those N agencies whose updates are in the sum. As in line 17, c thus remains the mean of all c_i,
+/// whichever agencies drop out.
 pub(crate) fn update_control(
     control: &mut [f32],
     sums: impl Iterator<Item = f64>,
@@ -128,7 +128,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn step_count_uses_the_mean_table_size_and_the_rate_decays() {
+    fn local_step_count_uses_the_mean_table_size_and_the_learning_rate_decays() {
         let job = job().replace("epochs = 3", "epochs = 3\ndecay = 0.5");
         let job = job.replace("sampling_rate = 1.0", "sampling_rate = 0.5");
         let spec = JobSpec::from_toml(&job).unwrap();

@@ -1,7 +1,8 @@
 //! The plan: the thresholds, mechanism, noise and privacy cost of every round, derived from a job's public parameters.
 //!
-//! Node, aggregator, simulator and auditor each derive it from the manifest; it is never transmitted. A round's
-//! parameter hash is part of the context that keys the masks, so parties with different plans cannot produce a sum.
+//! Node, aggregator, simulator and auditor each derive it from the manifest; it is never transmitted. The hash of a
+//! round's protocol and privacy parameters is part of the context that keys the masks, so parties with different plans
+//! cannot produce a sum.
 
 pub(crate) mod attempt;
 pub(crate) mod derive;
@@ -39,11 +40,12 @@ pub const MAX_RECORDS_PER_NODE: u64 = 50 << 20;
 pub const MAX_WINDOWS_PER_NODE: u64 = 1 << 24;
 
 /// Bound eta on how much floating-point error in a node's sum can increase the sensitivity, relative to the clip norm
-/// C. Per-record gradients are exact inputs here; their weighted sum of at most m = 2^20 terms is taken in f64, whose
-/// error is at most gamma_m * sum |x_i| <= gamma_m * m * C on either of two neighbouring inputs (Higham, Accuracy and
-/// Stability, section 4.2), so eta = 2 m gamma_m with gamma_m = m u / (1 - m u) and u = 2^-53: 2.44e-4, rounded up. A
-/// node first sums groups of records and then adds the groups' sums, which keeps the error within the same bound up to
-/// [`MAX_RECORDS_PER_NODE`] (`training/src/numerics/float_error.rs`).
+/// C. The bound takes the computed per-record gradients as given and ignores their own rounding errors; their weighted
+/// sum of at most m = 2^20 terms is taken in f64, whose error is at most gamma_m * sum |x_i| <= gamma_m * m * C on
+/// either of two neighbouring inputs (Higham, Accuracy and Stability, section 4.2), so eta = 2 m gamma_m with gamma_m =
+/// m u / (1 - m u) and u = 2^-53: 2.44e-4, rounded up. A node first sums groups of records and then adds the groups'
+/// sums, which keeps the error within the same bound up to [`MAX_RECORDS_PER_NODE`]
+/// (`training/src/numerics/float_error.rs`).
 pub const FLOAT_ERROR: f64 = 2.5e-4;
 
 /// The plan of a job.
@@ -160,8 +162,8 @@ impl Plan {
         self.for_operation(self.schedule.operation(round)?)
     }
 
-    /// Returns the plan of the round after this state; `None` if no round is left, or early stopping or the fairness
-    /// verdict ended the job.
+    /// Returns the plan of the round that starts from this model state; `None` if no round is left, or early stopping
+    /// or the fairness verdict ended the job.
     #[must_use]
     pub fn next(&self, state: &ModelState) -> Option<&OperationPlan> {
         let is_over = self.stops_early(state) || self.is_ended_by_fairness_verdict(state);
@@ -196,7 +198,7 @@ impl Plan {
         }
     }
 
-    /// Epsilon of the whole job if every attempt is used; `None` without noise.
+    /// Epsilon of the whole job if every attempt for which budget is reserved is charged; `None` without noise.
     ///
     /// # Errors
     /// If the privacy accountant fails.
@@ -204,8 +206,8 @@ impl Plan {
         Ok(self.privacy.as_ref().map(JobPrivacy::epsilon).transpose()?)
     }
 
-    /// Returns the hash of a round's public parameters. The secure aggregation masks depend on it, as well as on the
-    /// model and cohort.
+    /// Returns the hash of a round's public protocol and privacy parameters. The secure aggregation masks depend on it,
+    /// as well as on the model and cohort.
     ///
     /// # Errors
     /// If the plan cannot be written as JSON.

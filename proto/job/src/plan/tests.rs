@@ -1,4 +1,4 @@
-//! Tests of plan derivation, its errors and the parameter hash.
+//! Tests of plan derivation, its errors and the hash of a round's protocol and privacy parameters.
 
 use tributary_dp::Unit;
 
@@ -117,7 +117,7 @@ fn the_parameters_hash_binds_thresholds_noise_and_operation() {
 }
 
 #[test]
-fn expected_plan_equals_the_plan_derived_from_the_manifest() {
+fn plan_forecast_without_a_manifest_equals_the_plan_derived_from_it() {
     let spec = JobSpec::from_toml(JOB).unwrap();
     let expected = Plan::expected(&spec, &[1000; 5], false).unwrap();
     let hash = |plan: &Plan| plan.params_hash(plan.main()).unwrap();
@@ -176,7 +176,7 @@ fn budget_is_reserved_for_every_attempt_of_the_statistics_round() {
 }
 
 #[test]
-fn a_model_beyond_the_limit_is_refused_before_it_is_laid_out() {
+fn a_model_with_too_many_parameters_is_refused_before_its_layout_is_built() {
     for hidden in ["[65536, 65536]", "[65536, 65536, 65536, 65536, 65536, 65536, 65536, 65536]"] {
         let text = JOB.replace("hidden = [4]", &format!("hidden = {hidden}"));
         let error = Job::new(manifest(&text)).unwrap_err().to_string();
@@ -225,7 +225,7 @@ fn version_1_job_hash_is_unchanged_by_newer_fields() {
 }
 
 /// Jobs of manifest version 1 keep their original thresholds and evaluation bins. Version 2 assumes at least one
-/// colluding agency, uses more bins, and requires all agencies to survive in mode `none`.
+/// colluding agency, uses more bins, and, only in mode `none`, requires every agency's vector in each sum.
 #[test]
 fn a_version_keeps_its_thresholds_and_its_bins() {
     let text = JOB.replace(
@@ -279,7 +279,7 @@ fn manifest_must_be_canonical_and_of_a_known_version() {
     assert!(error.contains(&format!("version {next}")), "{error}");
 }
 
-/// A decoder's job, as a researcher writes it.
+/// The job file for a decoder-only language model, as a researcher writes it.
 const LANGUAGE_MODEL_JOB: &str = include_str!("../../../../simulations/scenarios/babble-job.toml");
 
 #[test]
@@ -307,7 +307,7 @@ fn decoder_job_parses_and_rejects_invalid_settings() {
 }
 
 #[test]
-fn a_language_models_evaluation_counts_tokens_and_is_charged_in_advance() {
+fn a_language_models_evaluation_counts_tokens_and_is_part_of_the_planned_epsilon() {
     let evaluated = format!("{LANGUAGE_MODEL_JOB}\n[evaluation]\nevery = 10\nkeep = \"best\"\n");
     let plan = plan(&evaluated);
     let evaluation = plan.evaluation().unwrap();

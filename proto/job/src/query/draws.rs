@@ -50,9 +50,9 @@ fn splitmix64(state: &mut u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Returns the central 95 % interval of the values; `None` if more than 5 % of the draws gave no value. An interval
-/// from the remaining draws would be too narrow: for a correlation in which one column is nearly constant, it would
-/// contain the true value in only 83 % of cases.
+/// Returns the central 95 % interval of the values; `None` if the statistic is undefined in more than 5 % of the
+/// `DRAWS` draws. `values` omits those draws. An interval from the remaining draws would be too narrow: for a
+/// correlation in which one column is nearly constant, it would contain the true value in only 83 % of cases.
 pub(super) fn percentile_interval(mut values: Vec<f64>) -> Option<(f64, f64)> {
     if values.len() < DRAWS - DRAWS / 20 {
         return None;

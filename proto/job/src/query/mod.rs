@@ -51,15 +51,15 @@ pub struct QuerySpec {
     /// The `GROUP BY` keys; without any, the answer has one row.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Key>,
-    /// The tables of sums computed within each group.
+    /// The tables of sums computed within each `GROUP BY` group.
     pub tables: Vec<Tally>,
     /// The output columns, and the filter (`HAVING`) and sort order (`ORDER BY`) of the answer's rows.
     pub answer: Selection,
     /// If set, the privacy unit is a person with all their rows. Otherwise it is a single row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person: Option<Person>,
-    /// Standard deviation of the noise that honest agencies add, divided by the sensitivity. It may be 0, which gives
-    /// exact sums, only if `analysis` is set.
+    /// Standard deviation of the noise that the honest agencies add in total, divided by the sensitivity. It may be 0,
+    /// which gives exact sums, only if `analysis` is set.
     pub noise_multiplier: f64,
     /// The statistical analysis that takes the place of `groups`, `tables` and `answer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -96,7 +96,8 @@ pub enum Column {
 }
 
 /// A person as the privacy unit. The noise hides a person's presence. Adding a row to an existing person may displace
-/// another of their rows, and so change the sums by up to twice one row's contribution.
+/// another of their rows from the sample of `records` rows, and so change the sums by up to twice one row's
+/// contribution.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Person {
@@ -108,7 +109,7 @@ pub struct Person {
 }
 
 impl QuerySpec {
-    /// Returns the distinct dataset columns that the query reads, except the person identifier.
+    /// Returns the distinct dataset columns behind `columns`. The person identifier in `person` is not added to them.
     pub fn sources(&self) -> BTreeSet<&str> {
         self.columns.iter().map(|(name, column)| column.source(name)).collect()
     }

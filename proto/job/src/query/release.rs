@@ -7,7 +7,8 @@ use super::QuerySpec;
 use crate::version::Version;
 
 impl QuerySpec {
-    /// Returns the parameters of the query's single release. `max_rows` is the largest declared record count.
+    /// Returns the parameters of the query's single release (invocation of the privacy mechanism). `max_rows` is the
+    /// largest of the agencies' declared record counts.
     pub fn release(
         &self,
         thresholds: &Thresholds,

@@ -37,7 +37,8 @@ pub(super) fn holdout(job: &PlanInputs<'_>) -> f64 {
     job.spec.evaluation.map_or(0.0, |evaluation| evaluation.holdout)
 }
 
-/// Stores the sum in the state and leaves the model unchanged. The sum determines whether and how the job continues.
+/// Appends the round's sum to the state `next` and leaves the model's parameters unchanged. The sum determines whether
+/// and how the job continues.
 pub(super) fn store_sum(round: &Round<'_>, next: &mut ModelState) {
     next.completed += 1;
     next.kept_sums.get_or_insert_default().push(round.sum.to_vec());

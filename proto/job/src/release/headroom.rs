@@ -20,8 +20,8 @@ impl PlanInputs<'_> {
     /// agencies.
     pub(super) fn max_coordinate_total(&self, clip_norm: f64, share: f64) -> f64 {
         let records = self.max_records as f64;
-        // The maximum contribution of one unit and of all units. For text, the declared count (of texts or windows)
-        // bounds the number of privacy units.
+        // The maximum contribution to a coordinate from one privacy unit, and from all of one agency's units together.
+        // For text, the declared count (of texts or windows) bounds the number of privacy units.
         let (per_unit, total) = match self.spec.unit() {
             Unit::Silo => return clip_norm,
             _ if self.spec.data.text.is_some() => (clip_norm, clip_norm * records),

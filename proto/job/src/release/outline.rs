@@ -30,11 +30,11 @@ pub(crate) struct PlanInputs<'a> {
     pub(crate) max_attempts: u16,
     /// Whether training's privacy cost covers `secure_aggregation.spare_attempts` in addition to `training.rounds`.
     pub(crate) reserves_spare_attempts: bool,
-    /// The largest declared record count.
+    /// The largest record count that any one of the job's agencies declares.
     pub(crate) max_records: u64,
     /// Total declared records.
     pub(crate) records: u64,
-    /// Number of shared parameters.
+    /// Number of model parameters, excluding personalised ones.
     pub(crate) parameters: usize,
     /// The forest's update rule, if the model consists of trees.
     pub(crate) forest_grower: Option<&'a ForestGrower>,
@@ -92,9 +92,9 @@ impl PlanInputs<'_> {
         }
     }
 
-    /// Calibrates a release's noise for a cohort without dropouts, if the job allows it. Evaluations and fairness
-    /// rounds do not use this: their stopping rules and verdicts assume one noise level, which is fixed before the
-    /// first round.
+    /// Calibrates a release's noise for a cohort without dropouts, if the manifest version supports this and
+    /// `always_allow_dropouts` is off. Evaluations and fairness rounds do not use this: their stopping rules and
+    /// verdicts assume one noise level, which is fixed before the first round.
     pub(super) fn adapt_to_cohort(&self, parameters: ReleaseParameters) -> ReleaseParameters {
         let adapts =
             self.version.adapts_attempts() && !self.spec.secure_aggregation.always_allow_dropouts;
@@ -128,7 +128,8 @@ impl PlanInputs<'_> {
         Ok(OperationPlan { room, ..self.plan(kind, &parameters, attempts)? })
     }
 
-    /// Whether measurements sample the table. Text datasets are never treated as large.
+    /// Whether any agency declares so many records that measurement operations use only a sample of them. Text datasets
+    /// are never treated as large.
     fn is_large(&self) -> bool {
         self.spec.data.text.is_none() && self.max_records > MAX_MEASURED_RECORDS
     }
@@ -205,9 +206,9 @@ impl PlanInputs<'_> {
             } else {
                 (self.spec.unit(), self.max_records)
             };
-            // Measurements use the finest scale at which nothing is clamped: a variance is a small difference of large
-            // sums, and counts must be complete. The same holds for the histograms of greedy trees, where all records
-            // may fall into one bucket.
+            // Measurements use the finest fixed-point scale at which nothing is clamped: a variance is a small
+            // difference of large sums, and counts must be complete. The same holds for the histograms of greedy trees,
+            // where all records may fall into one bucket.
             let sums_histograms = self.forest_grower.is_some_and(ForestGrower::is_greedy);
             let uses_finest_scale =
                 (sums_histograms || !is_main(operation)) && self.version.scales_by_noise();

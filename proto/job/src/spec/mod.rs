@@ -146,7 +146,7 @@ impl JobSpec {
         }
     }
 
-    /// Whether the job uses groups, for a fairness gate or for repair.
+    /// Whether the job lists groups of people (`data.groups`), or has a `[fairness]` or `[repair]` section.
     #[must_use]
     pub fn names_groups(&self) -> bool {
         !self.data.groups.is_empty() || self.fairness.is_some() || self.repair.is_some()

@@ -15,8 +15,8 @@ pub struct Scale {
 }
 
 impl Scale {
-    /// Creates a scale from the bounds to `[-1, 1]` if `centred`, and otherwise to `[0, 1]`. Returns `None` unless the
-    /// transformed bounds have a positive, finite width.
+    /// Creates a scale that maps `[min, max]` to `[-1, 1]` if `centred`, and otherwise to `[0, 1]`. Returns `None`
+    /// unless the transformed bounds have a positive, finite width.
     #[must_use]
     pub fn new((min, max): (f64, f64), transform: Transform, centred: bool) -> Option<Self> {
         let low = transformed(transform, min);
@@ -47,8 +47,8 @@ impl Scale {
     }
 
     /// Scales a value. With transform t and the clamped value x, the result is
-    /// `v = (t(x) - t(min)) / (t(max) - t(min))`, or `2 v - 1` if centred. It is clamped again, because rounding may
-    /// push it out of range.
+    /// `v = (t(x) - t(min)) / (t(max) - t(min))`, or `2 v - 1` if centred. The result is clamped to `[0, 1]` or
+    /// `[-1, 1]`, because rounding may push it out of that range.
     #[inline]
     #[must_use]
     pub fn apply(&self, value: f64) -> f32 {
@@ -106,7 +106,8 @@ fn float_from_key(key: i64) -> f64 {
 mod tests {
     use super::*;
 
-    /// A value of 0.7 that lies exactly on a tree's split threshold takes the same branch in f32.
+    /// A value of 0.7 that lies exactly on a tree's split threshold takes the same branch after the value and the
+    /// threshold are rounded to f32.
     #[test]
     fn value_on_a_split_keeps_its_branch_in_f32() {
         let scale = Scale::new((0.0, 1.4), Transform::Identity, true).unwrap();

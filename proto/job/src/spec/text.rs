@@ -61,8 +61,8 @@ pub struct TextSpec {
     /// `simulate pin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conversation: Option<ChatFormat>,
-    /// Whether a long answer may displace its prompt, as before manifest version 13. Job files cannot set it:
-    /// [`Job::data_spec`](crate::Job::data_spec) sets it from the version.
+    /// Whether truncation may drop the whole prompt to keep a long answer, as before manifest version 13. Job files
+    /// cannot set it: [`Job::data_spec`](crate::Job::data_spec) sets it from the version.
     #[serde(skip)]
     pub prefers_answer: bool,
 }
@@ -145,7 +145,7 @@ impl TextSpec {
 }
 
 impl TokenizerSpec {
-    /// Returns the number of tokens. For bytes and characters this excludes the mask token.
+    /// Returns the vocabulary size. For bytes and characters this excludes the mask token.
     pub fn vocabulary(&self) -> u32 {
         match self {
             Self::Bytes => 256,

@@ -113,8 +113,8 @@ fn is_one(value: &f32) -> bool {
 }
 
 impl TrainingSpec {
-    /// Whether the server's optimiser keeps a second-moment vector, which is as long as the model and part of every
-    /// state.
+    /// Whether the server's optimiser keeps a second-moment vector, which is as long as the model and is part of the
+    /// model state after every round.
     pub fn has_second_moment(&self) -> bool {
         self.server.is_some() || self.optimiser == OptimiserKind::Adam
     }

@@ -36,7 +36,7 @@ pub(crate) use twelve::has_holdout_split;
 /// The newest supported manifest version.
 pub const MANIFEST_VERSION: u32 = 13;
 
-/// The number of [`Version::FRESH`].
+/// The version number that [`Version::FRESH`] has in manifests.
 pub const FRESH_VERSION: u32 = 3;
 
 /// A supported manifest version.
@@ -160,8 +160,8 @@ impl Version {
         }
     }
 
-    /// Whether attempts may be of every [`AttemptKind`](crate::AttemptKind). Up to version 12 all noise was calibrated for
-    /// the fewest survivors, and all spare attempts were charged in advance.
+    /// Whether attempts may be of every [`AttemptKind`](crate::AttemptKind). Up to version 12 all noise was calibrated
+    /// for the minimum number of survivors (`u_min`), and all spare attempts were charged in advance.
     #[must_use]
     pub fn adapts_attempts(self) -> bool {
         self >= Self::THIRTEEN
@@ -174,8 +174,9 @@ impl Version {
         self >= Self::THIRTEEN
     }
 
-    /// Whether a query may cover more records than a training job. Its sums are integers, so the floating-point error
-    /// that limits training does not apply; they only have to fit into the vector's elements.
+    /// Whether a query may exceed the limit on records per agency that applies to training. A query's sums are
+    /// integers, so the floating-point error that limits training does not apply; they only have to fit into the
+    /// vector's elements.
     #[must_use]
     pub fn counts_large_tables(self) -> bool {
         self >= Self::TWELVE
@@ -195,7 +196,7 @@ impl Version {
 
     /// Whether attribution accounts for gradient clipping, and its intervals for approximation error. Version 7 used
     /// unclipped gradients, which underestimated changes in the fairness gap by a quarter if most gradients were
-    /// clipped in training. Its intervals allowed only for noise.
+    /// clipped in training. The intervals of version 7 accounted only for the privacy noise.
     #[must_use]
     pub fn attribution_accounts_for_clipping(self) -> bool {
         self >= Self::NEWEST_WITH_GROUPS
@@ -229,9 +230,9 @@ impl Version {
         if self >= Self::WITH_LOSS_ACCOUNTANT { Accountant::Losses } else { Accountant::Renyi }
     }
 
-    /// Whether held-out and training units are charged separately (parallel composition). Nodes then use the same table
-    /// for the whole job, so that no unit moves between the two parts. Up to version 11, a table could change during a
-    /// job.
+    /// Whether held-out and training units are charged separately (parallel composition). Each node then uses one
+    /// unchanged version of its table for the whole job, so that no unit moves between the two parts. Up to version 11,
+    /// a table could change during a job.
     #[must_use]
     pub fn composes_in_parallel(self) -> bool {
         self >= Self::TWELVE

@@ -1,4 +1,4 @@
-//! The job features that need manifest version 12. Each is an entry of [`ALL`].
+//! The optional capabilities of a job (`Feature`) that need manifest version 12. Each is an entry of [`ALL`].
 
 use tributary_dp::Unit;
 
@@ -96,10 +96,10 @@ pub(super) static ALL: [Feature; 13] = [
     },
 ];
 
-/// Returns whether a private job splits its privacy units into held-out and training parts. Such a job has a lower
-/// privacy cost under version 12, but does not require it: with older software it runs under an earlier version,
-/// without that saving. If the privacy unit is a whole agency, each agency contributes to every sum, so there is no
-/// split.
+/// Returns whether a job with differential privacy splits its privacy units into held-out and training parts. Such a
+/// job has a lower privacy cost under version 12, but does not require that version: with older software it runs under
+/// an earlier version, without that saving. If the privacy unit is a whole agency, each agency contributes to every
+/// sum, so there is no split.
 pub(crate) fn has_holdout_split(spec: &JobSpec) -> bool {
     spec.privacy.mode.is_private() && spec.evaluation.is_some() && spec.unit() != Unit::Silo
 }

@@ -37,8 +37,8 @@ pub(super) fn figures(
     let errors = pointwise.misses.zip(simultaneous.misses);
     let intervals = errors
         .and_then(|(pointwise, simultaneous)| pointwise.explained.zip(simultaneous.explained));
-    // The wording of model cards is fixed. In the text below, "these means" are the measured mean errors of the model
-    // and the baseline.
+    // The wording of model cards must not change. In the text below, "these means" are the measured mean errors of the
+    // model and the baseline.
     let explained_share = intervals.map(|intervals| {
         figure(
             explained_share_name,

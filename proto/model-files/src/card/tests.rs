@@ -182,7 +182,8 @@ fn card_includes_author_text_and_permitted_agency_names() {
 
 #[test]
 fn card_states_when_the_released_model_was_not_evaluated() {
-    // The job was ended before its second evaluation: the last state is newer than the one evaluation.
+    // The job was ended before its second evaluation: the released model is that of training round 4, but only that of
+    // round 2 was evaluated.
     let keep_last = JOB.replace("keep = \"best\"\n", "");
     let card = card(&keep_last, &[(700, 80)]);
     assert_eq!((card.training.rounds, card.quality.as_ref().unwrap().measured_after), (4, 2));

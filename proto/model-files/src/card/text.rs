@@ -416,7 +416,7 @@ fn format_range(interval: &Interval) -> String {
     format!("{:.4} to {:.4}", interval.low, interval.high)
 }
 
-/// Formats an estimate with its margin of error.
+/// Formats an estimate with its margin of error, which is the distance to the farther end of its interval.
 pub(super) fn format_with_margin(interval: &Interval) -> String {
     let half_width = (interval.high - interval.value).max(interval.value - interval.low);
     format!("{:.4} ± {half_width:.4}", interval.value)

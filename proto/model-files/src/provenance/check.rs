@@ -125,7 +125,8 @@ impl ReleaseChecker<'_> {
         read.map_err(|error| self.report(file, format!("cannot be read: {error}"))).ok()
     }
 
-    /// Verifies an envelope's signature and returns its statement.
+    /// Verifies an envelope's signature and returns its in-toto statement. An invalid signature is recorded as a
+    /// finding, but the statement is still returned.
     fn open(&mut self, file: &str, envelope: &Envelope) -> Option<Value> {
         let key = self.files.get(KEY).map(|pem| String::from_utf8_lossy(pem));
         let opened = envelope.open(&key.unwrap_or_default(), self.verify);
@@ -134,7 +135,7 @@ impl ReleaseChecker<'_> {
         Some(statement)
     }
 
-    /// Checks every file against the release signature.
+    /// Verifies the release signature, and compares every file with the hash that the signature covers.
     fn check_signature(&mut self) {
         let bundle = self.read::<Bundle>(SIGNATURE);
         let statement = bundle.and_then(|bundle| self.open(SIGNATURE, &bundle.dsse_envelope));

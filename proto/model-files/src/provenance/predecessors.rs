@@ -1,7 +1,8 @@
 //! Serialises a lineage's predecessor jobs: a single job as an object, several as a flat list, so that nesting depth
 //! does not grow with their number.
 //!
-//! Older versions nested each job inside its successor. That form is still read, up to the JSON depth limit of 128.
+//! Older versions of Tributary nested each job inside its successor. That form is still read, up to the JSON depth
+//! limit of 128.
 
 use std::fmt;
 

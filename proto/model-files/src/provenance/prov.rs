@@ -22,7 +22,7 @@ pub(super) fn document(lineage: &Lineage, model_sha256: &str, released_at: &str)
         let rounds = job.rounds.to_string();
         document.put("activity", &run, json!({"prov:label": job.job, "tributary:rounds": rounds}));
         let label = format!("model of job {}", job.job);
-        // Predecessor models have no file in the release, and so no hash.
+        // Predecessor models have no file in the signed model release, and so no hash.
         if std::ptr::eq(job, lineage) {
             document.put(
                 "entity",
@@ -65,7 +65,7 @@ impl Document {
         }
     }
 
-    /// Adds a relation under a generated identifier, which PROV-JSON requires.
+    /// Adds a relation under a generated identifier, because PROV-JSON requires every relation to have an identifier.
     fn relate(&mut self, kind: &str, endpoints: Value) {
         let count = self.0.get(kind).and_then(Value::as_object).map_or(0, Map::len);
         self.put(kind, &format!("_:{kind}{}", count + 1), endpoints);

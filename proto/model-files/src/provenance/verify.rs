@@ -1,4 +1,4 @@
-//! Verifies the signature of a release. The tests are in `tributary-daemon`, with the code that signs releases.
+//! Verifies the signature of a model release. The tests are in `tributary-daemon`, with the code that signs releases.
 
 use aws_lc_rs::signature::{ECDSA_P384_SHA384_ASN1, UnparsedPublicKey};
 use rustls_pki_types::SubjectPublicKeyInfoDer;

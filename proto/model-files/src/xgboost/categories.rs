@@ -1,9 +1,9 @@
 //! The names of category values, by which XGBoost recodes the categorical columns of a data frame.
 //!
 //! XGBoost 3.2 slices the UTF-8 bytes of a pandas column's categories at offsets that it has counted in characters, so
-//! it misreads every value from the first non-ASCII one on. The file therefore lists the misread spellings too, as
-//! aliases that take the same branch at every split. The aliases are computed for a pandas column whose categories are
-//! exactly the job's values, in the job's order.
+//! it misreads every value from the first non-ASCII one on. The exported model file therefore lists the misread
+//! spellings too, as aliases that take the same branch at every split. The aliases are computed for a pandas column
+//! whose categories are exactly the job's values, in the job's order.
 
 use std::collections::HashMap;
 
@@ -29,7 +29,8 @@ impl Categories {
         Self { columns: aliased.unwrap_or_else(plain), is_stored }
     }
 
-    /// The codes of a column's values for which `is_listed` holds, in ascending order.
+    /// Returns, in ascending order, the XGBoost codes of a column's values for which `is_listed` holds. `is_listed`
+    /// receives a value's index in the job's list of values.
     pub(super) fn codes(&self, column: usize, is_listed: impl Fn(usize) -> bool) -> Vec<usize> {
         let names = self.columns.get(column).into_iter().flatten().enumerate();
         names.filter(|(_, (_, value))| is_listed(*value)).map(|(code, _)| code).collect()

@@ -15,7 +15,8 @@ const MIN_FLOATS_IN_RANGE: f64 = 1024.0;
 /// The form in which numeric values are passed to XGBoost, which stores them as 32-bit floats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Inputs {
-    /// Raw table values. Two numbers that round to the same f32 always take the same branch.
+    /// Raw table values. Two numbers that round to the same f32 always take the same branch in XGBoost, even if the
+    /// original model separates them.
     AsInTable,
     /// Values converted by [`Column::encode`], so that each takes the same branch as in the original model at every
     /// split.

@@ -1,16 +1,17 @@
-//! The communication graph of a key epoch. Neighbours in it share keys, masks and secret shares.
+//! The communication graph of a key epoch. Neighbours in it have pairwise keys and masks in common, and hold shares of
+//! each other's secrets.
 //!
 //! Up to 128 nodes the graph is complete. Above that, the nodes are in a ring in random order and each has k
 //! neighbours, the k/2 nearest nodes on either side. This is the Harary graph of Bell, Bonawitz, Gascon, Lepoint,
-//! Raykova, *Secure Single-Server Aggregation with (Poly)Logarithmic Overhead*, CCS 2020. It is built over the full
-//! roster, even when a round has a smaller cohort.
+//! Raykova, *Secure Single-Server Aggregation with (Poly)Logarithmic Overhead*, CCS 2020. The graph is built over the
+//! full roster, even when a round has a smaller cohort.
 //!
 //! # The order of the ring
 //!
 //! The order is derived from the *coin*, a random seed that the nodes generate jointly. Pseudorandom words come from
 //! the blocks `hash("graph", [coin, counter])` with `counter` = 0, 1, 2, ... as 8 bytes little-endian ([`crate::hash`]
 //! gives the layout of the hash); each block of 32 bytes is eight 32-bit little-endian words, used in order. To draw
-//! uniformly from `0..m`, take the next word `w` until `w < m * floor(2^32 / m)`, and return `w mod m`.
+//! uniformly from `0..m`, discard words until a word `w` satisfies `w < m * floor(2^32 / m)`, and return `w mod m`.
 //!
 //! The ring starts as `[0, 1, ..., n - 1]`. For `i = n - 1, n - 2, ..., 1`, draw `j` from `0..i + 1` and swap the
 //! entries `i` and `j` (Fisher and Yates). Each entry is the [`NodeIndex`] of the node at that ring position.

@@ -25,7 +25,7 @@ fn ring(graph: &Graph) -> Vec<u16> {
 
 #[test]
 fn ring_order_matches_an_independent_implementation() {
-    // The expected values come from a Python implementation of the module's documentation.
+    // The expected values come from a Python implementation of the algorithm in the `graph` module's documentation.
     let small = ring(&sparse(130, 40, Digest::ZERO));
     assert_eq!(small[..10], [64, 67, 122, 5, 58, 85, 12, 15, 113, 8]);
     assert_eq!(small[127..], [120, 2, 24]);
@@ -38,7 +38,7 @@ fn ring_order_matches_an_independent_implementation() {
 /// A slot numbers a holder among the holders of a dealer's shares. With degree 4, the two nodes before the dealer on
 /// the ring have slots 1 and 2, and the two nodes after the dealer have slots 3 and 4.
 #[test]
-fn slots_count_along_the_ring() {
+fn share_holders_are_numbered_in_ring_order() {
     let graph = sparse(130, 4, Digest::ZERO);
     let order: Vec<NodeIndex> = ring(&graph).into_iter().map(NodeIndex).collect();
     let dealer = order[0];
@@ -123,8 +123,8 @@ fn every_order_of_the_ring_is_equally_likely() {
 /// threshold is k/2 + (the maximum number of corrupt nodes among k/2 consecutive ones) + `extra`, where k = 2 * `half`
 /// is the graph's degree.
 ///
-/// Over the cases in which the live honest nodes are disconnected, returns the total number of components, and the
-/// number of components in which every node's self mask can be reconstructed.
+/// Over the cases in which the subgraph of live honest nodes is disconnected, returns the total number of components,
+/// and the number of components in which every node's self mask can be reconstructed.
 fn count_unmaskable_components(graph: &Graph, half: usize, extra: u32) -> (u32, u32) {
     let order = ring(graph);
     let n = order.len();

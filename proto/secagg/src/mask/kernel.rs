@@ -49,7 +49,7 @@ impl Kernel {
     }
 
     /// Returns whether the processor and operating system support the kernel. The standard library caches the
-    /// detection, so a repeated call costs one load.
+    /// detection, so a repeated call costs one memory read.
     pub(super) fn is_available(self) -> bool {
         match self {
             #[cfg(target_arch = "x86_64")]
@@ -103,8 +103,8 @@ impl fmt::Display for Kernel {
     }
 }
 
-/// Returns the fastest available kernel that passes its self-test, or the cryptographic module's in FIPS mode. The
-/// choice is cached.
+/// Returns the fastest available kernel that passes its self-test, or [`Kernel::AwsLc`] in FIPS mode. The choice is
+/// cached.
 #[must_use]
 pub fn kernel() -> Kernel {
     static IN_USE: OnceLock<Kernel> = OnceLock::new();

@@ -19,8 +19,8 @@ pub(super) fn expand(key: &[u8; 32]) -> Schedule {
     })
 }
 
-/// Adds the keystream to `groups`, or subtracts it if `MINUS`. A group is 32 AES blocks, and `first` is the keystream
-/// offset in groups.
+/// Adds the keystream to `groups`, or subtracts it if `MINUS`. A group is 32 AES blocks, and `first` is the offset into
+/// the keystream, in units of one group.
 #[target_feature(enable = "neon,aes")]
 pub(super) fn apply<L: Lane, const MINUS: bool>(
     keys: &RoundKeys,

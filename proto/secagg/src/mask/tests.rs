@@ -189,8 +189,8 @@ fn single_pass_matches_sequential_masking() {
     assert_single_pass_matches_sequential::<u32>();
 }
 
-/// The vector is split into four blocks of one lane each, and a barrier at every block makes two threads share them
-/// evenly. One of the workers is the calling thread.
+/// The vector is split into four blocks of one lane each, and a barrier at every block makes each of the two threads
+/// process two blocks. One of the workers is the calling thread.
 #[test]
 fn results_are_in_order_and_the_calling_thread_is_a_worker() {
     let barrier = Barrier::new(2);

@@ -3,7 +3,8 @@
 //! the list of all hellos, is fixed.
 //!
 //! A hello's signature covers a hash of the keys, so that a node can verify the epoch's membership without receiving
-//! all keys. It receives its peers' keys later, once the joint coin has determined the graph.
+//! all keys. The node receives the keys of its *peers*, its neighbours in the graph, once the hash over the roll and
+//! all coins has determined the graph.
 
 use super::Wire;
 use super::statement::{Kind, statement};
@@ -173,7 +174,7 @@ impl Wire for EpochHellos {
 }
 
 /// A node's coin, revealed after the node has seen the roll. It is sent only if the communication graph is sparse, and
-/// needs no signature because only the node can open its commitment.
+/// needs no signature because only this node knows a coin that matches the commitment in its hello.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochReveal {
     /// Context of the epoch's set-up.

@@ -48,7 +48,8 @@ impl EpochStart {
         Self { context, epoch, restart, excluded, signature: [0; 64] }.signed_by(identity)
     }
 
-    /// Verifies the aggregator's signature, the roster, and the limits on epochs and restarts.
+    /// Verifies the aggregator's signature, that the context matches `roster`, and that the epoch number and restart
+    /// count are within their limits.
     ///
     /// # Errors
     /// [`Fault::PeerMisbehaved`] naming the aggregator.

@@ -1,4 +1,4 @@
-//! The second half of an epoch's set-up: one encapsulation and one key confirmation for every ordered pair of peers,
+//! The second half of a key epoch's set-up: one encapsulation and one key confirmation for every ordered pair of peers,
 //! and each node's acknowledgement that it has derived its pairwise keys.
 
 use super::Wire;
@@ -72,7 +72,7 @@ macro_rules! parcels {
             pub context: Digest,
             /// The epoch transcript as the sender computed it: a hash of the members, their keys and the graph.
             pub transcript: Digest,
-            /// One parcel per peer, in ascending order of the peer.
+            /// One parcel per peer, in ascending order of the peers' node indices.
             pub parcels: Vec<KemParcel>,
         }
 

@@ -157,8 +157,8 @@ impl ResultQc {
         Ok(certificate)
     }
 
-    /// Digest of the signed statement. It leaves the signatures out, so certificates with the same statement but
-    /// different signers have the same digest.
+    /// Digest of the statement that the nodes signed. It leaves the signatures out, so certificates with the same
+    /// statement but different signers have the same digest.
     #[must_use]
     pub fn digest(&self) -> Digest {
         hash("result certificate", &[&self.statement().0])

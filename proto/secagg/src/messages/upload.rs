@@ -51,7 +51,7 @@ impl Wire for UploadGrant {
 pub struct UploadTurn {
     /// The attempt's context hash.
     pub context: Digest,
-    /// Number of the first chunk that is missing.
+    /// Zero-based index of the first chunk that the aggregator has not received.
     pub first_chunk: u32,
 }
 
@@ -108,7 +108,7 @@ impl MaskedChunk {
     }
 }
 
-/// The masked vector is complete.
+/// A node's signed notice that it has sent every chunk of its masked vector.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MaskedDone {
     /// The attempt's context hash.

@@ -17,7 +17,7 @@ use crate::secret::AckKey;
 /// connections and bounds wasted bandwidth.
 const MAX_UPLOAD_REQUESTS: u8 = 16;
 
-/// The state of a node that has released its masked vector.
+/// The state of a node that has handed over its masked vector for sending to the aggregator.
 pub(super) struct Uploaded {
     /// The nodes that are permitted to upload (P2 in `PROTOCOL.md`).
     pub(super) granted: NodeSet,
@@ -29,7 +29,7 @@ pub(super) struct Uploaded {
     pub(super) turns: u8,
     /// The shares of each dealer's seeds that this node holds, by dealer.
     pub(super) held_shares: BTreeMap<NodeIndex, SharePair>,
-    /// The MAC key for acknowledgements that this node shares with each peer.
+    /// For each peer, the pairwise MAC key that authenticates acknowledgements.
     pub(super) ack_keys: BTreeMap<NodeIndex, AckKey>,
 }
 

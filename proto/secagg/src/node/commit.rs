@@ -34,12 +34,12 @@ impl NodeRound {
     ///
     /// This checks the aggregator's signature, the epoch number and the context. The cohort must consist of at least
     /// `u_min` members of the epoch, including this node. The aggregator's view must equal `view`, and (round, attempt)
-    /// must be later than the last pair that this node committed to in the epoch. `view` must come from this node's own
-    /// manifest, state and log. The caller is responsible for verifying the previous round certificate and enforcing
-    /// the job's limits.
+    /// must be later than the last such pair for which this node produced a commit message in the epoch. `view` must
+    /// come from this node's own manifest, model state and log. The caller is responsible for verifying the previous
+    /// round certificate and enforcing the job's limits.
     ///
-    /// On success `epoch` has moved past this attempt's ratchet step: store `epoch` **before** the returned commit is
-    /// sent. On a fault `epoch` is unchanged.
+    /// On success `epoch` has moved past this attempt's ratchet step: write `epoch` to durable storage **before** the
+    /// returned commit is sent. On a fault `epoch` is unchanged.
     ///
     /// `rng` generates the seeds and the coefficients of the Shamir polynomials; in FIPS mode the cryptographic
     /// module's generator is used instead.
@@ -129,8 +129,8 @@ impl Attempt {
         let (ctx, me) = (&self.ctx, self.config.me);
         let mut fips_rng = ModuleRng;
         let rng: &mut dyn RngCore = if fips::is_enabled() { &mut fips_rng } else { rng };
-        // The self seed generates this node's own mask. The escrow seed encrypts its pairwise mask secrets, so that
-        // those masks can be removed if this node drops out.
+        // The self seed generates this node's own mask. The escrow seed encrypts the node's pairwise mask secrets, so
+        // that those masks can be removed if this node drops out.
         let self_seed = SelfSeed::random(rng);
         let escrow_seed = EscrowSeed::random(rng);
         let threshold = self.config.roster.thresholds.shamir_t;

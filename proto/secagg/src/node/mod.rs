@@ -1,10 +1,10 @@
-//! The node's side of the protocol: one state machine per attempt, and one file per phase.
+//! The node's side of the protocol: one state machine per attempt, and one source file per phase.
 //!
 //! The state machine consumes messages and calls, and returns messages to send and requests to the caller. It has no
 //! clock and no storage. The caller must *persist, then send*. Opening an attempt advances the key epoch's key chains,
-//! whose new state must be durable before the commit is sent. The privacy budget charge must be durable before
-//! [`NodeRound::release_upload`] is called. The `SurvivorAck`, `UnmaskShares` and `ResultAck` messages must each be
-//! durable before they are sent. The caller resends from its own store, because the state machine never generates a
+//! whose new state must be durable before the `RoundCommit` message is sent. The privacy budget charge must be durable
+//! before [`NodeRound::release_upload`] is called. The `SurvivorAck`, `UnmaskShares` and `ResultAck` messages must each
+//! be durable before they are sent. The caller resends from its own store, because the state machine never generates a
 //! message twice.
 
 mod acknowledge;
@@ -200,7 +200,7 @@ impl NodeRound {
     /// derived from it is sent yet.
     ///
     /// # Errors
-    /// [`Fault::Misuse`] if no vector was asked for or its length is wrong.
+    /// [`Fault::Misuse`] if the state machine is not waiting for a vector, or the length of `x` is wrong.
     pub fn provide_vector(&mut self, x: impl Into<Lanes>) -> Result<Vec<NodeOutput>, Fault> {
         let x: Zeroizing<Lanes> = Zeroizing::new(x.into());
         self.refuse_if_over()?;
@@ -211,10 +211,10 @@ impl NodeRound {
         self.apply_transition(step)
     }
 
-    /// Releases the masked vector. Call this only after the budget charge is durable.
+    /// Hands the masked vector to the caller for upload. Call this only after the budget charge is durable.
     ///
     /// # Errors
-    /// [`Fault::Misuse`] if no charge was asked for.
+    /// [`Fault::Misuse`] if the state machine is not waiting for the budget charge.
     pub fn release_upload(&mut self) -> Result<Vec<NodeOutput>, Fault> {
         self.refuse_if_over()?;
         let step = match mem::replace(&mut self.state, State::Faulted) {

@@ -19,19 +19,19 @@ use crate::messages::{
 };
 use crate::secret::{AckKey, EdgeKey, SelfSeed, ShareKey};
 
-/// The keys that a committed node keeps for one peer.
+/// The keys that this node keeps for one peer after it has sent its commit message.
 pub(super) struct PeerKeys {
     pub(super) edge: EdgeKey,
     pub(super) share_key: ShareKey,
     pub(super) ack: AckKey,
 }
 
-/// The state of a node that has sent its commit. The node wiped its escrow seed after using it to encrypt the edges, so
-/// that seed can be reconstructed only from its secret shares.
+/// The protocol state of a node that has sent its commit message. The node wiped its escrow seed after using it to
+/// encrypt the edges, so that seed can be reconstructed only from its secret shares.
 pub(super) struct Committed {
     pub(super) self_seed: SelfSeed,
-    /// This node's shares of its own two seeds. A node holds them only in the complete graph, where all nodes are
-    /// peers.
+    /// This node's shares of its own self-mask seed and escrow seed. A node holds them only in the complete graph,
+    /// where all nodes are peers.
     pub(super) own_shares: Option<SharePair>,
     pub(super) inbound: BTreeMap<NodeIndex, PeerKeys>,
 }
@@ -94,7 +94,8 @@ impl Committed {
     }
 }
 
-/// Verifies that the parcels are addressed to this node, one from each `expected` dealer in order.
+/// Verifies that the parcels are addressed to this node, one from each `expected` dealer, in ascending order of node
+/// index.
 fn check_parcels(me: NodeIndex, expected: &NodeSet, parcels: &[ShareParcel]) -> Result<(), Fault> {
     if parcels.iter().any(|parcel| parcel.to != me) {
         return Err(Fault::aggregator("relayed shares that are for another node"));

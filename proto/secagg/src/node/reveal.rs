@@ -1,6 +1,7 @@
 //! The unmasking phase at a node (R5 and checks 8 and 9 in `PROTOCOL.md`). The node reveals shares only after a quorum
-//! has signed the same survivor manifest as it did. It reveals one kind of share per node: the self seed share for a
-//! survivor, and the escrow seed share for a dropout. It then wipes all shares.
+//! has signed the same survivor manifest as it did. For each node whose seeds it holds shares of, it reveals at most
+//! one kind of share: the self seed share for a survivor, and the escrow seed share for a dropout. It then wipes all
+//! shares.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! The masking and upload phases at a node (R2 and R3 in `PROTOCOL.md`): accept the vector, validate the grant (the
 //! aggregator's list of nodes that may upload; check 5 in `PROTOCOL.md`), apply the masks, wait for the upload turn,
-//! and release the masked vector once the budget charge is durable.
+//! and hand over the masked vector for sending once the budget charge is durable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::packing::{self, Word};
 use crate::secret::{AckKey, EdgeKey, SelfSeed};
 use crate::vector::{VectorKind, chunk_hash, root_from_chunk_hashes};
 
-/// A node that holds its peers' shares and waits for its own vector.
+/// A node that holds its peers' shares and waits for the calling program to provide the unmasked input vector.
 pub(super) struct AwaitingVector {
     /// The nodes that sent a commit message, except those whose shares this node refused.
     pub(super) accepted: NodeSet,
@@ -134,7 +134,7 @@ impl Masked {
         Ok((State::AwaitingCharge(self), vec![NodeOutput::ChargeNeeded { payload_hash }]))
     }
 
-    /// Releases the masked vector once the budget charge is durable.
+    /// Outputs the masked vector for sending. The caller must first make the budget charge durable.
     pub(super) fn release(self, attempt: &Attempt) -> Transition {
         let Self { granted, frames, root, held_shares, ack_keys } = self;
         let granted_hash = granted_hash(&attempt.ctx, &granted);

@@ -195,7 +195,7 @@ fn the_fractions_that_are_recommended_fit_every_roster() {
 }
 
 #[test]
-fn every_threshold_affects_the_encoding() {
+fn every_threshold_affects_the_serialised_bytes() {
     let good = thresholds_for(200, 0.2, 0.1, 5).unwrap();
     let Thresholds { n, corrupt, quorum, shamir_t, u_min, degree } = good;
     for other in [

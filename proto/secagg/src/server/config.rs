@@ -73,7 +73,7 @@ impl ServerConfig {
     }
 }
 
-/// The result of epoch setup, which the aggregator must persist.
+/// The result of setting up a key epoch (the nodes' pairwise keys), which the aggregator must persist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochFacts {
     /// Number of the epoch.
@@ -82,7 +82,7 @@ pub struct EpochFacts {
     pub transcript: Digest,
     /// The nodes' jointly generated random seed of the communication graph; zero for the complete graph.
     pub coin: Digest,
-    /// The nodes that may be invited.
+    /// The members of the key epoch, from which an attempt's cohort may be chosen.
     pub members: NodeSet,
 }
 

@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn no_more_honest_than_corrupt_nodes_are_excluded() {
-        // Nodes 0 and 1 both accuse node 5 falsely, but node 5 is excluded only together with one of them.
+        // Nodes 0 and 1 both accuse node 5 falsely, and node 0 is excluded together with node 5. Node 1 stays, because
+        // its only opponent is gone.
         assert_eq!(excluded_nodes(&[(0, 5), (1, 5)], 2), [0, 5]);
         // Nodes 0, 1 and 2 falsely accuse nodes 5, 6 and 7. Three liars can get at most three honest nodes excluded.
         let all: Vec<_> = (0..3).flat_map(|liar| (5..8).map(move |node| (liar, node))).collect();

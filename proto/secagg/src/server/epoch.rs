@@ -92,8 +92,8 @@ impl ServerEpoch {
     /// Handles a node's reply. Duplicates are ignored.
     ///
     /// # Errors
-    /// [`Fault::PeerMisbehaved`] naming the node and what it did, or [`Fault::Stale`] for messages of another epoch;
-    /// the message is rejected and the state machine is unchanged.
+    /// [`Fault::PeerMisbehaved`] naming the node and what it did, or [`Fault::Stale`] for messages of another epoch. In
+    /// both cases, the message is rejected and the state machine is unchanged.
     pub fn handle(
         &mut self,
         from: NodeIndex,
@@ -128,15 +128,15 @@ impl ServerEpoch {
         Ok(out)
     }
 
-    /// Signals the deadline. Setup continues without the nodes that have not responded, or aborts if fewer than `u_min`
-    /// remain.
+    /// Signals that the current stage's deadline has passed. Setup continues without the nodes that have not responded,
+    /// or aborts if fewer than `u_min` remain.
     pub fn deadline(&mut self) -> Vec<ServerOutput> {
         let mut out = Vec::new();
         self.close(&mut out);
         out
     }
 
-    /// The nodes whose answer is still missing.
+    /// Returns the nodes whose message for the current stage is still missing.
     #[must_use]
     pub fn waiting_for(&self) -> NodeSet {
         let size = self.config.roster.size();
@@ -456,8 +456,8 @@ impl ServerEpoch {
         Stage::Confirmations { facts, graph, recipients: members, dones: BTreeMap::new() }
     }
 
-    /// Completes the epoch. A failed key confirmation cannot be attributed to either node of the pair, so the dispute
-    /// resolution in the `disputes` module decides which nodes to exclude.
+    /// Completes the epoch's setup. A failed key confirmation cannot be attributed to either node of the pair, so the
+    /// dispute resolution in the `disputes` module decides which nodes to exclude.
     fn close_dones(
         &self,
         facts: EpochFacts,

@@ -1,4 +1,4 @@
-//! The aggregator's side of the protocol: one state machine per attempt, and one file per phase.
+//! The aggregator's side of the protocol: one state machine per attempt, and one source file per phase.
 //!
 //! The state machine advances when all remaining nodes have responded, or when the caller signals a deadline. A node
 //! that violates the protocol is identified and evicted, and does not block the others. The aggregator holds masked
@@ -155,8 +155,8 @@ impl ServerRound {
         Ok(out)
     }
 
-    /// Treats a node as a dropout, because its connection is permanently lost or it has withdrawn. Call this only when
-    /// a reconnect is no longer expected. It may advance the phase or abort the attempt.
+    /// Treats a node as a dropout, because its connection is permanently lost or it has withdrawn from the attempt.
+    /// Call this only when a reconnect is no longer expected. It may advance the phase or abort the attempt.
     pub fn drop_node(&mut self, node: NodeIndex) -> Vec<ServerOutput> {
         let mut out = Vec::new();
         if self.core.present.remove(node) {
@@ -168,8 +168,9 @@ impl ServerRound {
         out
     }
 
-    /// Allows one more concurrent upload, because a slow upload is blocking the rest. The slow upload continues and its
-    /// received chunks are kept, so a slow link costs scratch space but loses no progress.
+    /// Raises this attempt's limit on concurrent uploads by one. Call this when a slow upload keeps other nodes waiting
+    /// for their turn. The slow upload continues and its received chunks are kept, so a slow link costs scratch space
+    /// but loses no progress.
     pub fn widen_uploads(&mut self) -> Vec<ServerOutput> {
         let mut out = Vec::new();
         if let Stage::Running(stage) = &mut self.stage {
@@ -257,7 +258,7 @@ impl ServerRound {
         self.core.ctx
     }
 
-    /// Returns the survivor set U, once it is fixed.
+    /// Returns the survivor set U (the nodes whose vectors are in the sum), once it is fixed.
     #[must_use]
     pub fn survivors(&self) -> Option<&NodeSet> {
         self.core.survivors.as_ref()

@@ -1,4 +1,4 @@
-//! State that the aggregator passes from one phase to later phases.
+//! State that the aggregator passes from one protocol phase of an attempt to its later phases.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use crate::sum::Accumulator;
 
 pub(super) type Commits = BTreeMap<NodeIndex, RoundCommit>;
 
-/// The inputs of the share relays (the messages that forward secret shares to each node): all commits, the set of
-/// committed nodes and a quorum's signatures on the context. Signatures are deterministic, so an identical relay can be
-/// rebuilt from these inputs when it is needed as evidence.
+/// The inputs of the share relays (the messages that forward secret shares to each node): all `RoundCommit` messages,
+/// the set of committed nodes and a quorum's signatures on the context. Signatures are deterministic, so an identical
+/// relay can be rebuilt from these inputs when it is needed as evidence.
 pub(super) struct Relays {
     pub(super) commits: Commits,
     pub(super) committed: NodeSet,
@@ -21,7 +21,7 @@ pub(super) struct Relays {
 }
 
 impl Relays {
-    /// The commit of a node.
+    /// Returns the `RoundCommit` message that a node sent.
     pub(super) fn commit(&self, node: NodeIndex) -> Option<&RoundCommit> {
         self.commits.get(&node)
     }

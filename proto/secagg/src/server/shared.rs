@@ -17,7 +17,7 @@ use crate::vector::Shape;
 pub(super) trait Phase {
     fn phase(&self) -> ServerPhase;
 
-    /// Present nodes whose answer is still missing.
+    /// Returns the nodes that are still in the attempt and whose response in this phase is missing.
     fn awaited(&self, core: &AttemptState) -> NodeSet;
 
     /// Returns the reason to abort if the phase can no longer get enough responses.
@@ -37,7 +37,7 @@ pub(super) trait Phase {
         message: NodeMessage,
     ) -> Result<(), Refusal>;
 
-    /// Releases the state held for a node that has left the attempt.
+    /// Discards the data that this phase holds for a node that has left the attempt.
     fn forget(&mut self, _: NodeIndex) {}
 
     /// Emits the messages that are due before the phase closes.
@@ -51,8 +51,8 @@ pub(super) trait Phase {
         None
     }
 
-    /// Returns the nodes to evict for violations or disputes so far, with the reasons. It is called when the attempt
-    /// ends in this phase.
+    /// Returns the nodes to evict for violations or disputes so far, with the reasons. This method is called when the
+    /// attempt ends in this phase.
     fn pending_evictions(&self, _: &AttemptState) -> Vec<(NodeIndex, String)> {
         Vec::new()
     }

@@ -1,5 +1,5 @@
-//! The acknowledgement phase at the aggregator (R4 in `PROTOCOL.md`): fix the survivors in a signed manifest and
-//! collect a quorum of signatures on it.
+//! The acknowledgement phase at the aggregator (R4 in `PROTOCOL.md`): record the final set of survivors in a signed
+//! survivor manifest and collect a quorum of signatures on it.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::messages::{
     AbortReason, NodeMessage, SignedMessage as _, SurvivorAck, SurvivorManifest, SurvivorQc,
 };
 
-/// Waits for the signatures on the manifest.
+/// Waits for the survivors' signatures on the survivor manifest.
 pub(super) struct Acknowledging {
     masked: MaskedSum,
     manifest: Digest,

@@ -83,9 +83,9 @@ impl Unmasking {
         Ok(())
     }
 
-    /// Builds evidence of a bad share. The holder has signed the shares that it accepted: its signed commit covers the
-    /// share that it dealt to itself, and its signed `Ready` names the relay message that carried the other dealers'
-    /// shares.
+    /// Builds evidence of a bad share. The holder has signed the shares that it accepted: its signed `RoundCommit`
+    /// message covers the share that it dealt to itself, and its signed `Ready` names the relay message that carried
+    /// the other dealers' shares.
     fn bad_share_evidence(
         &self,
         core: &AttemptState,
@@ -159,7 +159,8 @@ impl Unmasking {
         Ok(masks)
     }
 
-    /// Selects the first `shamir_t` responding holders of `owner`'s shares, and prepares their Lagrange interpolation.
+    /// Selects the `shamir_t` responding holders of `owner`'s shares that have the lowest node indices, and prepares
+    /// their Lagrange interpolation.
     fn interpolation(
         &self,
         core: &AttemptState,
@@ -284,7 +285,7 @@ enum SeedKind {
 
 /// The reason why unmasking failed.
 enum UnmaskError {
-    /// This node's shares are inconsistent with its commit.
+    /// The secrets that this node dealt or escrowed are inconsistent with its `RoundCommit` message.
     Node(NodeIndex, Box<Refusal>),
     /// An internal error, for which no node is blamed.
     Failed,

@@ -3,8 +3,8 @@
 //!
 //! A dropout must not leave a partial vector in the sum. The chunks of an unfinished upload are therefore also kept in
 //! scratch space, and are subtracted unless the upload ends with the node's signature on the root hash of all its
-//! chunks. Memory grows only with the vector length, and scratch space also grows with the number of concurrent
-//! uploads. Neither grows with the cohort size.
+//! chunks. Memory grows only with the vector length, whereas scratch space grows with both that length and the number
+//! of concurrent uploads. Neither grows with the cohort size.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

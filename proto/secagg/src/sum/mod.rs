@@ -1,5 +1,5 @@
-//! The sum, which is the only vector that the aggregator holds. From the first masked chunk until delivery it occupies
-//! one buffer, laid out as consecutive `SumChunk` frames.
+//! The sum, which is the only vector that the aggregator holds. From the first masked chunk until the unmasked sum has
+//! been sent to the nodes, it occupies one buffer, laid out as consecutive `SumChunk` frames.
 
 use std::fmt;
 use std::num::NonZeroUsize;
@@ -146,9 +146,9 @@ impl Accumulator {
     }
 }
 
-/// The buffer of the largest sum so far. The next sum of the same size reuses the buffer, unless the earlier sum's
-/// bytes are still referenced. If the buffer were freed, an allocator with per-thread arenas would retain it and
-/// allocate as much again for the next thread.
+/// The buffer of the sum that has needed the most bytes so far. The next sum of the same size reuses the buffer, unless
+/// the earlier sum's bytes are still referenced. If the buffer were freed, an allocator with per-thread arenas would
+/// retain it and allocate as much again for the next thread.
 #[derive(Clone, Default)]
 pub(crate) struct SpareBuffer(Arc<Mutex<Bytes>>);
 
@@ -175,7 +175,7 @@ impl fmt::Debug for SpareBuffer {
     }
 }
 
-/// Bytes from one frame to the next.
+/// Bytes from the start of one frame to the start of the next.
 fn stride(shape: Shape) -> usize {
     CHUNK_HEAD + shape.bits.packed_bytes(CHUNK_LANES)
 }

@@ -247,7 +247,7 @@ impl Tap {
         }
     }
 
-    /// Returns the frame of the first message of the given kind that the aggregator sent to the node.
+    /// Returns the encoded bytes of the first message of the given kind that the aggregator sent to the node.
     pub fn frame_to_node(&self, node: u16, kind: Kind) -> Vec<u8> {
         self.sent_to(node, kind).encode()
     }
@@ -259,12 +259,12 @@ impl Tap {
         found.unwrap_or_else(|| panic!("no {kind} to node {node}")).1.clone()
     }
 
-    /// The frame of a node's first message of a kind.
+    /// Returns the encoded bytes of the first message of the given kind that the node sent.
     pub fn frame_from_node(&self, node: u16, kind: Kind) -> Vec<u8> {
         self.sent_by(node, kind).encode()
     }
 
-    /// A node's first message of a kind.
+    /// Returns the first message of the given kind that the node sent.
     pub fn sent_by(&self, node: u16, kind: Kind) -> NodeMessage {
         let recorded = self.node.borrow();
         let found =

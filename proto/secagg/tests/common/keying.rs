@@ -23,7 +23,7 @@ pub fn four_node_thresholds() -> Thresholds {
     Thresholds::complete_graph(4, 0.0, 0.25, 3).unwrap()
 }
 
-/// Sixteen nodes on a ring, each with six neighbours on either side. Any eight of a node's twelve neighbours can
+/// Sixteen nodes on a ring, each with six neighbours on each side. Any eight of a node's twelve neighbours can
 /// reconstruct its seeds, so any four nodes may be missing.
 pub fn ring_thresholds() -> Thresholds {
     let ring = Thresholds { n: 16, corrupt: 0, quorum: 9, shamir_t: 8, u_min: 9, degree: 12 };

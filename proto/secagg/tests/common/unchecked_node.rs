@@ -68,8 +68,8 @@ impl UncheckedNode {
     }
 }
 
-/// Unmasks a single node's vector, given its commit and enough shares of both its seeds. `granted` is the set of nodes
-/// that were allowed to upload; the vector has a pairwise mask for each peer in that set.
+/// Unmasks a single node's vector, given its `RoundCommit` message and enough shares of both its seeds. `granted` is
+/// the set of nodes that were allowed to upload; the vector has a pairwise mask for each peer in that set.
 pub fn unmask_single_vector(
     ctx: &Digest,
     victim: NodeIndex,

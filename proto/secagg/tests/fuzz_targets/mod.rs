@@ -56,7 +56,8 @@ pub fn corpus(name: &str) -> Vec<Vec<u8>> {
     }
 }
 
-/// Returns mutation scripts, with one mutation of each kind at each position.
+/// Returns mutation scripts: a separate script for each combination of mode, kind of mutation and position in the
+/// script.
 fn machine_corpus() -> Vec<Vec<u8>> {
     // Mode 0 selects a round and mode 3 epoch setup. `MutationScript::frames` documents the opcodes.
     let opcodes = [0u8, 1, 3, 4, 5, 6, 0x81, 0x86, 0x99];
@@ -111,7 +112,7 @@ pub fn decode_evidence(bytes: &[u8]) {
     }
 }
 
-/// A corrupted stored epoch is either rejected or usable without a panic.
+/// A corrupted stored key epoch is either rejected or usable without a panic.
 pub fn epoch_secret_bytes(bytes: &[u8]) {
     let fixture = fixture();
     let Ok(mut epoch) = NodeEpoch::from_secret_bytes(&fixture.roster, bytes) else { return };

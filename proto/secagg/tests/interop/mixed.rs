@@ -22,7 +22,7 @@ pub enum TestNode {
 /// A hook that replaces an aggregator message, or returns `None` to keep it.
 pub type Hook<'a> = Box<dyn Fn(&Identity, &ServerMessage) -> Option<Vec<ServerMessage>> + 'a>;
 
-/// The faults to inject into an epoch or a round.
+/// The faults to inject into the setup of a key epoch or into a round.
 #[derive(Default)]
 pub struct Script<'a> {
     /// Each listed node drops out at the first message of this kind that it would send or receive.
@@ -114,12 +114,13 @@ impl MixedCluster {
         answers
     }
 
-    /// Runs epoch setup. The nodes that do not drop out become the members.
+    /// Sets up a key epoch. The nodes that do not drop out become the members of that epoch.
     pub fn set_up_epoch(&mut self, script: &Script<'_>) {
         let (mut machine, out) =
             ServerEpoch::open(&self.server, 1, NodeSet::new(self.roster.size()));
         let mut queue: VecDeque<_> = sends(out).into();
-        // Each pass ends with a deadline. The limit of 16 passes only prevents an endless loop.
+        // Each pass delivers all queued messages and, unless the setup is complete, lets the aggregator's deadline
+        // expire. The limit of 16 passes only prevents an endless loop.
         for _ in 0..16 {
             while let Some((node, message)) = queue.pop_front() {
                 for answer in self.deliver(node, &message, script) {

@@ -1,8 +1,8 @@
 //! Interoperability tests with a Python implementation of the node.
 //!
 //! That implementation, in `tests/interop` at the repository root, shares no code or library with this crate. It joins
-//! epochs and rounds alongside Rust nodes. Every sum must be exact, all nodes must hold the same certificate, and the
-//! Python node must reject invalid messages. Without `python3` the tests print a notice and pass, unless
+//! key epochs and rounds alongside Rust nodes. Every sum must be exact, all nodes must hold the same certificate, and
+//! the Python node must reject invalid messages. Without `python3` the tests print a notice and pass, unless
 //! `TRIBUTARY_REQUIRE_PYTHON=1` is set.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests may panic")]
@@ -167,8 +167,8 @@ fn python_node_rejects_tampered_round_messages() {
     }
 }
 
-/// The Python node ignores upload requests (turns) after the survivor manifest and duplicate chunks of the sum, and
-/// obtains the same certificate as the other nodes.
+/// The Python node ignores duplicate chunks of the sum, as well as upload requests (turns) that arrive after the
+/// survivor manifest. It obtains the same certificate as the other nodes.
 #[test]
 fn python_node_ignores_late_turns_and_repeated_chunks() {
     let Some(python) = python() else { return };
@@ -202,7 +202,7 @@ fn python_node_ignores_late_turns_and_repeated_chunks() {
 type DealingOutcome = (NodeSet, Option<NodeSet>, Vec<Vec<String>>);
 
 /// Runs a round of seven nodes, two of them in Python. The Rust nodes in `dealers` apply `change` to the secret shares
-/// for the victim, a Python node, and sign their commits again.
+/// for the victim, a Python node, and sign their altered `RoundCommit` messages.
 fn run_with_bad_dealers(
     dealers: &[u16],
     change: impl Fn(&mut ShareParcel),

@@ -15,7 +15,7 @@ use crate::common::{Cluster, lanes, sends};
 pub struct RecordedAttempt {
     /// The frames of all parties, in the order of delivery.
     pub frames: Vec<Vec<u8>>,
-    /// Node 0's `Debug` output after every step.
+    /// The `Debug` text of each of node 0's outputs, and of its state machine after every message to any node.
     pub debug_outputs: Vec<String>,
     /// The encrypted secret shares that were relayed to node 0.
     pub parcels: Vec<ShareParcel>,

@@ -152,8 +152,9 @@ impl Checks {
         self.require(known == digest, || format!("two certified results of round {round}"));
     }
 
-    /// Checks an eviction. An honest node may be evicted only for not revealing its randomness for the graph, because
-    /// withholding it would let a node choose among graphs.
+    /// Checks an eviction. An honest node may be evicted only for not revealing its randomness for the communication
+    /// graph. That eviction is justified, because withholding the randomness would otherwise let a node choose among
+    /// graphs.
     pub fn check_eviction(&mut self, node: NodeIndex, why: &str) {
         let is_justified = why == "it did not reveal its randomness for the communication graph";
         self.require(is_justified, || format!("an honest node is blamed: node {node} {why}"));

@@ -1,4 +1,5 @@
-//! The simulated aggregator's handling of state machine outputs: persist, send, compute the state and continue.
+//! The simulated aggregator's handling of state machine outputs: it persists its progress, sends messages, computes the
+//! next model state and schedules its next activity.
 
 use tributary_secagg::messages::Kind;
 use tributary_secagg::{NodeIndex, NodeSet, ResultQc, ServerMessage, ServerOutput, ServerPhase};

@@ -113,8 +113,8 @@ fn per_node_json(name: &'static str, values: &[(NodeIndex, Vec<u8>)]) -> String 
     )
 }
 
-/// Returns a commit and its JSON fields. With `own_shares`, the node keeps shares of its own seeds, as it does in a
-/// complete graph but not in a sparse one.
+/// Returns a `RoundCommit` message and its JSON fields. With `own_shares`, the node keeps shares of its own seeds, as
+/// it does in a complete graph but not in a sparse one.
 fn commit(own_shares: bool) -> (RoundCommit, Fields) {
     let own_shares = own_shares.then(|| [digest("own self"), digest("own escrow")]);
     let entries = [0, 2].map(|to| CommitEntry { sealed_edge: fill("edge"), parcel: parcel(to) });
@@ -390,8 +390,8 @@ fn aggregator_messages() -> Vec<(ServerMessage, Fields)> {
     ]
 }
 
-/// Returns the frame vectors for a roster of [`N`] nodes. The entry of a message that is signed as a whole includes its
-/// statement, signed by test identity 0.
+/// Returns the test vectors of all frames for a roster of [`N`] nodes. The entry of a message that is signed as a whole
+/// includes its statement, signed by test identity 0.
 pub fn frames() -> Vec<String> {
     let entry = |kind: String, frame: Vec<u8>, signed: Option<(Digest, Signature)>, fields| {
         let mut fields: Fields = fields;

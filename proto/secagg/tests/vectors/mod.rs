@@ -28,7 +28,7 @@ use tributary_secagg::{
 
 use frames::{hello, hello_fields};
 
-/// The roster size in the frame and context vectors.
+/// The roster size in the test vectors for frames and contexts.
 const N: u16 = 5;
 
 // A minimal JSON writer.
@@ -363,8 +363,8 @@ fn view_fields(view: &RoundView) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// Returns test vectors for the hashes that are computed during epoch setup and at the start of a round, for one
-/// roster.
+/// Returns test vectors for the hashes that are computed during the setup of a key epoch and at the start of a round,
+/// for one roster.
 fn contexts() -> Vec<String> {
     let roster = roster(Thresholds::complete_graph(N, 0.2, 0.2, 4).unwrap());
     let start = EpochStart::new(&roster, &identity(u16::MAX), 3, 1, nodes(N, &[1]));

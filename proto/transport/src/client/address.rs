@@ -1,5 +1,5 @@
-//! Parsing of aggregator endpoints: `https://host:port`, or a comma-separated list of these for a cluster. No names are
-//! resolved here.
+//! Parsing of aggregator endpoints: `https://host:port`, or a comma-separated list of these for a cluster. This module
+//! makes no DNS lookups.
 
 use http::Uri;
 use rustls_pki_types::ServerName;

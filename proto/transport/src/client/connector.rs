@@ -3,8 +3,8 @@
 //! accepts TCP connections.
 //!
 //! In TLS 1.3 the client finishes its handshake before the server has verified the client's certificate. An HTTP/2
-//! server sends its settings first, so one received byte confirms acceptance. If the server rejects the certificate, it
-//! sends a TLS alert with the reason instead.
+//! server sends its settings first, so one received byte confirms that the server has accepted that certificate. If the
+//! server rejects the certificate, it sends a TLS alert with the reason instead.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

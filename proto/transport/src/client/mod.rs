@@ -52,7 +52,7 @@ pub struct ClientOptions {
     pub handshake_timeout: Duration,
     /// HTTP/2 ping interval, also on idle connections.
     pub keep_alive_interval: Duration,
-    /// Without heartbeats, the connection is considered dead if no byte arrives for
+    /// If the aggregator sends no heartbeats in a session, the connection is considered dead if no byte arrives for
     /// `keep_alive_interval + keep_alive_timeout`.
     pub keep_alive_timeout: Duration,
     /// The shorter inactivity timeout that replaces `keep_alive_interval + keep_alive_timeout` if the aggregator sends

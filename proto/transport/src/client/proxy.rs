@@ -76,7 +76,7 @@ impl Proxy {
         Ok(Self { address, no_proxy })
     }
 
-    /// Returns whether connections to this address use the proxy.
+    /// Returns whether connections to `host` and `port` go through the proxy.
     pub(crate) fn applies_to(&self, host: &str, port: u16) -> bool {
         !self.no_proxy.exempts(host, Some(port))
     }

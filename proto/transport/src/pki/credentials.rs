@@ -222,7 +222,7 @@ fn renewal_due(chain_pem: &str) -> Result<SystemTime, CredentialsError> {
 
 /// Returns when a certificate from the built-in CA should be renewed: after two thirds of its lifetime, minus a jitter
 /// of up to one twelfth of the lifetime. The jitter spreads the members' renewals, and is derived from the certificate
-/// so that it is stable.
+/// so that the same certificate always gives the same renewal time.
 ///
 /// # Errors
 /// [`CertificateFault::Der`].
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn renewal_is_due_after_about_two_thirds_and_always_at_the_same_moment() {
+    fn renewal_time_is_near_two_thirds_of_the_lifetime_and_fixed_per_certificate() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_900_000_000);
         let day = Duration::from_secs(86_400);
         let domain = TrustDomain::default();

@@ -22,7 +22,7 @@ use crate::pki::revocation::{PeerCertificate, RevocationList};
 pub struct ClientAuthorities {
     /// The federation's CA certificates as PEM. There are two during a CA rotation.
     pub own_pem: String,
-    /// The agencies' own CAs. An unusable entry locks out only its own agency.
+    /// The agencies' own CAs. An entry that cannot be loaded is skipped, which affects only that entry's agency.
     pub foreign: Vec<ForeignAuthority>,
 }
 

@@ -28,7 +28,7 @@ pub struct RevocationSet {
     /// The time of each member's latest enrolment. Certificates that the federation's CA issued earlier are rejected.
     pub enrolled: BTreeMap<Member, SystemTime>,
     /// The time of each user's latest certificate revocation. The revoked certificate may have been used to open a
-    /// session that needs no certificate, such as a portal session, which must end too.
+    /// session that then continues without a certificate, such as a portal session, which must end too.
     pub signed_out: BTreeMap<Member, SystemTime>,
 }
 
@@ -225,8 +225,8 @@ mod tests {
             revoked.rejection_reason(&north, &old).is_some()
                 && revoked.rejection_reason(&north, &new).is_some()
         );
-        // After re-enrolment, an old certificate is rejected by its key or, if the key is unknown, because it was
-        // issued before the enrolment.
+        // After re-enrolment, an old certificate is rejected by its key or, if the revocation set does not list the
+        // key, because it was issued before the enrolment.
         revoked.members.clear();
         revoked.keys.insert([1; 32]);
         assert!(revoked.rejection_reason(&north, &old).is_some());

@@ -23,14 +23,14 @@ const ALPN: &[u8] = b"h2";
 /// Installs aws-lc as the process-wide rustls provider. Call this first in `main`; repeated calls are harmless.
 ///
 /// This crate always passes its provider explicitly, but other users of rustls in the program would panic if two
-/// providers are compiled in and none is installed.
+/// providers are compiled in and neither is set as the process default.
 pub fn install_provider() {
     // The error only says that a provider is installed already.
     let _ = aws_lc_rs::default_provider().install_default();
 }
 
 /// Returns the aws-lc provider, preferring X25519MLKEM768. The key exchange groups that are not post-quantum serve
-/// peers behind old middleboxes. FIPS mode omits plain X25519, which is not approved.
+/// peers behind old middleboxes. FIPS mode omits plain X25519, which is not FIPS-approved.
 pub fn provider() -> Arc<CryptoProvider> {
     use aws_lc_rs::kx_group::{SECP256R1, X25519, X25519MLKEM768};
     let mut kx_groups = vec![X25519MLKEM768, X25519, SECP256R1];

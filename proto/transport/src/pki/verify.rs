@@ -1,6 +1,6 @@
 //! Verification of the aggregator's certificate. In addition to webpki's validation, the certificate must carry the
-//! aggregator's URI, and during enrolment the root must match the token's fingerprint. [`crate::pki::members`] verifies
-//! client certificates.
+//! aggregator's identity URI, and during enrolment the root certificate must match the CA fingerprint in the enrolment
+//! token. [`crate::pki::members`] verifies client certificates.
 
 use std::sync::Arc;
 
@@ -35,7 +35,8 @@ pub(crate) struct AggregatorVerifier {
 pub(crate) enum Roots {
     /// After enrolment: the CAs in the client's credentials.
     Known(Arc<RootCertStore>),
-    /// During enrolment: the CA with the token's fingerprint, which the server must include in its chain.
+    /// During enrolment: the CA whose fingerprint is in the enrolment token. The server must include that CA's
+    /// certificate in its chain.
     Pinned(Fingerprint),
 }
 

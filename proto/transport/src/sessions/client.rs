@@ -10,7 +10,7 @@ use super::PULSE_HEADER;
 use crate::client::ClientOptions;
 use crate::services::federation_client;
 
-/// Number of missed heartbeats after which the aggregator is considered dead.
+/// Number of consecutive missed heartbeats after which the aggregator is considered dead.
 const MAX_MISSED_PULSES: u32 = 4;
 
 /// The stream of frames that the aggregator sends in a session.

@@ -94,7 +94,7 @@ fn parse_length_prefix(prefix: &[u8]) -> Result<usize, Status> {
     Ok(length)
 }
 
-/// Returns the error for an oversized message, in either direction.
+/// Returns the error for an oversized message, whether incoming or outgoing.
 pub(super) fn too_long(length: usize) -> Status {
     Status::out_of_range(format!(
         "the message has {length} bytes, but the limit is {MAX_MESSAGE_BYTES} bytes"

@@ -1,4 +1,5 @@
-//! Encoding of frames to a node. Short frames are batched, and long ones are sent without copying.
+//! Encoding of the frames that the aggregator sends to a node. Short frames are batched, and long ones are sent without
+//! copying.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

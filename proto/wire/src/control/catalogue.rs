@@ -70,9 +70,9 @@ pub struct CatalogueEntry {
     pub dataset: DatasetName,
     /// The declared, public number of records.
     pub declared_records: u64,
-    /// Ed25519 key of the agency's protocol messages.
+    /// Ed25519 public key that verifies the agency's protocol messages.
     pub signing_key: [u8; 32],
-    /// The dataset card as canonical JSON, with the agency's signature over its hash.
+    /// The dataset card as canonical JSON, with the agency's signature over the card's hash.
     pub card: Option<(Vec<u8>, [u8; 64])>,
     /// Whether the agency's node is known to be disconnected.
     pub away: bool,

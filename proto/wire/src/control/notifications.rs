@@ -9,7 +9,7 @@ use crate::v1;
 pub struct MailChange {
     /// A new address, to which a confirmation code is sent.
     pub address: Option<Text>,
-    /// The code that confirms that address.
+    /// The confirmation code that the user received at the new address.
     pub code: Option<Text>,
     /// Whether the user wants to receive mail.
     pub wants_mail: Option<bool>,

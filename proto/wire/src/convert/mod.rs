@@ -73,8 +73,8 @@ fn pem(field: &'static str, text: String) -> Result<String, WireError> {
     bounded(field, text, found, 1, MAX_PEM_BYTES)
 }
 
-/// Parses the position of an agency's budget ledger, which the protobuf schema calls a book mark. `field` is the field
-/// name for errors.
+/// Parses the entry count of an agency's budget ledger and the salted hash of its last entry. The protobuf schema calls
+/// this pair a book mark. `field` is the field name for errors.
 fn parse_ledger_mark(field: &'static str, ledger: &v1::BookMark) -> Result<LedgerMark, WireError> {
     Ok(LedgerMark { entries: ledger.entries, mark: array(field, &ledger.mark)? })
 }

@@ -59,7 +59,8 @@ impl From<FromNode> for v1::NodeFrame {
                 waiting_jobs: m.waiting_jobs.iter().map(|job| job.to_vec()).collect(),
                 withdrawals: m.withdrawals.into_iter().map(Into::into).collect(),
                 book: m.ledger.map(Into::into),
-                // A training slot count of 1 is sent as 0, the protobuf default, which `parse_hello` reads as 1.
+                // `training_jobs` is the number of training jobs that the node can run at once (its slots). The value 1
+                // is sent as 0, the protobuf default, which `parse_hello` reads as 1.
                 training_jobs: if m.training_jobs > 1 { m.training_jobs } else { 0 },
                 other_jobs: m.other_jobs.into_iter().map(Into::into).collect(),
             }),
@@ -287,8 +288,8 @@ fn parse_job_reply(m: v1::JobReply) -> Result<JobReply, WireError> {
     Ok(JobReply { job: array("job_reply.job_hash", &m.job_hash)?, answer, source })
 }
 
-/// Returns a refusal's detail from its field or, for older nodes, from its text. An unknown detail from newer software
-/// counts as absent, because the refusal code is enough to act on.
+/// Returns a refusal's detail from the `detail` field or, for older nodes, by parsing the refusal's `text`. An unknown
+/// detail from newer software counts as absent, because the refusal code is enough to act on.
 fn refusal_detail(m: &v1::JobRefused) -> Option<RefusalDetail> {
     let parse_known = |value| RefusalDetail::parse("job_reply.refused.detail", value).ok();
     m.detail.and_then(parse_known).or_else(|| released::parse_detail(&m.text))

@@ -100,8 +100,8 @@ codes! {
 
 codes! {
     /// A special case of a [`RefusalCode`]. Older aggregators reject unknown codes, so these cases reuse existing
-    /// codes. Each is sent with a [fixed text](crate::reasons::released::detail_text) and reveals no more than that
-    /// text.
+    /// codes. Each special case is sent with a [fixed text](crate::reasons::released::detail_text) and reveals no more
+    /// than that text.
     RefusalDetail {
         /// The node currently cannot read the dataset, for a reason unrelated to the job. With
         /// [`RefusalCode::SchemaMismatch`] the job goes on without the agency; with [`RefusalCode::NotApproved`] the

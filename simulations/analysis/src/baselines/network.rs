@@ -17,7 +17,7 @@ use tributary_training::{Trainer, TrainerError, evaluate};
 use super::BaselineModels;
 use super::validation::ValidationSplit;
 
-/// Records per step.
+/// Records per optimiser step.
 const BATCH_SIZE: usize = 256;
 /// Maximum passes over the records, unless the network is trained to convergence.
 const MAX_PASSES: u32 = 12;
@@ -240,7 +240,7 @@ fn validation_loss(
     Ok(if records > 0.0 { total / records } else { f64::INFINITY })
 }
 
-/// Computes the feature normalisation from the exact means and variances of all the datasets.
+/// Computes the feature normalisation from the noise-free means and variances of the pooled datasets.
 pub(super) fn exact_normalisation(data: &[&Dataset]) -> Normalisation {
     let mut sums: Vec<f64> = Vec::new();
     for dataset in data {

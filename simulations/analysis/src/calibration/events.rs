@@ -1,4 +1,5 @@
-//! Model-free estimates from censored times to an event: the event rate, and the loss of a constant prediction.
+//! Model-free estimates from censored times to an event: the probability of the event by a given time, and the loss of
+//! a constant prediction.
 //!
 //! A label is the time of the event, or the negated censoring time.
 

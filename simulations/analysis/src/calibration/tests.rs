@@ -94,7 +94,8 @@ fn warning_names_an_underpredicted_rare_class() {
 
 #[test]
 fn censoring_does_not_bias_the_observed_event_rate() {
-    // Event times are uniform over the 10 days. Every second record is censored after 2 days.
+    // A record's risk is its probability of an event within 10 days, at a uniformly distributed time. Follow-up ends
+    // after 2 days for every second record.
     let cells = |record: u32| {
         let (time, censoring_time) =
             (10.0 * draw(record) / risk(record), [2.0, 10.0][record as usize % 2]);

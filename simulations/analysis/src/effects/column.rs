@@ -20,7 +20,7 @@ const MAX_DECIMALS: i32 = 9;
 /// A feature column, with its position in the dataset and in the model's inputs.
 pub(super) struct Column<'a> {
     pub(super) name: String,
-    /// The column's range within a row's model inputs.
+    /// The indices that the column occupies in a row's model inputs.
     pub(super) inputs: Range<usize>,
     /// The column's index in the dataset.
     pub(super) index: usize,

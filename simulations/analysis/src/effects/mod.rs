@@ -1,9 +1,9 @@
 //! Feature importance and feature effects of a tabular model.
 //!
 //! Importance is permutation importance (Breiman 2001, "Random forests", section 10), and an effect is a partial
-//! dependence (Friedman 2001, "Greedy function approximation", section 8.2). Both are computed on a local table, and
-//! describe the model's behaviour, not causal relations in the data. This module uses a trainer and its inputs, and is
-//! independent of rounds and reports.
+//! dependence (Friedman 2001, "Greedy function approximation", section 8.2). Both are computed directly on one table in
+//! this process, and describe the model's behaviour, not causal relations in the data. This module uses a trainer and
+//! its inputs, and is independent of rounds and reports.
 
 mod column;
 mod predictor;
@@ -24,7 +24,8 @@ use tributary_federation::draws::{shuffle, stream};
 /// Maximum number of sampled rows.
 const MAX_ROWS: usize = 2000;
 
-/// Minimum number of rows for a meaningful mean.
+/// Minimum number of rows that must fit within `MAX_MULTIPLICATIONS`. A model that is too large for this is not
+/// analysed, because a mean over fewer rows is unreliable.
 const MIN_ROWS: usize = 100;
 
 /// Limit on the total number of multiplications for all predictions. It corresponds to 2 seconds on one core, at the
@@ -49,7 +50,7 @@ const SEED: u64 = 1;
 pub struct Effects {
     /// Number of sampled rows.
     pub rows: u64,
-    /// Loss on the sampled rows.
+    /// Loss on the sampled rows, with no column shuffled.
     pub loss: f64,
     /// Every column, the most important first.
     pub importance: Vec<Importance>,

@@ -64,7 +64,8 @@ impl Sample {
         loss.unwrap_or(f64::NAN)
     }
 
-    /// Returns the mean prediction for each index in `outputs`, in the label's units.
+    /// Returns the mean prediction for each index in `outputs`: in the label's units for a number or count, and
+    /// otherwise as a probability.
     pub(super) fn means(&self, predictions: &[f32], outputs: &[usize]) -> Vec<f64> {
         let sum = |output: &usize| match &self.scale {
             Some(scale) => {

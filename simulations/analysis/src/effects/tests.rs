@@ -60,7 +60,7 @@ fn linear_effects(label: LabelSpec, text: &str) -> Effects {
     effects.unwrap()
 }
 
-/// Asserts that the dominant column ranks first, and the noise column last with no importance.
+/// Asserts that the dominant column ranks first, and the noise column last with a negligible importance.
 fn assert_order(effects: &Effects) {
     let columns: Vec<&str> = effects.importance.iter().map(|each| each.column.as_str()).collect();
     assert_eq!(columns, ["hour", "city", "noise"], "{effects:?}");
@@ -120,7 +120,7 @@ fn regression_effects_are_in_label_units() {
 }
 
 #[test]
-fn wide_blocks_and_large_models_have_no_feature_effects() {
+fn feature_effects_are_not_measured_for_wide_blocks_or_large_models() {
     let block = |count| {
         let (prefix, min, max) = ("p".to_owned(), 0.0, 255.0);
         let features = vec![FeatureSpec::Block { prefix, count, min, max }];

@@ -3,7 +3,7 @@
 //! The extra rows are called *planted*. They include ordinary and malformed ones, as an agency's file may. This module
 //! is independent of jobs.
 
-/// Number of rows. Each person has four consecutive rows in the table without planted rows.
+/// Number of rows in the table without planted rows. Each person has four consecutive rows in that table.
 const ROWS: usize = 240;
 
 /// Index of a row in the middle of the table whose `x` is missing.

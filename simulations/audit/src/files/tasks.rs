@@ -102,7 +102,7 @@ pub enum ReleaseInputs {
     Round {
         /// The job.
         job: Box<Job>,
-        /// The state before the round.
+        /// The job's model state before the round.
         state: Box<ModelState>,
     },
 }
@@ -121,7 +121,7 @@ impl Task {
         Ok(Self { name, protects_persons, operation, work, noise, release })
     }
 
-    /// The release that the plan describes.
+    /// Returns the parameters of the privacy mechanism, as planned in `operation`.
     #[must_use]
     pub fn release(&self) -> &Release {
         &self.release

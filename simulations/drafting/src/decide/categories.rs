@@ -70,8 +70,8 @@ pub(crate) fn feature(column: &Column, threshold: Threshold) -> Option<FeatureSp
     (!values.is_empty()).then(|| FeatureSpec::Category { column: column.name.clone(), values })
 }
 
-/// Shortens the longest lists until the job fits its limits, sorts the values, and reports the values that are not
-/// listed.
+/// Shortens the longest lists until the job fits its limits, sorts each list lexicographically, and reports for each
+/// column how many rows have an unlisted value.
 pub(crate) fn finish(
     features: &mut [(&Column, FeatureSpec)],
     threshold: Threshold,

@@ -19,7 +19,7 @@ use crate::profile::columns::{Column, Value};
 /// Maximum number of classes unless the user passes `--kind classes`.
 pub(crate) const MAX_AUTOMATIC_CLASSES: usize = 100;
 
-/// The values that make up one class. The first one names it.
+/// The values that make up one class. The text of the first value is the class's name.
 type Class<'a> = Vec<&'a Value>;
 
 /// The classes of `column`, and the class of each sampled row.
@@ -213,7 +213,8 @@ fn one_against_rest(
     plan: &mut Plan<'_>,
 ) -> (Target, Outcomes) {
     let (name, text) = (&column.name, &positive[0].text);
-    // If every value of the column is positive, the rows with an empty cell form the other class.
+    // If every non-empty value of the column belongs to the positive class, the rows with an empty cell form the other
+    // class.
     let includes_empty = column.values().count() == positive.len();
     let rest =
         if text.eq_ignore_ascii_case(rest) { format!("not {rest}") } else { rest.to_owned() };

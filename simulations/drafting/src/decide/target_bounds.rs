@@ -1,8 +1,8 @@
 //! Narrows the bounds of a heavy-tailed numeric target for a differentially private job.
 //!
-//! The first round estimates the target's mean and standard deviation with noise that is proportional to its bounds,
-//! and later rounds standardise the target with these estimates. If a few extreme rows make the bounds many standard
-//! deviations wide, noise dominates the estimate and the model is worse than a constant. Clamping those rows
+//! The first round estimates the target's mean and standard deviation with noise that is proportional to the width of
+//! its bounds, and later rounds standardise the target with these estimates. If a few extreme rows make the bounds many
+//! standard deviations wide, noise dominates the estimate and the model is worse than a constant. Clamping those rows
 //! (winsorising) costs a small bias instead.
 
 use crate::detect::sentinels::Measurements;
@@ -25,7 +25,7 @@ const MAX_CLAMPED_SHARE: f64 = 0.02;
 const MAX_MEAN_SHIFT: f64 = 0.1;
 
 /// Returns the narrowed lower and upper bounds and the fraction of rows outside them, or `None` if narrowing is
-/// unnecessary or too biased.
+/// unnecessary or would exceed `MAX_CLAMPED_SHARE` or `MAX_MEAN_SHIFT`.
 pub(crate) fn narrow_bounds(
     numbers: &Measurements,
     rows: u64,

@@ -1,4 +1,4 @@
-//! Detects numbers that are codes, such as ZIP codes or department numbers, whose order and size mean nothing.
+//! Detects numbers that are codes, such as ZIP codes or department numbers, whose order and magnitude mean nothing.
 
 use tributary_value::matching::is_numeric_code;
 
@@ -10,7 +10,8 @@ use crate::profile::columns::Column;
 /// value by thresholds, so reading codes as numbers loses little.
 const MIN_VALUES: usize = 12;
 
-/// Minimum z-score of the differences between the mean targets of adjacent values.
+/// Minimum z-score of the mean squared difference between the mean targets of adjacent values, for a column to count as
+/// codes.
 const MIN_Z_SCORE: f64 = 5.0;
 
 /// For codes, a few contiguous ranges explain at most this fraction of the target variance that the individual values
@@ -141,8 +142,8 @@ fn ranges(groups: &[(f64, f64)], rows: f64) -> Vec<(f64, f64)> {
     ranges
 }
 
-/// Whether a numeric target may hold codes such as 401.9 or 5812: a few irregularly spaced values, nearly all of them
-/// common.
+/// Whether a numeric target may hold codes such as 401.9 or 5812: a few irregularly spaced values, of which at least 90
+/// % occur in three or more rows.
 ///
 /// By contrast, measurements take most of the values that their decimal places allow within their range, have rare
 /// values in their tails, or are round numbers.

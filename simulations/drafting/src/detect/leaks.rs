@@ -10,7 +10,7 @@ const EXPLAINED_SHARE: f64 = 0.98;
 /// Minimum number of rows in a class, or outside the majority class, for evidence of leakage.
 const MIN_ROWS: usize = 10;
 
-/// A column with at least this many distinct values may identify persons.
+/// A column with at least this many distinct values is possibly a person identifier.
 pub(crate) const MANY_VALUES: usize = 30;
 
 /// If every gap between the values of adjacent classes exceeds this fraction of a column's range, the classes count as

@@ -16,8 +16,8 @@ use tributary_value::matching::canonical_key;
 use super::missing_markers::is_real_value;
 use super::numbers::Numbers;
 
-/// Maximum total number of sampled cells across all columns. The same limit applies to the distinct values that are
-/// counted.
+/// Maximum total number of sampled cells across all columns. A separate limit of the same size applies to the distinct
+/// values that are counted across all columns.
 const CELL_BUDGET: usize = 4_000_000;
 
 /// Minimum and maximum sample size in rows, whatever the width of the table.
@@ -60,7 +60,7 @@ pub(crate) struct Value {
     pub rows: u64,
     /// Distinct persons, up to [`MAX_COUNTED_PERSONS`]. Equal to `rows` if the table has no person column.
     pub persons: u64,
-    /// The value's index in its column, which sampled cells refer to.
+    /// The value's index among its column's distinct values. Sampled cells refer to the value by this index.
     pub code: u32,
     person_hashes: Vec<u64>,
 }
@@ -83,8 +83,8 @@ pub(crate) struct Column {
     /// Number of non-numeric cells, including `yes` and `no`.
     pub texts: u64,
     /// False if there were too many distinct values. Values first seen before the limit was reached then have exact
-    /// counts, and the other values are not recorded. A column with non-integers is the exception: the counts of all
-    /// its numeric values stop at the limit.
+    /// counts, and the other values are not recorded. A column with non-integers is the exception: once it reaches its
+    /// limit on distinct values, the counts of all its numeric values stop growing.
     pub has_all_values: bool,
     /// Cells of the same randomly chosen rows in every column.
     pub sample: Vec<SampledCell>,

@@ -72,7 +72,7 @@ fn bounds_cover_the_full_range_unless_most_rows_would_share_a_few_bins() {
 }
 
 #[test]
-fn a_tail_that_drives_a_numeric_target_is_not_clamped() {
+fn heavy_tail_of_a_feature_is_not_clamped_if_it_predicts_a_numeric_target() {
     let mut largest: f64 = 0.0;
     let text = table("x,y", 4000, |_, random| {
         let x = random.normal() * (1.5 * random.normal()).exp();
@@ -152,8 +152,8 @@ fn unordered_numeric_codes_are_read_as_a_category() {
     assert_eq!((drafted.values("department").len(), drafted.values("zip").len()), (200, 31));
     assert_eq!(drafted.scale("age").1, 89.0);
     // Each customer has several rows with the same balance and the same outcome, so the balance predicts the outcome as
-    // a numeric category code would. The balance must still be read as a number, because neighbouring values occur
-    // about equally often, as is typical of a measurement.
+    // a numeric category code would. The balance must still be read as a number, because numerically adjacent balances
+    // occur about equally often, as is typical of a measurement.
     let mut customer = (0.0, 0);
     let balances = table("balance,z,y", 9000, |row, random| {
         if row % 3 == 0 {

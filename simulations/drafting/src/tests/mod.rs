@@ -1,4 +1,4 @@
-//! Tests how each column of realistic tables is drafted.
+//! Tests how the job that `simulate new` drafts from a realistic table uses each column.
 
 mod features;
 mod fixture;
@@ -256,7 +256,7 @@ fn category_values_keep_their_original_spelling() {
     assert_eq!(job.data.features[..4], expected);
     let LabelValues::Binary { positive, negative } = &job.data.label.values else { panic!() };
     assert_eq!((positive.as_str(), negative.as_deref()), ("ja", Some("nein")));
-    // Among these labels `NA` means missing, so its rows are excluded from training.
+    // In the target column `died`, `NA` means missing, so the rows with that value are excluded from training.
     assert!(text.contains("rows = \"not missing(`died`) and not in(`died`, 'NA')\""), "{text}");
     assert_loads(&dir, &job);
     let (job, ..) =

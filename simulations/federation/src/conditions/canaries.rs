@@ -49,7 +49,7 @@ fn default_repeats() -> Vec<usize> {
     vec![1, 10]
 }
 
-/// The exposure of the canaries with one repetition count.
+/// The exposure of a group of canaries that share the same repetition count.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Exposure {
     /// Occurrences of each canary in one agency's texts.
@@ -142,7 +142,7 @@ impl Canaries {
     /// Measures the canaries' exposure from the parameters before and after training.
     ///
     /// # Errors
-    /// If the table is missing, or a secret exceeds the model's context length.
+    /// If the table of secrets that [`Self::plant`] writes is missing, or a secret exceeds the model's context length.
     pub fn measure(
         &self,
         trainer: &mut dyn Trainer,

@@ -87,8 +87,8 @@ impl Conditions {
         is_attacked
     }
 
-    /// Returns the index of an agency's group in a training round, or 0 if the defence uses no groups. The groups
-    /// differ in size by at most one, and are redrawn in each round.
+    /// Returns the index of the group of agencies to which the defence assigns `agency` in a training round, or 0 if
+    /// the defence uses no groups. The groups differ in size by at most one, and are redrawn in each round.
     #[must_use]
     pub fn group(&self, cohort: &[usize], agency: usize, round: u32, seed: u64) -> usize {
         let groups = self.groups();
@@ -107,7 +107,8 @@ impl Conditions {
         self.defence.as_ref().map_or(1, Defence::groups)
     }
 
-    /// Combines the groups' sums into one vector, scaled like a sum over all agencies. `members` holds the group sizes.
+    /// Combines the groups' sums into one vector, scaled like a sum over the agencies of all groups. `members` holds
+    /// the number of agencies in each group.
     #[must_use]
     pub fn combine(&self, mut sums: Vec<Vec<i64>>, members: &[usize]) -> Vec<i64> {
         match &self.defence {
@@ -116,9 +117,9 @@ impl Conditions {
         }
     }
 
-    /// Validates the conditions against a job, and rescales its learning rates so that the server's step uses the mean
-    /// over the cohort. Call this only once per job, as `Scenario::parse` does, because every call rescales the rates
-    /// again.
+    /// Validates the conditions against a job, and rescales its learning rates so that the aggregator's model update
+    /// uses the mean over the cohort. Call this only once per job, as `Scenario::parse` does, because every call
+    /// rescales the rates again.
     ///
     /// # Errors
     /// If a setting is invalid. The message names the field and its requirement.

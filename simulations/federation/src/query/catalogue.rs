@@ -37,7 +37,7 @@ pub struct LocalTable {
 }
 
 /// Lists every table of every agency, with its row count and the names of its columns. The second list has an error
-/// message for each file that cannot be read.
+/// message for each table name that is skipped because one of its files cannot be read.
 ///
 /// # Errors
 /// If the folder cannot be read, or has no tables.
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn pooling_aligns_columns_and_formats_and_replaces_no_file() {
+    fn pooling_unifies_column_order_and_number_formats_and_overwrites_no_file() {
         let (root, settings) = (folder(), FileSettings::default());
         let out = root.path().join("pooled.csv");
         let pooled = pool(root.path(), "visits", &settings, &out).unwrap();

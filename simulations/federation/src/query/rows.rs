@@ -17,7 +17,7 @@ pub(super) struct StrictTable<'a> {
     /// Whether the mapping (the per-column conversion rules) may give a cell a numeric value that differs from its
     /// text.
     has_number_overrides: bool,
-    /// Whether the last column identifies the person to whom a row belongs.
+    /// Whether the last selected column identifies the person to whom a row belongs.
     has_person_column: bool,
     columns: Vec<String>,
     /// Line of the first row without a valid person identifier.

@@ -62,7 +62,8 @@ fn asks_for_date(ambiguity: &Ambiguity) -> bool {
     matches!(ambiguity.setting, Setting::Date | Setting::FirstYear) && ambiguity.asks_for_setting
 }
 
-/// Returns the label by which remarks name a column. A column's remarks are found by searching for this label.
+/// Returns the phrase by which `AgencyTable::remarks` name a column. A column's remarks are found by searching for this
+/// phrase.
 pub(super) fn column_label(name: &str) -> String {
     format!("column {name:?}")
 }
@@ -82,7 +83,7 @@ pub(super) struct AgencyTable {
     pub(super) remarks: Vec<String>,
 }
 
-/// An agency's query sums, with its skipped rows.
+/// An agency's query sums, and the numbers of rows that were left out of them.
 pub(super) struct AgencyCounts {
     pub(super) sums: QuerySums,
     /// Number of rows without a valid person identifier, and the line of the first.
@@ -320,7 +321,7 @@ impl AgencyTable {
         self.scan(spec, |table| query::read_analysis_table(table, spec, rng))
     }
 
-    /// Reads the whole table with `read`, and finds the line numbers of skipped rows.
+    /// Reads the whole table with `read`, and finds the line number of the first skipped row of each kind.
     fn scan<T>(
         &self,
         spec: &QuerySpec,
@@ -375,7 +376,8 @@ impl AgencyTable {
     }
 }
 
-/// Removes the boolean format from columns whose values are `t` and `f`, because queries use these values literally.
+/// Removes the boolean format from columns whose values are `t` and `f`, because queries treat these values as the
+/// texts `t` and `f`.
 fn without_boolean_formats(mut findings: Findings) -> Findings {
     findings.column_formats.retain(|_, column_format| {
         column_format.truth = false;

@@ -1,6 +1,6 @@
 //! A virtual node's durable storage, which is the only state that survives a crash.
 //!
-//! It mirrors a node's database in memory.
+//! It is an in-memory substitute for a real node's database.
 
 use tributary_engine::engine::{Secret, StateChange, StoredJob};
 use tributary_ledger::Entry;
@@ -113,7 +113,7 @@ impl Disk {
         self.job.as_ref().map(Job::stored)
     }
 
-    /// Returns the stored job from which this agency's model is built, even after the job has ended.
+    /// Returns the stored job from which this agency's personalised model is built, even after the job has ended.
     pub fn model(&self) -> Option<StoredJob> {
         self.finished_job.as_ref().or(self.job.as_ref()).map(Job::stored)
     }

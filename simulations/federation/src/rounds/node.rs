@@ -131,7 +131,7 @@ impl VirtualNode {
         Ok(hello)
     }
 
-    /// Simulates a crash, which discards memory and unread frames.
+    /// Simulates a crash, which discards the engine's in-memory state and the unread frames.
     pub fn kill(&mut self) {
         self.engine = None;
         self.inbox.clear();

@@ -33,7 +33,7 @@ const LOG_TARGET: &str = "tributary_simulations::federation::protocol";
 const TIMEOUTS: Timeouts =
     Timeouts { gather: 60_000, step: 60_000, train: 600_000, rejoin: 600_000 };
 
-/// Virtual milliseconds between two idle ticks.
+/// Virtual milliseconds by which the clock advances when no node has frames to process.
 const IDLE_MILLIS: u64 = 1_000;
 
 /// Runs the whole job. `on_status` receives progress messages until the first round ends.
@@ -184,7 +184,7 @@ impl Federation {
             return Ok(false);
         }
         let sent = match self.coordinator.progress().phase {
-            // Later rounds report progress through their log entries.
+            // After the first round, progress is reported by passing each round's job log entry to `on_round`.
             _ if !self.round_millis.is_empty() => self.process_node_frames(&mut |_| {}),
             JobPhase::Offering => self.process_node_frames(&mut progress_reporter(
                 "agencies are checking the job",

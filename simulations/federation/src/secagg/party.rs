@@ -1,6 +1,6 @@
 //! One node's protocol state machines, from key agreement to the last certified result, driven only by the aggregator's
-//! messages. This module has no connection or clock, and the caller supplies the vectors. Nothing is stored, because a
-//! trial (a round that is run only to measure its cost) has no privacy budget to charge.
+//! messages. This module has no connection or clock, and the caller supplies the vectors. Nothing is written to disk,
+//! because a trial (a round that is run only to measure its time and traffic) has no privacy budget to charge.
 
 use tributary_dp::SecretRng;
 use tributary_secagg::{
@@ -73,7 +73,7 @@ pub struct Party<V> {
 pub struct RoundContext {
     /// Number of the round.
     pub round: u32,
-    /// Hash of the state.
+    /// Placeholder for the hash of the model state at the start of the round.
     pub state: Digest,
     /// Digest of the previous round's certificate.
     pub previous: Digest,

@@ -14,8 +14,8 @@ use crate::tables::data::{DataDir, Tables};
 use crate::tables::text_table::TextTable;
 use crate::tables::user_tables::TableFile;
 
-/// A warning is given if at least this fraction of an agency's cells is missing in a target column, or is in none of
-/// the job's categories in a categorical column.
+/// A warning is given if at least this fraction of one column's cells at an agency is missing (for a column that the
+/// model predicts) or is in none of the job's categories (for a categorical column).
 const WARNING_SHARE: f64 = 0.05;
 
 /// Fraction of a column's cells that must be out of bounds to cause a warning. It is low because even a few such cells
@@ -97,8 +97,8 @@ impl Tables {
         }
     }
 
-    /// Warns about classes that no record has. A long class list may have unused entries, so this fails only if all
-    /// records have the same class. A class that only some agencies lack is not reported.
+    /// Warns about classes that no training record has. A long class list may have unused entries, so this fails only
+    /// if all records have the same class. A class that only some agencies lack is not reported.
     fn absent_classes(
         &self,
         spec: &DataSpec,
@@ -225,7 +225,8 @@ impl Tables {
         warnings
     }
 
-    /// Returns the error for a column with none of the job's values, quoting the values found.
+    /// Returns the error for a column that lacks the classes or categories that the job lists, quoting the values found
+    /// in the training tables.
     fn no_match_error(&self, data: &DataDir, column: &str, problem: &str) -> SimulationError {
         match self.distinct_values(data, column) {
             Ok(cells) => {
@@ -238,7 +239,8 @@ impl Tables {
         }
     }
 
-    /// Returns the first distinct values of a column.
+    /// Returns up to `MAX_EXAMPLES` distinct non-empty values of a column, the first that occur in the agencies'
+    /// training tables.
     fn distinct_values(
         &self,
         data: &DataDir,

@@ -19,8 +19,8 @@ pub const ASSETS: &str = "assets";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataDir {
     root: PathBuf,
-    /// The column that identifies a person. Partitioning kept each person's rows together, even if the job does not use
-    /// this column.
+    /// The column that identifies a person. Partitioning put all of a person's rows into the same table, even if the
+    /// job does not use this column.
     person_column: Option<String>,
     /// The folder of public files, if it is not `assets` beside the tables.
     assets: Option<PathBuf>,

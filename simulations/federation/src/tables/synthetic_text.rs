@@ -1,7 +1,7 @@
 //! A small synthetic corpus, so that a language model can be trained without downloads.
 //!
-//! The output is the same folder of CSV files as for real text, with the columns `speaker` and `text`. All agencies
-//! share one grammar, and each favours its own vocabulary. This module is independent of jobs.
+//! The output is a folder of CSV files in the same layout as for real text, with the columns `speaker` and `text`. All
+//! agencies share one grammar, and each favours its own vocabulary. This module is independent of jobs.
 
 use std::fmt::Write as _;
 
@@ -45,8 +45,8 @@ pub struct SyntheticText {
     pub texts: PerAgency,
     /// Number of speakers per agency. Each text is assigned to a random speaker.
     pub speakers: u32,
-    /// Total number of held-out texts, drawn from all agencies in equal parts. It is rounded up to a multiple of the
-    /// number of agencies.
+    /// Total number of texts in `test.csv`, drawn from all agencies in equal parts. It is rounded up to a multiple of
+    /// the number of agencies.
     pub test_texts: u32,
     /// Seed of the generator. The same seed gives the same files.
     pub seed: u64,

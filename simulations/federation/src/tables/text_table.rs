@@ -26,8 +26,8 @@ pub struct TextTable<'a> {
 }
 
 impl<'a> TextTable<'a> {
-    /// Opens a file with all of its own and derived columns. Formatted numbers become plain numbers in the columns for
-    /// which the file's mapping gives a number format.
+    /// Opens a file and selects all columns: those in the file, and those that the mapping derives. Formatted numbers
+    /// become plain numbers in the columns for which the file's mapping gives a number format.
     pub fn open(file: &'a TableFile) -> Result<Self, SimulationError> {
         let mut table = file.open().map_err(|e| file.explain_error(&e))?;
         let names = match table.names() {

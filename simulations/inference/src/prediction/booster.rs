@@ -30,9 +30,9 @@ pub(super) fn write(
     write_file(target, &file.map_err(|error| SimulationError::results(source, error.to_string()))?)
 }
 
-/// Returns XGBoost's feature names, and its inputs row by row. A number keeps its original unit, and its column's
-/// offset, if any, is subtracted. A category becomes the index of its value in the job's list. `numbers` are the
-/// unscaled cells of `data`.
+/// Returns XGBoost's feature names, and its inputs row by row. A number keeps its original unit, but its column may
+/// have a constant that is subtracted to preserve precision in f32. A category becomes the index of its value among the
+/// values that the job lists for the column. `numbers` are the unscaled cells of `data`.
 pub(super) fn inputs(spec: &DataSpec, data: &Dataset, numbers: &[f64]) -> (Vec<String>, Vec<f32>) {
     let (columns, cells) = (Column::all(spec, Inputs::Encoded), data.columns());
     let mut values = Vec::with_capacity(numbers.len());

@@ -37,9 +37,9 @@ pub(super) struct TableObservations {
     pub(super) empty: Option<(usize, u64)>,
     /// Ascending indices of the rows without text, which a text model cannot read. The dataset omits these rows.
     pub(super) without_text: Vec<usize>,
-    /// The exposure of each row, 1 where its cell is empty. Empty if the table has no such column.
+    /// The exposure of each row, 1 where its cell is empty. The vector is empty if the table has no exposure column.
     pub(super) exposures: Vec<f64>,
-    /// Number of rows that have an exposure.
+    /// Number of rows whose exposure is read from the table instead of defaulting to 1.
     pub(super) given_exposures: usize,
     /// The first line whose exposure is negative or not a number.
     pub(super) bad_exposure: Option<u64>,
@@ -83,7 +83,7 @@ impl<'a> LabelledTable<'a> {
         self.observations
     }
 
-    /// Records the current row. Returns whether the model can read it.
+    /// Adds the current row to the observations. Returns whether the model can read the row.
     fn record(&mut self) -> bool {
         let (observed, row) = (&mut self.observations, &self.row);
         let width = observed.ranges.len();

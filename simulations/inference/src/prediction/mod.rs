@@ -138,7 +138,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
         let specs = (&model.model, &model.data);
         let mut trainer = trainers::make(trainer, specs, &assets)?;
         let mut values = predict(trainer.as_mut(), &parameters, &data, &rows, norm)?;
-        // Convert numbers and counts from the training scale to the label's units.
+        // Convert predicted numbers and counts from the training scale to the label's units.
         if let Some(scale) = LabelScale::from_data(&model.data, norm) {
             let answers = to_label_units(&scale, &values, Some(&observed.exposures));
             values = answers.into_iter().map(|value| value as f32).collect();
@@ -153,7 +153,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
     Ok(warnings)
 }
 
-/// Refuses to write to a file that is one of the inputs.
+/// Refuses to write to one of the command's input files, which are the table and the model file.
 fn check_not_input(
     out: &Path,
     option: &str,

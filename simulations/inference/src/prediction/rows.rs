@@ -14,7 +14,7 @@ use super::labelled::{
     LABEL, LabelledTable, PLACEHOLDER_LABEL, RetainedColumns, TableObservations,
 };
 
-/// The parsed dataset, with the observations made while reading it.
+/// The parsed dataset, with the facts noted while reading it, such as the row count and the columns' ranges.
 pub(super) struct Rows {
     pub(super) data: Dataset,
     pub(super) observations: TableObservations,
@@ -52,7 +52,7 @@ pub(super) fn load_any(
     found
 }
 
-/// Reads a table in the same way as a run's test table, but keeps every row.
+/// Reads a table in the same way as a run's test table, but also keeps rows that are empty or have no label.
 fn load(
     (path, retained_columns): (&Path, RetainedColumns<'_>),
     format: &TableFormat,

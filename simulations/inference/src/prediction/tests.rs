@@ -32,7 +32,8 @@ fn example_model() -> ModelDescription {
 }
 
 /// Writes `table` to the file `name` and predicts its rows. Returns the contents of the output file `out`, and the
-/// warnings. With `inputs` (the option `--inputs`), the file holds the encoded model inputs instead of predictions.
+/// warnings. With `inputs` (the option `--inputs`), the output file holds the encoded model inputs instead of
+/// predictions.
 fn predict_table(
     model: &ModelDescription,
     (name, table): (&str, &str),
@@ -228,7 +229,7 @@ fn table_format_defaults_to_that_of_the_run() {
     let preprocessed = "age,town,p0,p1\n31,Köln,0,4\n-99,Bern,1,2\n".as_bytes();
     assert_eq!(inputs("rows.csv", preprocessed, ""), expected);
     assert_ne!(inputs("rows.csv", preprocessed, "missing = [\"unknown\"]"), expected);
-    // Tables that the run itself wrote are not converted again.
+    // The run's format settings, here a scale factor, are not applied again to tables that the run itself wrote.
     set_run_format("columns.age.scale = 2.0");
     assert_eq!(inputs("data/test.csv", reference, ""), expected);
     let halved = "age,town,p0,p1\n15.5,Köln,0,4\n,Bern,1,2\n".as_bytes();
@@ -323,7 +324,7 @@ fn predictions_and_warnings(
     (read(written).1, warnings)
 }
 
-/// A model of the one column `age`.
+/// A model whose only feature is the column `age`.
 fn age_model(label: LabelSpec) -> ModelDescription {
     let data = DataSpec::new(label, example_model().data.features[..1].to_vec());
     let normalisation = Normalisation::identity(data.numeric_count());
@@ -336,7 +337,7 @@ fn age_model(label: LabelSpec) -> ModelDescription {
 }
 
 #[test]
-fn empty_rows_are_predicted_in_their_place() {
+fn empty_rows_get_predictions_and_keep_their_row_positions() {
     let model = age_model(LabelSpec::binary("ill", "1", "0"));
     let (expected, _) =
         predictions_and_warnings(&model, "a.csv", "n,age\n1,\n2,25\n3,\n4,85\n5,\n");
@@ -381,7 +382,7 @@ fn absent_out_of_range_and_unknown_inputs_cause_warnings() {
 }
 
 #[test]
-fn every_row_gets_a_count_whatever_its_exposure() {
+fn count_is_predicted_even_for_a_zero_or_missing_exposure() {
     let model =
         age_model(LabelSpec { exposure: Some("days".into()), ..LabelSpec::count("n", 1e6) });
     let (found, warnings) =

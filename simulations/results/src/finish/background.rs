@@ -25,7 +25,8 @@ pub struct BackgroundEvaluator {
     last_round: Option<u32>,
     /// The queue of states to evaluate, each as its number of completed rounds, parameters and normalisation.
     states: SyncSender<(u32, Vec<f32>, Normalisation)>,
-    /// The round under evaluation, with the completed and total record counts.
+    /// The round under evaluation, with the number of test records evaluated so far and the total number of test
+    /// records.
     progress: Receiver<(u32, usize, usize)>,
     thread: JoinHandle<(Dataset, Option<ModelEvaluator>)>,
 }
@@ -73,7 +74,8 @@ impl BackgroundEvaluator {
         })
     }
 
-    /// Submits a state of the run. Repeated states are ignored.
+    /// Queues a model state for evaluation if its round is a point of the learning curve. A state of the same round as
+    /// the previous one is ignored.
     pub fn submit(&mut self, plan: &Plan, state: &ModelState) {
         // Discard the queued progress messages, because evaluation progress is shown only after training ends.
         self.progress.try_iter().for_each(drop);

@@ -1,4 +1,4 @@
-//! Selects the states of a run that are evaluated for its learning curve.
+//! Selects the model states of a run that are evaluated for its learning curve.
 
 use tributary_job::Plan;
 use tributary_job::family::Encoder;

@@ -55,7 +55,7 @@ impl ModelEvaluator {
     }
 
     /// Evaluates a model on the test table, which must be the same in every call. `on_progress` receives the number of
-    /// evaluated records.
+    /// records evaluated so far.
     pub(super) fn measure(
         &mut self,
         test: &Dataset,

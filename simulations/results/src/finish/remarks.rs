@@ -58,14 +58,15 @@ fn calibration_advice(spec: &JobSpec, calibration_result: &Calibration) -> Optio
     let is_classifier =
         matches!(calibration_result.kind, PredictionKind::Binary | PredictionKind::Classes);
     if is_classifier && !spec.data.label.weights().is_empty() {
-        let advice = "Class weights shift probabilities: remove data.label.class_weights if you need them calibrated";
+        let advice = "Class weights shift probabilities: remove data.label.class_weights if you need calibrated probabilities";
         return Some(advice.to_owned());
     }
     // Recommend a tenth as many calibration rounds as training rounds, but between 3 and 12.
     let rounds = (spec.training.rounds / 10).clamp(3, 12);
     let mut recalibrated = spec.clone();
     recalibrated.training.calibration_rounds = rounds;
-    // Only some jobs can be recalibrated (they must be private, for example), so validate the changed job.
+    // Only some jobs can be recalibrated (they must use differential privacy, for example), so validate the changed
+    // job.
     let would_help = calibration_result.is_miscalibrated()
         && spec.training.calibration_rounds == 0
         && recalibrated.validate_simulated().is_ok();
@@ -105,7 +106,7 @@ fn still_learning(
 }
 
 /// Recommends the defaults if the job has fewer rounds or a smaller product `rounds * learning_rate` than they specify.
-/// Otherwise recommends a higher learning rate, which costs no time, or more rounds.
+/// Otherwise recommends a higher learning rate, which adds no training time, or more rounds.
 fn training_advice(training: &TrainingSpec, defaults: Option<&TrainingSpec>) -> String {
     let TrainingSpec { rounds, learning_rate, .. } = *training;
     match defaults {

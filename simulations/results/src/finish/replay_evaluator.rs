@@ -1,4 +1,5 @@
-//! Evaluates a replay's states on the test table: the learning curve, the released model, and its feature effects.
+//! Evaluates the model states that are recomputed from a run's evidence, on the test table: the learning curve, the
+//! released model, and its feature effects.
 
 use tributary_analysis::effects::{self, Effects};
 use tributary_analysis::{calibration, personal};
@@ -42,7 +43,8 @@ impl<'a> ReplayEvaluator<'a> {
         }
     }
 
-    /// Evaluates the state if it is a point of the curve. `on_progress` receives the number of evaluated records.
+    /// Evaluates the state if its round is scheduled as a point of the learning curve. `on_progress` receives the
+    /// number of evaluated records.
     pub(super) fn visit(
         &mut self,
         plan: &Plan,
@@ -101,8 +103,8 @@ impl<'a> ReplayEvaluator<'a> {
         Ok(mean)
     }
 
-    /// Returns the fraction of the records with the backdoor's trigger that are predicted as the backdoor's target,
-    /// averaged over personalised models if there are any.
+    /// Returns the fraction of the records with the backdoor's trigger that are predicted as the backdoor's target
+    /// class, averaged over personalised models if there are any.
     pub(super) fn backdoor_success(
         &mut self,
         run: &RunDir,

@@ -214,7 +214,7 @@ fn losses(
     })
 }
 
-/// Computes a metric for the federated model and all baselines.
+/// Computes a metric for the federated model, the best pooled baseline and each agency's best baseline.
 fn metric_for_all(
     final_evaluation: &Evaluation,
     best_baselines: BestBaselines<'_>,
@@ -236,7 +236,7 @@ fn metric_for_baselines(
     Ok((pooled.as_ref().map_or(Ok(None), metric)?, by_agency))
 }
 
-/// Returns the survivor count and uploaded bytes of each training round.
+/// Returns the survivor count of each training round, and the bytes that all agencies together uploaded in that round.
 fn training_rounds(replayed: &Replay) -> impl Iterator<Item = (usize, u64)> {
     let plan = replayed.job.plan();
     let rounds = replayed.job_log.rounds.iter().map(|r| &r.entry);

@@ -69,7 +69,7 @@ pub fn comparison(summary: &Summary, pooled: f64) -> Chart {
     Chart { marks, origin, ..Chart::new(format!("test {} ({scale})", summary.metric_name()), "") }
 }
 
-/// Charts the duration of each phase, in chronological order.
+/// Charts the duration of each phase of the run, such as set-up and training, in chronological order.
 pub fn time(summary: &Summary) -> Chart {
     const ORDER: [&str; 6] = ["setup", "build", "data", "enrol", "train", "finish"];
     let phases = summary.seconds.iter().filter(|(name, _)| *name != "total");

@@ -136,7 +136,7 @@ pub fn result(summary: &Summary) -> String {
 }
 
 /// Formats an agency's gain from joining the federation. `alone` is the primary metric of the model trained on that
-/// agency's data only. A negative gain is shown as unknown if training had not converged.
+/// agency's data only. A negative gain is shown as unknown unless federated training is known to have converged.
 pub fn format_gain(summary: &Summary, alone: f64) -> String {
     match summary.gain(summary.quality(), alone) {
         gain if gain >= 0.0 || convergence_caveat(summary).is_none() => format!("{gain:+.3}"),
@@ -144,7 +144,7 @@ pub fn format_gain(summary: &Summary, alone: f64) -> String {
     }
 }
 
-/// Returns whether the federated model outperforms every single-agency baseline.
+/// Returns whether the federated model outperforms every single-agency baseline on the primary metric.
 pub fn beats_every_silo(summary: &Summary) -> bool {
     summary.best_silo().is_some_and(|(_, silo)| summary.gain(summary.quality(), silo) > 0.0)
 }

@@ -1,4 +1,4 @@
-//! Tests that the report has every section, reflects the figures, and escapes its inputs.
+//! Tests that the report has every section, shows the summary's numbers, and escapes its inputs.
 
 use std::collections::BTreeMap;
 
@@ -230,7 +230,7 @@ fn the_page_names_what_was_simulated() {
 }
 
 #[test]
-fn the_page_is_self_contained_and_safe() {
+fn page_is_self_contained_escaped_and_well_formed() {
     let page = page(&example(), &example_job_log());
     assert!(page.contains("Tell &lt;good&gt; from &quot;bad&quot;"));
     for forbidden in ["<script", "http://", "https://", "url(", "<link", "@import", "NaN", "<good>"]
@@ -319,7 +319,7 @@ fn partial_participation_is_described_without_false_claims() {
 }
 
 #[test]
-fn without_comparisons_there_are_no_empty_columns() {
+fn gain_column_is_omitted_without_baseline_models() {
     let gain_heading = "gain from federation";
     assert!(page(&example(), &example_job_log()).contains(gain_heading));
     let uncompared = Summary {

@@ -1,6 +1,7 @@
 //! Recognises the files of early 0.1.0 builds, which kept no list of written files.
 //!
-//! The next run deletes the files found here, so their origin must be unambiguous.
+//! The next simulation in the same folder deletes the files that this module finds, so a file may be listed only if the
+//! simulator certainly wrote it.
 
 use std::fs::{self, File};
 use std::io::Read as _;

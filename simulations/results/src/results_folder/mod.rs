@@ -1,8 +1,8 @@
 //! The results folder of a run, which the run locks for its duration.
 //!
 //! Files are written to a staging folder and moved into place when complete. An earlier run's files are removed once
-//! the next run's tables are staged. The user's own files are never deleted, and only [`RunFolder::replace`] overwrites
-//! them.
+//! the next run's tables are staged. The user's own files (those that Tributary did not write, or that were modified
+//! afterwards) are never deleted, and only [`RunFolder::replace`] overwrites them.
 
 mod legacy;
 mod written_files;
@@ -55,7 +55,7 @@ impl RunFolder {
             let problem = "another run is writing into this folder: wait for it to end, or name another --out";
             return Err(SimulationError::results(root, problem));
         }
-        // If the list is empty, the folder may contain results of an early version that kept no list.
+        // If the list is empty, the folder may contain results of an early version of Tributary that kept no list.
         if lock.metadata().is_ok_and(|list| list.len() == 0) {
             written.add(&hashes(root, &legacy::names(root)?)?)?;
         }
@@ -144,7 +144,7 @@ impl RunFolder {
         self.move_into_place(staged_files, &conflicts)
     }
 
-    /// Registers a file that was written without staging.
+    /// Adds a file that was written without staging to the list of written files.
     ///
     /// # Errors
     /// If a file operation fails.
@@ -180,7 +180,8 @@ impl RunFolder {
         Ok(existing)
     }
 
-    /// Moves new files into place, overwriting `conflicts`. Other existing files are already identical.
+    /// Moves new files into place, overwriting `conflicts`. Any other staged file whose destination exists is skipped,
+    /// because the two are identical.
     fn move_into_place(
         &self,
         mut staged_files: Hashes,

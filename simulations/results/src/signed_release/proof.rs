@@ -1,4 +1,5 @@
-//! Verifies a release against evidence by recomputing its model, card and lineage, and the lineage of each earlier job.
+//! Verifies a signed release against evidence by recomputing its model, model card and lineage, and the lineage of each
+//! earlier job that trained the model.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -112,7 +113,8 @@ fn recompute(
                  withdrawal or hides it. Ask the aggregator for a new release"
             ));
         }
-        // Accept the withdrawal that the release states, because it may have happened after the evidence was exported.
+        // Accept the withdrawal date that the release states, because the dataset may have been withdrawn after the
+        // evidence was exported.
         dataset.withdrawn = stated_in_release;
     }
     let json = |lineage: &Lineage| serde_json::to_value(lineage).unwrap_or_default();

@@ -50,7 +50,7 @@ pub struct Summary {
     pub survivors: Vec<Vec<String>>,
     /// The agencies that dropped out, by round. Rounds without dropouts are omitted.
     pub dropped: BTreeMap<u32, Vec<String>>,
-    /// Minimum number of survivors whose sum is unmasked.
+    /// Minimum number of survivors that the protocol requires before it unmasks a sum.
     pub min_survivors: u16,
     /// Number of colluding agencies that the protocol tolerates.
     pub colluders: u16,
@@ -191,11 +191,12 @@ pub struct Summary {
     /// from a table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_covered: Option<String>,
-    /// Version of this software.
+    /// Version of the software that wrote the summary.
     pub software_version: String,
 }
 
-/// The models that were trained on the same records without privacy.
+/// The baseline models that were trained without privacy on one set of records: the pooled records, or those of one
+/// agency.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Models {
@@ -211,7 +212,8 @@ pub struct Models {
 pub struct ReleasedModelChoice {
     /// Number of training rounds applied to the released model.
     pub trained: u32,
-    /// Index of the evaluation round that measured the released model; absent if none did.
+    /// Index, from 0 and counting only evaluations, of the evaluation that measured the released model; absent if none
+    /// did.
     pub evaluation: Option<u32>,
     /// The metric by which evaluations are compared.
     pub metric: String,
@@ -225,7 +227,7 @@ fn is_false(value: &bool) -> bool {
     !*value
 }
 
-/// Regression metrics on the test table, in the label's unit.
+/// Regression metrics on the test table, computed on the label's original scale.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RegressionMetrics {

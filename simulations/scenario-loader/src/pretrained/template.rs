@@ -72,8 +72,8 @@ fn default_template(config: &Json) -> Option<String> {
     templates.as_str().or_else(named).map(str::to_owned)
 }
 
-/// Replaces transformers' `{% generation %}` block, which only marks answers, by a block that always runs. Jinja's
-/// white space control characters (`-` and `+`) are kept.
+/// Replaces transformers' `{% generation %}` block, whose only effect is to mark the assistant's messages, by a block
+/// that always runs. Jinja's white space control characters (`-` and `+`) are kept.
 fn without_generation_tags(source: &str) -> String {
     let replace = |piece: &str| {
         let Some((tag, rest)) = piece.split_once("%}") else { return piece.to_owned() };

@@ -36,7 +36,7 @@ pub struct PrivacyInputs {
     pub noise_multiplier: Option<f64>,
     /// Poisson sampling rate q.
     pub sampling_rate: Option<f64>,
-    /// Rounds, retries included.
+    /// Number of rounds. The caller must count each retry as one more round.
     pub rounds: Option<u32>,
     /// Total delta over all rounds.
     pub delta: f64,
@@ -49,7 +49,7 @@ pub struct PrivacyInputs {
 pub struct Federation {
     /// Number of nodes.
     pub nodes: u16,
-    /// Minimum number of survivors whose sum is unmasked.
+    /// Minimum number of nodes that must contribute to a sum before it can be unmasked.
     pub min_survivors: u16,
     /// Number of nodes that may collude with the aggregator; 0 is treated as 1.
     pub colluders: u16,
@@ -70,7 +70,8 @@ pub struct PrivacySolution {
     pub rounds: u32,
     /// Delta.
     pub delta: f64,
-    /// Upper bound on epsilon. For a federation, this is the value charged to the budget ledger.
+    /// Upper bound on epsilon. For a federation, this is the value that a job with these settings would charge to the
+    /// budget ledger.
     pub epsilon_bound: f64,
     /// The Renyi order that gave the bound, or 0 if the bound comes from privacy loss distributions.
     pub order: u32,

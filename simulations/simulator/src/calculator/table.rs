@@ -28,7 +28,7 @@ pub struct SweepRow {
     pub epsilon: f64,
     /// The number of training rounds.
     pub rounds: u32,
-    /// The noise multiplier that meets the target; absent if none does.
+    /// The noise multiplier that meets the target epsilon; absent if none does.
     pub noise_multiplier: Option<f64>,
     /// Upper bound on epsilon at that noise multiplier.
     pub epsilon_bound: Option<f64>,

@@ -9,10 +9,10 @@ pub struct LocalAnalysis<R: clap::Args> {
     /// The command's own options.
     #[command(flatten)]
     pub request: R,
-    /// The options of all analyses.
+    /// The options that all analysis commands share.
     #[command(flatten)]
     pub options: Options,
-    /// The tables.
+    /// The options for the agencies' input tables.
     #[command(flatten)]
     pub files: LocalFiles,
 }

@@ -62,9 +62,9 @@ pub enum Command {
     Run(RunArgs),
     /// Write a job and a scenario from a table of your own.
     ///
-    /// Inspects every column to determine the kind of target, the usable features, and their bounds and values. The job
-    /// lists omitted columns with the reason. Rounds, learning rate and other hyperparameters are derived from epsilon,
-    /// the records and the model. You can edit both files.
+    /// Inspects every column to determine the kind of target, the usable features, and their bounds or category values.
+    /// The job file lists omitted columns with the reason. Rounds, learning rate and other hyperparameters are derived
+    /// from epsilon, the number of records and the model. You can edit both files.
     #[command(after_help = NEW_EXAMPLE)]
     New(Box<tributary_drafting::Options>),
     /// Train one model across ten airlines with privacy, and write the report: a first look, in about a minute.
@@ -74,7 +74,8 @@ pub enum Command {
     /// and no service. OUT/scenario.toml and OUT/job.toml record the settings: you can edit these files and run the
     /// scenario with `simulate run`.
     Demo(DemoArgs),
-    /// Check a scenario and print its plan: thresholds, noise, epsilon and upload size. Does not train.
+    /// Check a scenario and print its plan: secure-aggregation thresholds, noise, epsilon and upload size. Does not
+    /// train.
     CheckConfig {
         /// The scenario.
         #[arg(value_name = "SCENARIO.toml")]
@@ -98,8 +99,8 @@ pub enum Command {
     Verify(VerifyArgs),
     /// Convert a SAS, Stata or SPSS file to Parquet or CSV, which the other commands read.
     ///
-    /// Value labels replace their codes, dates become dates, and special and user-defined missing values become missing.
-    /// Needs Python with the package pyreadstat (`pip install pyreadstat`).
+    /// Value labels replace their codes, dates are written as calendar dates, and special and user-defined missing
+    /// values become missing. Needs Python with the package pyreadstat (`pip install pyreadstat`).
     Convert(tributary_convert::Options),
     /// Predict with a released model: one line for each row of a table.
     ///
@@ -152,7 +153,7 @@ pub enum Command {
     ///
     /// DATADIR/AGENCY/NAME.csv (or .parquet, .jsonl) is table NAME of one virtual agency. Counting, rounding, noise and
     /// intervals are the same as at real agencies; small groups are merged into the row `(other)`. Column bounds and
-    /// values are read from the tables here, whereas a query to real agencies uses public ones.
+    /// category values are read from the tables here, whereas a query to real agencies uses public bounds and values.
     #[command(after_help = QUERY_EXAMPLES)]
     Query(QueryArgs),
     /// Fit a regression with standard errors: linear, logistic, Poisson or Cox.
@@ -179,16 +180,16 @@ pub enum Command {
     ///
     /// The file is a scenario as `run` takes it, with lists in `[[vary]]`: modes, epsilons, algorithms, numbers of
     /// agencies, any setting of the job, or of the scenario's partition, participation, attacks and defence. Writes
-    /// human-readable and machine-readable tables, and plots, to OUT. The result of each finished run is saved, so an
-    /// interrupted sweep resumes.
+    /// human-readable and machine-readable tables, and plots, to OUT. The result of each finished run is saved, so
+    /// repeating the command resumes an interrupted sweep.
     ///
     /// Use --slurm or --kubernetes to run the sweep on a cluster.
     #[command(alias = "experiment", after_help = SWEEP_EXAMPLE)]
     Sweep(Box<SweepArgs>),
     /// Measure accuracy against epsilon on real data, in every privacy mode.
     ///
-    /// Prepares tables from public files, runs whole federations on them, and writes utility.json,
-    /// utility.md and a plot of each problem to OUT. An interrupted run resumes.
+    /// Prepares tables from public files, runs whole federations on them, and writes utility.json, utility.md and a
+    /// plot of each problem to OUT. Repeat the command to resume an interrupted run.
     #[command(hide = true)]
     Utility(WithTraining<utility::Options>),
     /// Fine-tune a sentence encoder across 41 federal agencies: which uses of AI affect rights or safety?
@@ -201,7 +202,7 @@ pub enum Command {
     /// Train a character model on real text: pooled, federated, and with speaker-level privacy.
     ///
     /// Prepares tables from the public file of Shakespeare's plays, runs whole federations on them, and writes
-    /// language.json, language.md and a plot to OUT. Takes hours; an interrupted run resumes.
+    /// language.json, language.md and a plot to OUT. Takes hours; repeat the command to resume an interrupted run.
     #[command(hide = true)]
     Language(WithTraining<language::Options>),
     /// Train a tokenizer on texts that a released language model generates, for the next job.

@@ -55,7 +55,7 @@ pub fn with_progress<T>(
     let trainer = super::configure_trainer(training)?;
     let spinner = training.progress.steps();
     let result = work(trainer, &|step: &str| {
-        // The log target differs from the module path, and must stay because `SIMULATE_LOG` filters refer to it.
+        // The log target differs from the module path, and must not change because `SIMULATE_LOG` filters refer to it.
         tracing::info!(target: "tributary_simulations::commands::experiment", "{step}");
         spinner.set_message(step.to_owned());
     });

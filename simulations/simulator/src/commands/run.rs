@@ -176,7 +176,8 @@ fn prepare(
     })
 }
 
-/// Returns a scenario's declared record counts. Reads and checks its tables, and prints any warnings.
+/// Returns a scenario's declared record counts. Unless its source is `DataSource::Synthetic`, this reads and checks its
+/// tables, and prints any warnings.
 pub fn declared(scenario: &Scenario) -> Result<Vec<u64>> {
     match &scenario.source {
         DataSource::Synthetic(synthetic) => {

@@ -1,4 +1,5 @@
-//! `simulate secagg`: calculates the cost of secure aggregation, then runs one round of the real protocol.
+//! `simulate secagg`: calculates the traffic and computation that secure aggregation needs, then runs one round of the
+//! real protocol.
 
 use anyhow::Result;
 use tributary_federation::parallel::cores;

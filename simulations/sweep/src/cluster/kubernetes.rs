@@ -14,10 +14,10 @@ use super::{Submission, check_memory_size, is_unprintable, path_text};
 /// Maximum restarts of a killed task.
 const MAX_RESTARTS: u32 = 3;
 
-/// Exit codes of reported errors, which a restart would only repeat.
+/// The exit codes with which `simulate` reports an error. A restart would only repeat such an error.
 const FATAL_EXIT_CODES: [u8; 2] = [1, 2];
 
-/// The first line of every generated manifest, which distinguishes it from other files.
+/// The first line of every generated Kubernetes manifest, which distinguishes the manifest from other files.
 const MANIFEST_MARKER: &str = "# Written by `simulate sweep --kubernetes`.";
 
 /// Writes the manifest, replacing an earlier generated one.
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_manifest_is_replaced() {
+    fn only_a_generated_kubernetes_manifest_is_overwritten() {
         let (dir, options) = (tempfile::tempdir().unwrap(), options());
         let path = dir.path().join("visits.csv");
         let written = || write(&submission(&options), &path).map_err(|e| e.to_string());

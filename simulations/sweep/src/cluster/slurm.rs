@@ -22,7 +22,7 @@ const MAX_RESTARTS: u32 = 3;
 pub struct SlurmSubmission {
     /// The script. The tasks' logs are written beside it.
     pub script: PathBuf,
-    /// The commands that submit it by hand.
+    /// The shell commands with which a user can submit the job array and the final job by hand.
     pub commands: [String; 2],
     /// The job IDs of the array and of the final job; `None` for a dry run.
     pub jobs: Option<[String; 2]>,
@@ -67,7 +67,7 @@ fn array_arguments(sweep: &Submission<'_>) -> [String; 2] {
     [format!("--array=0-{}{at_once}", sweep.tasks - 1), "--output=task-%a.txt".to_owned()]
 }
 
-/// Submits the script; returns the job's number.
+/// Submits the script; returns the Slurm job ID.
 fn sbatch(folder: &Path, arguments: &[String]) -> Result<String, SimulationError> {
     let mut command = Command::new("sbatch");
     command.current_dir(folder).arg("--parsable").args(arguments).arg(SCRIPT);

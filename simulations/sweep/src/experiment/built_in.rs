@@ -71,7 +71,7 @@ pub fn runs_to_json(runs: &[Run], cells: &[SweepCell]) -> Vec<Value> {
 }
 
 /// The inputs of the cache keys that version 0.1.0 used for `language` and `inventory`: hash domain, cell name suffix
-/// and tables.
+/// and the paths of the input tables.
 pub type LegacyKeys<'a> = (&'a str, &'a str, Vec<PathBuf>);
 
 impl Runner<'_> {

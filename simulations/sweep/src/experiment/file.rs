@@ -26,7 +26,7 @@ pub struct Sweep {
     pub experiment: Experiment,
     /// The base scenario of all cells.
     scenario: Table,
-    /// The scenario's file, to which paths are relative.
+    /// The path of the scenario file. Paths in the scenario are relative to that file's folder.
     path: PathBuf,
     job: JobSpec,
 }
@@ -109,7 +109,8 @@ impl Sweep {
         for cell in cells.iter_mut().filter(|_| quick) {
             self.experiment.shorten(cell).map_err(SimulationError::Settings)?;
         }
-        // If any cell protects persons, all cells partition by person, so that all are evaluated on the same records.
+        // If any cell protects persons, all cells keep each person's rows together when they split the table, so that
+        // all cells are evaluated on the same records.
         let person = cells.iter().find_map(|cell| cell.job.data.person_column.clone());
         for cell in &mut cells {
             if let (Some(person), Some(Value::Table(partition))) =
@@ -147,8 +148,8 @@ impl Sweep {
         job.validate_simulated().map_err(|e| scenario_error(e.to_string()))?;
         let mut simulated_job = job.clone();
         parsed.conditions.apply_to_job(&mut simulated_job).map_err(scenario_error)?;
-        // Faults are validated against the scenario's number of rounds. A cell with fewer rounds ignores the later
-        // faults.
+        // Faults are validated against the scenario's number of rounds. A cell with fewer rounds ignores the faults
+        // after its last round.
         let conditions = Conditions { faults: source.faults().to_vec(), ..parsed.conditions };
         Ok(SweepCell { cell: Cell { job: simulated_job, ..cell }, job, conditions, source })
     }
@@ -318,7 +319,7 @@ mod tests {
             ("[[vary]]\ndelta = 1e-6", "unknown setting `delta`; did you mean `privacy.delta`?"),
             ("[[vary]]\nspread = 1.0", "did you mean `synthetic.spread`?"),
             ("[[vary]]\nseed = [1, 2]", "vary: seed: must come before all sections"),
-            ("seeds = \"x\"", "a number of runs, or a list of seeds"),
+            ("seeds = \"x\"", "a number of seeds, or a list of seeds"),
             ("seeds = 100000000", "seeds: 100000000 are too many: 10000 at most"),
             ("[[vary]]\nsynthetic.spred = 1.0", "unknown field `spred`, did you mean `spread`?"),
             ("[[vary]]\nsynthetic.spread = [1.0, 9.0]", "synthetic.spread"),

@@ -1,6 +1,7 @@
 //! Finds a sweep's infeasible cells (combinations of settings) from their job plans, before any training.
 //!
-//! If an epsilon cannot be reached, or a sum needs more agencies than exist, only the affected cells are skipped.
+//! If a target epsilon is too small to be met, or a sum needs more agencies than exist, only the affected cells are
+//! skipped.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -23,7 +24,7 @@ pub struct InfeasibleCells {
 }
 
 /// Splits the cells into feasible and infeasible ones. Each combination of settings without a cached result is checked
-/// once, using tables that are built below `out`.
+/// once, using data tables that are built in the folder `out`.
 ///
 /// # Errors
 /// If no cell is feasible.

@@ -52,7 +52,7 @@ pub struct Experiment {
 
 /// The seeds of each combination of settings: either a count N, which selects the seeds 0 to N - 1, or a list of seeds.
 #[derive(Debug, Deserialize)]
-#[serde(untagged, expecting = "a number of runs, or a list of seeds")]
+#[serde(untagged, expecting = "a number of seeds, or a list of seeds")]
 enum Seeds {
     Count(u32),
     These(Vec<u32>),
@@ -64,7 +64,8 @@ impl Default for Seeds {
     }
 }
 
-/// Maximum number of seeds per combination of settings. All runs are held in memory before the first starts.
+/// Maximum number of seeds per combination of settings. The settings of all runs are held in memory before the first
+/// run starts.
 const MAX_SEEDS: u32 = 10_000;
 
 /// Factor by which `--quick` reduces the rounds.
@@ -155,7 +156,7 @@ impl Experiment {
         }
     }
 
-    /// Shortens a cell for `--quick`.
+    /// Shortens a cell's training for `--quick`.
     pub fn shorten(&self, cell: &mut Cell) -> Result<(), String> {
         if let Some(overrides) = &self.quick {
             cell.job = apply_to_job(&as_table(&cell.job)?, overrides.clone())?;
@@ -205,7 +206,7 @@ impl Experiment {
             let epsilon = |row: &Cell| row.job.privacy.epsilon.unwrap_or_default();
             label_position(a).cmp(&label_position(b)).then(epsilon(a).total_cmp(&epsilon(b)))
         });
-        // Without noise, cells that differ only in epsilon are identical.
+        // A mode without noise drops the epsilon setting, so a list of epsilons gives identical rows for that mode.
         rows.dedup();
         if let Some(pair) = rows.windows(2).find(|pair| pair[0].name == pair[1].name) {
             let problem = "identifies two jobs: give one of them a `name` in its [[vary]]";

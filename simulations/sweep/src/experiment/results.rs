@@ -34,7 +34,7 @@ pub struct Quality {
     /// Mean of the per-agency AUCs, over the agencies that have held-out records of both classes and enough training
     /// records to train alone (at least five of each class).
     pub own_auc: f64,
-    /// Mean accuracy within the same agencies.
+    /// Mean of the per-agency accuracies, over the same agencies as `own_auc`.
     pub own_accuracy: f64,
 }
 
@@ -70,7 +70,7 @@ pub struct Run {
     pub momentum: f32,
     /// Median wall-clock time of a federated round, including training at all nodes.
     pub round_millis: Option<f64>,
-    /// Wall-clock time.
+    /// Wall-clock time of the whole run.
     pub seconds: f64,
     /// The cache key: a hash of all inputs of the run.
     pub key: String,
@@ -265,7 +265,7 @@ pub const FIGURES: [Figure; 10] = [
     ("own_auc", "AUC within an agency", 1.0, 3, |run| Some(run.quality?.own_auc)),
 ];
 
-/// Returns the metrics that any of these rows has.
+/// Returns the metrics that at least one of these rows has.
 pub fn figures(rows: &[Row]) -> Vec<Figure> {
     let has = |(name, ..): &Figure| rows.iter().any(|row| row.figure(name).is_some());
     FIGURES.into_iter().filter(has).collect()
@@ -330,7 +330,7 @@ fn by_site(rows: &[Row], runs: &[Run]) -> String {
             let auc =
                 aucs.map_or(String::new(), |aucs| format!(", {:.3}", mean_and_deviation(&aucs).0));
             let line = lines.entry(agency).or_insert_with(|| vec![agency.clone()]);
-            // An agency has no result in a configuration with fewer agencies.
+            // Write `-` for each earlier configuration that did not include this agency.
             line.resize(header.len() - 1, "-".to_owned());
             line.push(format!("{:.1}{auc}", mean_and_deviation(&accuracies).0));
         }

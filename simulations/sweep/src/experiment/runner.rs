@@ -108,7 +108,7 @@ impl<'a> Runner<'a> {
 
     /// Returns whether the presence of per-agency results in a cached run agrees with the sweep's `sites` setting.
     /// `sites` is usually not part of the cache key, because adding it would invalidate the results that earlier
-    /// releases cached.
+    /// versions of Tributary cached.
     fn matches_sites_setting(&self, sweep_cell: &SweepCell, run: &Run) -> bool {
         let expects_sites =
             self.sweep.experiment.sites && !sweep_cell.cell.job.data.has_numeric_predictions();
@@ -235,7 +235,8 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    /// Trains centrally on the texts of a group of agencies. The pooled model also records a learning curve.
+    /// Trains centrally on the texts of a group of agencies. If the cell's method is `Pooled`, also records a learning
+    /// curve in `run`.
     fn train_text_baseline(
         &self,
         (job, passes): (&JobSpec, &Passes),

@@ -59,7 +59,7 @@ pub fn apply_overrides(mut scenario: Table, overrides: Table, listed: &[String])
         let is_list_section = LIST_SECTIONS.contains(&name.as_str());
         match value {
             Value::Table(overrides) if is_list_section => match scenario.get_mut(&name) {
-                // Apply the override to every entry of the list.
+                // Apply the override to every `[[attacks]]` or `[[faults]]` entry of the scenario.
                 Some(Value::Array(entries)) => {
                     let tables = entries.iter_mut().filter_map(Value::as_table_mut);
                     tables.for_each(|entry| merge(entry, overrides.clone()));

@@ -1,6 +1,6 @@
 //! Provides the data tables for a sweep's cells (combinations of settings), from an existing folder or from a scenario
-//! that partitions, generates or poisons tables. Derived tables are built once and shared by all cells, even if the
-//! cells run in separate processes on a cluster.
+//! that partitions, generates or poisons tables. Derived tables are built once and shared by all cells that need the
+//! same tables, even if the cells run in separate processes on a cluster.
 //!
 //! This module does not depend on the `Cell` type. It only needs to know which scenario sections cannot affect tables.
 
@@ -28,7 +28,7 @@ const NON_DATA_SECTIONS: [&str; 3] = ["participation", "defence", "protocol"];
 /// The data sources of one sweep.
 #[derive(Debug)]
 pub struct Sources<'a> {
-    /// The scenario's file: paths are relative to it.
+    /// The scenario's file. Paths in the scenario are relative to this file's folder.
     path: &'a Path,
     /// The base scenario's `agencies` setting, before any `[[vary]]` override.
     agencies: Option<&'a Value>,

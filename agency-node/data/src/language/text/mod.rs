@@ -2,7 +2,7 @@
 //!
 //! Strict reading reports the first error to the local user. Tolerant reading, which a node uses for jobs, skips only
 //! the invalid row. The windows of a row or person depend only on that row or person, so adding or removing a privacy
-//! unit affects no other.
+//! unit does not change another unit's windows.
 
 use std::collections::HashMap;
 
@@ -24,7 +24,7 @@ use crate::table::groups::GroupColumns;
 
 /// Reads a table and calls `window` for each window (in [`TypedRow::plain`], with its person) until the callback has
 /// accepted `limit` of them. A person's windows are consecutive, and persons are ordered by their first row. Labelled
-/// texts, prompts with answers, and conversations are instead passed in file order, as one window each.
+/// texts, prompts with answers, and conversations are instead passed to `window` in file order, as one window each.
 pub(crate) fn read_table(
     table: &mut dyn Table,
     spec: &DataSpec,

@@ -49,7 +49,7 @@ fn without_a_person_column_each_row_is_windowed_separately() {
 }
 
 #[test]
-fn a_persons_texts_are_joined_and_their_windows_are_capped() {
+fn a_persons_texts_are_joined_and_yield_a_limited_number_of_windows() {
     let table = "who,says\n b ,one\na,two\nb,three\na,4\n";
     let (data, skipped) =
         Dataset::read_tolerant(table.as_bytes(), &spec(4, Some(("who", 2)))).unwrap();
@@ -86,7 +86,7 @@ fn invalid_row_is_skipped_when_tolerant_and_reported_when_strict() {
 }
 
 #[test]
-fn windows_beyond_the_cap_are_dropped_and_reported() {
+fn windows_beyond_the_record_limit_are_dropped_and_reported() {
     let text = TextSpec {
         column: "says".into(),
         context: 2,
@@ -154,7 +154,7 @@ fn rows_by_person(data: &Dataset) -> Vec<Vec<String>> {
     (0..persons.len() as u32).map(windows_of).collect()
 }
 
-/// A word-level tokenizer of five tokens.
+/// A word-level tokenizer with a vocabulary of five tokens.
 const TOKENIZER: &str = r#"{"version":"1.0","truncation":null,"padding":null,"added_tokens":[],
 "normalizer":{"type":"Lowercase"},"pre_tokenizer":{"type":"Whitespace"},"post_processor":null,
 "decoder":null,"model":{"type":"WordLevel","vocab":{"[UNK]":0,"the":1,"cat":2,"sat":3,"mat":4},
@@ -214,7 +214,7 @@ fn labelled_text_becomes_one_window_with_the_jobs_tokenizer_file() {
 }
 
 #[test]
-fn two_texts_of_a_row_share_the_context() {
+fn two_texts_of_a_row_are_fitted_into_one_window() {
     let mut spec = spec(8, None);
     spec.label = LabelSpec::binary("same", "1", "0");
     spec.text.as_mut().unwrap().pair = Some("answer".into());

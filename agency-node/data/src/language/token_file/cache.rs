@@ -1,4 +1,5 @@
-//! A cache of parsed tokenizers for reading many tables. Parsing takes longer than tokenizing a small table.
+//! A cache of parsed tokenizers for reading many tables. Parsing a tokenizer file takes longer than tokenizing a small
+//! table.
 //!
 //! Every table is read with its own clone of the cached tokenizer, so the cache retains none of a table's text. A node
 //! reads one table per job and does not use the cache.

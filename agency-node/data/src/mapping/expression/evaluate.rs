@@ -18,7 +18,7 @@ pub(super) struct Inputs<'p> {
     pub(super) normalises_dates: bool,
 }
 
-/// Evaluates a node.
+/// Evaluates a node of the expression's syntax tree for one row.
 pub(super) fn value<'a>(node: &'a Node, row: &'a Row, inputs: Inputs<'_>) -> Value<'a> {
     let value_of = |node: &'a Node| value(node, row, inputs);
     match node {
@@ -131,7 +131,7 @@ fn canonical_date(text: Cow<'_, str>) -> Cow<'_, str> {
     Cow::Owned(Moment { seconds, ..moment }.to_string())
 }
 
-/// Converts a value to a timestamp. Since a date is expected, `20240131` is read as one.
+/// Converts a value to a timestamp. Since a date is expected, `20240131` is read as 31 January 2024.
 fn to_moment<'a>(value: &Value<'_>, zone: &Zone) -> Result<Moment, Value<'a>> {
     let parse_text = |text: &str| match Moment::parse_instant(text) {
         Some((moment, offset)) => Some(zone.to_local(moment, offset)),
@@ -182,8 +182,8 @@ fn parse_day_and_second(text: &str) -> Option<(i64, u32)> {
     Moment::parse(text).map(|moment| (moment.days, moment.seconds.unwrap_or(0)))
 }
 
-/// Compares numbers numerically, dates chronologically and texts lexicographically. A text and a number are not
-/// comparable.
+/// Compares numbers numerically, dates chronologically and texts lexicographically. A text that parses as a number
+/// counts as a number. Any other text is not comparable with a number.
 fn compare<'a>(left: &Value<'a>, right: &Value<'a>) -> Result<Ordering, Value<'a>> {
     match (left, right, to_number(left), to_number(right)) {
         (Value::Missing, ..) | (_, Value::Missing, ..) => Err(Value::Missing),

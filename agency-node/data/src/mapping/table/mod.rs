@@ -15,7 +15,7 @@ use crate::source::{Batch, Cell, Notes, Row, Table, UnmappedCodes, Zone};
 use tributary_settings::nearest::nearest;
 use tributary_value::matching::fold;
 
-/// Maximum distinct unlisted codes that are recorded per column.
+/// Maximum number of distinct codes, among those missing from a rule's code table, that are recorded per column.
 const MAX_RECORDED_CODES: usize = 200;
 
 /// A table whose column names, codes and units are translated by a [`Mapping`].

@@ -157,7 +157,7 @@ fn batches_match_rows_for_damaged_parquet_files() {
         let footer_length =
             u32::from_le_bytes(*intact_bytes[intact_bytes.len() - 8..].first_chunk().unwrap())
                 as usize;
-        // Flip one random bit. Four of five cases spare the last `footer_length` bytes.
+        // Flip one random bit. With probability 4/5, the choice of that bit excludes the last `footer_length` bytes.
         let query_damaged_copy = |_| {
             let mut bytes = intact_bytes.clone();
             let end = if random.one_in(5) {

@@ -13,7 +13,7 @@ use super::reader::{Reader, Source, TypedColumn};
 use super::request::{CellType, Classes, Factor, Periods};
 use crate::query::condition::column_index;
 
-/// Returns the equivalence classes of each selected column.
+/// Returns the equivalence classes of each database column that is read for the query.
 pub(super) fn column_classes(reader: &Reader<'_>, spec: &QuerySpec) -> Vec<(usize, Classes)> {
     let products = products(spec);
     let by_text = columns_grouped_by_text(reader, spec, &products);
@@ -84,8 +84,8 @@ fn columns_grouped_by_text(
             by_text.extend(&source.inputs);
         }
     }
-    // A product is computed either wholly by the database or wholly by the node. If only the node can evaluate one
-    // factor, all factors must be grouped by text.
+    // A product is computed either wholly by the database or wholly by the node. If any factor can be evaluated only by
+    // the node, all factors must be grouped by text.
     let numeric_column = |at: &usize| {
         let typed = reader.sources.get(*at)?.typed.as_ref()?;
         matches!(typed.cell_type, CellType::Integer | CellType::Real).then_some(typed.column)

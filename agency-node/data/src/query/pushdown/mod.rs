@@ -39,7 +39,8 @@ const MAX_PRODUCTS: usize = 32;
 pub struct QueryOutcome {
     /// The sums.
     pub sums: QuerySums,
-    /// Whether the row and cell counts cover the whole table, because the database skipped no row.
+    /// Whether the counts of rows and of invalid or clamped values in `sums` cover the whole table, because the
+    /// database skipped no row.
     pub covers_all_rows: bool,
     /// Number of groups or rows that the database returned, or `None` if the table was scanned without pushdown.
     pub received: Option<u64>,

@@ -10,7 +10,7 @@ use crate::source::Row;
 /// before it is summed.
 pub const FIXED_POINT_SCALE: i64 = 1 << 48;
 
-/// A database with one open table, which does not change while it is read.
+/// A database connection for reading one table, which does not change while it is read.
 pub trait Database {
     /// Names and types of the table's columns.
     fn columns(&self) -> Vec<(String, CellType)>;
@@ -24,7 +24,7 @@ pub trait Database {
     /// If the connection is lost.
     fn distinct_values(&mut self, column: usize) -> Result<Option<Vec<String>>, DataError>;
 
-    /// Starts the request. It is called at most once on each `Database` value.
+    /// Starts the request. This method is called at most once on each `Database` value.
     ///
     /// # Errors
     /// If the connection is lost.
@@ -85,8 +85,8 @@ pub enum ResultShape {
         /// The columns to group by, with their equivalence classes.
         columns: Vec<(usize, Classes)>,
         /// The products to sum, each as a list of factors. Each row adds the product times [`FIXED_POINT_SCALE`],
-        /// rounded to the nearest integer with ties downwards. The contribution of a row with a non-finite factor is
-        /// unspecified.
+        /// rounded to the nearest integer with ties towards negative infinity. The contribution of a row with a
+        /// non-finite factor is unspecified.
         products: Vec<Vec<Factor>>,
     },
 }
@@ -139,7 +139,7 @@ pub struct Factor {
 }
 
 impl Classes {
-    /// 1901 to 2099, in seconds since 1970.
+    /// The start of 1901 to the end of 2099, in seconds since 1970.
     pub const YEARS: std::ops::Range<i64> = -2_177_452_800..4_102_444_800;
 }
 

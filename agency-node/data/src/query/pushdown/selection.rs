@@ -99,7 +99,8 @@ impl Selector<'_, '_> {
         }
     }
 
-    /// Selects by value list, for a condition on the query column `at` that derives from a single database column.
+    /// Selects by value list, for a condition on the query column `at`. That query column derives only from the
+    /// database column `column`.
     fn select_by_values(
         &mut self,
         filter: &Filter,
@@ -159,7 +160,8 @@ impl Selector<'_, '_> {
 struct Ranges<'a> {
     query_column: &'a Column,
     typed: &'a TypedColumn,
-    /// Maximum difference in seconds between a stored timestamp and its local time.
+    /// Maximum difference in seconds between a timestamp as the database stores it and the same timestamp in the
+    /// dataset's time zone.
     margin: i64,
 }
 

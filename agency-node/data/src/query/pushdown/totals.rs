@@ -40,11 +40,12 @@ pub(super) struct Totals<'a> {
     exact_sums: Vec<i128>,
     rows: u64,
     bad_numbers: u64,
-    /// For each column, the count of numbers so far and the count of those out of bounds.
+    /// For each column, the count of rows so far that hold a number, and the count of those whose number is out of
+    /// bounds.
     numbers: Vec<(u64, u64)>,
 }
 
-/// A row's contribution to one sum. Column indices refer to the query.
+/// A row's contribution to one sum. Column indices refer to the query's list of columns, not to the database's columns.
 enum Term {
     /// If `missing` is true, counts the rows that lack a value in at least one of these columns. Otherwise counts the
     /// rows that have a value in all of them.
@@ -124,7 +125,7 @@ impl<'a> Totals<'a> {
         Ok(())
     }
 
-    /// Rounds the sums to the grid.
+    /// Rounds each sum stochastically to the grid.
     pub(super) fn finish<R: RngCore + ?Sized>(self, rng: &mut R) -> QuerySums {
         let share = |(name, (number_count, out_of_bounds)): (&String, &(u64, u64))| {
             let share = *out_of_bounds as f64 / (*number_count).max(1) as f64;

@@ -1,6 +1,6 @@
-//! Caches functions of one column for each code of a dictionary-encoded batch: conditions, grouping keys, and the
-//! factors of summed products (`x` and `y` in a sum of `x * y`). The cached results are computed by the same functions
-//! as for single rows.
+//! Caches the result of each single-column expression per dictionary code of a batch. These expressions are conditions,
+//! grouping keys, and the factors of summed products (`x` and `y` in a sum of `x * y`). The cached results are computed
+//! by the same functions as for single rows.
 
 use tributary_job::query::SqlBool;
 

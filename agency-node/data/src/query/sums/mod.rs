@@ -58,10 +58,10 @@ struct Table<'a> {
     filter: Condition,
     bands: Option<GroupingKey<'a>>,
     counts_persons: bool,
-    /// The weight of each counted row or person.
+    /// The integer factor by which every contribution to this table is multiplied. It is the same for all rows.
     weight: i64,
     layout: TableLayout,
-    /// Number of sums per group, over all tables.
+    /// Total number of sums that all tables together have for one `GROUP BY` group.
     width: usize,
     terms: Vec<Term>,
 }
@@ -125,7 +125,7 @@ impl<'a> Sums<'a> {
         }
     }
 
-    /// The columns that each table sums.
+    /// Returns, for each table of sums, the indices of the columns that its measures read.
     pub(super) fn summed_columns(&self) -> impl Iterator<Item = Vec<usize>> {
         self.matcher.tables.iter().map(|table| {
             let columns: BTreeSet<usize> = table.terms.iter().flat_map(Term::columns).collect();

@@ -237,7 +237,8 @@ fn infer_quoting(
     Some(if quotes.backslash.is_some() { Quoting::Backslash } else { Quoting::Standard })
 }
 
-/// Replaces inferred formats by declared ones, and collects the columns that still need a setting.
+/// Discards the inferred format of each column for which the mapping declares one, and collects the columns that still
+/// need a setting.
 fn resolve_columns(
     mapping: &Mapping,
     findings: &mut Findings,

@@ -1,4 +1,5 @@
-//! The statistics that a survey collects for one column, and the findings derived from them.
+//! The statistics that a format survey (a scan of a table that infers its column formats) collects for one column, and
+//! the findings derived from them.
 
 use tributary_value::calendar::Pattern;
 use tributary_value::matching::is_missing;
@@ -13,7 +14,7 @@ use crate::source::{ColumnType, Zone};
 /// years. These checks only produce warnings and affect no inferred format, so they may stop early.
 const MAX_EXAMINED: u64 = 1000;
 
-/// The survey statistics of one column.
+/// The statistics that the format survey collects for one column.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ColumnStats {
     pub(super) counts: Counts,
@@ -30,7 +31,7 @@ pub(super) struct ColumnStats {
 }
 
 impl ColumnStats {
-    /// Records a text; `missing` are the texts that mean a missing value.
+    /// Counts one cell's text; `missing` are the texts that mean a missing value.
     pub(super) fn add(&mut self, text: &[u8], missing: &[String]) {
         let class = Class::from_text(text);
         let is_plain_number =
@@ -63,7 +64,7 @@ impl ColumnStats {
         self.has_reals |= !is_whole;
     }
 
-    /// The type to store for the column.
+    /// The column type to record when the dataset is registered.
     pub(super) fn column_type(&self, inferred: Inferred) -> Option<ColumnType> {
         let counts = &self.counts;
         let fractions = counts[Class::Point] + counts[Class::Comma] + counts.ambiguous_numbers();
@@ -109,8 +110,8 @@ impl ColumnStats {
         (cells > 0).then(|| format!("{cells} of {} cells have {description}", counts.total()))
     }
 
-    /// Returns a warning if cells such as `1.234` are read as decimals only by default, while other columns of the file
-    /// use decimal commas.
+    /// Returns a warning if cells such as `1.234` are read as decimals although no cell of their column shows that the
+    /// point is a decimal mark, while other columns of the file use decimal commas.
     pub(super) fn possible_thousands(
         &self,
         inferred: Inferred,

@@ -22,7 +22,7 @@ pub struct Findings {
     /// The columns of `column_formats` whose format need not be stored: few cells are evidence for it, and the stored
     /// column type suffices to read them.
     pub optional: BTreeSet<String>,
-    /// Columns that need a setting.
+    /// Columns whose format the node's operator must declare in the mapping.
     pub ambiguous: Vec<Ambiguity>,
     /// Columns, in addition to those in `ambiguous`, whose format must be declared if the privacy unit is a person.
     pub ambiguous_for_persons: Vec<Ambiguity>,
@@ -82,7 +82,7 @@ pub enum Setting {
     Date,
     /// The century of two-digit years. Until it is declared, the cells are read as texts, regardless of other rows.
     FirstYear,
-    /// Whether `t` and `f` are booleans.
+    /// Whether the cell values `t` and `f` are booleans.
     BooleanLetters,
     /// Whether the cells are numbers, or codes that must be read as text.
     Type,
@@ -102,7 +102,7 @@ impl Ambiguity {
     /// equivalent command-line option.
     pub const SET_DATE_ORDER: &'static str = "set date = \"M/D/YYYY\" or \"D/M/YYYY\"";
 
-    /// Returns the mapping section that resolves the ambiguity.
+    /// Returns a mapping section that resolves the ambiguity with the setting's likelier value.
     pub fn section(&self) -> String {
         format!("[written.{}]\n{}\n", toml_key(&self.column), self.line)
     }

@@ -4,7 +4,7 @@
 //! identically, or one of the tables is refused. Thresholds alone do not guarantee this, because two neighbouring
 //! tables can lie on opposite sides of any threshold. So [`infer`] first applies the thresholds ([`propose`]), and then
 //! applies them to every neighbour: the column with one cell added, removed or replaced. If a neighbour would be
-//! accepted with a format that parses a common cell differently, the column is ambiguous.
+//! accepted with a format that gives another value to a cell that both columns contain, the column is ambiguous.
 
 use super::classes::{Class, Counts, Order};
 use crate::source::column_format::ColumnFormat;
@@ -14,7 +14,7 @@ use crate::source::restored::DATE_ORDERS;
 /// supporting cell per this many ambiguous cells.
 const EVIDENCE_RATIO: u64 = 20;
 
-/// Minimum number of cells that may determine how other cells are read.
+/// Minimum number of unambiguous cells that are needed to determine how other cells are read.
 const MIN_EVIDENCE: u64 = 2;
 
 /// The setting that an ambiguous column needs.
@@ -165,7 +165,7 @@ pub(super) fn infer(counts: &Counts, file: FileEvidence) -> Result<Inferred, Unr
     Ok(proposed)
 }
 
-/// Returns the setting that a column needs if the privacy unit is a person.
+/// Returns the format setting, if any, that the operator must declare for a column if the privacy unit is a person.
 ///
 /// A person may have any number of rows, so no margin around the thresholds is wide enough. Without a setting, each
 /// cell class is therefore accepted only with its usual US interpretation (decimal point, month first), so that any two
@@ -340,7 +340,7 @@ impl Inferred {
 
     /// Returns the format that registration stores. A decimal mark or date order that only a few cells support is
     /// omitted if no ambiguous cell needs it: the column's type suffices to parse those few cells, and so few cells
-    /// should not decide how ambiguous cells of later exports are parsed.
+    /// should not decide how ambiguous cells in later versions of the data file are parsed.
     pub(super) fn stored(self, counts: &Counts) -> Self {
         match self {
             Self::Numbers(Some(','))

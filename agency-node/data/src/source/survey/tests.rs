@@ -11,8 +11,8 @@ fn from_csv(text: &str) -> Findings {
     survey(&mut table.unwrap(), &["-99,0".to_owned()]).unwrap()
 }
 
-/// Surveys a column of `(cell, count)` pairs. Returns the inferred settings or, for an ambiguous column, `ambiguous`
-/// followed by the setting that must be declared.
+/// Surveys a column that has `count` copies of `cell` for each `(cell, count)` pair. Returns the inferred settings or,
+/// for an ambiguous column, `ambiguous` followed by the setting that must be declared.
 fn inferred(cells: &[(&str, usize)]) -> String {
     let rows: String = cells.iter().map(|(cell, n)| format!("\"{cell}\",a\n").repeat(*n)).collect();
     let found = from_csv(&format!("x,y\n{rows}"));

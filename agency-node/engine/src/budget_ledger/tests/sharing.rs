@@ -29,13 +29,13 @@ fn datasets_that_share_a_budget_add_up_in_one_account() {
     let replayed = BudgetLedger::replay(&entries).unwrap();
     assert_eq!(replayed.status("copy"), ledger.status("d"));
     assert!(replayed.is_closed("b"));
-    // Noise-free sums of one dataset also mark the other as unprotected.
+    // Accepting a job without differential privacy on `copy` also marks `d`, which shares the account, as unprotected.
     ledger.accept_unprotected("copy", "e", AT, &identity).unwrap();
     assert!(ledger.status("d").unwrap().unprotected);
 }
 
 #[test]
-fn dataset_cannot_be_registered_or_shared_twice() {
+fn dataset_with_an_account_cannot_get_or_join_another() {
     let identity = identity();
     let (mut ledger, _) = new_ledger(&identity, 3.0);
     let limit = BudgetLimit::new(3.0, 1e-6).unwrap();
@@ -129,7 +129,8 @@ fn spending_of_a_copied_ledger_is_absorbed_exactly_once() {
     let before = charged(&original);
     assert_eq!(original.absorb(&entries, &other_entries, AT, &identity).unwrap().len(), 1);
     assert!((charged(&original) - before - 2.0).abs() < 1e-9);
-    // An account with a smaller epsilon uses a higher Renyi order, at which the copy's costs are not upper bounds.
+    // An account with a smaller epsilon limit uses a higher Renyi order, at which the copy's costs are not upper
+    // bounds.
     let (mut stricter_ledger, initial_entries) = new_ledger(&identity, 2.0);
     assert!(matches!(
         stricter_ledger.absorb(&initial_entries, &other_entries, AT, &identity),
@@ -214,8 +215,8 @@ fn absorbing_a_renyi_only_ledger_switches_to_renyi_accounting() {
     assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), new.status("d"));
 }
 
-/// A ledger is written off if it has lost entries. If a copy lost entries, their charges are unknown, and the copy's
-/// epsilon limit gives no bound on the Renyi cost of those charges.
+/// A ledger is written off (its budgets count as fully spent) if it has lost entries. If a copy lost entries, their
+/// charges are unknown, and the copy's epsilon limit gives no bound on the Renyi cost of those charges.
 #[test]
 fn absorbing_a_written_off_ledger_exhausts_the_budget() {
     let identity = identity();

@@ -71,9 +71,9 @@ pub struct JobBrief {
     pub colluders: u16,
     /// Descriptions of everything that leaves this node.
     pub leaves: Vec<String>,
-    /// The policy violation, if any.
+    /// The reason why the job violates this agency's policy, if it does.
     pub policy: Option<String>,
-    /// The latest decision about the job.
+    /// The latest decision of this agency's data stewards about the job.
     pub decision: Option<Decision>,
     /// The approvals given so far.
     pub approvals: Vec<ApprovalSummary>,
@@ -165,8 +165,8 @@ pub struct PrivacySummary {
     /// A warning if delta is too large.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remark: Option<String>,
-    /// A warning that epsilon does not cover the job's feature bounds and category values, if they were read from a
-    /// data table.
+    /// A warning that the privacy guarantee does not protect the job's feature bounds and category values, if they were
+    /// read from a data table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_covered: Option<String>,
 }

@@ -43,7 +43,7 @@ pub struct StudyBrief {
     /// The requester, if the aggregator has named one. The caller fills it in from the node's state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requester: Option<crate::consent::Requester>,
-    /// Number of approvals required.
+    /// Total number of approvals required, including those already given.
     pub people: u32,
 }
 
@@ -52,7 +52,8 @@ pub struct StudyBrief {
 pub struct StudyBudget {
     /// Epsilon that the study's jobs have spent or reserved.
     pub taken: f64,
-    /// Epsilon remaining in the dataset's budget, for jobs inside and outside this study.
+    /// Epsilon in the dataset's budget that is neither spent nor reserved. It is available to jobs inside and outside
+    /// this study.
     pub left: f64,
     /// The maximum total epsilon of the dataset's budget, over all past and future jobs.
     pub limit: f64,

@@ -1,4 +1,5 @@
-//! Tests that every column that any kind of job selects is checked against the card, however the job is authorised.
+//! Tests that every column that any kind of job selects is checked against the dataset card, however the job is
+//! authorised.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ use super::*;
 use crate::fixtures::queries::{QUERY_JOB, card_for};
 use crate::fixtures::{JOB, policy};
 
-/// An empty table that has every column and records which ones are selected.
+/// A table without rows that accepts any column name and records which ones are selected.
 #[derive(Default)]
 struct RecordingTable(BTreeSet<String>);
 

@@ -44,7 +44,7 @@ pub struct JobCase<'a> {
     pub study_epsilon: &'a dyn Fn(&str) -> Option<f64>,
 }
 
-/// Whether a job may run. Each string is an explanation for the operator.
+/// Whether a job may run. Each string is an explanation for this node's operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// The job may run.
@@ -61,7 +61,8 @@ pub enum Verdict {
     NotCovered(String),
     /// This agency has not joined the job's project, or the project does not cover the job.
     OutsideProject(String),
-    /// The job reads a column that the dataset card hides. Other parties are told that the column is missing.
+    /// The job reads a column that the dataset card hides. To other parties, the refusal looks as if the dataset had no
+    /// such column.
     HiddenColumn(String),
 }
 
@@ -150,7 +151,7 @@ impl JobCase<'_> {
         }
     }
 
-    /// Validates one approval of the job, regardless of whether more are required.
+    /// Validates one approval of the job, regardless of whether further stewards must approve it too.
     ///
     /// # Errors
     /// Returns the first check that fails.

@@ -26,8 +26,8 @@ struct ApprovalFixture {
     releases: Vec<Operation>,
     jane: Identity,
     now: Option<OffsetDateTime>,
-    /// The epsilon charged over the last 365 days, including this job's cost. `None` means that the job is already in
-    /// the budget ledger.
+    /// The epsilon charged to the dataset's privacy budget by all jobs over the last 365 days, including this job's
+    /// cost. `None` means that the job is already in the budget ledger.
     yearly_epsilon: Option<f64>,
     /// The dataset's current version, or the reason why the dataset cannot be read.
     version: Result<String, String>,
@@ -355,7 +355,8 @@ fn queries_and_fairness_are_auto_approved_only_if_listed() {
     }
 }
 
-/// The policy's author cannot have reviewed a custom network that a job supplies later.
+/// The policy must list the network's hash, because its author cannot have reviewed a network that a job supplies
+/// later.
 #[test]
 fn custom_network_is_auto_approved_only_if_listed() {
     let text =
@@ -415,8 +416,8 @@ fn training_without_noise_is_never_auto_approved() {
     );
 }
 
-/// A column that the dataset card hides or omits is not covered by automatic approval. A hidden column is protected
-/// even if the policy requires no approval.
+/// A column that the dataset card hides or omits is not covered by automatic approval. A job that reads a hidden column
+/// needs a steward's approval even if the policy otherwise requires none.
 #[test]
 fn unpublished_columns_need_a_stewards_approval_of_the_job() {
     let mut fixture = new_fixture();

@@ -34,7 +34,8 @@ fn each_algorithm_accepts_only_the_matching_signature() {
 #[test]
 fn site_ceremony_and_user_verification_are_checked() {
     type Change = fn(&mut Authenticator);
-    // A valid assertion has both flags set and comes from exactly `ORIGIN`, which is `https://desk.example.gov:8445`.
+    // A valid assertion has both `USER_PRESENT` and `USER_VERIFIED` set and comes from exactly `ORIGIN`, which is
+    // `https://desk.example.gov:8445`.
     let cases: [(Change, PasskeyError); 9] = [
         (|signer| signer.flags = USER_PRESENT, PasskeyError::UserVerification),
         (|signer| signer.flags = USER_VERIFIED, PasskeyError::UserVerification),

@@ -66,7 +66,7 @@ impl StudyCase<'_> {
         self.subject().check(policy, consent, approval)
     }
 
-    /// Summarises the study's approvals.
+    /// Summarises the approvals that this agency's stewards have given to the study.
     pub fn approvals(&self, policy: &policy::Approval, consent: &Consent) -> Vec<ApprovalSummary> {
         self.subject().approval_summaries(policy, consent)
     }
@@ -84,7 +84,7 @@ pub enum StudyStatus {
     },
     /// The study needs approval.
     Pending(String),
-    /// The study is approved, but its jobs wait until the dataset is readable. No decision is needed.
+    /// The study is approved, but its jobs wait until the dataset is readable. The stewards need not decide again.
     Unreadable {
         /// The reason why the dataset cannot be read.
         why: String,
@@ -143,7 +143,7 @@ pub fn study_status(
     let Some(end) = study_end(study).filter(|end| case.now.is_some_and(|now| now < *end)) else {
         return StudyStatus::Expired(format!("its end date was {}", study.until));
     };
-    // Terms of use apply to the work within a project, not to its charter.
+    // Terms of use apply to the studies and jobs of a project, not to its charter.
     let fit = if study.charter { TermsMatch::Permitted } else { fit_to_terms(case.terms, study) };
     if let TermsMatch::Excluded(codes) = &fit {
         let codes = codes.join("; ");
@@ -286,7 +286,8 @@ pub(super) fn check_access(
             study.epsilon
         ));
     }
-    // Only explicit approvals can override a refusal of the study.
+    // If the study was denied or its approval revoked, only stewards' approvals can authorise the job; the policy
+    // cannot.
     let is_refused = by_steward.is_err() && consent.refusal(hash).is_some();
     let by_policy = !is_refused
         && fit_to_terms(&terms, study) == TermsMatch::Permitted

@@ -24,7 +24,7 @@ pub(super) struct PredictedRecord<'a> {
 ///
 /// A unit with several records contributes the mean of its records' contributions, so the unit counts once. Clipping
 /// the sum of those contributions instead would underweight people with a high predicted probability and bias every
-/// rate. `add` must itself keep a record's contribution within the release's clip norm, because nothing is clipped here
+/// rate. `add` must itself keep a record's contribution within the round's clip norm, because nothing is clipped here
 /// when each record is its own unit. Clipping each record would be slow, because the vector may have a thousand times
 /// more elements than one record contributes to. Chunks of records are summed separately, as the bound on the sum's
 /// floating-point error (`table_float_error`) assumes.

@@ -1,6 +1,6 @@
-//! Personalised tensors (`training.personal`). The agency trains the full model, but only the shared part enters its
-//! vector. This module does only the arithmetic; the `client_state` module decides whether a round's update of these
-//! tensors is committed.
+//! Personalised tensors (`training.personal`). The agency trains the full model, but only the shared part enters the
+//! vector that the agency sends. This module does only the arithmetic; the `client_state` module decides whether a
+//! round's update of the personalised tensors is kept or discarded.
 
 use std::borrow::Cow;
 

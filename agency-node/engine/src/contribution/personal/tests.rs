@@ -12,7 +12,8 @@ use tributary_training::local::{LocalTraining, Optimiser, Source, train};
 use super::super::compute_lanes;
 use crate::fixtures::{Federation, job_without_noise};
 
-/// A job with a shared hidden layer of width 3, a personalised last layer, two epochs and a batch size of two.
+/// A job with a shared hidden layer of width 3, a personalised last layer, two local training epochs and a batch size
+/// of two.
 fn job() -> String {
     let local = "[training.local]\nepochs = 2\nbatch_size = 2\nlearning_rate = 0.5\n\n[evaluation]\n\
                  holdout = 0.5\nbins = 4\n\n[privacy]";

@@ -1,7 +1,8 @@
 //! The agency's side of SCAFFOLD (Karimireddy et al. 2020, "SCAFFOLD: Stochastic controlled averaging for federated
 //! learning", Algorithm 1, option II): the correction of local steps and the update of the control variate. This module
-//! does only the arithmetic; the `client_state` module decides whether a round's update is committed. As in the paper,
-//! `x` is the global model, `y` the locally trained model, and `eta` the local learning rate.
+//! does only the arithmetic; the `client_state` module decides whether a round's update of the agency's control variate
+//! takes effect. As in the paper, `x` is the global model, `y` the locally trained model, and `eta` the local learning
+//! rate.
 
 use tributary_job::{ModelState, OperationPlan};
 
@@ -9,7 +10,7 @@ use super::ContributionError;
 
 /// The control variates at the start of a round, with the number and size of its local steps.
 pub(super) struct ControlVariates<'a> {
-    /// The shared control variate c, from the state.
+    /// The shared control variate c, from the model state.
     shared: &'a [f32],
     /// The agency's control variate c_i.
     client: &'a [f32],

@@ -120,8 +120,9 @@ fn run(job: &Job, records: usize, mut watch: impl FnMut(&ModelState)) -> ModelSt
     state
 }
 
-/// Returns the ratio of the mean prediction to the mean outcome on fresh records. A multiclass model is checked on its
-/// last class, and a survival model on the event probability up to the last interval.
+/// Returns the ratio of the mean prediction to the mean outcome on records that were not used for training. A
+/// multiclass model is checked on its last class, and a survival model on the event probability up to the end of the
+/// last time interval.
 fn mean_ratio(job: &Job, state: &ModelState) -> f64 {
     let (text, data) = (rows(20_000, 77), &job.spec().data);
     let all_rows: Vec<u32> = (0..20_000).collect();
@@ -219,7 +220,8 @@ fn greedy_trees_predict_the_right_mean_and_find_an_interaction() {
     assert!(quality.as_ref().unwrap().accuracy.unwrap() > 0.98, "{quality:?}");
 }
 
-/// Compares neighbouring tables in every round of a job: statistics, training and calibration.
+/// Compares the vectors computed from tables that differ by one privacy unit, in every round of a job: statistics,
+/// training and calibration.
 #[test]
 fn no_unit_moves_a_sum_by_more_than_the_clip_norm() {
     // Two rows of a new person `p`, with extreme features and with labels that contradict those features.

@@ -14,7 +14,7 @@ use crate::policy::Refusal;
 pub(crate) struct BlockingConditions {
     /// The reason why the job is paused.
     pub(crate) paused: Option<Deferral>,
-    /// The job's violation of the current policy, if any.
+    /// The reason why the node's current policy refuses the job, if it does.
     pub(crate) policy_violation: Option<String>,
     /// The approved version of the job's dataset, if reading that version failed.
     pub(crate) unreadable: Option<UnreadableVersion>,
@@ -82,7 +82,7 @@ impl Deferral {
         Self { local, ..public.into() }
     }
 
-    /// Returns whether the reason is that the dataset is currently unreadable for every job.
+    /// Returns whether the reason is that the dataset itself cannot currently be read, whichever job uses it.
     pub(crate) fn is_unreadable(&self) -> bool {
         self.detail == Some(RefusalDetail::DatasetUnreadable)
     }

@@ -60,7 +60,8 @@ impl Engine {
     }
 
     /// Checks an offer as if all younger jobs were preempted. If it passes, returns the check's result and the jobs
-    /// that must be preempted. Jobs are spared where possible, the oldest first.
+    /// that must be preempted. Each younger job is considered in turn, starting with the oldest, and is spared if the
+    /// check still passes.
     pub(super) fn check_with_precedence<T>(
         &mut self,
         precedence: Option<Precedence>,
@@ -77,8 +78,8 @@ impl Engine {
         Ok((admission, preempted))
     }
 
-    /// Releases these jobs' reservations for an older job. The aggregator is told that this node is busy, and offers
-    /// the preempted jobs again later; their approvals stay valid.
+    /// Frees these jobs' budget reservations and slots, so that the job `older` can use them. The aggregator is told
+    /// that this node is busy, and offers the preempted jobs again later; their approvals stay valid.
     pub(super) fn preempt_jobs(
         &mut self,
         now: &Now,

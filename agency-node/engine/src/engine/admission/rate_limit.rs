@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use super::deferral::Deferral;
 use crate::engine::Now;
 
-/// Maximum number of audit events about offers per hour.
+/// Maximum number of audit events per clock hour, for all job offers together.
 const MAX_EVENTS_PER_HOUR: u32 = 100;
 
 /// Hourly limit on the total bytes left on disk by jobs that end without sending any vector. Such jobs cost no privacy
-/// budget, and may be approved automatically or by a study. The limit allows more than a thousand typical jobs per
-/// hour.
+/// budget, and may be approved automatically or through the approval of their study. The limit allows more than a
+/// thousand typical jobs per hour.
 pub(crate) const MAX_UNCHARGED_BYTES_PER_HOUR: usize = 16 << 20;
 
 /// Maximum number of offers that are remembered.
@@ -28,7 +28,7 @@ pub(crate) struct OfferLimiter {
     logged: u32,
     /// Number of audit events suppressed since the last logged outcome.
     suppressed: u32,
-    /// Bytes stored in this hour for jobs that ended without any privacy budget charge.
+    /// Bytes stored in this hour for jobs that ended or were preempted without any privacy budget charge.
     uncharged_bytes: usize,
 }
 
@@ -80,7 +80,7 @@ impl OfferLimiter {
         is_admitted
     }
 
-    /// Records the bytes that a job left on disk when it ended without any privacy budget charge.
+    /// Records the bytes that a job left on disk when it ended or was preempted without any privacy budget charge.
     pub(crate) fn record_uncharged_job(&mut self, now: &Now, bytes: usize) {
         self.begin_hour(now);
         self.uncharged_bytes = self.uncharged_bytes.saturating_add(bytes);
@@ -101,7 +101,7 @@ impl OfferLimiter {
         }
     }
 
-    /// Appends the number of events that were suppressed before this one.
+    /// Appends the number of events that were suppressed since the last logged outcome, and resets that number.
     fn with_suppressed_count(&mut self, text: &str) -> String {
         match std::mem::take(&mut self.suppressed) {
             0 => text.to_owned(),

@@ -1,5 +1,6 @@
 //! The retry schedule for an offered job whose dataset is briefly unreadable, for example while its file is replaced or
-//! its drive is offline. A refused job is never offered again, so the node retries a few times before refusing.
+//! its drive is offline. A refused job is never offered again, so the node retries reading the dataset a few times
+//! before it refuses the job.
 
 use time::{Duration, OffsetDateTime};
 

@@ -8,7 +8,8 @@ use zeroize::Zeroizing;
 
 /// A vector that may already have been sent.
 pub(in crate::engine) struct CachedVector {
-    /// The seed of the round's randomness, derived from this node's key, the job and the state before the round.
+    /// The seed of the round's randomness, derived from this node's private signing key, the job and the model state
+    /// before the round.
     pub(in crate::engine) seed: [u8; 32],
     /// The round.
     pub(in crate::engine) round: u32,
@@ -24,7 +25,7 @@ pub(in crate::engine) struct CachedVector {
     pub(in crate::engine) digest: String,
 }
 
-// The contents are derived from records, so they are omitted.
+// The contents are derived from records, so the debug output omits them.
 impl std::fmt::Debug for CachedVector {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("CachedVector").field("round", &self.round).finish_non_exhaustive()

@@ -2,8 +2,8 @@
 //!
 //! With a stored checkpoint, the agency can later check that a job log extends the history that the aggregator signed.
 //! A checkpoint contradicts an earlier one if it signs a shorter log, or a different entry at the same position: the
-//! log was rewritten or restored from a backup. This node then stops participating and reports why. It stops
-//! permanently if an entry was replaced, and otherwise until a checkpoint signs a log that is at least as long as
+//! log was rewritten or restored from a backup. This node then stops participating in that job and reports why. It
+//! stops permanently if an entry was replaced, and otherwise until a checkpoint signs a log that is at least as long as
 //! before. Every conflict is stored.
 
 use std::collections::BTreeMap;
@@ -35,8 +35,8 @@ pub(in crate::engine) struct CheckpointHistory {
     newest: Option<(u64, [u8; 32])>,
     /// The heads of all consistent checkpoints, by log length.
     heads_by_length: BTreeMap<u64, [u8; 32]>,
-    /// The reason why this node has stopped participating permanently: an entry of the job log was replaced, or the
-    /// budget ledger lacks a charge for a certified round.
+    /// The reason why this node has permanently stopped participating in the job: an entry of the job log was replaced,
+    /// or the budget ledger lacks a charge for a certified round.
     permanent_conflict: Option<String>,
     /// The conflict caused by a checkpoint of a shortened log. It applies until the log is at least as long as before.
     length_conflict: Option<String>,

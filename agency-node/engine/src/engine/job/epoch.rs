@@ -27,7 +27,8 @@ pub(in crate::engine) struct JobKeys {
 }
 
 impl ActiveJob {
-    /// Returns whether the job has keys and no protocol step is in progress.
+    /// Returns whether the job has pairwise keys, and no key agreement, attempt or transfer of the model state is in
+    /// progress.
     pub(in crate::engine) fn is_idle(&self) -> bool {
         self.keys.ready.is_some() && !self.is_under_way()
     }

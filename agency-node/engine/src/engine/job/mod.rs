@@ -38,7 +38,8 @@ pub struct ActiveJob {
     pub(super) own_index: NodeIndex,
     pub(super) keys: JobKeys,
     pub(super) state: ModelState,
-    /// Whether the job's initial state has arrived.
+    /// Whether this node has the job's initial model state. If the job continues an earlier job, the aggregator must
+    /// send that state.
     pub(super) initial_state: InitialState,
     /// The round certificate of `state`. `None` until this node has a certified state of this job.
     pub(super) certificate: Option<ResultQc>,
@@ -62,8 +63,8 @@ pub struct ActiveJob {
     pub(super) checkpoints: CheckpointHistory,
     /// The conditions that currently block the job, such as a violation of the current policy.
     pub(super) obstacles: BlockingConditions,
-    /// The job's rank in the order in which nodes reserve privacy budget, from its latest offer. A lower rank goes
-    /// first.
+    /// The job's rank in the order in which nodes reserve privacy budget, as stated in the aggregator's latest offer of
+    /// this job. A lower rank goes first.
     pub(super) rank: Option<u64>,
 }
 
@@ -126,7 +127,7 @@ impl ActiveJob {
         Ok(())
     }
 
-    /// Restores a job from its stored state.
+    /// Restores a job from what the node's database holds about it.
     pub(super) fn restore(setup: &EngineSetup, stored: &StoredJob) -> Result<Self, RestoreError> {
         let job = Job::from_canonical(&stored.manifest)?;
         if job.spec().query.is_some() {
@@ -282,7 +283,7 @@ impl ActiveJob {
         self.report_attempt_failure(round_and_attempt, code, local_message, out);
     }
 
-    /// Abandons the given round and attempt and reports the failure, even if the attempt could not be opened.
+    /// Abandons the given round and attempt and reports the failure, even if this node never started that attempt.
     pub(super) fn report_attempt_failure(
         &mut self,
         (round, attempt): (u32, u16),

@@ -59,7 +59,7 @@ impl Engine {
 }
 
 impl ActiveJob {
-    /// Stores the latest statement, and returns it for the audit log if it changed.
+    /// Keeps the latest statement in memory, and returns it for the audit log if it changed.
     pub(in crate::engine) fn update_source(
         &mut self,
         source: Option<SignedStatement>,

@@ -21,7 +21,7 @@ use crate::engine::admission::deferral::{Deferral, schema_mismatch};
 use crate::policy::Refusal;
 use crate::policy::RosterTrust;
 
-/// The messages that the aggregator sends after an attempt's upload.
+/// The messages that the aggregator sends in an attempt after this node has uploaded its masked vector.
 const POST_UPLOAD_MESSAGES: [Kind; 5] =
     [Kind::SurvivorManifest, Kind::SurvivorQc, Kind::SumChunk, Kind::RoundResult, Kind::ResultQc];
 
@@ -34,7 +34,7 @@ pub(super) struct ApprovalCheck<'a> {
     pub(super) job: &'a Job,
     /// The planned epsilon. `None` in privacy mode `none`, which adds no noise.
     pub(super) epsilon: Option<f64>,
-    /// The job's cached maximum cost. `None` without noise.
+    /// The job's cached maximum privacy cost. `None` without noise.
     pub(super) cost: Option<&'a JobCost>,
     /// The version of the dataset that is in memory.
     pub(super) loaded_version: Option<&'a str>,
@@ -158,8 +158,8 @@ impl Engine {
         let check_pins =
             |trust| pins::check_roster(trust, &self.consent, &self.setup.agency, job.manifest());
         check_pins(self.setup.policy.roster).map_err(|problem| {
-            // A key that differs from the pinned key ends the job. An unknown key only pauses it, because that key can
-            // still be pinned.
+            // A key that differs from the pinned key ends the job. An agency that has no pinned key only pauses the
+            // job, because its key can still be pinned.
             let code = match check_pins(RosterTrust::Aggregator) {
                 Err(_) => RefusalCode::PolicyRoster,
                 Ok(_) => RefusalCode::NotApproved,
@@ -225,7 +225,7 @@ impl Engine {
             .and_then(|basis| self.outside_hours(now).map_or(Ok(basis), Err))
         {
             Ok(grounds) => self.continue_job(hash, &grounds, out),
-            // The deferral is repeated in every session but written to the audit log only once.
+            // The deferral is sent to the aggregator again in every session, but is written to the audit log only once.
             Err(deferral) if job.obstacles.is_paused_for(&deferral) => {
                 if deferral.needs_steward {
                     // Store the approval request again, because an approval may have been given and have expired since
@@ -354,7 +354,8 @@ impl Engine {
         out.push(job.acceptance());
     }
 
-    /// Closes the job in the budget ledger and erases its keys; the job is never accepted again.
+    /// Closes the job in the budget ledger and erases the job's secure-aggregation keys; this node never accepts the
+    /// job again.
     pub(super) fn end_job_locally(
         &mut self,
         now: &Now,

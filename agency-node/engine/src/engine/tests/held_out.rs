@@ -13,7 +13,8 @@ fn job_with_evaluation() -> String {
     format!("{JOB}\n[evaluation]\nholdout = 0.5\n")
 }
 
-/// Returns a federation that has certified `rounds` rounds: one of statistics, then training.
+/// Returns a federation that has certified `rounds` rounds: the first is the statistics round, and the rest are
+/// training rounds.
 fn after_rounds(rounds: u32) -> Federation {
     let mut federation = Federation::new(&job_with_evaluation()).accepted();
     run_rounds(&mut federation, rounds);

@@ -92,7 +92,8 @@ fn read_error_stays_local_and_retries_end_in_a_refusal() {
     let is_read_error = |why: &str| why == "/srv/d.csv: no such file";
     assert!(matches!(event, Event::RequestOpened { why, .. } if is_read_error(why)), "{event:?}");
     // The node retries with backoff and then refuses, so that the other agencies can continue without it. The delays of
-    // 5, 10 and 20 seconds start at the first check after each failure, so the retries are at seconds 6, 17 and 38.
+    // 5, 10 and 20 seconds start at the first call of `reconsider` after each failed read, so the retries are at
+    // seconds 6, 17 and 38.
     let mut reconsider_after = |seconds: i64| {
         let time = now().time().unwrap() + time::Duration::seconds(seconds);
         federation.time = Now(time.format(&time::format_description::well_known::Rfc3339).unwrap());
@@ -245,7 +246,7 @@ fn a_reservation_that_is_open_already_is_not_made_twice() {
 }
 
 #[test]
-fn weaker_privacy_unit_is_refused_with_the_reason() {
+fn job_with_a_weaker_privacy_unit_than_the_budget_is_refused_with_the_reason() {
     let mut federation = Federation::new(JOB);
     let setup = federation.setup(0);
     let mut ledger = BudgetLedger::replay(&[]).unwrap();
@@ -300,7 +301,7 @@ fn a_job_that_ended_is_refused_also_after_a_restart() {
     }
 }
 
-/// An honest aggregator never uses a manifest version that is too old for the job. For example, with
+/// An honest aggregator never uses a manifest version that is too old for the job's settings. For example, with
 /// `corrupt_fraction = 0.0` the thresholds of version 1 assume no colluders.
 #[test]
 fn outdated_manifest_is_refused_unless_its_job_was_already_accepted() {

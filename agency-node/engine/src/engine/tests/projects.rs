@@ -1,6 +1,6 @@
 //! Tests that no job of a project runs before the agency joins it, after the agency leaves it, or outside the project's
-//! agencies, epsilon limit and end date. An agency joins by approving the project's charter, which is offered like a
-//! study.
+//! agencies, epsilon limit and end date. An agency joins by approving the project's charter, which the aggregator sends
+//! to the node in a study offer.
 
 use tributary_job::catalogue::Study;
 use tributary_wire::session::{JobDecision, RefusalCode, StudyAnswer};
@@ -134,7 +134,8 @@ fn second_charter_cannot_undo_leaving_a_project() {
     let mut fixture = ConsentFixture::with_policy_change(|policy| policy.approval.required = false);
     let hash = assign_to_project(&mut fixture, &charter());
     revoke(&mut fixture, &hash);
-    // The node remembers the revoked charter even after it ends and the limit on retained ended studies is exceeded.
+    // The node remembers the revoked charter even after the project ends and the limit on retained ended studies is
+    // exceeded.
     send_study_end(&mut fixture, &charter());
     for number in 0..=crate::consent::MAX_WAITING {
         offer(&mut fixture, &study(&number.to_string()));

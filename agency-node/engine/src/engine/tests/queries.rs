@@ -122,7 +122,7 @@ fn each_attempt_has_noise_of_its_own_and_is_charged() {
 
 /// The query is accepted even if a table has invalid values, malformed rows or no rows.
 #[test]
-fn query_runs_on_any_table_that_has_its_columns() {
+fn query_runs_on_any_table_that_has_the_queried_columns() {
     let tables =
         ["x,y\n", "x,y\nmany,?\n,\n", "x,y\n1\n1,0,0\n", "y,x\n1,99\n", "x,y,z\n1,0,\"open\n"];
     let tables = tables.map(str::to_owned).to_vec();
@@ -183,7 +183,8 @@ fn auto_approved_query_may_read_only_columns_on_the_card() {
     );
 }
 
-/// Queries and their reservations end with the process, since resuming would need another scan of the table.
+/// Queries and their reservations end when the node's daemon stops, since resuming would need another scan of the
+/// table.
 #[test]
 fn query_is_not_resumed_after_a_restart() {
     let mut federation = new_federation();

@@ -1,5 +1,5 @@
-//! Tests that the amount of work in a sampled round does not depend on the sample, even if the trainer caches records.
-//! Otherwise the round's duration would leak information about the sample.
+//! Tests that the amount of work in a round that samples records does not depend on which or how many are drawn, even
+//! if the trainer caches records. Otherwise the round's duration would leak information about the sample.
 
 use std::sync::{Arc, Mutex};
 
@@ -73,9 +73,9 @@ impl Trainer for CachingTrainer {
     }
 }
 
-/// Runs six rounds and returns, for each, the number of rows that the first agency computed and the number of cache
-/// misses. The cache holds `capacity` records and is cleared before round `restart`. Every call draws different
-/// samples.
+/// Runs six rounds and returns, for each, the number of rows, including padding, that the first agency's trainer
+/// processed, and the number of cache misses. The cache holds `capacity` records and is cleared before round `restart`.
+/// Every call draws different samples.
 fn measure_work(capacity: usize, training_settings: &str, restart: Option<u32>) -> Vec<(u64, u64)> {
     let job = JOB
         .replace("max = 10.0", "max = 1000.0, scaling = \"unit\"")

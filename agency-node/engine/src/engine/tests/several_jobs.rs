@@ -99,7 +99,7 @@ fn frame_sent_under_another_jobs_hash_is_rejected() {
 }
 
 #[test]
-fn job_beyond_the_slot_limit_is_busy_until_another_ends() {
+fn node_replies_busy_to_a_job_beyond_the_slot_limit_until_another_job_ends() {
     let (mut federation, [first, _]) = with_two_jobs();
     switch_to_new_job(&mut federation, "02");
     assert_eq!(
@@ -118,7 +118,7 @@ fn job_beyond_the_slot_limit_is_busy_until_another_ends() {
 }
 
 #[test]
-fn memory_and_disk_count_over_all_jobs() {
+fn memory_and_disk_limits_apply_to_the_total_of_all_accepted_jobs() {
     let job = Federation::new(JOB).job;
     let (memory, disk) =
         (resources::peak_memory_mib(&job, &two_job_policy()), resources::disk_mib(&job));
@@ -171,7 +171,7 @@ fn job_waits_for_budget_that_another_has_reserved() {
 /// nevertheless replies `Busy` until the job in progress ends, so that the reply does not reveal which datasets share a
 /// budget.
 #[test]
-fn budget_refusal_is_deferred_even_for_another_account() {
+fn budget_refusal_is_deferred_even_if_the_running_job_uses_another_budget() {
     let mut federation = Federation::new(JOB);
     let (first, mut ledger) =
         (federation.job.clone(), BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
@@ -217,7 +217,7 @@ fn unresumable_job_does_not_block_a_resumed_one() {
     let (mut federation, _) = with_two_jobs();
     let mut stored = stored_jobs(&federation.persisted[0]);
     stored.sort_by_key(|job| job.hash() == federation.job.hash().0);
-    // Corrupt the stored keys of the first job, so that it cannot be resumed.
+    // Corrupt the stored key epoch (pairwise keys) of the first job, so that it cannot be resumed.
     stored[0].epoch = Some(vec![1, 2, 3]);
     let mut engine = Engine::new(
         federation.setup(0),

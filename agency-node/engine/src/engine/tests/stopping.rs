@@ -175,7 +175,7 @@ fn false_completion_claim_by_the_aggregator_is_detected() {
         "{:?}",
         job_outcomes(&federation)
     );
-    // The same message is accepted once the job is really complete.
+    // A claim of completion is accepted once the job is really complete.
     let mut federation = early_stopping_federation(&job_without_noise());
     let epoch_facts = federation.agree_keys(1);
     let mut certified = CertifiedProgress::initial(&federation);
@@ -233,7 +233,7 @@ fn early_stopping_frees_the_unused_reservation() {
     let mut federation = early_stopping_federation(JOB);
     let reservation =
         federation.engines[0].ledger().account("d").unwrap().open.values().next().unwrap();
-    // Six evaluations plus ten shared spare attempts for retries.
+    // Six evaluations plus the ten spare attempts of the whole job, any of which may retry an evaluation.
     assert_eq!(reservation.remaining_releases().unwrap()[&Operation::Evaluation], 16);
     let epoch_facts = federation.agree_keys(1);
     let mut certified = CertifiedProgress::initial(&federation);

@@ -1,4 +1,5 @@
-//! Tests of temporary stops: a missing policy and an unwritable disk.
+//! Tests of two conditions under which a node temporarily stops working on jobs: a missing policy and an unwritable
+//! disk.
 
 use tributary_secagg::{NodeSet, ServerMessage, ServerRound};
 use tributary_wire::session::{FromNode, JobDecision, RefusalCode, Report, ReportCode};
@@ -35,7 +36,7 @@ fn job_pauses_without_a_policy_and_resumes_with_one() {
 }
 
 #[test]
-fn an_offer_without_a_policy_waits_for_one_and_is_not_refused() {
+fn node_without_a_policy_defers_an_offered_job_until_it_has_a_policy() {
     let mut federation = Federation::new(JOB);
     // The policy from before the suspension would refuse the job permanently, so it must not be applied.
     let strict = crate::policy::Policy { datasets: Vec::new(), ..policy() };

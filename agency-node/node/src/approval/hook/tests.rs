@@ -1,5 +1,5 @@
-//! Tests that the `on_request` hook, which notifies data stewards, receives each request in its environment and is
-//! retried until it succeeds, and that untrusted text never reaches a shell.
+//! Tests that the `on_request` hook, which notifies data stewards, receives each job or study that awaits approval in
+//! environment variables and is retried until it succeeds, and that untrusted text never reaches a shell.
 
 use tributary_wire::Text;
 use tributary_wire::session::{JobReply, StudyReply};
@@ -110,7 +110,7 @@ async fn database_error_is_retried_and_keeps_the_retry_schedule() {
     assert!(matches!(next, HookAction::Wait(pause) if pause > Duration::ZERO), "{next:?}");
 }
 
-/// A title may contain any characters, so it is not passed in the variable for a job's name.
+/// A study's title may contain any characters, so it is not passed in the environment variable `TRIBUTARY_JOB_NAME`.
 #[tokio::test]
 async fn study_name_is_its_hash_and_the_title_is_separate() {
     let dir = tempfile::tempdir().unwrap();
@@ -173,7 +173,7 @@ async fn hook_is_retried_until_it_succeeds_once() {
     while !storage.jobs_not_notified().await.unwrap().is_empty() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    // After a successful call, neither another notification nor a restart calls the program again.
+    // After a successful call, neither `notify` nor a restart runs the program again for this job.
     hook.notify();
     drop(hook);
     let _third = Hook::new(&script("exit 0"), &storage);

@@ -25,9 +25,10 @@ pub enum Budget {
     Plan(PlanArgs),
     /// Permanently lower the limit of a dataset's budget. A running daemon pauses briefly.
     ///
-    /// A lower limit is a stronger guarantee for all past and future releases. It can also make room for further jobs.
-    /// Part of delta is reserved for failures of masking, the noise sampler and cryptography, and no job fits once that
-    /// part is used up. At a lower epsilon limit, every job, including past ones, consumes less of that part.
+    /// A lower limit is a stronger guarantee for the results of all past and future jobs. It can also make room for
+    /// further jobs. Part of delta is reserved for failures of masking, the noise sampler and cryptography, and no job
+    /// fits once that part is used up. At a lower epsilon limit, every job, including past ones, consumes less of that
+    /// part.
     Tighten {
         #[command(flatten)]
         dir: DataDirArg,
@@ -77,8 +78,9 @@ pub enum Budget {
         #[arg(long)]
         key: String,
     },
-    /// Repair a budget ledger after an older state was restored, when the ledger has fewer entries than its head file
-    /// (`book.head`) or the aggregator has recorded. A running daemon pauses, and jobs in progress end at this node.
+    /// Repair a budget ledger after an older backup was restored, when the ledger is shorter than the length recorded
+    /// in its head file (`book.head`) or at the aggregator. A running daemon pauses, and jobs in progress end at this
+    /// node.
     Recover {
         #[command(flatten)]
         dir: DataDirArg,

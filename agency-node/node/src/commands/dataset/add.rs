@@ -198,7 +198,7 @@ pub(super) async fn register_dataset(
                  changed by adding it again. If the count was a mistake, `dataset declare` corrects it"
             );
         }
-        // Ignore the detected format, which an older registration may lack.
+        // Ignore the detected format, which a registration by an older software version may lack.
         if format_detection::owner_settings(&old.source) != format_detection::owner_settings(source)
         {
             bail!(
@@ -313,8 +313,8 @@ async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyho
     Ok(())
 }
 
-/// Returns a warning if the declared count is below the table's row count, or more than ten times the row count. A
-/// difference is allowed, and declaring more is normal because tables grow.
+/// Returns a warning if the declared count is below the table's row count, or more than ten times the row count.
+/// Neither case is an error, and declaring more is normal because tables grow.
 pub(super) fn declared_count_warning(dataset: &str, declared: u64, rows: u64) -> Option<String> {
     if declared <= rows.saturating_mul(10) {
         return declared::excess_warning(dataset, declared, rows);
@@ -348,7 +348,7 @@ pub(crate) fn budget_limit(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLim
     })
 }
 
-/// Returns the default declared count: the dataset's existing one, or else a round number.
+/// Returns the default declared count: the dataset's existing one, or else `rows` rounded up with room for growth.
 async fn default_declared_records(dir: &DataDir, name: &str, rows: u64) -> anyhow::Result<u64> {
     let registered = dir.storage().await?.datasets().await?;
     let registered = registered.iter().find(|row| row.name == name).map(|row| row.declared_records);
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn file_is_registered_once_and_its_terms_are_permanent() {
+    async fn registering_a_file_again_cannot_change_its_count_or_budget() {
         let (root, dir) = crate::fixtures::enrolled_data_dir();
         let table = root.path().join("t.csv");
         std::fs::write(&table, "x,y\n1,0\n").unwrap();

@@ -1,5 +1,5 @@
-//! Detects a file's format and its columns' formats when a dataset is registered or mapped, and stores them with the
-//! mapping.
+//! Detects a file's format and its columns' formats when a dataset is registered or given a new mapping, and stores
+//! them with the mapping.
 
 use std::path::Path;
 
@@ -128,7 +128,7 @@ pub(super) fn detect_format(
     Ok(findings.rows)
 }
 
-/// Returns a warning if a database query casts cells itself.
+/// Returns a warning if the SQL statement that defines a database dataset contains a type cast.
 fn cast_warning(query: &str) -> Option<&'static str> {
     let query = query.to_lowercase();
     (query.contains("::") || query.contains("cast(") || query.contains("cast (")).then_some(
@@ -168,7 +168,7 @@ fn unseparated_header(path: &Path, kind: Kind, mapping: &str) -> Option<String> 
     }
 }
 
-/// Names files of a folder that no job can use.
+/// Prints the names of the unusable files in a dataset's folder, each with its problem.
 fn print_unusable_files(files: &[(String, &'static str)]) {
     if files.is_empty() {
         return;

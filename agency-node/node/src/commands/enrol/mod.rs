@@ -22,10 +22,10 @@ use crate::config::{Config, OwnTls};
 use crate::data_dir::DataDir;
 use crate::state::audit::{self, Event};
 
-/// Create keys, and get a certificate with a one-time token. The keys never leave this machine.
+/// Create keys, and get a certificate with a one-time token. The private keys never leave this machine.
 #[derive(Debug, Args)]
 pub struct Enrol {
-    /// The directory to create.
+    /// The node's data directory, which this command creates.
     #[arg(long, env = "TRIBUTARY_NODE_DIR", value_name = "DIR")]
     data_dir: PathBuf,
     /// The aggregator's address, https://HOST:PORT. Separate several addresses with commas.
@@ -110,7 +110,8 @@ impl Enrol {
         Ok(())
     }
 
-    /// Creates the keys and the directory. After an interruption it can be repeated with the same token.
+    /// Creates the keys and the node's data directory. After an interruption, the call can be repeated with the same
+    /// token.
     pub(super) async fn enrol(
         self,
         token: &EnrolmentToken,
@@ -177,8 +178,8 @@ impl Enrol {
     }
 }
 
-/// Refuses a directory whose budget ledger belongs to another agency. A copy that is enrolled under a different name
-/// would spend the same privacy budget twice.
+/// Refuses a directory whose budget ledger belongs to another agency. A copy of a data directory that is enrolled under
+/// a different agency name would spend the same privacy budget twice.
 async fn check_owner(dir: &DataDir, agency: &str, formerly: Option<&str>) -> anyhow::Result<()> {
     if !dir.path().join("node.db").exists() {
         return Ok(());

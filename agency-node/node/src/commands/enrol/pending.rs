@@ -14,7 +14,8 @@ use crate::data_dir::DataDir;
 /// The file's content. It holds a private key.
 #[derive(Serialize, Deserialize)]
 struct StoredRequest {
-    /// The token's hash, in hex. Another token needs another key, because the aggregator certifies a key only once.
+    /// The token's hash, in hex. An enrolment with a different token needs a new key pair, because the aggregator
+    /// issues only one certificate per public key.
     token_hash: String,
     key_pem: String,
     /// The certificate request, as DER in hex.

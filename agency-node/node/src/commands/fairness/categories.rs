@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use tributary_data::source::{Number, Row};
 use tributary_job::spec::{GroupSpec, printable};
 
-/// Maximum number of distinct texts per column.
+/// Maximum number of distinct texts per column that get their own category. Further texts share one category.
 const MAX_DISTINCT_TEXTS: usize = 1000;
 
 /// Maximum number of distinct numbers before bands are used.

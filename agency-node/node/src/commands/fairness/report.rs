@@ -1,4 +1,5 @@
-//! The data steward's report of a fairness gap, the agency's effect on it, and the categories of records behind it.
+//! The data steward's report of a fairness gap, the agency's effect on it, and the categories of records that cause
+//! that effect.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
@@ -42,7 +43,8 @@ pub(super) struct Gap {
     by: String,
     /// The group with the higher average predicted probability, then the group with the lower one.
     groups: [String; 2],
-    /// The ground-truth label to which the comparison is restricted. Absent if the comparison covers all records.
+    /// The ground-truth label (`true` for positive) of the records to which the comparison is restricted. Absent if the
+    /// comparison covers all records.
     #[serde(skip_serializing_if = "Option::is_none")]
     label: Option<bool>,
     is_ranked_only: bool,
@@ -62,7 +64,7 @@ pub(super) struct CategoryEffect {
 /// The effect of one record. `is` lists the name and value of each grouping column.
 #[derive(Debug, Serialize)]
 pub(super) struct RecordEffect {
-    /// The record's line in the table.
+    /// The record's line number in the table.
     pub(super) line: u64,
     pub(super) is: Vec<String>,
     pub(super) change: f64,

@@ -23,8 +23,9 @@ pub enum Job {
     Show(DataDirArg),
     /// Permanently end a job in progress at this agency. The daemon must be stopped.
     ///
-    /// The privacy budget that the job has spent stays spent. Its reservation is released and its keys are erased. This
-    /// node never accepts the job again. The other agencies may continue without it.
+    /// The privacy budget that the job has spent stays spent. The unspent part of its reservation is freed, and its
+    /// secure aggregation keys are erased. This node never accepts the job again. The other agencies may continue
+    /// without it.
     Abandon {
         #[command(flatten)]
         dir: DataDirArg,

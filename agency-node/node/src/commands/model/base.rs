@@ -1,7 +1,8 @@
 //! The `agency-node model fetch` command, with which an operator fetches a job's pretrained model. The daemon downloads
 //! nothing.
 //!
-//! Every file must have the length and SHA-256 given in the job, regardless of its source.
+//! Every file must have the length and SHA-256 given in the job, whether the file comes from a local folder, the
+//! Hugging Face cache or the model hub.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -59,7 +60,7 @@ impl<'a> BaseModel<'a> {
     }
 }
 
-/// Returns a note for the steward if a job's pretrained model is missing.
+/// Returns a note for the steward if a file of the job's pretrained model is not installed at this node.
 pub(crate) fn missing_model_note(context: &CommandContext, job: &Job) -> Option<String> {
     let base = BaseModel::from_job(job)?;
     let missing = base.missing(&Assets::new(context.storage.dir().join("assets")));

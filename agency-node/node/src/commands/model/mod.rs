@@ -1,7 +1,7 @@
 //! The `agency-node model` commands for this agency's models, including their personalised tensors.
 //!
-//! They can read the state while the daemon runs. Exported files are readable only by their owner, because personalised
-//! tensors are trained on this agency's records without noise.
+//! These commands can read the node's database while the daemon runs. Exported files are readable only by their owner,
+//! because personalised tensors are trained on this agency's records without noise.
 
 pub(crate) mod base;
 mod trial;

@@ -92,10 +92,10 @@ fn report(
             "peak memory of the trainer",
             if host_bytes > 0 { gib(host_bytes) } else { String::new() },
         ),
-        ("peak memory of a GPU", gpu_bytes.map(gib).unwrap_or_default()),
+        ("peak GPU memory of any one trainer process", gpu_bytes.map(gib).unwrap_or_default()),
         ("memory estimate that the policy checks", gib(estimated_bytes)),
         ("seconds per record", format!("{:.3}", measurement.seconds_per_record)),
-        ("seconds per round", format!("{seconds:.1}, for {rows} records of full length")),
+        ("estimated seconds per round", format!("{seconds:.1}, for {rows} records of full length")),
     ];
     let refusal =
         policy.check(job).err().map(|refusal| format!("the policy refuses this job: {refusal}"));
@@ -152,7 +152,8 @@ fn compare_with_cpu(
     Ok(())
 }
 
-/// Loads the model as the daemon would, computes the gradient of one warm-up record, and then times `records` more.
+/// Loads the model as the daemon would, computes the gradient of one warm-up record, and then measures the time for
+/// `records` further records.
 fn measure(
     job: &Job,
     trainers: &Trainers,

@@ -45,7 +45,7 @@ pub(crate) struct RosterLine {
     pub(crate) state: PinState,
 }
 
-/// Asks the aggregator for the roster. The daemon may be running.
+/// Asks the aggregator for the roster. This works whether or not the node's daemon is running.
 pub(crate) async fn fetch(dir: &DataDir, config: &Config) -> anyhow::Result<Roster> {
     tributary_transport::install_provider();
     let credentials = dir.credentials(config)?;
@@ -128,7 +128,7 @@ impl CheckedRoster {
             let invited = self.invited().join(", ");
             let _ = writeln!(
                 text,
-                "not enrolled yet: {invited}. The fingerprint changes when they enrol."
+                "not enrolled yet: {invited}. The roster's fingerprint changes when they enrol."
             );
         }
         let fingerprint = self.fingerprint();

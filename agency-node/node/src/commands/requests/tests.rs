@@ -51,7 +51,8 @@ async fn approval_is_stored_audited_and_revocable() {
         record_refusal(&after, &job, "again", true).await.is_err(),
         "no approval is left to revoke"
     );
-    // A revoked job has ended, or will end once a stopped daemon restarts.
+    // A revoked job cannot be approved again: it has ended or, if the daemon is stopped, will end when the daemon
+    // restarts.
     let error = approve(&after, &job, &jane, days(30), None).await.unwrap_err().to_string();
     assert!(error.contains("a person withdrew") && error.contains("a new job"), "{error}");
     let lines = after.storage.audit_lines().await.unwrap();
@@ -184,7 +185,8 @@ async fn brief_shows_computation_data_cost_and_unpinned_keys() {
     assert_eq!(json["roster"][1]["pin"], "unknown");
 }
 
-/// The job file decides whether the model card names the agencies, so the steward who approves the job must see that.
+/// The job file decides whether the model card names the agencies, so the brief must show that setting to the approving
+/// steward.
 #[tokio::test]
 async fn brief_shows_whether_the_model_card_names_the_agency() {
     for names_agencies in [false, true] {
@@ -253,7 +255,7 @@ async fn query_brief_shows_the_query_and_its_budget_share() {
     ] {
         assert!(text.contains(expected_text), "{expected_text:?} is not in\n{text}");
     }
-    // JSON output keeps the wording of earlier releases.
+    // JSON output keeps the wording of earlier software versions.
     let json = serde_json::to_value(context.brief(&job)).unwrap();
     assert!(json["question"][0].as_str().unwrap().starts_with("Of all rows, for each y"), "{json}");
     assert_eq!(json["purpose"], json["question"][0]);

@@ -23,7 +23,8 @@ pub(super) fn draft_path(dir: &DataDir, dataset: &str) -> PathBuf {
     dir.path().join(format!("{dataset}.card.toml"))
 }
 
-/// Publishes a card for a dataset that has none, or else writes a draft for the user to complete.
+/// Creates a card for a dataset that has none. Publishes `card_file` if it is given; otherwise keeps a draft, which is
+/// published only if the user confirms.
 pub(super) async fn publish_or_draft(
     dir: &DataDir,
     row: &DatasetRow,

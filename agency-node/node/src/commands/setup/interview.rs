@@ -16,7 +16,7 @@ pub(super) struct Interview {
 }
 
 impl Interview {
-    /// Reads the answers of an earlier run, if there was one.
+    /// Reads the answers that an interrupted set-up saved, if there are any.
     pub(super) fn open(path: PathBuf) -> anyhow::Result<Self> {
         let mut answers = BTreeMap::new();
         if path.exists() {

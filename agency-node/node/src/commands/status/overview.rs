@@ -21,7 +21,7 @@ const REFUSAL_SEARCH_DEPTH: u32 = 500;
 pub(crate) struct Overview {
     /// The registered datasets, sorted by name.
     pub(crate) datasets: Vec<DatasetState>,
-    /// A warning for each available dataset that the policy does not list.
+    /// A warning for each dataset that the policy does not list and that is neither retired nor withdrawn.
     pub(crate) unlisted: Vec<String>,
     /// Training jobs in progress.
     pub(crate) jobs: Vec<Manifest>,
@@ -33,7 +33,7 @@ pub(crate) struct Overview {
     pub(crate) roster: Option<&'static str>,
     /// The error, if the policy file is missing or invalid.
     pub(crate) policy_problem: Option<String>,
-    /// The latest refusal in the audit log.
+    /// A description of this node's latest refusal of a job, if it is among the recent audit events.
     pub(crate) last_refusal_text: Option<String>,
     /// Conflicts between the aggregator's signed checkpoints of a running job's log, which show that the log was
     /// rewritten.
@@ -114,7 +114,7 @@ impl DatasetState {
         self.retired.is_none() && self.withdrawn.is_none()
     }
 
-    /// Returns a warning if the dataset is available but not among the policy's `datasets`.
+    /// Returns a warning if the dataset is neither retired nor withdrawn, but is not among the policy's `datasets`.
     pub(crate) fn unlisted_warning(&self, policy_datasets: &[String]) -> Option<String> {
         let name = &self.row.name;
         (self.is_offered() && !policy_datasets.contains(name)).then(|| {

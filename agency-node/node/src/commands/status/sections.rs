@@ -34,7 +34,7 @@ pub(crate) fn node_section(dir: &DataDir, config: &Config, daemon: &Daemon) -> S
 }
 
 impl Overview {
-    /// Returns the problems that need the operator's attention.
+    /// Returns the problems that need the attention of the node's operator.
     pub(crate) fn problems(&self) -> Vec<String> {
         let no_policy = self.policy_problem.iter().map(|why| format!("no job can run here: {why}"));
         let mut all: Vec<String> = no_policy.chain(self.checkpoint_conflicts.clone()).collect();
@@ -94,10 +94,10 @@ impl Overview {
         let line = |DatasetState { row, budget, withdrawn, retired, .. }: &DatasetState| {
             let spent = match budget {
                 Some(s) if s.unprotected => {
-                    "no bound: exact sums were released (mode none)".to_owned()
+                    "privacy loss is unbounded: exact sums were released (mode none)".to_owned()
                 }
                 Some(s) => format!("epsilon {:.3} committed of {}", s.committed, s.limit),
-                None => "no budget".to_owned(),
+                None => "no budget is registered".to_owned(),
             };
             let since = match (withdrawn, retired) {
                 (Some(since), _) => format!("; withdrawn since {since}"),
@@ -120,7 +120,7 @@ impl Overview {
     }
 }
 
-/// Describes the certificate's expiry and renewal times, or its problem.
+/// Describes the expiry and renewal times of the node's TLS certificate, or why it cannot be loaded.
 fn certificate_line(dir: &DataDir, config: &Config) -> String {
     let line = |credentials: NodeCredentials| {
         let (serial, end) = (credentials.certificate()?.serial, credentials.not_after()?);

@@ -1,5 +1,5 @@
-//! Lists pending requests, and why each is waiting. A pending request is an undecided study, or an offered job that
-//! either is not running or needs approval again.
+//! Lists pending requests, and why each is waiting. A pending request is an undecided study, or a job that the
+//! aggregator has offered to this node, that has not ended, and that either has not started or needs approval again.
 
 use std::fmt;
 

@@ -1,7 +1,7 @@
 //! The node's state and time, loaded once for commands about jobs, stewards and peers.
 //!
-//! The state is opened without a lock while the daemon runs, because every change is a single transaction. The *consent
-//! state* holds the stewards' keys and decisions, and the pinned keys of other agencies.
+//! The state database is opened without a lock, even while the daemon runs, because every change is a single
+//! transaction. The *consent state* holds the stewards' keys and decisions, and the pinned keys of other agencies.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -168,7 +168,7 @@ impl CommandContext {
             .map_err(VersionError::Unreadable)
     }
 
-    /// Returns a dataset's records. A database is queried only once per context.
+    /// Returns a dataset's records. If the dataset is in a database, it is queried only once per `CommandContext`.
     pub fn records(&self, dataset: &str) -> Result<Records, String> {
         let row = self.row(dataset)?;
         let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
@@ -181,7 +181,7 @@ impl CommandContext {
         find_dataset(&self.datasets, dataset).map_err(|error| error.to_string())
     }
 
-    /// Returns the verdict that the node would reach now under the given consent state.
+    /// Returns whether the node would now consider the job approved, and why, under the given consent state.
     pub fn verdict(&self, job: &Job, consent: &Consent) -> Verdict {
         self.with_case(job, |case| judge_job(&self.policy, consent, case))
     }
@@ -255,8 +255,8 @@ impl CommandContext {
         [self.config.aggregator.clone(), key]
     }
 
-    /// Fails if a job or study was refused after this context was loaded. An approval must not override a refusal that
-    /// the approving steward has not seen.
+    /// Fails if the job or study `hash` was refused after this context was loaded. An approval must not override a
+    /// refusal that the approving steward has not seen.
     pub async fn ensure_no_new_refusal(&self, hash: &str) -> anyhow::Result<()> {
         let newest = self.storage.consent().await?;
         let is_new = newest.refusals.get(hash) != self.consent.refusals.get(hash);

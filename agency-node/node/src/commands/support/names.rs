@@ -1,8 +1,8 @@
 //! The argument that names the job or the dataset that a command works on.
 //!
-//! It is positional, as in the aggregator's commands. The options of earlier releases (`--job`, `--dataset`, `--name`)
-//! are still accepted, but hidden from the help. Clap waives `required` for an argument if a conflicting one is given,
-//! so exactly one of each struct's two fields is set.
+//! It is positional, as in the aggregator's commands. The options of earlier software versions (`--job`, `--dataset`,
+//! `--name`) are still accepted, but hidden from the help. Clap waives `required` for an argument if a conflicting one
+//! is given, so exactly one of each struct's two fields is set.
 
 /// The job that a command works on.
 #[derive(Debug, clap::Args)]

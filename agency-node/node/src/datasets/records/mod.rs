@@ -1,4 +1,4 @@
-//! The records of registered datasets: which kinds of source there are, and how a stored one is read.
+//! The records of registered datasets: which kinds of source there are, and how a registered source is read.
 //!
 //! `tributary-data` reads files, and this module reads databases.
 

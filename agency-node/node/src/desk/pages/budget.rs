@@ -17,7 +17,7 @@ use crate::desk::PageContent;
 use crate::desk::gate::failure_page;
 use crate::state::storage::Storage;
 
-/// Maximum number of jobs that are listed per privacy budget, latest first.
+/// Maximum number of jobs that are listed per privacy budget, most recently charged first.
 const MAX_LISTED_JOBS: usize = 50;
 
 /// Renders the page.
@@ -95,7 +95,7 @@ fn spending_chart(
     };
     let mut points: Vec<DailyBudget> =
         days.iter().map(|day| point_on(day.date, day.spent, day.committed)).collect();
-    // Start at zero, so that a single day also gives a curve.
+    // Start with zero spending on the day before the first balance, so that a single day also gives a curve.
     if let Some(day) = points.first().map(|first| first.day - 1) {
         points.insert(0, DailyBudget { day, spent: 0.0, committed: 0.0 });
     }
@@ -108,7 +108,7 @@ fn spending_chart(
     PreEscaped(budget_history::budget_chart(id, &points, account.limit.epsilon, name))
 }
 
-/// Returns the names of the latest jobs, where this node still has them.
+/// Returns the names of the most recently charged jobs, omitting any job whose manifest this node no longer has.
 async fn job_names(
     storage: &Storage,
     spendings: &[JobSpending],

@@ -173,7 +173,7 @@ async fn apply(
 }
 
 /// Renders the form that confirms a change with a passkey, or the reason why this steward cannot confirm it. `text` is
-/// the new card, or `None` for a withdrawal, and `before` is the published card.
+/// the new card, or `None` for a withdrawal, and `before` is the card that is published before the change.
 async fn passkey_confirmation_form(
     desk_request: &DeskRequest,
     name: &str,
@@ -196,9 +196,9 @@ async fn passkey_confirmation_form(
     }
 }
 
-/// Returns a notice if the signed-in steward may not preview a card. A preview is restricted because it reads the
-/// records. A desk that was opened with a local one-time link has no signed-in steward, so this check is skipped and
-/// the node's policy is not loaded.
+/// Returns a notice if the signed-in steward may not preview a card. A preview is restricted because it checks the card
+/// against the dataset's records. A desk that was opened with a local one-time link has no signed-in steward, so this
+/// check is skipped and the node's policy is not loaded.
 async fn locked_notice(
     desk_request: &DeskRequest,
     name: &str,

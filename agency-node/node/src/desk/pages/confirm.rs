@@ -40,8 +40,8 @@ pub async fn confirm(
                 )
                 .await
             }
-            // `text` is the new dataset card (`None` for a withdrawal), and `before` is the card that was current at
-            // the steward's preview.
+            // `text` is the new dataset card (`None` to withdraw the card), and `before` is the card that was current
+            // at the steward's preview.
             Purpose::Card { dataset, text, before } => {
                 let context = desk_request.context().await?;
                 desk_request.check_dataset(&context, &dataset)?;

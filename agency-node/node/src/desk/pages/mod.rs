@@ -21,14 +21,14 @@ use super::PageContent;
 use super::gate::DeskRequest;
 use crate::consent::SHOW_HINT;
 
-/// The request context that every page receives.
+/// The context of the HTTP request, which every page receives.
 type RequestContext = Extension<DeskRequest>;
 
 /// A page, or an error page.
 type PageResult = Result<PageContent, PageContent>;
 
-/// Removes the hint to run `agency-node study show` from the reason why a request is waiting, because the desk shows
-/// the request on a page.
+/// Removes the hint to run `agency-node study show` from the reason why a job or study is waiting, because the desk
+/// shows that job or study on a page.
 fn without_command_hint(why: &str) -> String {
     let Some((before, rest)) = why.split_once(SHOW_HINT) else {
         return why.to_owned();
@@ -37,8 +37,8 @@ fn without_command_hint(why: &str) -> String {
     format!("{before}{after}")
 }
 
-/// Runs work that is shared with an `agency-node` command, which may read a whole dataset, without blocking other
-/// pages.
+/// Runs `work` without blocking other pages. It is code that an `agency-node` command also uses, and it may read a
+/// whole dataset.
 fn run_blocking<T>(work: impl Future<Output = T>) -> T {
     block_in_place(|| Handle::current().block_on(work))
 }

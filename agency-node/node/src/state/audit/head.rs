@@ -15,7 +15,7 @@ pub const FILE: &str = "audit.head";
 /// Name of the file that is locked while an entry is appended.
 const LOCK: &str = "audit.lock";
 
-/// First line of the file. It is stored and read back: never reword it.
+/// First line of the head file. It is stored and read back: never reword it.
 const TITLE: &str = "tributary audit record head, version 1";
 
 /// The file that holds the audit log's head.
@@ -130,9 +130,9 @@ impl HeadFile {
         Ok(tributary_files::write_marker(&self.path(), text.as_bytes(), flush)?)
     }
 
-    /// Checks that a log of `length` entries may be continued. `stored` is the file's head, and `hash_at` is the hash
-    /// of the last entry that `stored` counts, if the log has that entry. The log may be longer than the file says,
-    /// after a crash between appending an entry and updating the head file.
+    /// Checks that entries may be appended to a log of `length` entries. `stored` is the head that was read from the
+    /// head file, and `hash_at` is the hash of the last entry that `stored` counts, if the log has that entry. The log
+    /// may be longer than the file says, after a crash between appending an entry and updating the head file.
     ///
     /// # Errors
     /// Fails if the head file is missing, or the log does not contain the head that the file stores.

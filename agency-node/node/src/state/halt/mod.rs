@@ -1,8 +1,8 @@
 //! Decides whether this node must *halt*, that is, refuse to connect. It halts if a copy of this node has taken over
 //! its session with the aggregator. It also halts if the aggregator has seen a budget ledger of this agency that is not
-//! a prefix of this node's ledger. Privacy spending may then be missing here, so the halt lasts until an operator
-//! resolves it, even across restarts. One resolution is to *absorb* the other ledger, which adds its spending to this
-//! one.
+//! a prefix of this node's ledger. In either case, privacy spending may be missing from this node's ledger, so the halt
+//! lasts until an operator resolves it, even across restarts. One resolution is to *absorb* the other ledger, which
+//! adds its spending to this one.
 //!
 //! The aggregator stores the ledger's head as a *mark*: its length and a salted hash that only this agency can check.
 //! An aggregator that reports a false mark can stop the node, but can do no other harm with it. This module uses the
@@ -21,7 +21,7 @@ use crate::state::storage::{Storage, StorageError};
 /// The remedy for every kind of halt.
 const ADVICE: &str = "This node refuses to connect until an operator acts, even after a restart. If this is the copy that should \
  continue, stop every other copy permanently, and add their spending here: `agency-node budget absorb BOOK.jsonl`, \
- with each copy's `budget export`. If that ledger is lost, `agency-node budget recover --write-off` counts \
+ with each copy's `budget export`. If a copy's ledger is lost, `agency-node budget recover --write-off` counts \
  every budget as spent. If no spending is missing here, confirm that with `agency-node budget recover --accept-head \
  LENGTH:HASH`, using the head that `budget show` prints";
 
@@ -52,14 +52,14 @@ impl Halt {
         };
         let why = format!(
             "the aggregator has seen a budget ledger of this agency with {reported} entries, and {difference}: an \
-             older state was restored, or a copy of it has run elsewhere. {ADVICE}. If no restore or copy explains \
+             older state was restored, or a copy of this node has run elsewhere. {ADVICE}. If no restore or copy explains \
              this, ask the central team what happened at the aggregator"
         );
         Self { why: Some(why), entries: Some(reported), mark: Some(aggregator_mark.mark) }
     }
 
-    /// Returns the resolved halt. `absorbed` is the other ledger, if it was absorbed. Returns `None` if the aggregator
-    /// reported a ledger that is not a prefix of `absorbed`.
+    /// Returns this halt, marked as resolved. `absorbed` holds the entries of another copy's ledger, if the operator
+    /// has absorbed one. Returns `None` if the aggregator reported a ledger that is not a prefix of `absorbed`.
     fn resolved(&self, marks: &HeadHasher, absorbed: Option<&[Entry]>) -> Option<Self> {
         let (mut entries, mark) = (self.entries, self.mark);
         if let Some(absorbed) = absorbed {
@@ -103,7 +103,7 @@ impl fmt::Debug for HeadHasher {
 }
 
 impl HeadHasher {
-    /// Loads this node's salt, which copies of its state share.
+    /// Loads this node's salt, which is the same in every copy of the node's data directory.
     pub async fn load(storage: &Storage) -> Result<Self, StorageError> {
         Ok(Self { salt: storage.salt().await? })
     }
@@ -119,14 +119,14 @@ impl HeadHasher {
 #[derive(Debug, Default)]
 pub struct ReportedHead {
     marks: Option<HeadHasher>,
-    /// Whether the ledger has been compared with the aggregator's record, so that the head may be reported. Reporting
-    /// it earlier could overwrite the aggregator's record of a longer ledger.
+    /// Whether the ledger has been compared with the mark that the aggregator has stored, so that the head may be
+    /// reported. Reporting it earlier could overwrite the mark of a longer ledger.
     is_checked: bool,
     last_sent: Option<LedgerMark>,
 }
 
 impl ReportedHead {
-    /// Creates a state with nothing reported.
+    /// Creates a `ReportedHead` for which no head has been reported yet.
     pub fn new(marks: HeadHasher) -> Self {
         Self { marks: Some(marks), ..Self::default() }
     }
@@ -137,7 +137,7 @@ impl ReportedHead {
         Some(self.marks.as_ref()?.mark(ledger.head()))
     }
 
-    /// Records that [`check`] has compared the ledger with the aggregator's record.
+    /// Records that [`check`] has compared the ledger with the mark that the aggregator has stored.
     pub fn mark_checked(&mut self) {
         self.is_checked = true;
     }

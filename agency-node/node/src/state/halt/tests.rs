@@ -59,7 +59,7 @@ async fn non_prefix_ledger_halts_the_node_until_resolved() {
         let why = fixture.check(reported).await.unwrap();
         assert!(why.contains(expected_text) && why.contains("budget absorb"), "{why}");
         assert_eq!(fixture.storage.halt().await.unwrap().unwrap().why, Some(why));
-        // The operator declares that this node's ledger lacks no spending. The reported ledger no longer halts the
+        // The operator declares that this node's ledger records all spending. The reported ledger no longer halts the
         // node, but any other ledger that is not a prefix of the node's own still does.
         assert!(resolve(&fixture.storage, None).await.unwrap());
         assert_eq!(fixture.check(reported).await, None);
@@ -97,7 +97,7 @@ async fn previously_absorbed_ledger_causes_no_halt() {
     let fixture = Fixture::new(5).await;
     let other = forked_ledger(8, 4, "x");
     assert!(resolve(&fixture.storage, Some(&other)).await.unwrap());
-    // The aggregator may not have seen the ledger's last entries.
+    // The aggregator may not have seen the absorbed ledger's last entries.
     for reported in [&other[..7], &other] {
         assert_eq!(fixture.check(fixture.mark(reported)).await, None);
     }
@@ -140,12 +140,12 @@ fn head_updates_are_sent_only_after_the_ledger_check_and_some_spending() {
     assert_eq!(
         reported_head.next_update(&ledger),
         None,
-        "nothing is reported before the check, because the aggregator may know a longer ledger"
+        "no update is sent until the ledger that the aggregator reports, which may be longer, has been checked"
     );
 }
 
-/// An operator who accepts the ledger's head resolves the halt only up to the ledger's current length. Later spending
-/// by another copy of the node causes a new halt.
+/// An operator who accepts the head of this node's own ledger resolves the halt only for reported ledgers that are no
+/// longer than the node's own at that time. Later spending by another copy of the node causes a new halt.
 #[tokio::test]
 async fn accepted_head_does_not_cover_a_longer_ledger() {
     let fixture = Fixture::new(5).await;

@@ -1,6 +1,7 @@
 //! Remedies for database failures.
 
-/// Returns the remedy for an error, depending on whether the file or its environment is at fault.
+/// Returns the remedy for an error, depending on whether the database file is damaged, is locked, or cannot be written
+/// for another reason.
 pub(super) fn advice(error: &sqlx::Error) -> &'static str {
     let code = match error {
         sqlx::Error::Database(error) => error.code().and_then(|code| code.parse::<u32>().ok()),

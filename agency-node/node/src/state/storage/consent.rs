@@ -25,9 +25,9 @@ pub enum Change<'a> {
     AddPasskey(&'a PasskeyRow),
     /// A steward's passkeys are removed, including pending ones.
     RemovePasskey(&'a str),
-    /// A peer's key is pinned.
+    /// Another agency's signing key is pinned.
     Pin(&'a PeerRow),
-    /// A peer's key is unpinned.
+    /// Another agency's signing key is unpinned.
     Unpin(&'a str),
     /// A decision about a job or study is stored.
     Decide {
@@ -140,8 +140,9 @@ pub(super) async fn advance_clock(
     Ok(())
 }
 
-/// Stores a request unless it exists. If more than `MAX_WAITING` requests have no decision, the oldest are deleted:
-/// first those of ended jobs, and then pending ones. A deleted request is stored again if its job is offered again.
+/// Stores a job's approval request, or reopens it if it is already stored. If more than `MAX_WAITING` requests have no
+/// decision, the oldest are deleted: first those of ended jobs, and then pending ones. A deleted request is stored
+/// again if its job is offered again.
 pub(super) async fn open_request(
     connection: &mut SqliteConnection,
     (job, manifest): (&str, &str),
@@ -191,7 +192,7 @@ impl Storage {
     /// Loads everything that is needed to decide whether a job is approved, such as the stewards' keys and decisions.
     ///
     /// # Errors
-    /// Fails on database errors, or if a row was not written by this software.
+    /// Fails on database errors, or if a stored row cannot be parsed.
     pub async fn consent(&self) -> Result<Consent, StorageError> {
         let select = "SELECT job, decision FROM decision ORDER BY sequence";
         let rows: Vec<(String, String)> = sqlx::query_as(select).fetch_all(&self.pool).await?;

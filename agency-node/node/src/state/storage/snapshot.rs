@@ -8,8 +8,9 @@ use tributary_daemon::database;
 use super::{Storage, StorageError};
 
 impl Storage {
-    /// Writes a consistent copy of the database to a new file and checks its integrity. The jobs' key-epoch secrets are
-    /// removed, because a node restored with them could send a second masked vector for the same attempt.
+    /// Writes a consistent copy of the database to a new file and checks the copy's integrity. The jobs' key-epoch
+    /// secrets are removed from the copy, because a node restored with them could send a second masked vector for the
+    /// same attempt.
     ///
     /// # Errors
     /// Fails if `path` already exists or cannot be written, or if the copy fails the integrity check.

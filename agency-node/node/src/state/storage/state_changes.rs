@@ -1,8 +1,8 @@
 //! Applies the engine's state changes to the database, within the caller's transaction.
 //!
 //! In the `job` table, `own` is the client state (what the agency keeps privately between rounds), `start` the initial
-//! state, `epoch` the key-epoch secret, and `held_out` the fingerprint of the table from which the job holds records
-//! out.
+//! model state of a job that continues another job, `epoch` the key-epoch secret, and `held_out` the fingerprint of the
+//! agency's data table from which the job holds records out for evaluation.
 
 use sqlx::sqlite::SqliteConnection;
 use tributary_daemon::database::pieces;
@@ -50,7 +50,7 @@ pub(super) async fn apply(
                 ),
                 None => None,
             };
-            // A certified state supersedes the initial state.
+            // The model state of a certified round supersedes the initial model state in `start`.
             pieces::delete(connection, (job, START)).await?;
             let update = "UPDATE job SET state = ?, certificate = ?, own = COALESCE(?, own), \
                           start = NULL WHERE hash = ?";
@@ -105,7 +105,7 @@ pub(super) async fn apply(
             sqlx::query(update).bind(outcome).bind(job)
         }
         StateChange::Pinned(row) => {
-            // Keep a key that the operator has pinned in the meantime.
+            // Keep a key that the node's operator has pinned in the meantime.
             let insert =
                 "INSERT OR IGNORE INTO peer (agency, fingerprint, how, added) VALUES (?, ?, ?, ?)";
             let insert = sqlx::query(insert).bind(&row.agency).bind(&row.fingerprint);

@@ -24,9 +24,10 @@ impl Write<'_> {
     /// that the node sends depends on this write.
     ///
     /// Losing a deferred write is equivalent to a slightly earlier crash. An attempt stays charged whether or not it is
-    /// marked as sent, and the aggregator resends the state and checkpoint. After such a loss, the audit log records
-    /// that the node released its vector, but not that the round was certified. The next round starts by storing the
-    /// updated key-epoch secret, which cannot be deferred, so the new state is durable before that round uses it.
+    /// marked as sent, and the aggregator resends the model state and the job log's checkpoint. After such a loss, the
+    /// audit log records that the node sent its masked vector, but not that the round was certified. The next round
+    /// starts by storing the updated key-epoch secret, which cannot be deferred, so the new model state is durable
+    /// before that round uses it.
     pub fn is_deferrable(&self) -> bool {
         match self {
             Self::Change(StateChange::Ledger(entry)) => entry.kind == SENT,

@@ -13,7 +13,8 @@ use tributary_training::{Batch, Rows, Trainer};
 
 use super::GraphTrainer;
 
-/// Builds a network from these steps, with uniformly initialised tensors.
+/// Builds a network from the operations in `steps`, with tensors whose initial values are drawn from a uniform
+/// distribution.
 fn graph(inputs: &Value, steps: &Value, tensors: &[(&str, &[u32])]) -> Graph {
     let tensors = tensors.iter().map(
         |(name, shape)| json!({ "name": name, "shape": shape, "initial": { "uniform": 0.5 } }),

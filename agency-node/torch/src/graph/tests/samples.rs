@@ -122,7 +122,8 @@ fn outputs_and_gradients_match_pytorch() {
     }
 }
 
-/// For every step, a record's result must be bit-identical whatever the other records are.
+/// For every type of network operation, a record's gradient must be bit-identical whatever the other records in its
+/// microbatch are.
 #[test]
 fn every_step_keeps_rows_independent() {
     for sample in samples() {

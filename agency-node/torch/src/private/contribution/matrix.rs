@@ -100,7 +100,8 @@ impl UnitGradients for Matrix {
         for (weight, unit_tiles) in
             weights.iter().zip(self.unit_tiles.chunks_exact_mut(tiles_per_unit))
         {
-            // Zero the gradient of a skipped unit, because zero times infinity is NaN.
+            // A unit whose weight is `None` must add nothing. Zero its gradient, because a weight of zero times an
+            // infinite gradient is NaN.
             if weight.is_none() {
                 unit_tiles.fill(Tile::default());
             }

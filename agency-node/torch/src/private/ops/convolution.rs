@@ -1,9 +1,9 @@
 //! Convolutions of custom networks: in one to three dimensions, grouped, dilated or transposed.
 //!
 //! Unfolded, a convolution is a linear map over its `L` output positions. A transposed convolution is that map's
-//! transpose, so its output gradient is unfolded instead of its input. Each group has its own map, so the gradient of a
-//! grouped weight is computed in full here, instead of being returned as two factors. Predefined networks use
-//! `conv.rs`.
+//! transpose, so its output gradient is unfolded instead of its input. Each channel group has its own linear map, so
+//! the gradient of a grouped weight is computed in full here, instead of being returned as two factors. Predefined
+//! networks use `conv.rs`.
 
 use tch::Tensor;
 

@@ -1,7 +1,8 @@
 //! Embedding lookup.
 //!
 //! The gradient from one example in the batch is `sum_t e_(index_t) g_t^T`, where `e_i` is a one-hot vector and `g_t`
-//! is the output gradient at position `t`. Positions with the same index add up.
+//! is the output gradient at position `t`. The gradients of positions that look up the same row of the embedding table
+//! are summed.
 
 use tch::Tensor;
 

@@ -41,8 +41,8 @@ proptest! {
     }
 }
 
-/// Pairs of positions whose gradients cancel to one part in 10^6. The remainder is mostly rounding error, and must
-/// still be clipped.
+/// The input has pairs of sequence positions whose gradients cancel to one part in 10^6. The gradient that remains is
+/// mostly rounding error, and must still be clipped.
 #[test]
 fn cancelling_positions_do_not_escape_the_clip() {
     let mut p = Parameters::new(Kind::Float, 1);

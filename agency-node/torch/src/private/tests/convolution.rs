@@ -1,4 +1,5 @@
-//! Compares the per-row gradients of operations that only custom networks use with a naive autograd loop.
+//! Tests the tensor operations that only custom networks use, by comparing their per-row gradients with those of a
+//! naive autograd loop.
 
 use tch::{Kind, Tensor};
 

@@ -58,7 +58,7 @@ fn texts(rows: i64) -> Tensor {
 }
 
 #[test]
-fn fully_trained_encoder_matches_the_naive_loop() {
+fn encoder_with_all_parameters_trainable_matches_the_naive_loop() {
     for kind in KINDS {
         for outputs in [1, 3] {
             let (p, network) = classifier(kind, outputs);

@@ -6,8 +6,8 @@ use tributary_job::family::pretrained::DecoderNetwork;
 use crate::private::pretrained::PretrainedDecoder;
 use crate::private::{Parameters, Tape};
 
-/// When matrix products use bfloat16, storing the weights in bfloat16 gives bit-identical logits in about half the
-/// memory. The logits stay close to those of full precision.
+/// When matrix products use bfloat16, storing the weights in bfloat16 gives the same logits, bit for bit, as storing
+/// them in f32, in about half the memory. The logits stay close to those of full precision.
 #[test]
 fn bfloat16_weight_storage_gives_identical_logits() {
     let config = serde_json::json!({

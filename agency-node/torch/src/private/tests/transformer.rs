@@ -58,8 +58,8 @@ fn a_causal_position_does_not_see_later_ones_and_rotary_positions_are_relative()
 
 fn decoder(kind: Kind, rms: bool) -> (Parameters, models::Decoder) {
     let mut p = Parameters::new(kind, 1);
-    // The feed-forward layer is gated with RMS norm and ungated with layer norm, so two runs cover both values of each
-    // option.
+    // The block uses either RMS norm and a gated feed-forward layer, or layer norm and an ungated one, so two runs
+    // cover both values of each option.
     let options = BlockOptions { attention: ATTENTION, hidden: 12, gated: rms, rms, eps: 1e-5 };
     let network = models::decoder(&mut p, 13, 2, options).unwrap();
     (p, network)

@@ -115,8 +115,8 @@ fn perceptron(shape: &MlpShape, parameters: &[f64], mut values: Vec<f64>) -> Vec
     values
 }
 
-/// Returns the expected prediction: class or event probabilities, the raw output for numeric and count targets, or the
-/// mean squared error if the model's targets are features of the row instead of a label.
+/// Returns the prediction that a correct trainer must give: class or event probabilities, the raw output for numeric
+/// and count targets, or the mean squared error if the model's targets are features of the row instead of a label.
 pub(super) fn probabilities(model: &OracleModel, parameters: &[f64], row: &[f32]) -> Vec<f64> {
     if let OracleModel::Cox(cox) = model {
         return vec![cox.probability(parameters, row)];

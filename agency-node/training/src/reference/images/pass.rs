@@ -224,7 +224,7 @@ impl Block {
         }
     }
 
-    /// Returns the image offset of a position's patch.
+    /// Returns the index in the block's input image at which the patch of an output position starts.
     fn patch_offset(&self, position: usize) -> usize {
         let (y, x) = (position / self.convolved[1], position % self.convolved[1]);
         (y * self.width + x) * self.channels
@@ -277,8 +277,8 @@ impl Block {
         }
     }
 
-    /// Backpropagates through pooling. The gradient, `[filters, positions]`, goes to each window's maximum, provided
-    /// that the maximum is positive.
+    /// Backpropagates through pooling. Each pooled gradient goes to the position of its window's maximum, provided that
+    /// the maximum is positive. The result, `[filters, positions]`, replaces `output_gradients`.
     fn pool_backward(
         &self,
         pooled_gradients: &[f32],

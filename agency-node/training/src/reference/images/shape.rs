@@ -25,7 +25,7 @@ pub(super) struct LinearMap {
 /// A convolution followed by max-pooling.
 pub(super) struct Block {
     pub(super) map: LinearMap,
-    /// Width of the input image in pixels.
+    /// Width of this block's input in pixels.
     pub(super) width: usize,
     pub(super) channels: usize,
     pub(super) kernel: usize,
@@ -42,7 +42,7 @@ pub(super) struct Shape {
     pub(super) head: LinearMap,
     /// Number of parameters.
     pub(super) dimension: usize,
-    /// Number of values per image.
+    /// Number of values per input image, over all pixels and channels.
     pub(super) inputs: usize,
 }
 
@@ -72,7 +72,7 @@ impl Shape {
         for (layer_index, block) in shape.blocks.iter().enumerate() {
             let (weight, bias) = tensor_ranges(layer_index).ok_or_else(missing)?;
             let channels = size(block.inputs);
-            // A patch is stored row by row, pixel by pixel, channel by channel.
+            // A patch has the layout `[row, column, channel]`, so the channel varies fastest.
             let order = |input_index: usize| {
                 input_index % channels * kernel * kernel + input_index / channels
             };

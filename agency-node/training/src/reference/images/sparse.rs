@@ -162,8 +162,8 @@ impl<F: Fn(usize) -> usize> WithSimd for Patches<'_, F> {
     }
 }
 
-/// Accumulates the next `COUNT` registers of a line and returns the number of values covered. The tuple holds the
-/// weights, the filter length, and the line's offset within a filter.
+/// Accumulates as many further values of a line as fill `COUNT` SIMD registers, and returns their number. The tuple
+/// holds all filters' weights, the length of one filter, and the offset within a filter that corresponds to `image[0]`.
 #[inline(always)]
 fn add_simd_run<S: Simd, const COUNT: usize>(
     simd: S,

@@ -13,7 +13,8 @@ pub(super) struct Head {
     /// Attention weights, `[tokens, tokens]`.
     weights: Panels<f32>,
     /// Scratch buffers for the transposed keys or values (`transposed`), the head's output or, in the backward pass,
-    /// its output and query gradients (`output`), and the gradients of the attention scores (`score_gradients`).
+    /// the gradients of its output and then of its queries (`output`), and the gradients of the attention scores
+    /// (`score_gradients`).
     transposed: Panels<f32>,
     output: Panels<f32>,
     score_gradients: Panels<f32>,
@@ -56,7 +57,7 @@ impl Head {
         let [queries, keys, values] = &self.qkv;
         extract_columns(gradient, first, width, &mut self.output);
         let [query_gradients, key_gradients, value_gradients] = out;
-        // Writes the product of the transpose of `weights` and `right` to this head's columns of `out`.
+        // Writes `transpose(weights) * right` to this head's columns of `out`.
         let insert_product = |weights: &Panels<f32>, right: &Panels<f32>, out: &mut Panels<f32>| {
             let mut products = Panels::new(tokens, width);
             accumulate(weights, right, tokens, &mut products);

@@ -52,7 +52,7 @@ fn model(folder: &Path) -> Encoder {
     Encoder { base: Some(file_sha256(&path).unwrap()), lora: Some(lora), ..encoder }
 }
 
-/// Returns non-zero parameters for the adapters and the head.
+/// Returns non-zero parameters for the adapters and the classification head.
 fn parameters(model: &Encoder) -> Vec<f32> {
     let mut parameters = model.layout(CONTEXT, 1).initial_parameters(2);
     for (i, value) in parameters.iter_mut().enumerate() {
@@ -114,7 +114,8 @@ fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
     for is_remote in [false, true] {
         let folder = tempfile::tempdir().unwrap();
         let (mut model, assets) = (model(folder.path()), Assets::new(folder.path()));
-        // No other test uses four attention heads, so none shares the loaded base model and its cache.
+        // No other test sets the number of attention heads to four, so no other test shares the loaded base model and
+        // its cache.
         model.heads = 4;
         let make = |model: &Encoder| -> Box<dyn Trainer> {
             if is_remote {

@@ -36,7 +36,8 @@ fn ten_class_logistic_model_learns_a_pixel_table() {
     let (text, spec) = digits(1500);
     let (data, skipped) = Dataset::read_tolerant(text.as_bytes(), &spec).unwrap();
     assert!(!skipped.any());
-    // The pixels form one block feature. They do not count as numeric features, so they have no statistics.
+    // The pixels form one block feature. They do not count as numeric features, so no normalisation statistics are
+    // computed for them.
     assert_eq!((data.len(), data.input_width(), data.numeric_count()), (1500, 784, 0));
     assert!(data.statistics_contribution(&[0, 1]).is_empty());
     let normalisation = Normalisation::identity(0);

@@ -1,6 +1,6 @@
 //! Predictions and errors for numeric and count targets, in the label's original unit.
 //!
-//! Results computed on an agency's records are sensitive. This module is independent of rounds and noise.
+//! Results computed on an agency's records are confidential. This module is independent of rounds and noise.
 
 use tributary_job::evaluation::{REGRESSION_LEN, regression_contribution};
 use tributary_job::{LabelScale, Normalisation};

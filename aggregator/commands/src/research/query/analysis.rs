@@ -42,7 +42,7 @@ pub struct RemoteAnalysis<R: Args> {
     job: Option<String>,
 }
 
-/// A command's own arguments, which are neither needed nor allowed with `--job`.
+/// The arguments specific to one kind of analysis, which are neither needed nor allowed with `--job`.
 #[derive(Debug)]
 struct UnlessJob<R>(Option<R>);
 

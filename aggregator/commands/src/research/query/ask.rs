@@ -117,8 +117,8 @@ impl QueryBackend for Backend<'_> {
         self.client.jobs().await
     }
 
-    /// Always reports that the stored job has the wanted specification. Instead of trusting the aggregator on this,
-    /// [`run_query`] later compares the specification in the verified evidence.
+    /// Always reports that an earlier job, which is a candidate for reuse, has the wanted specification. Instead of
+    /// trusting the aggregator on this, [`run_query`] later compares the specification in the verified evidence.
     async fn has_spec(&mut self, _: &str, _: &JobSpec) -> anyhow::Result<bool> {
         Ok(true)
     }
@@ -181,7 +181,7 @@ pub(super) fn report_omitted_agencies(
     }
 }
 
-/// Warns if the query has fewer agencies than most policies accept.
+/// Warns if the query has fewer agencies than most agencies' policies require.
 pub(super) fn warn_of_few_agencies(agencies: usize) {
     few_agencies_warning(agencies).iter().for_each(|why| eprintln!("note: {why}"));
 }
@@ -207,7 +207,7 @@ fn resume_hint(job: &str, target_option: &str) -> String {
 }
 
 /// Polls a job until it ends, and reports what the job is waiting for. Once `timeout` has elapsed, polling also stops
-/// if the job is waiting for disconnected or outdated agencies.
+/// if the job is waiting for agencies whose nodes are disconnected or run outdated software.
 async fn poll_until_ended(
     client: &mut Client,
     target_option: &str,

@@ -21,8 +21,8 @@ const TEXT_WEIGHT: u32 = 1;
 #[derive(Debug, Default)]
 struct Index(BTreeMap<String, BTreeMap<usize, u32>>);
 
-/// Returns the entries that contain all search words, best first. A word also matches as a prefix. An empty search
-/// returns all entries in their original order.
+/// Returns the entries that contain all search words, best first. A search word also matches longer words that begin
+/// with it. An empty search returns all entries in their original order.
 pub fn rank_entries(entries: Vec<Entry>, words: &str) -> Vec<Entry> {
     let Some(scores) = Index::from_entries(&entries).scores(words) else { return entries };
     let mut matches: Vec<(u32, usize, Entry)> = entries

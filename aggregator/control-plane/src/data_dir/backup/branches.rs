@@ -1,7 +1,8 @@
 //! Copies of the audit log that span a restore.
 //!
-//! A restored state continues its audit log from the end of the backup. A log collector that received later entries
-//! before the restore therefore holds two branches, and the abandoned one lists the events that the state has lost.
+//! A restored aggregator continues its audit log from the last entry in the backup. A log collector that received later
+//! entries before the restore therefore holds two branches, and the abandoned one lists the events that are missing
+//! from the restored database.
 
 use std::collections::{HashMap, HashSet};
 

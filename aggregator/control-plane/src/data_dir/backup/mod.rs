@@ -1,8 +1,8 @@
 //! Backups of the aggregator: the database, the configuration, the CA certificate and, on request, the secret keys.
 //!
-//! A backup holds the state as one SQLite file, whichever database and object store are in use. The file is a
-//! consistent snapshot, even while the service runs. An incremental backup holds only the changes since an earlier
-//! backup, its base. This module must stay independent of the database schema.
+//! A backup holds the state (all database rows and stored objects) as one SQLite file, whichever database and object
+//! store are in use. The file is a consistent snapshot, even while the service runs. An incremental backup holds only
+//! the changes since an earlier backup, its base. This module must stay independent of the database schema.
 
 pub mod branches;
 mod chain;
@@ -41,8 +41,8 @@ pub fn was_made_during_rotation(contents: &Contents) -> bool {
     contents.files.contains_key(NEXT_AUTHORITY)
 }
 
-/// Lists a backup's files in restore order. The authority's key is last, because its presence marks the directory as
-/// complete.
+/// Lists a backup's files in restore order. The authority's key is last, because its presence marks the data directory
+/// as fully initialised.
 fn parts(dir: &DataDir, is_rotating: bool) -> Vec<BackupPart> {
     // `rule` determines what a restore does if the file already exists in the directory.
     let part = |name, rule, secret| BackupPart { name, path: dir.path().join(name), rule, secret };
@@ -171,8 +171,8 @@ fn parts_to_restore(dir: &DataDir, contents: &Contents) -> Vec<BackupPart> {
     parts
 }
 
-/// Moves the restored SQLite file into PostgreSQL, if the settings name a server. The file is deleted even after a
-/// failure, so that the restore can be repeated.
+/// Moves the restored SQLite file into PostgreSQL, if `database` is set under `[store]`. The file is deleted even after
+/// a failure, so that the restore can be repeated.
 ///
 /// # Errors
 /// If the PostgreSQL database is not empty, or as [`DataDir::copy_state`].

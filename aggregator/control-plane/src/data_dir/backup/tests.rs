@@ -52,7 +52,7 @@ async fn restoring_a_keyless_backup_requires_a_key_folder() {
     assert!(error.contains("--keys") && !restored_dir.path().exists(), "{error}");
     restore(&file, &restored_dir, Some(dir.path())).await.unwrap();
     assert_eq!(job_count(&restored_dir).await, 1);
-    // A directory that has a different certificate authority is rejected.
+    // Restoring into a directory whose certificate authority differs from the backup's fails.
     let other = populated_data_dir(&root.path().join("other")).await;
     fs::remove_file(other.database()).unwrap();
     fs::write(other.path().join("ca.pem"), "another").unwrap();
@@ -80,7 +80,7 @@ async fn a_damaged_backup_changes_nothing() {
     }
 }
 
-/// Submits a job and creates a backup in `folder`, using the newest backup there as the base.
+/// Submits a job and creates a backup in `folder`, using the newest backup there as the base of an incremental backup.
 async fn next_backup(dir: &DataDir, folder: &Path, number: i64) -> CreatedBackup {
     let store = dir.store().await.unwrap();
     store.submit(&format!("j{number}"), "n", "spec", "local", 5, None).await.unwrap();

@@ -39,7 +39,8 @@ pub struct SignedInUser {
 /// certificates for roles that the user no longer holds are invalidated, even if the sign-in is refused. The caller
 /// ends the jobs and studies that depend on a lost role with `membership::end_lost_work`.
 ///
-/// The audit log is append-only, so refusals are logged only for known users, once a day per reason.
+/// The audit log is append-only, so refusals are logged only for users who have an account at the aggregator, at most
+/// once a day per user and reason.
 ///
 /// # Errors
 /// With the reason for the refusal.
@@ -61,8 +62,8 @@ pub async fn sign_in_user(
     };
     let group_roles: Vec<&str> =
         settings.roles_of_groups(groups).iter().map(|role| role.as_str()).collect();
-    // A failed request to the provider's UserInfo endpoint can also leave the user's groups unknown. Only the roles
-    // that the ID token confirms keep their credentials.
+    // A failed request to the provider's UserInfo endpoint can also leave the user's groups unknown. The user then
+    // keeps sessions and certificates only for the roles that the ID token confirms.
     let failure = claims.user_info_failure.as_ref();
     let groups_failure = failure.filter(|failure| claims.groups.as_ref().err() == Some(*failure));
     let chosen_role = match groups_failure {

@@ -85,7 +85,8 @@ pub fn blocked_model_advice(job: &str, results: &Fairness) -> Option<String> {
     if results.may_release() {
         return None;
     }
-    // A repair job, which rebalances the training records, needs the group counts.
+    // A repair job, which rebalances the training records, needs the record counts by group from the fairness
+    // evaluation.
     let repair = results
         .checked
         .as_ref()
@@ -112,7 +113,7 @@ pub fn parse_waiver_reason(text: &str) -> Result<Text, OperationError> {
 }
 
 /// Records a waiver for a job's model. `member` is the remote caller; for a local command it is `None`, and the audit
-/// log names the system user.
+/// log names the operating system account that ran the command.
 ///
 /// # Errors
 /// [`OperationError::Refused`] if the caller submitted the job, or there is no blocked model.
@@ -186,8 +187,8 @@ fn keeps_gate(earlier_job: &JobSpec, next: &JobSpec) -> bool {
         && earlier_job.data.groups.iter().all(|groups| next.data.groups.contains(groups))
 }
 
-/// Returns the name of a job's submitter and, for a locally submitted job, also the system user, which only the audit
-/// log records.
+/// Returns the name of a job's submitter and, for a locally submitted job, also the submitter's operating system
+/// account, which only the audit log records.
 async fn submitters(store: &Store, job: &Job) -> Result<Vec<String>, StoreError> {
     let mut names = vec![job.submitter.clone()];
     if job.submitter == LOCAL {

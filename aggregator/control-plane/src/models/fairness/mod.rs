@@ -57,7 +57,7 @@ async fn clip_factor(store: &Store, id: &str, plan: &Plan) -> Result<Option<f64>
     Ok(state.clip_factor)
 }
 
-/// Loads the fairness results if `member` may see them. If the job belongs to a study, its results, like its model, are
+/// Loads the fairness results if `member` may see them. If the job belongs to a study, the job's results and model are
 /// hidden from researchers other than the job's submitter and the study's requester. Returns `None` for hidden results,
 /// and while an unfinished job has not run its fairness evaluation yet.
 ///
@@ -84,8 +84,8 @@ pub async fn results_visible_to(
         // The semaphore is never closed, so this cannot fail.
         let _permit = COMPUTATION_PERMITS.acquire().await;
         match load_results(store, &job.id, &lineage::planned_job(job)?).await {
-            // Omit the fairness results if a stored sum or state is missing or corrupted. The job's status reports
-            // that loss separately.
+            // Omit the fairness results if a stored sum or state is missing or corrupted. The job's status reports the
+            // missing or corrupted value separately.
             Err(StoreError::BadObject { .. }) => None,
             results => results?,
         }
@@ -96,8 +96,8 @@ pub async fn results_visible_to(
     Ok(results.filter(|results| is_finished || results.checked.is_some()))
 }
 
-/// Returns a job's status. For a finished job with fairness results, the status includes those results and the job
-/// file.
+/// Returns a job's status. For a completed or failed job with fairness results, the status includes those results and
+/// the job file.
 ///
 /// # Errors
 /// As [`resolve_job`](crate::jobs::job_names::resolve_job) and [`results_visible_to`].

@@ -19,7 +19,8 @@ const MAX_NAME_CHARS: usize = 63;
 /// The suffix of the repair job's name.
 const SUFFIX: &str = "-repaired";
 
-/// Rates are rounded to four decimals, because the noisy counts do not justify more precision.
+/// Keep rates (the fractions of records that training keeps) are rounded to four decimals, because the noisy counts do
+/// not justify more precision.
 const RATE_SCALE: f64 = 1e4;
 
 /// If all keep rates are at least this high, omitting records changes the model less than the privacy noise does.
@@ -83,7 +84,7 @@ fn first_failing_column(gate_result: &GateResult) -> Option<&GroupFigures> {
 }
 
 /// Computes the fraction of each group's negative and positive records to keep: `P(group) P(label) / P(group, label)`,
-/// scaled so that the largest is 1.
+/// scaled so that the largest fraction over all groups is 1.
 fn keep_rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
     let group_column = figures.column.clone();
     // The last entry counts the records outside all of the job's groups. Training keeps all of those records.
@@ -121,13 +122,15 @@ fn keep_rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
     })
 }
 
-/// Returns a group's negative and positive counts, clamped because noise can make a count exceed the group's total.
-/// Fails if either is indistinguishable from noise, since the rates divide by it.
+/// Returns a group's numbers of records with a negative and with a positive label, clamped because noise can make a
+/// count exceed the group's total. Fails if either is indistinguishable from noise, since the formula for the keep
+/// rates divides by it.
 fn counts(group: &GroupFigure) -> anyhow::Result<[f64; 2]> {
     let GroupFigure { name, records, positives, figures } = group;
     let positives = positives.clamp(1.0, records.max(1.0));
     let negatives = (records - positives).max(1.0);
-    // `figures` omits a rate whose denominator, the negative or positive count, is indistinguishable from noise.
+    // `figures` omits the false or true positive rate if its denominator, the count of negative or positive labels, is
+    // indistinguishable from noise.
     for (metric, label, records) in [
         (Metric::FalsePositiveRate, "negative", negatives),
         (Metric::TruePositiveRate, "positive", positives),

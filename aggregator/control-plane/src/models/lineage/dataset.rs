@@ -42,7 +42,7 @@ pub struct DatasetUse {
     pub given: Vec<ExportEntry>,
 }
 
-/// Finds all visible models and answers that used an agency's dataset, whether exported or not.
+/// Finds all models (exported or not) and answers that used an agency's dataset, among the jobs that `view` may see.
 ///
 /// # Errors
 /// From the store, or if the stored data is invalid.

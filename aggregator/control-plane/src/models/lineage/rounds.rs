@@ -9,7 +9,7 @@ use tributary_store::{Store, StoreError};
 use crate::error::OperationError;
 use crate::models::published_sums;
 
-/// The number of log lines per batch in a search.
+/// The number of job log lines that a search reads from the store at a time.
 const BATCH_LINES: u64 = 16;
 
 /// Returns the number of rounds that contributed to a job's exported parameters or answer, given its last certified

@@ -6,8 +6,8 @@ use tributary_job::catalogue::card_digest;
 use tributary_job::source::{SignedSource, SignedWithdrawal, SourceStatement};
 use tributary_store::{Store, StoreError, StoredSource, StoredWithdrawal};
 
-/// Loads a job's source statements in the order in which they were stored, adding any dataset card that arrived after
-/// its agency had accepted the job.
+/// Loads a job's source statements in the order in which they were stored, attaching the dataset card that a statement
+/// names if that card arrived only after the agency had accepted the job.
 ///
 /// # Errors
 /// From the store.

@@ -105,7 +105,8 @@ fn source_statement(job: &Planned, card: &[u8]) -> StoredSource {
 async fn lineage_by_hash_has_each_agencys_rounds_statement_and_card() {
     let (_dir, store) = store().await;
     let job = add_job_with_rounds(&store, "old", None, &[&["north", "east"], &["north"]]).await;
-    // The dataset card is stored only after the agency has accepted the job.
+    // In this test, the dataset card reaches the store after the source statement with which the agency accepted the
+    // job.
     let (card, signature) = published_card(&key(0), "north", "toy");
     let commit = Commit { sources: vec![source_statement(&job, &card)], ..Commit::default() };
     store.commit("old", &commit).await.unwrap();

@@ -24,10 +24,11 @@ use crate::unix_now;
 use key::Signer;
 
 /// Builds a job's signed release for `member`: the exported model, its provenance documents, and a signature over all
-/// files. `key` is the path of the release key, which is created if missing; `identity` certifies that key.
+/// files. `key` is the path of the release key, which is created if missing; `identity`, the aggregator's signing key,
+/// certifies the release key.
 ///
-/// One copy of the model stays in memory until it is sent. An adapter has a second copy, in the Hugging Face PEFT
-/// format. All other files are small.
+/// One copy of the model stays in memory until it is sent. If the model is a fine-tuned adapter, memory also holds a
+/// second copy, in the Hugging Face PEFT format. All other files are small.
 ///
 /// # Errors
 /// If the job has not ended or has no model, or if the store or the key file cannot be read or written.

@@ -15,7 +15,7 @@ use crate::models::transfer::file_sender::FileSender;
 /// The tar block size in bytes. A header is one block, and file contents are padded to whole blocks.
 const BLOCK_BYTES: u64 = 512;
 
-/// Two empty blocks, which end a tar.
+/// Two blocks of zeros, which end a tar.
 static END: [u8; 2 * BLOCK_BYTES as usize] = [0; 2 * BLOCK_BYTES as usize];
 
 /// Packs `files`. In the archive, each file is in the directory `folder` and has the modification time `modified_at`,

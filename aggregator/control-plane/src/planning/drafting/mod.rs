@@ -33,7 +33,7 @@ const MIN_AGENCIES: usize = 3;
 /// A researcher's options for a drafted job.
 #[derive(Debug, Clone, Default)]
 pub struct DraftRequest {
-    /// The name under which agencies offer the dataset.
+    /// The name under which agencies list the dataset in the catalogue.
     pub dataset: String,
     /// The column to predict.
     pub target: String,
@@ -52,7 +52,7 @@ pub struct DraftRequest {
     pub exposure: Option<String>,
     /// The column that identifies a record's person. Setting it makes the person the privacy unit.
     pub person: Option<String>,
-    /// Columns that are left out.
+    /// Columns that the researcher excludes from the features.
     pub ignore: Vec<String>,
     /// Privacy parameter epsilon, or `Some(EpsilonTarget(None))` for a model without differential privacy. `None`
     /// selects the default of 2, lowered as needed to fit the agencies' policies and budgets, the study and the
@@ -64,11 +64,11 @@ pub struct DraftRequest {
     pub learning_curve: bool,
     /// The model family. The default: trees.
     pub family: Option<String>,
-    /// Options for tuning a language model.
+    /// Options for fine-tuning a language model.
     pub tuning: Tuning,
 }
 
-/// The options of a job that tunes a pretrained language model.
+/// The options of a job that fine-tunes a pretrained language model.
 #[derive(Debug, Clone, Default)]
 pub struct Tuning {
     /// The pretrained language model to fine-tune on the text in the target column. The value is a name on the Hugging

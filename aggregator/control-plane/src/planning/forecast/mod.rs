@@ -1,5 +1,5 @@
-//! Predicts which agencies would refuse a training job, query or analysis, from their cards and published limits and
-//! from the epsilon limits of its study and project.
+//! Predicts which agencies would refuse a training job, query or analysis, from the agencies' dataset cards and
+//! published limits, and from the epsilon limits of the job's study and project.
 //!
 //! The result is advisory: agencies enforce their own policies, including unpublished limits.
 
@@ -45,7 +45,7 @@ pub struct Allowance {
 pub struct Finding {
     /// The agency.
     pub agency: String,
-    /// The limit, the job's value and the remedy.
+    /// A message that states the limit, the job's conflicting setting or cost, and any remedy.
     pub text: String,
     /// False if the agency might still accept the job: the finding is an estimate, or the agency's published limits may
     /// be outdated.
@@ -104,8 +104,8 @@ pub fn format_findings<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<S
     groups.map(|(text, agencies)| format!("at {}: {text}", short_list(&agencies))).collect()
 }
 
-/// Returns the agencies whose published limits refuse a job, each with the reason. If there are policy refusals, only
-/// those are returned, because they do not change as budgets are spent.
+/// Returns the agencies whose published limits refuse a job, each with the reason. If any agency refuses for a reason
+/// other than its budget, only such refusals are returned, because they do not change as budgets are spent.
 pub fn refusing_agencies(spec: &JobSpec, plan: &Plan, entries: &[Entry]) -> Vec<(String, String)> {
     let mut found = findings(spec, plan, entries, &[]);
     found.retain(|finding| finding.is_certain);

@@ -97,7 +97,7 @@ fn study_overrun_is_certain_only_if_the_lower_bound_exceeds_the_limit() {
 }
 
 #[test]
-fn malformed_limits_count_as_none_and_newer_fields_are_ignored() {
+fn malformed_limits_count_as_unpublished_and_unknown_fields_are_ignored() {
     let json = generous().to_json();
     assert_eq!(
         Limits::from_json(json.replacen('{', "{\"later\":1,", 1).as_bytes()),

@@ -157,7 +157,8 @@ impl Page {
         assert!(self.0.contains(expected), "{expected}: {}", self.0);
     }
 
-    /// Asserts that the page shows this refusal and the contact, and that no session was created.
+    /// Asserts that the page shows the refusal text `expected` and the configured help contact, and that no session was
+    /// created.
     #[track_caller]
     pub fn assert_refused(&self, expected: &str) {
         self.assert_contains(expected);

@@ -56,7 +56,7 @@ async fn audit_log_has_each_refusal_of_a_known_user_once_a_day() {
     }
     assert_eq!(fixture.audit_log().await.matches("sign-in-refused").count(), 2);
     let (refusal, now) = ((ada.member(), "no"), unix_now());
-    // A refusal is new unless the same one was recorded after `since`.
+    // A refusal is new unless one with the same account and reason was recorded after `since`.
     for (since, is_new) in [(now - 1, true), (now - 1, false), (now, true)] {
         assert_eq!(fixture.store.is_new_refusal(refusal, since, now).await.unwrap(), is_new);
     }

@@ -52,7 +52,8 @@ async fn submit(fixture: &SignInFixture, member: &str, project: Option<&str>) ->
     Work { job, study }
 }
 
-/// Returns whether the job and the study are open, and asserts that both have the same state.
+/// Returns whether the job is still waiting, and asserts that the study has ended if and only if the job no longer
+/// waits.
 async fn is_open(fixture: &SignInFixture, work: &Work) -> bool {
     let is_open = fixture.store.job(&work.job).await.unwrap().unwrap().state == JobState::Waiting;
     let studies = fixture.store.studies().await.unwrap();
@@ -161,7 +162,7 @@ async fn restart_ends_access_lost_through_settings_or_an_interrupted_change() {
     restart(&fixture, |settings| settings.issuer.push('x')).await;
     assert!(
         is_open(&fixture, &adas_work).await,
-        "a renamed group or a misspelt issuer must lose no work"
+        "a renamed group or a misspelt issuer must not end her job or study"
     );
 }
 

@@ -1,5 +1,5 @@
-//! Tests of differences between providers: groups from the UserInfo endpoint, assurance levels, roles per person,
-//! client credentials, sign-out.
+//! Tests of differences between providers: groups from the UserInfo endpoint, assurance levels, roles assigned to
+//! individual users, client credentials, sign-out.
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};

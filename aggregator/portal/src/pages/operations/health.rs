@@ -14,8 +14,8 @@ use super::members::{MAX_ROWS, omitted};
 use crate::content::operations::{AgencyState, Operations};
 
 /// A certificate in the last third of its lifetime (`Expiry::is_old`) is listed when it expires within this many days,
-/// or earlier if its renewal is due. Without the restriction to the last third, every member's default 30-day
-/// certificate would always be listed.
+/// and any certificate whose renewal is due is listed too. Without the restriction to the last third, every member's
+/// default 30-day certificate would always be listed.
 const LISTED_DAYS: i64 = 30;
 
 /// Maximum number of names in one sentence.

@@ -90,7 +90,7 @@ pub fn people(all: &[PersonState], search: &str) -> Markup {
     section("People", &columns, &found, row, commands)
 }
 
-/// Renders the projects whose name or title contains `search`, open ones first.
+/// Renders the projects whose name or title contains `search`. Projects that have not ended come first.
 pub fn projects(all: &[ProjectStatus], search: &str) -> Markup {
     let matches_search = |status: &&ProjectStatus| {
         status.name().contains(search) || status.project.title.to_lowercase().contains(search)

@@ -64,7 +64,7 @@ pub async fn page(
     Ok(PageContent { reload, ..PageContent::new("Query and answer", main) })
 }
 
-/// Downloads the answer as data, or one of its charts as an image.
+/// Serves a download: the answer as a data file, or one of its charts as an image.
 ///
 /// # Errors
 /// As [`page`], and if there is no answer yet.

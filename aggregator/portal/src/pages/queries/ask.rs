@@ -31,7 +31,7 @@ use crate::request::visitor::Visitor;
 /// Maximum length of a query in the form, so that it fits in a URL.
 const MAX_SQL_CHARS: u32 = 4000;
 
-/// Renders the form, followed by the query's privacy cost or its stored answer.
+/// Renders the form, followed by the query's privacy cost or, if the same query was run before, by that run's answer.
 ///
 /// # Errors
 /// Fails if the store cannot be read.
@@ -135,7 +135,7 @@ pub fn form_url(sql: &str) -> String {
     format!("/ask?sql={}", sql.bytes().map(percent_encode).collect::<String>())
 }
 
-/// The visitor's own studies that some agency has approved.
+/// Returns the visitor's own studies that have not ended and that at least one agency has approved.
 fn approved_studies(visitor: &Visitor, mut own_studies: Vec<StudyStatus>) -> Vec<StudyStatus> {
     own_studies.retain(|study| {
         !study.is_over && visitor.owns(&study.submitter) && !study.approved().is_empty()
@@ -249,7 +249,7 @@ fn form(
     }
 }
 
-/// Renders the study selector, with the visitor's approved studies, any study named in the request, and the option
+/// Renders the study selector, with the visitor's approved studies, any study named in the HTTP request, and the option
 /// "None".
 fn study(input: &str, problem: Option<&str>, own_studies: &[StudyStatus]) -> Markup {
     let mut choices = vec![("", "None".to_owned())];

@@ -1,5 +1,5 @@
-//! The `/answers/JOB/again` page, which repeats a query at the full privacy cost. Agencies that prevented the earlier
-//! query from being answered are left out.
+//! The `/answers/JOB/again` page, which repeats a query and charges its whole privacy cost again. Agencies that
+//! prevented the earlier query from being answered are left out.
 
 use axum::extract::Path;
 use axum::response::Redirect;
@@ -25,8 +25,8 @@ use crate::request::visitor::Visitor;
 /// An earlier query, prepared for resubmission.
 struct RepeatedQuery {
     query: PreparedQuery,
-    /// Whether a stored answer may be reused. Reuse is disabled if the earlier job succeeded, because the user then
-    /// wants a fresh answer.
+    /// Whether an earlier job with the same query may supply the answer, in place of a new job. Reuse is disabled if
+    /// the earlier job succeeded, because the user then wants a fresh answer.
     reuse: Reuse,
     /// Whether the earlier job is still waiting for an agency that is now omitted.
     is_waiting: bool,
@@ -99,7 +99,8 @@ pub async fn submit(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect
             let cancel_request =
                 cancellation::cancel(&visitor.portal.store, &id, actor.name(), owner, &actor);
             match cancel_request.await {
-                // Another user's job cannot be cancelled, and keeps waiting.
+                // Only an operator may cancel another user's job. If the cancellation is refused, the earlier job is
+                // left unchanged.
                 Ok(()) | Err(OperationError::Refused(_)) => {}
                 Err(error) => return Err(error.into()),
             }

@@ -11,9 +11,9 @@ use tributary_render::forms;
 use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
 
-/// Whether the study is open and the visitor may close it.
+/// Whether the study has not ended and the visitor may close it.
 pub fn may_close(visitor: &Visitor, study: &StudyStatus) -> bool {
-    // `required_owner` returns `None` for a member who may act on other users' work.
+    // `required_owner` returns `None` for an operator, who may also close other users' studies.
     let is_operator = visitor.member().is_some_and(|member| required_owner(member).is_none());
     !study.is_over
         && (is_operator || visitor.owns(&study.submitter))

@@ -107,7 +107,7 @@ pub async fn send(
     }
 }
 
-/// Rejects a study that every agency's terms exclude, so that the user can correct the study in the form.
+/// Rejects a study that every agency's terms of use exclude, so that the user can correct the study in the form.
 async fn check_terms(view: &View, file: &str, by: &str) -> Result<(), OperationError> {
     let requester = StudyRequester { by: by.to_owned(), on: format_utc_date(unix_now()) };
     let study = Study::from_toml(file, requester).map_err(invalid)?;
@@ -207,7 +207,7 @@ fn fields(draft: &StudyForm, mistakes: &[SettingError]) -> Markup {
         (line(
             "epsilon",
             "Maximum epsilon",
-            "The total that the study's jobs may spend of each dataset's privacy budget.",
+            "The total that the study's jobs may spend of the dataset's privacy budget at each agency.",
             &draft.epsilon
         ))
         (line("until", "End date", "Year, month and day, as in 2027-06-30.", &draft.until))

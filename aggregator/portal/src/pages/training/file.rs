@@ -1,5 +1,5 @@
-//! On the page `/train/file`, a user uploads or edits a job file and reviews its privacy cost. `/train/submit` queues a
-//! reviewed job.
+//! On the page `/train/file`, a user uploads or edits a job file and reviews its privacy cost. `/train/submit` then
+//! queues the job.
 //!
 //! The file is only parsed. The portal never opens a path that the file names, such as a base model's folder.
 
@@ -46,7 +46,8 @@ pub async fn check(
     checked.await?
 }
 
-/// Queues the job and redirects to its page. If the job is refused, the form is shown again with the job file's text.
+/// Queues the job and redirects to its page. If the aggregator rejects the submission, the form is shown again with the
+/// job file's text.
 ///
 /// # Errors
 /// Fails on a store error.

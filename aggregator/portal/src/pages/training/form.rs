@@ -35,7 +35,7 @@ const MAX_NAME_BYTES_IN_URL: usize = 4096;
 /// The fields under "Further settings", which is collapsed by default.
 const FURTHER_FIELDS: [&str; 6] = ["family", "kind", "positive", "duration", "exposure", "person"];
 
-/// Renders the form, and below it the review of the job once the form has been sent.
+/// Renders the form, and below it the preview of the drafted job and its cost once the form has been submitted.
 ///
 /// # Errors
 /// Fails if the store cannot be read.
@@ -124,9 +124,9 @@ async fn draft_and_review(
     })
 }
 
-/// Sets the defaults of a new form. It selects the study named in the URL, or else the study with the most approvals
-/// among those that allow training. It ticks the checkbox for the learning curve, and the checkboxes of that study's
-/// columns, or of all columns if no study restricts them.
+/// Sets the defaults of a new form. It selects the study named in the URL, or else the study approved by the most
+/// agencies among those that allow training. It ticks the checkbox for the learning curve, and the checkboxes of that
+/// study's columns, or of all columns if no study restricts them.
 fn preselect(choices: &mut Choices, columns: &[(&str, &ColumnCard)], studies: &[StudyStatus]) {
     let requested_study = choices.value("study");
     let fits = |status: &&StudyStatus| {
@@ -159,7 +159,7 @@ fn preselect(choices: &mut Choices, columns: &[(&str, &ColumnCard)], studies: &[
     choices.0.extend(fields.map(|(name, value)| (name.to_owned(), value.to_owned())));
 }
 
-/// The first step: the datasets that have a dataset card, each with the number of agencies that offer it.
+/// The first step: the datasets that have a dataset card, each with the number of agencies that publish a card for it.
 fn dataset_step(entries: &[Entry], choices: &Choices) -> Markup {
     let mut datasets = BTreeMap::<&str, usize>::new();
     for entry in entries.iter().filter(|entry| entry.card.is_some()) {

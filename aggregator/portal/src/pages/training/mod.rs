@@ -1,5 +1,5 @@
-//! `/train`: trains a model from the browser. The user fills in a form or uploads a job file, and then submits the job
-//! from a review page.
+//! `/train`: lets a user submit a training job from the browser. The user fills in a form or uploads a job file, and
+//! then submits the job from a review page.
 //!
 //! All forms that are posted here are multipart, because a job file can exceed the size limit of ordinary forms.
 
@@ -43,8 +43,8 @@ fn problem_of<'a>(field_error: Option<&'a FieldError>, field: &str) -> Option<&'
         .map(|field_error| field_error.problem.as_str())
 }
 
-/// Renders the fields `project` and `study`, each only if there is something to choose. `no_study` labels the empty
-/// choice.
+/// Renders the fields `project` and `study`, each only if there is something to choose. `no_study` is the label of the
+/// option to submit the job without a study.
 async fn scope_fields(
     visitor: &Visitor,
     (project, study): (&str, &str),

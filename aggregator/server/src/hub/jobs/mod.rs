@@ -26,7 +26,7 @@ pub(super) struct RunningJob {
     /// The task's command channel. It is unbounded so that the hub never waits for a job. Flow control limits the
     /// queued frames of each session, and at most one tick is queued.
     commands: mpsc::UnboundedSender<Command>,
-    /// The latest state that the job's task has published.
+    /// The latest status that the job's task has reported to the hub.
     view: watch::Receiver<View>,
     task: AbortHandle,
     /// Number of commands sent, counting startup as one. The next two fields hold the sequence numbers of the latest
@@ -150,7 +150,7 @@ impl Hub {
             .for_each(|job| job.send(command()));
     }
 
-    /// Makes the selected jobs repeat their offer to busy agencies.
+    /// Makes the selected jobs send their offer again to the agencies that answered it with `busy`.
     pub(super) fn retry_busy_agencies(&mut self, is_selected: impl Fn(&RunningJob) -> bool) {
         let claims = self.claims();
         for job in self.jobs.iter_mut().filter(|job| is_selected(job)) {
@@ -190,7 +190,7 @@ impl Hub {
     /// Handles a task's exit. An unfinished job resumes on a later tick, with backoff if the task failed.
     ///
     /// # Errors
-    /// Fails if the service is shutting down and the task could not store its last step.
+    /// Fails if the service is shutting down and the task failed because the store was unavailable.
     pub(super) fn on_exit(
         &mut self,
         join_result: Result<(Id, anyhow::Result<Exit>), JoinError>,

@@ -33,7 +33,7 @@ pub(in crate::hub) type SetAside = HashMap<String, FailedJob>;
 pub(in crate::hub) struct FailedJob {
     retry_delay: Duration,
     pub(in crate::hub) retry_at: Instant,
-    /// The failure cause, until it has been stored.
+    /// The failure cause, or `None` once it has been written to the job's status in the database.
     unstored_cause: Option<(PauseReason, String)>,
     /// The reservations that a started training job may hold at its agencies.
     pub(super) claim: Option<Arc<Claim>>,
@@ -82,11 +82,12 @@ impl Hub {
             .insert(id.to_owned(), FailedJob { retry_delay, retry_at, unstored_cause, claim });
     }
 
-    /// Sets a job aside if a step of the hub has failed for that job alone.
+    /// Sets a job aside if `step`, the result of a hub operation such as resuming the job, is an error that affects
+    /// only that job.
     ///
     /// # Errors
-    /// Returns the step's error if the store is unavailable or another process owns the job. The next tick retries the
-    /// step.
+    /// Returns the error in `step` if the store is unavailable or another process owns the job. The next tick retries
+    /// the operation.
     pub(in crate::hub) fn isolate_failure(
         &mut self,
         id: &str,

@@ -28,7 +28,7 @@ pub(super) struct LedgerHeads {
     known: HashMap<String, LedgerMark>,
     /// Whether the stored heads have been loaded.
     is_loaded: bool,
-    /// Agencies whose latest head is not stored yet.
+    /// Agencies whose latest head is not yet written to the database.
     unwritten: BTreeSet<String>,
     /// For each agency whose ledger is behind the known head, the time at which that head was sent in the current
     /// session.
@@ -43,7 +43,8 @@ impl LedgerHeads {
         self.outdated_agencies.contains(agency)
     }
 
-    /// Adopts the stored head, unless this process has a newer one that is not stored yet.
+    /// Adopts the head `stored` from the database, unless this process has a newer one that it has not yet written
+    /// there.
     pub(super) fn reload(&mut self, agency: &str, stored: Option<StoredLedgerHead>) {
         if let Some(StoredLedgerHead { entries, mark, .. }) = stored
             && !self.unwritten.contains(agency)
@@ -159,8 +160,8 @@ pub(super) fn describe_ledger_lag(hello: &Hello, known_head: Option<LedgerMark>)
     Some(format!("budget ledger {lag}"))
 }
 
-/// Returns the refusal for a node whose software cannot compare its ledger with the known head. Such a node may run an
-/// old copy of the state and spend the same budget twice.
+/// Returns the refusal for a node whose software cannot compare its ledger with the known head. Such a node may run on
+/// an old copy of its data directory and spend the same budget twice.
 pub(super) fn old_software_refusal(
     hello: &Hello,
     known_head: Option<LedgerMark>,

@@ -112,7 +112,7 @@ async fn node_without_ledger_head_is_refused_once_a_head_is_known() {
     let mut first_hub = hub(Store::open(&file).await.unwrap());
     for _ in 0..2 {
         let mut received = open_session(&mut first_hub, 1, None).await;
-        assert!(received.try_recv().is_err(), "an older node cannot parse the ledger head frame");
+        assert!(received.try_recv().is_err(), "older node software cannot parse this frame");
         assert!(first_hub.sessions.contains_key("nih"));
     }
     let mut received = open_session(&mut first_hub, 2, Some(ledger_head(5))).await;
@@ -120,7 +120,7 @@ async fn node_without_ledger_head_is_refused_once_a_head_is_known() {
     report_head(&mut first_hub, 2, 9).await;
     first_hub.store_ledger_heads().await;
     close_session(&mut first_hub, 2).await;
-    // An older node state was restored, together with the older software.
+    // The node was restored from an older backup, together with the older software.
     let mut restarted = hub(Store::open(&file).await.unwrap());
     for hub in [&mut first_hub, &mut restarted] {
         let mut older = open_session(hub, 3, None).await;
@@ -142,7 +142,7 @@ async fn node_with_outdated_ledger_cannot_replace_connected_node() {
         assert!(is_replaced(&mut copied_node, "(this node's budget ledger"), "{older:?}");
         assert!(!is_replaced(&mut live_node, ""), "{older:?}");
     }
-    // A node with the complete ledger is taken to be the agency's new machine.
+    // A node whose ledger head equals the last reported one is taken to be the agency's new machine.
     let mut moved_node = open_session(&mut hub, 3, Some(ledger_head(9))).await;
     assert!(!is_replaced(&mut moved_node, "") && is_replaced(&mut live_node, "started later"));
     // A copy of the node may have a longer ledger because it has spent budget itself. The copy first receives the

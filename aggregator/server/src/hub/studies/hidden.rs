@@ -12,11 +12,11 @@ use tributary_store::{Store, StoreError};
 
 use super::KnownStudy;
 
-/// Interval in seconds at which project members are reloaded. New and closed projects take effect immediately, because
-/// a project's charter is stored as a study, and any new or ended study triggers a reload.
+/// Interval in seconds at which project members are reloaded. The creation or closure of a project takes effect
+/// immediately, because a project's charter is stored as a study, and any new or ended study triggers a reload.
 const REFRESH_SECONDS: u64 = 10;
 
-/// The datasets that projects hide from the requesters of open studies.
+/// The datasets that projects hide from the requesters of studies that have not ended and belong to no project.
 #[derive(Debug, Default)]
 pub(super) struct HiddenFromRequesters {
     by_requester: BTreeMap<String, HiddenDatasets>,

@@ -1,4 +1,5 @@
-//! Tests of study offers and answers, with a channel in place of a node.
+//! Tests of how the hub offers studies to nodes and stores the nodes' answers, such as approvals, with a channel in
+//! place of a node.
 
 use std::sync::Arc;
 
@@ -200,7 +201,7 @@ async fn answer_changes_are_rate_limited_per_hour() {
     let (_dir, mut hub) = hub().await;
     let study = request_study(&hub, &study()).await;
     open_session(&mut hub, 1, MANIFEST_VERSION).await;
-    // Send three times the limit, because the counter resets if the hour changes during the test.
+    // Send `3 * MAX_CHANGES_PER_HOUR` replies, because the counter resets if the hour changes during the test.
     for until in 1..=3 * MAX_CHANGES_PER_HOUR as u64 {
         let reply =
             StudyReply { study, answer: StudyAnswer::Approved, until, message: Default::default() };
@@ -246,7 +247,7 @@ fn end_reasons(received: &mut mpsc::Receiver<ToNode>) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn requester_revocation_reaches_only_agencies_that_have_the_study() {
+async fn study_end_after_its_requester_is_revoked_reaches_only_agencies_that_have_the_study() {
     let (_dir, mut hub) = hub().await;
     hub.store.admit_person("researcher/ada", 1).await.unwrap();
     let requested = request_study(&hub, &study()).await;
@@ -273,13 +274,14 @@ async fn requester_revocation_reaches_only_agencies_that_have_the_study() {
         hub.offer_studies().await;
         assert_eq!(end_reasons(&mut received), expected);
     }
-    // The agency's earlier answer stays visible, although the node now answers differently.
+    // The study has ended, so the store keeps the agency's approval although the node now refuses the study.
     send_answer(&mut hub, 1, requested, StudyAnswer::Refused).await;
     assert_eq!(answers(&hub, requested).await, ["approved"]);
     let mut received = open_session(&mut hub, 2, MANIFEST_VERSION).await;
     assert_eq!(end_reasons(&mut received), [end_reason]);
 
-    // The end survives a service restart. An agency that never had the study is not notified.
+    // The end of the study is still announced after a service restart, but not to an agency that never answered the
+    // study's offer.
     let (store, identity) = (hub.store.clone(), hub.identity.clone());
     let mut hub = Hub::new(store, identity, hub.timeouts, Capacity::default());
     assert_eq!(end_reasons(&mut open_session(&mut hub, 1, MANIFEST_VERSION).await), [end_reason]);

@@ -4,8 +4,8 @@
 use super::*;
 
 /// Offers two training jobs that deadlock. The first agency accepts the older job, the second agency accepts the
-/// younger job, and each refuses the other job as busy. Returns the fixture and the hashes of the older job (`long`)
-/// and the younger job (`second`).
+/// younger job, and each refuses the other job with the code `Busy`. Returns the fixture and the hashes of the older
+/// job (`long`) and the younger job (`second`).
 async fn deadlocked_jobs() -> (HubFixture, [u8; 32], [u8; 32]) {
     let (mut fixture, older, _) = HubFixture::with_training_and_query().await;
     // `short` is the fixture's query, which these tests do not need.
@@ -48,7 +48,7 @@ async fn younger_job_fails_if_repeated_offers_confirm_the_deadlock() {
     };
     assert!((first, second) == (younger, older) && older_rank < younger_rank);
     fixture.tick().await;
-    assert_eq!(fixture.state("second").await.0, JobState::Training, "the nodes have yet to answer");
+    assert_eq!(fixture.state("second").await.0, JobState::Training, "the job must not fail before the nodes answer the repeated offers");
     fixture.refuse(0, younger, RefusalCode::Busy).await;
     fixture.refuse(1, older, RefusalCode::Busy).await;
     fixture.tick().await;

@@ -73,7 +73,8 @@ async fn project_studies_and_jobs_are_offered_only_to_member_agencies() {
         assert!(fixture.state("next").await.1.starts_with("waiting for e to join project cardio"));
     }
     let spec = JobSpec::from_toml(&job).unwrap();
-    // Before a job, a member (`a`) is offered the charter and the study, and a non-member (`e`) only the charter.
+    // Ahead of a job offer, a project member (`a`) is offered the charter and the study, and a non-member (`e`) only
+    // the charter.
     let offers_before_job = |agency| fixture.hub.studies.offers_for(&spec, agency).len();
     assert_eq!((offers_before_job("a"), offers_before_job("e")), (2, 1));
     fixture.answer_study(LAST_AGENCY, first, StudyAnswer::Approved).await;

@@ -14,7 +14,7 @@ use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS, score_interval};
 /// A curve ends when the number at risk falls below this many standard deviations of its noise.
 pub(super) const MIN_AT_RISK_DEVIATIONS: f64 = 4.0;
 
-/// One group's counts in one interval.
+/// One group's counts in one time interval.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Interval {
     pub(super) events: Cell,
@@ -28,7 +28,7 @@ pub(super) struct Interval {
     later_cells: usize,
 }
 
-/// The curve at the end of an interval.
+/// The curve at the end of a time interval.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(super) struct Point {
     pub(super) time: f64,
@@ -48,8 +48,8 @@ pub(super) struct Point {
     pub(super) remaining: f64,
 }
 
-/// The median survival time with its 95 % interval. A field is `None` if the curve, or the corresponding limit of its
-/// band, never falls to one half.
+/// The median survival time with its 95 % confidence interval. A field is `None` if the curve, or the corresponding
+/// limit of its band, never falls to one half.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(super) struct Median {
     pub(super) estimate: Option<f64>,
@@ -166,7 +166,8 @@ pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -
         let round_count = |count: f64| {
             if noise > 0.0 { round_float_error(count) } else { (count * 1e6).round() / 1e6 }
         };
-        // `survival`, `low` and `high` are placeholders and `std_error` is the hazard's, until the last loop sets them.
+        // `survival`, `low` and `high` are placeholders and `std_error` is that of the cumulative hazard, until the
+        // last loop sets them.
         points.push(Point {
             time: round_float_error(*end),
             at_risk: round_count(interval.entering().sum),

@@ -311,8 +311,8 @@ fn format_time(time: f64) -> String {
 }
 
 fn format_median(median: Median, is_step: bool) -> String {
-    // Round the median according to the width of its confidence interval, because interpolation gives it more digits
-    // than are significant.
+    // Round the median according to the width of its confidence interval, because interpolation gives the median more
+    // digits than are significant.
     let width = median.low.zip(median.high.or(median.estimate)).map(|(low, high)| high - low);
     let round = |time: f64| match width.filter(|_| !is_step) {
         Some(width) => format_fixed(time, decimals_for(width, 3)).parse().unwrap_or(time),

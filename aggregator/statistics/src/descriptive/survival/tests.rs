@@ -20,7 +20,7 @@ fn analyse(options: &[&str], rows: &[Row], noise: f64, random: &mut Random) -> R
 }
 
 #[test]
-fn exact_curves_equal_those_of_lifelines() {
+fn curves_without_noise_equal_those_of_lifelines() {
     for grid in [&[][..], &["--every", "1"], &["--every", "0.1"]] {
         let options = [&["Surv(time, event) ~ arm"], grid].concat();
         let report = analyse(&options, &remissions(), 0.0, &mut Random(0)).unwrap();
@@ -64,7 +64,7 @@ fn cohort(random: &mut Random) -> Vec<Row> {
 }
 
 #[test]
-fn bands_cover_and_the_log_rank_test_keeps_its_level_under_noise() {
+fn interval_coverage_and_log_rank_false_positive_rate_are_nominal_under_noise() {
     const REPEATS: u32 = 300;
     for (weight, noise) in
         [(&[][..], 8.0), (&["--weight", "weight"], 3.0), (&["--weight", "weight"], 0.0)]

@@ -104,7 +104,7 @@ impl Moments {
         // `2 mean² - chebyshev / 2` is `count` times the derivative of the variance with respect to the count.
         let count_noise_effect = (2.0 * mean * mean - chebyshev / 2.0) * count_noise;
         Some(Self {
-            // Round an exact count to remove floating-point error.
+            // Round a count without noise to four decimals, to remove floating-point error.
             count: if noise > 0.0 { count } else { (count * 1e4).round() / 1e4 },
             mean: min + half_range * (1.0 + mean.clamp(-1.0, 1.0)),
             variance: half_range
@@ -123,7 +123,7 @@ impl Moments {
         })
     }
 
-    /// Returns the standard deviation of the values, unless it is indistinguishable from noise or there is only one
+    /// Returns the standard deviation of the values, unless it is indistinguishable from noise or only one record has a
     /// value.
     pub(super) fn standard_deviation(&self) -> Option<f64> {
         (self.variance >= MIN_COUNT_DEVIATIONS * sum_squares(self.variance_noise).sqrt())

@@ -20,8 +20,8 @@ pub struct Table1Args {
     /// The dataset's name in the catalogue or, for local files, the TABLE in DATADIR/AGENCY/TABLE.csv.
     #[arg(value_name = "TABLE")]
     table: String,
-    /// The columns to summarise. Each additional column increases the noise in all of them. [default: all numeric and
-    /// categorical columns except those in --by and --weight]
+    /// The columns to summarise. Each additional column increases the noise in the statistics of every column.
+    /// [default: all numeric and categorical columns except those in --by and --weight]
     #[arg(long, value_name = "A,B,...", value_delimiter = ',')]
     columns: Vec<String>,
     /// The grouping columns, separated by commas. Each combination of their values is one group to compare.

@@ -66,7 +66,8 @@ pub(super) struct Table1Statistics {
     /// The overall group, which covers all records, followed by the individual groups.
     pub(super) groups: Vec<Group>,
     pub(super) blocks: Vec<CharacteristicBlock>,
-    /// The number of records whose group is missing or not listed, if it is clearly above 0.
+    /// The number of records whose group is missing or not listed, if that number is positive and distinguishable from
+    /// noise.
     pub(super) ungrouped: Option<f64>,
 }
 

@@ -1,4 +1,5 @@
-//! PostgreSQL addresses and TLS settings. Errors never quote an address, because it may contain a password.
+//! PostgreSQL addresses and TLS settings. Error messages never include the connection URL, because it may contain a
+//! password.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -9,7 +10,7 @@ use tributary_daemon::machine::is_loopback_host;
 use tributary_daemon::tls_trust::system_authorities_pem;
 use url::Url;
 
-/// The prefix of the connections' `application_name`. Each store appends its own identifier.
+/// The prefix of the connections' `application_name`. Each `Store` instance appends its own identifier.
 pub(crate) const APPLICATION: &str = "tributary-aggregator";
 
 const ADDRESS_FORMAT: &str =
@@ -85,7 +86,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Sets the file that holds the user's password.
+    /// Sets the file that holds the database user's password.
     #[must_use]
     pub fn with_password_file(self, file: PathBuf) -> Self {
         Self { password_file: Some(file), ..self }

@@ -1,7 +1,7 @@
 //! A PostgreSQL database that several processes use at once.
 //!
-//! Locks and settings last for one transaction, so the server releases them when a frozen process's transaction times
-//! out.
+//! Locks and settings last for one transaction, so PostgreSQL releases them when a frozen aggregator process's
+//! transaction times out.
 
 mod address;
 mod connection_guard;
@@ -66,7 +66,8 @@ pub(super) enum TransactionMode {
 pub(crate) struct Connections {
     pool: PgPool,
     dialer: Dialer,
-    /// Ensures that only one caller at a time searches for another host while the pool is full.
+    /// Ensures that only one caller at a time searches for another host while the pool has `MAX_CONNECTIONS`
+    /// connections.
     host_search: Mutex<()>,
     /// The database's display name.
     pub(crate) name: Arc<str>,

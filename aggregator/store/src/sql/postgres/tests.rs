@@ -20,7 +20,7 @@ fn start_tcp_server() -> Option<(Postgres, u16)> {
     Some((Postgres::start_with(&settings).unwrap()?, port))
 }
 
-/// Runs each statement by itself, as the superuser.
+/// Runs each statement in its own transaction, all in one session that logs in as the superuser.
 fn run_sql(postgres: &Postgres, port: u16, statements: &[&str]) {
     let mut psql = postgres.psql(&postgres.path(""), port, "postgres");
     let output =

@@ -16,7 +16,8 @@ use crate::model::StoreError;
 use crate::sql::{Query, query, query_as, query_scalar};
 use crate::values::objects::{Objects, random_name};
 
-/// Maximum wait at startup for an unresponsive object store, if the state has used that location before.
+/// Maximum wait at startup for an unresponsive object store, unless the database records a location other than the
+/// configured one.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The remedy appended to every refusal.
@@ -71,8 +72,8 @@ impl Store {
         }
     }
 
-    /// Verifies the object store and binds it to the state, if no object store is bound yet. Every write calls this
-    /// first.
+    /// Verifies the object store and binds it to the state, unless this `Store` has already done so. Every write of a
+    /// model or sum to the object store calls this first.
     ///
     /// # Errors
     /// Fails if the object store does not belong to the state or is unreachable, or on a database error.
@@ -97,7 +98,8 @@ impl Store {
                 }
                 BindingStatus::Adoptable => new_binding(objects).await?,
             };
-            // If no row was inserted, another process bound the store first. The next iteration checks its marker.
+            // If no row was inserted, another process bound an object store first. The next iteration checks the marker
+            // that the other process recorded.
             if statement.execute(&self.pool).await?.rows_affected() > 0 {
                 objects.set_marker(marker);
                 return Ok(());
@@ -191,7 +193,7 @@ impl Store {
         query_as("SELECT marker, location FROM object_store").fetch_optional(&self.pool).await
     }
 
-    /// The names of the objects that the state needs and that are not known to be lost.
+    /// The names (SHA-256 hashes) of the objects that the database references and that are not known to be lost.
     async fn intact_objects(&self) -> Result<Vec<Vec<u8>>, StoreError> {
         if !self.has_table("object").await? {
             return Ok(Vec::new());

@@ -1,5 +1,5 @@
-//! Detects objects that are missing from the object store or corrupted, and records them as *lost* so that every
-//! process can report them.
+//! Detects objects that are missing from the object store or corrupted, and records them as *lost* in the database so
+//! that every aggregator process can report them.
 
 use super::Object;
 use crate::Store;
@@ -51,7 +51,8 @@ impl Store {
         })
     }
 
-    /// Reads every object of one job, or of all, and updates the list of lost ones. Returns how many were read.
+    /// Reads every object of one job, or of all jobs, and updates the list of lost objects. Returns the number of
+    /// objects checked, including the lost ones.
     ///
     /// # Errors
     /// Fails if the object store does not belong to this database or is unreachable, or on a database error.
@@ -128,14 +129,15 @@ impl Store {
         };
         let read = objects.read(&object.name, object.size).await;
         if matches!(read, Err(StoreError::BadObject { .. })) && !object.is_lost {
-            // Confirm that the object store belongs to this database: in a wrong or unmounted store, every object would
-            // appear lost.
+            // Confirm that the object store belongs to this database: in a wrong or unmounted object store, every
+            // object would appear lost.
             self.confirm_objects(objects).await?;
         }
         read
     }
 
-    /// Records as lost the referenced objects that the object store does not list, and returns the listing.
+    /// Records as lost the referenced objects that the object store does not list, and returns the names of all objects
+    /// that it does list.
     pub(super) async fn record_missing(
         &self,
         objects: &Objects,

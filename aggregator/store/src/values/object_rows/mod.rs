@@ -4,7 +4,8 @@
 //! An object is uploaded before the commit that references it. An unreferenced object is *marked* by a row in
 //! `unnamed_object`, and deleted if it is still marked a day later, when no writer or reader can be using it. A writer
 //! removes the mark before uploading. A deletion request cannot be cancelled, so the mark durably records the request's
-//! start, and stays until the object store responds or the request is too old to arrive.
+//! start, and stays until the object store responds or so much time has passed that the request can no longer take
+//! effect.
 
 pub(crate) mod binding;
 pub(crate) mod lost;
@@ -129,8 +130,8 @@ impl Store {
         }
     }
 
-    /// Deletes an object if its mark is older than `cutoff`, and returns whether it did. No transaction is open during
-    /// the deletion request to the object store.
+    /// Deletes an object if it was marked before the time `cutoff`, and returns whether it did. No transaction is open
+    /// during the deletion request to the object store.
     async fn delete_unreferenced(
         &self,
         objects: &Objects,
@@ -152,8 +153,8 @@ impl Store {
             return Err(too_slow_error(objects, "deleting an object"));
         }
         let result = objects.delete(name).await;
-        // After a refusal the deletion cannot take effect any more, so `deleting_since` is cleared. After any other
-        // error the request may still arrive, so the row stays unchanged.
+        // If the object store refused the request, the deletion cannot take effect any more, so `deleting_since` is
+        // cleared. After any other error the request may still arrive, so the row stays unchanged.
         let clear = match result.as_ref().map_err(StoreError::failure_cause) {
             Ok(()) => "DELETE FROM unnamed_object WHERE sha256 = $1 AND deleting_since = $2",
             Err(FailureCause::Refused | FailureCause::ReadOnly) => {

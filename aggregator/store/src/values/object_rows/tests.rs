@@ -87,7 +87,7 @@ async fn changed_or_missing_object_gives_a_temporary_error_with_its_path() {
 }
 
 #[tokio::test]
-async fn a_step_whose_objects_cannot_be_written_changes_nothing() {
+async fn a_commit_whose_objects_cannot_be_written_changes_nothing() {
     on_sqlite_and_postgres(async |store| {
         let (store, dir) = with_object_folder(store).await;
         fs::write(dir.path().join("objects"), "a file in the folder's place").unwrap();
@@ -112,7 +112,7 @@ async fn sweep_deletes_only_objects_unreferenced_for_a_day() {
         fs::write(&foreign, "").unwrap();
         assert_eq!(store.sweep_objects().await.unwrap(), 0);
         age_marks_by_one_day(&store).await;
-        // Upload an object again for a step that is not committed yet, which protects the object from deletion.
+        // Upload an object again without committing a row that refers to it, which protects the object from deletion.
         store.put_objects(Some(&b"two".to_vec())).await.unwrap();
         assert_eq!(store.sweep_objects().await.unwrap(), 1);
         let exists = |bytes: &[u8; 3]| object_path(&store, bytes).exists();

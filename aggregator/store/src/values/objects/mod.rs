@@ -141,7 +141,8 @@ impl Objects {
         format!("{}/{}", self.address, self.prefix)
     }
 
-    /// Writes an object durably. An existing object is overwritten, which repairs it.
+    /// Writes an object durably. An existing object of the same name is overwritten, which repairs it if it was
+    /// corrupt.
     pub(crate) async fn put(&self, name: &ObjectHash, bytes: Vec<u8>) -> Result<(), StoreError> {
         self.write(&self.key(name), bytes).await
     }
@@ -177,8 +178,8 @@ impl Objects {
         Err(StoreError::BadObject { object: format!("{}/{key}", self.address), fault })
     }
 
-    /// Reads a key's bytes without verifying them, or returns `None` if the key is missing. `size` is the expected
-    /// length, which limits how much is read from a folder.
+    /// Reads the bytes stored under `key` without verifying them, or returns `None` if nothing is stored there. `size`
+    /// is the expected length, which limits how much is read from a folder.
     async fn fetch(&self, key: &str, size: u64) -> Result<Option<Vec<u8>>, StoreError> {
         let found = match &self.backend {
             Backend::Folder(folder) => folder.read(key, size).await,

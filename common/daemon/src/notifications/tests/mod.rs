@@ -174,7 +174,7 @@ async fn a_target_that_fails_or_hangs_holds_up_no_other_and_misses_nothing() {
 }
 
 #[test]
-fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
+fn unusable_or_insecure_settings_are_refused_and_errors_show_no_secrets() {
     let mail = |more: Value| {
         let mut all = json!({ "to": "mailto:a@x.example", "from": "b@x.example", "smtp": "smtp://x.example" });
         all.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());

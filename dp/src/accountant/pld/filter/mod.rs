@@ -12,9 +12,9 @@
 //! losses cover the tails of jobs with few rounds at small sampling rates, which Gaussian noise alone would cover only
 //! at a much larger `mu^2`.
 //!
-//! **Invariant.** An account with remaining budget b and no open job guarantees `F_b`. Every permitted action must
-//! preserve this guarantee, so it holds from the first job to the last: all releases together are (epsilon,
-//! delta)-private if `F_S(epsilon) <= delta` for the total budget S.
+//! **Invariant.** An account with remaining budget b and no job in progress guarantees `F_b` for its future releases.
+//! Every permitted action must preserve this guarantee, so it holds from the first job to the last: all releases
+//! together are (epsilon, delta)-private if `F_S(epsilon) <= delta` for the total budget S.
 //!
 //! **A job** of M steps is priced by backward induction. Its price is a one-time charge f (`Price::first`) and a charge
 //! c per step (`Price::each`). With m steps remaining, it may stop and be refunded `m c`, or take one more step J:
@@ -112,7 +112,7 @@ pub struct SampledNoise {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Price {
-    /// One-time charge at the first release.
+    /// One-time charge at the first release, in addition to `each`.
     pub first: f64,
     /// Number of releases per step.
     pub step: u32,
@@ -186,8 +186,8 @@ impl GaussianLimit {
         Some(Self { mu_squared: largest_fitting(fits)?, ..*self })
     }
 
-    /// Converts an amount to epsilon, rounded upwards; 0 for a zero amount. The result is infinite above about eleven
-    /// times the limit, where infinite losses exhaust delta.
+    /// Converts an amount to epsilon, rounded upwards; 0 for a zero amount. The result is infinite if `amount` exceeds
+    /// about eleven times `mu_squared`, where infinite losses exhaust delta.
     pub fn epsilon(&self, amount: f64, delta: f64) -> f64 {
         if amount <= 0.0 {
             return 0.0;
@@ -211,8 +211,8 @@ impl GaussianLimit {
         high
     }
 
-    /// Returns the price of up to `releases` releases. If they would cost more than a few times this account's limit,
-    /// the price is one that no account can afford.
+    /// Returns the price for a job that makes at most `releases` releases. If they would cost more than a few times
+    /// this account's limit, the price is one that no account can afford.
     ///
     /// # Errors
     /// If a parameter is outside its domain.

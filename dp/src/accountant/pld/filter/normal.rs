@@ -85,11 +85,11 @@ impl Tails {
 
 /// The privacy profile F (delta as a function of epsilon e) of the parent module's reference mechanism at `mu^2 = s`.
 ///
-/// Let G be the Gaussian curve, X the excess that one jump adds to G, d the decay rate, n the number of jumps, and a
-/// the probability of at least one jump. Several jumps add at least as much as one, so without infinite losses F is at
-/// least `G + a X`. For several jumps, the hockey-stick divergence is below the probability of a loss above e, which
-/// Chernoff's inequality bounds by `m^n exp(t (t+1) s / 2 - t e)`, where m is the moment generating function of a jump
-/// at `t = 3/4 d`.
+/// Let G be the Gaussian mechanism's privacy profile, X the excess that one jump adds to G, d the decay rate, n the
+/// number of jumps, and a the probability of at least one jump. Several jumps add at least as much as one, so without
+/// infinite losses F is at least `G + a X`. For several jumps, the hockey-stick divergence is below the probability of
+/// a loss above e, which Chernoff's inequality bounds by `m^n exp(t (t+1) s / 2 - t e)`, where m is the moment
+/// generating function of a jump at `t = 3/4 d`.
 ///
 /// A jump l has the density `exp(-d l)` for `l > 0` and `exp((d+1) l)` otherwise, times `d (d+1) / (2d+1)`, which is
 /// the same for both neighbouring datasets. A jump adds `exp(-d e) / (2d+1)` to the curve of releasing nothing
@@ -147,7 +147,7 @@ impl PrivacyProfile {
         }
     }
 
-    /// Returns an upper bound on X, the amount that one jump adds to the Gaussian curve.
+    /// Returns an upper bound on X, the amount that one jump adds to the Gaussian mechanism's privacy profile.
     pub fn jump_excess(&self, epsilon: f64) -> f64 {
         self.jump_excess_bounds(&Tails::new(self.mu, epsilon), epsilon).high
     }
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn composed_profiles_equal_the_profile_of_the_sum() {
+    fn composed_profiles_equal_the_profile_at_the_summed_mu_squared() {
         let (first, second) = (0.3, 0.8);
         let (rate, d) = (LIMIT.leak * first, LIMIT.decay);
         let infinite_mass = PrivacyProfile::new(&LIMIT, first).infinite_mass;

@@ -43,9 +43,9 @@ pub struct JobLoss {
     mu: f64,
     /// The subsampled releases, with their counts.
     sampled: Vec<(SampledNoise, u32)>,
-    /// Probability of the truncated losses of one release.
+    /// The probability mass that may be truncated from the loss distribution of one subsampled release.
     tail_mass: f64,
-    /// Factor that bounds the effect of rounding on a probability.
+    /// Factor that bounds the effect of floating-point rounding on a probability.
     rounding: f64,
 }
 

@@ -12,8 +12,9 @@ use super::window::Window;
 use super::{GaussianLimit, Price, SampledNoise};
 use crate::accountant::functions::{exp, exp_m1};
 
-/// Candidate numbers of payment steps for a job with enough releases. All steps are priced with the same number of
-/// releases, so the candidate with the smallest `steps * ceil(releases / steps)` is chosen.
+/// Candidate numbers of payment steps for a series of releases; a series never has more steps than releases. All steps
+/// are priced with the same number of releases, so the candidate with the smallest `steps * ceil(releases / steps)` is
+/// chosen.
 const STEPS: Range<u32> = 12..25;
 /// Maximum share of a price that the per-step charges make up together (`steps * each`). Only these charges are
 /// refunded for unused steps.
@@ -28,8 +29,8 @@ const MAX_GRID_POINTS: f64 = 640.0;
 /// The search for a price stops when its interval has this width relative to the price, and returns the interval's
 /// upper end.
 const PRECISION: f64 = 2e-3;
-/// Bounds on a price, as multiples of the account's limit. Smaller prices are raised to about the minimum, and releases
-/// that cost more than the maximum are unaffordable.
+/// Bounds on a price, as multiples of the privacy budget's limit `mu_squared`. Smaller prices are raised to about the
+/// minimum, and a series of releases that costs more than the maximum in total is unaffordable.
 const MIN_PRICE_SHARE: f64 = 1e-6;
 const MAX_PRICE_SHARE: f64 = 4.0;
 /// Allowance for the relative floating-point error of sums over a loss distribution, per release.
@@ -182,7 +183,8 @@ fn estimate_price(limit: &GaussianLimit, blocks: &[LossGrid; 2], times: u32) -> 
     find_smallest(covers, high / 2.0, PRECISION * high, high)
 }
 
-/// Returns an epsilon beyond which an amount's privacy profile barely exceeds its infinite-loss probability.
+/// Returns an epsilon beyond which the privacy profile for a price of `amount` barely exceeds its infinite-loss
+/// probability.
 fn epsilon_cutoff(limit: &GaussianLimit, amount: f64) -> f64 {
     let paid_profile = PrivacyProfile::new(limit, amount);
     let is_negligible = |epsilon: f64| {

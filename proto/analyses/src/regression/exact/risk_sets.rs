@@ -2,8 +2,9 @@
 //!
 //! A record adds its risk `w exp(η)` (weight `w`, linear predictor `η`), and the product of this risk and its whitened
 //! terms `z`, to the last bin in which it is at risk. A bin's risk set is the sum over that bin and all later bins. The
-//! information also needs each record's cumulative hazard, which depends on the same round's sums; the round therefore
-//! uses the cumulative hazard predicted from the previous round's sums, which becomes exact on convergence.
+//! information also needs each record's cumulative hazard, which depends on the sums that the current round has yet to
+//! produce; the round therefore uses the cumulative hazard predicted from the previous round's sums, which becomes
+//! exact on convergence.
 
 use super::Evaluation;
 use crate::linear_algebra::{Matrix, add_scaled, dot};
@@ -30,7 +31,7 @@ pub(super) struct RiskSet {
     /// The total risk. `event_risk` is the part of it that belongs to the bin's events.
     risk: f64,
     event_risk: f64,
-    /// The sums of risk times whitened terms; empty before the first Newton round.
+    /// The sums of the whitened terms, each multiplied by its record's risk; empty before the first Newton round.
     terms: Vec<f64>,
     event_terms: Vec<f64>,
 }

@@ -1,8 +1,8 @@
 //! Regression from noisy sums: noisy Newton steps with a sandwich covariance (Avella-Medina, Bradshaw and Loh 2023),
 //! repeated whitening (Biswas et al. 2020) and a privately chosen clip norm (Amin et al. 2019).
 //!
-//! All rounds have the same privacy cost, so the number of rounds in a phase determines that phase's share of the
-//! budget.
+//! All rounds have the same privacy cost, so the number of rounds in a phase determines that phase's share of the job's
+//! privacy cost.
 
 mod moments;
 mod newton;
@@ -21,12 +21,13 @@ use super::time_grid::VALUES_PER_BIN;
 use crate::linear_algebra::Matrix;
 use crate::{PublishedSum, RoundProgram, Shape};
 
-/// The number of initial rounds, which take full Newton steps and update the whitening matrix.
+/// The number of initial Newton rounds (`Phase::Approach`), which take full Newton steps and update the whitening
+/// matrix.
 const APPROACH_ROUNDS: usize = 3;
 
-/// The numbers of pooled rounds, which are the final rounds whose results are averaged. Besides the score,
-/// `INFORMATION_ROUNDS` of them send the Fisher information, and `MEAT_ROUNDS` send the meat of the sandwich covariance
-/// (the scores' outer products).
+/// The numbers of pooled rounds, which are the final rounds whose results are averaged. Besides the score (the gradient
+/// of the log-likelihood), `INFORMATION_ROUNDS` of them send the Fisher information, and `MEAT_ROUNDS` send the meat of
+/// the sandwich covariance (the scores' outer products).
 const INFORMATION_ROUNDS: usize = 7;
 const MEAT_ROUNDS: usize = 2;
 
@@ -182,7 +183,7 @@ pub(super) fn fit(design: &Design, sums: &[PublishedSum]) -> Option<Fit> {
     Some(sandwich::estimate(design, &newton, &pooled, counts))
 }
 
-/// Forecasts the standard errors for `units` records that follow [`Moments::assume`].
+/// Forecasts the standard errors for `units` records whose means and variances are those of [`Moments::assume`].
 pub(super) fn forecast(design: &Design, units: f64, noise: f64) -> Vec<Precision> {
     let moments = Moments::assume(design, units.max(1.0));
     // For a Cox model, assume four time intervals with equally many events.

@@ -20,8 +20,8 @@ const FINE_RANGE: f64 = 1.0 / 32.0;
 /// Cap on a person's row count when estimating the mean number of rows.
 const MAX_COUNTED_ROWS: u32 = 256;
 
-/// The offset of each block in the round's vector. A numeric input has two values in [-1, 1], and a categorical input
-/// has one indicator per level.
+/// The offset of each block in the round's vector. A numeric input is encoded as two elements in [-1, 1], and a
+/// categorical input as one indicator per level.
 pub(super) struct Layout {
     inputs: Vec<usize>,
     outcome: usize,
@@ -157,7 +157,8 @@ impl RoundProgram for MomentRound {
     }
 }
 
-/// The round that measures the histogram of follow-up times. A unit's usable rows have a total weight of 1.
+/// The round that measures the histogram of follow-up times. Each of a unit's n usable rows counts 1 / n, whatever its
+/// value in the weight column.
 pub(super) struct TimeRound {
     pub design: Design,
     pub grid: TimeGrid,
@@ -179,7 +180,7 @@ impl RoundProgram for TimeRound {
 
 impl Moments {
     /// Decodes the first round. `noise` is the standard deviation of the noise in each of `values`. Estimated variances
-    /// and shares are raised to a floor, the standard deviation of the noise in a mean over the units.
+    /// and proportions are raised to a floor, the standard deviation of the noise in a mean over the units.
     pub fn decode(design: &Design, values: &[f64], noise: f64) -> Self {
         let layout = Layout::new(design);
         let units = (values[USABLE] * layout.norm).max(1.0);
@@ -230,8 +231,8 @@ impl Moments {
     }
 
     /// Returns the moments that are assumed when a regression's precision is estimated before it runs: every numeric
-    /// column has a standard deviation of a sixth of its range, levels are equally frequent, a fifth of the records
-    /// have the event, and counts have a mean of 1.
+    /// column has a standard deviation of a sixth of the distance between its public bounds, levels are equally
+    /// frequent, a fifth of the records have the event, and counts have a mean of 1.
     pub fn assume(design: &Design, units: f64) -> Self {
         let numeric_moments = |reader: &Reader| {
             let (middle, radius) = reader.middle_and_radius();
@@ -351,8 +352,9 @@ pub(super) struct TermMoments {
     pub means: Vec<f64>,
     /// The second moments: the means of the terms' pairwise products.
     pub second: Matrix,
-    /// For terms with the same indicators, the mean of their product among the rows that have these levels; 0
-    /// elsewhere. `newton.rs` adds a multiple of this matrix to the information matrix as a ridge.
+    /// For terms with the same indicators, the mean of their product among the rows in which those indicators are
+    /// all 1. The entry is 0 for all other pairs of terms. `newton.rs` adds a multiple of this matrix to the
+    /// information matrix as a ridge.
     pub ridge: Matrix,
     /// Like `ridge`, but binary numeric inputs count as indicators too.
     pub cell_products: Matrix,

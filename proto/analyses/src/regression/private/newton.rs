@@ -73,7 +73,8 @@ pub(super) struct Newton {
     pub is_dispersed: bool,
     /// The estimated number of privacy units.
     pub units: f64,
-    /// The standard deviation of the noise in the first round, from which the clip norms are chosen.
+    /// The standard deviation of the noise in the round that measured the moments. The clip norms are chosen from this
+    /// value.
     noise: f64,
     /// The information per unit, in standardised coordinates.
     pub information: Matrix,
@@ -180,7 +181,7 @@ impl Newton {
             / ((INFORMATION_ROUNDS + MEAT_ROUNDS) as f64 * (1.0 - POOLED_MATRIX_SHARE)).sqrt()
     }
 
-    /// Chooses the clip norm and the whitening matrix from the information so far.
+    /// Chooses the clip norm and the whitening matrix from the current estimate of the Fisher information.
     pub fn whiten(&mut self) {
         let size = self.size();
         let is_unbounded = matches!(self.family, Family::Linear | Family::Poisson);
@@ -298,7 +299,7 @@ impl Newton {
         }
     }
 
-    /// Decodes a round and takes `1 / divisor` of its Newton step.
+    /// Decodes a round's published sum and takes `1 / divisor` of its Newton step.
     pub fn step(
         &mut self,
         shares: Shares,
@@ -352,7 +353,7 @@ impl Newton {
         measurement
     }
 
-    /// Returns the smallest eigenvalue of the whitened information that a step relies on.
+    /// Returns the floor to which a Newton step raises smaller eigenvalues of the whitened information.
     fn eigenvalue_floor(&self, information_noise: f64) -> f64 {
         (information_noise * (self.size() / 2.0).sqrt()).clamp(1e-9, 0.5)
     }

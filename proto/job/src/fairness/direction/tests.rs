@@ -35,7 +35,7 @@ fn record_contribution_stays_within_the_planned_clip_norm() {
     }
 }
 
-/// The largest contribution over random and extreme records, all groups and both labels.
+/// The largest L2 norm of one record's contribution, over random and extreme records, all groups and both labels.
 fn largest_norm(direction: &Direction) -> f64 {
     let mut uniform = uniform(3);
     let extremes = [0.0, f32::MAX, -f32::MAX, 1e-30, f32::NAN, f32::INFINITY];
@@ -130,7 +130,7 @@ fn direction_matches_gaussian_elimination() {
     for (found, expected) in found.direction.iter().zip(&expected) {
         assert!((found / expected - 1.0).abs() < 1e-6, "{found} {expected}");
     }
-    // With noise, the same sum gives a shorter but still valid direction.
+    // If `solve` is told that the same sum is noisy, it returns a valid direction with a smaller norm.
     let noisy = direction.solve(&sum, 50.0).unwrap();
     let length = |influence: &Influence| influence.direction.iter().map(|v| v * v).sum::<f64>();
     assert!(length(&noisy) < length(&found) && noisy.max_score > 0.0);

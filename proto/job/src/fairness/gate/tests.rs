@@ -62,7 +62,7 @@ fn worst_criterion_sets_the_verdict_and_each_is_explained() {
     assert!(groups[3].figures.is_empty());
     let json = serde_json::to_string(&result).unwrap();
     assert_eq!(serde_json::from_str::<GateResult>(&json).unwrap(), result);
-    // A small group does not hide a failure, but prevents the model from passing.
+    // With a group that has too few records, a failing verdict stays a failure, and a pass becomes inconclusive.
     let small_group = counts([[20.0, 5.0], [5.0, 10.0]], 15.0);
     assert_eq!(
         gate.evaluate(&sum(&gate, &[women, men, small_group]), Wording::Standard).verdict,
@@ -77,7 +77,7 @@ fn worst_criterion_sets_the_verdict_and_each_is_explained() {
     // The required group sizes can be computed in advance.
     let needed: Vec<f64> = gate.min_records().map(|(_, records)| records.ceil()).collect();
     assert_eq!(needed, [100.0, 71.0]);
-    // This group's ratio of true positive rates, 0.83, is close to the bound of 0.8.
+    // The ratio of this group's true positive rate to the men's, 0.83, is close to the bound of 0.8.
     let borderline = counts([[4100.0, 900.0], [1250.0, 1750.0]], 3000.0);
     let result = gate.evaluate(&sum(&gate, &[borderline, men, men]), Wording::Standard);
     assert_eq!(result.lines[1].verdict, Verdict::Inconclusive);
@@ -126,7 +126,7 @@ fn intervals_reach_their_nominal_coverage() {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         ((state >> 11) as f64 + 0.5) / 9_007_199_254_740_992.0
     };
-    // Per group: the share of positives, the false positive rate and the true positive rate.
+    // Per group: the share of records with a positive label, the false positive rate and the true positive rate.
     let groups = [(0.4, [0.2, 0.6]), (0.5, [0.2, 0.8])];
     // The true difference or ratio for each of the criteria below.
     let truth = [0.2, 0.0, 0.08, 0.03, 0.72];

@@ -4,8 +4,8 @@ use super::*;
 use crate::fairness::tests::text;
 use crate::plan::tests::{JOB, plan};
 
-/// A repair section. `keep` has, for each sex, the fractions of negative and positive records that training keeps.
-/// `share` is the expected fraction of all records that is kept.
+/// A repair section. `keep` has, for each sex, the fraction of its negative records and the fraction of its positive
+/// records that training keeps. `share` is the expected fraction of all records that is kept.
 const REPAIR: &str = "\n[repair]\nby = \"sex\"\nkeep = [[0.31, 1.0], [0.55, 0.4]]\nshare = 0.6\n";
 
 fn assert_rejected(text: &str, expected: &str) {

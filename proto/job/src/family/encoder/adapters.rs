@@ -1,7 +1,7 @@
-//! The layout and memory use of LoRA adapters and a head on a frozen encoder.
+//! The layout and memory use of LoRA adapters and a classification head on a frozen encoder.
 //!
-//! Tensors have the names that PEFT gives them around a Hugging Face `BertModel`. The base model is not part of the
-//! layout; the job identifies it by hash.
+//! Tensors have the names that PEFT gives them when it wraps a Hugging Face `BertModel`. The base model is not part of
+//! the layout; the job identifies it by hash.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -99,7 +99,7 @@ impl LoraSpec {
     }
 }
 
-/// Counts the parameters of the adapters and a head with `logits` outputs; `None` on overflow.
+/// Counts the parameters of the adapters and a classification head with `logits` outputs; `None` on overflow.
 pub(super) fn parameters(base: &Encoder, lora: &LoraSpec, logits: u64) -> Option<u64> {
     let parameters_per_rank = lora.targets.iter().map(|target| {
         let (_, inputs, outputs) = target.linear_layer(base.width as usize, base.hidden as usize);

@@ -20,7 +20,8 @@ pub(super) fn parameters(encoder: &Encoder, logits: Option<u64>) -> Option<u64> 
     let block = 4 * width * width + 2 * width * hidden + 9 * width + hidden;
     let head = match logits {
         Some(logits) => u128::from(logits) * (width + 1),
-        // The masked-token head has one bias per token, a dense layer with its bias, and a layer normalisation.
+        // The masked-token head has one bias per vocabulary entry, a dense layer with its bias, and a layer
+        // normalisation.
         None => vocabulary + width * width + 3 * width,
     };
     u64::try_from(embeddings + layers * block + head).ok()

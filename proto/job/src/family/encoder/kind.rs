@@ -19,8 +19,8 @@ pub enum EncoderKind {
     Distilbert,
 }
 
-/// Pairs of a fragment of a BERT name and its DistilBERT equivalent. A fragment comes before any shorter one that it
-/// contains.
+/// Pairs of a fragment of a BERT name and its DistilBERT equivalent. A BERT fragment must be listed before any shorter
+/// one that it contains, because the replacements are applied in order.
 const DISTILBERT_RENAMES: [(&str, &str); 9] = [
     ("encoder.layer.", "transformer.layer."),
     ("attention.output.LayerNorm", "sa_layer_norm"),
@@ -51,7 +51,7 @@ impl EncoderKind {
         }
     }
 
-    /// Returns the name prefix used when the encoder is part of a larger model.
+    /// Returns the prefix of the encoder's tensor names when the encoder is part of a larger model.
     pub fn name_prefix(self) -> &'static str {
         match self {
             Self::Bert => "bert.",

@@ -8,7 +8,7 @@ use super::{Graph, Target};
 use crate::family::pretrained::describe_base;
 use tributary_ledger::canonical_json;
 
-/// How a step appears in the description.
+/// How a step (one operation of the network) appears in the description.
 enum StepDescription {
     /// A type of layer whose occurrences the description counts. Holds the type's singular and plural names.
     Counted(&'static str, &'static str),
@@ -19,8 +19,8 @@ enum StepDescription {
 }
 
 impl Graph {
-    /// Returns the hex SHA-256 of the inputs, steps, and tensor names, shapes and initialisation. The hash also covers
-    /// the target and the base model, and is independent of a job's data and seed.
+    /// Returns the hex SHA-256 of the network's input declarations, steps, and tensor names, shapes and initialisation.
+    /// The hash also covers the target and the base model, and is independent of a job's data and seed.
     ///
     /// Initialisation is included because, without noise, maliciously chosen weights can leak single records (Fowl et
     /// al. 2022). The target is included because the same network can leak records when trained as an autoencoder.

@@ -1,4 +1,5 @@
-//! Property tests: arbitrary numbers in a network are accepted or rejected without a panic or overflow.
+//! Property tests: a custom network whose definition has arbitrary sizes, indices and other numbers is accepted or
+//! rejected without a panic or overflow.
 
 use std::collections::BTreeSet;
 

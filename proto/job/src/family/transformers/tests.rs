@@ -44,7 +44,7 @@ fn lora_settings_select_the_adapted_layers() {
 }
 
 #[test]
-fn jobs_that_do_not_fit_their_base_are_refused() {
+fn jobs_incompatible_with_their_base_model_are_refused() {
     for (from, to, expected) in [
         ("\"down\"] }", "\"down\"], layers = 0 }", "nothing to train"),
         ("self_attn.k_proj", "self_attn.q_proj", "listed twice"),

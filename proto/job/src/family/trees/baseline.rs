@@ -8,13 +8,14 @@
 
 use super::estimates::{MIN_SHARE, PRIOR};
 
-/// The cumulative hazard per interval before any data is seen.
+/// The hazard accumulated within each interval, as assumed before any data is seen.
 pub(super) const INITIAL_HAZARD: f32 = 0.1;
 
-/// Estimates each interval's cumulative hazard and returns the fraction of records with an event. `sums` holds the
-/// number of records last observed at each end point (time 0, then the end of each interval), followed by the events
-/// per interval. A record whose time lies inside an interval is divided between that interval's two end points. `noise`
-/// is the standard deviation of the noise in each element of `sums`.
+/// Writes to `baseline` the estimated hazard accumulated within each interval (not since time 0), and returns the
+/// fraction of records with an event. `sums` holds the number of records last observed at each end point (time 0, then
+/// the end of each interval), followed by the events per interval. A record whose time lies inside an interval is
+/// divided between that interval's two end points. `noise` is the standard deviation of the noise in each element of
+/// `sums`.
 pub(super) fn estimate(sums: &[f64], noise: f64, baseline: &mut [f32]) -> f32 {
     let (last_observed, events) = sums.split_at(baseline.len() + 1);
     // A record last observed at or after an end point was at risk throughout the preceding interval.

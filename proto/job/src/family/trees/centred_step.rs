@@ -11,7 +11,8 @@ use super::estimates::Outcomes;
 use super::forest::{FEATURE_STATS_LEN, Forest, MOMENTUM, SPLIT_LEN};
 use super::grow::{ForestGrower, Step};
 
-/// Minimum mean number of splits per column before the evidence affects how often a column is drawn.
+/// Minimum mean number of evaluated candidate splits per column before the evidence affects how often a column is
+/// drawn.
 const MIN_EVALUATIONS: f32 = 2.0;
 
 /// Signal-to-noise ratio below which a single-output model gains little from pairwise interactions.
@@ -19,7 +20,8 @@ const WEAK_SIGNAL: f64 = 300.0;
 
 /// Settings that depend on the kind of label.
 struct Tuning {
-    /// Maximum standard deviation of the noise that a score accumulates over all rounds, when the signal is strong.
+    /// Maximum standard deviation of the noise that the model's raw output for a record accumulates over all rounds,
+    /// when the signal is strong.
     max_noise: f64,
     /// The signal-to-noise ratio at or above which the signal counts as strong. Below it, `max_noise` is multiplied by
     /// `signal_to_noise / full_signal`.
@@ -47,8 +49,8 @@ impl ForestGrower {
         Tuning { max_noise, full_signal, max_step, gradient_scale }
     }
 
-    /// Writes the settings that the nodes read from the parameters: the gradient scale and the weight of pairwise
-    /// interactions.
+    /// Writes the settings that the nodes read from the model's parameter vector: the gradient scale and the weight of
+    /// pairwise interactions.
     pub(super) fn write_tuning(&self, parameters: &mut [f32], signal_to_noise: f64) {
         let pair_weight = match self.outcomes {
             Outcomes::Classes(3..) => 1.0,

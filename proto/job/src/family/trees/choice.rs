@@ -11,13 +11,13 @@ use super::grow::{ForestGrower, Step};
 const SETTINGS_BY_SIZE: [(f64, usize, f64, f64); 3] =
     [(5000.0, 4, 0.1, 20.0), (20_000.0, 5, 0.24, 20.0), (f64::INFINITY, 6, 0.4, 5.0)];
 
-/// Maximum leaf value before the learning rate is applied.
+/// Maximum absolute leaf value before the learning rate is applied.
 const MAX_LEAF_VALUE: f64 = 2.0;
 
 impl ForestGrower {
     /// Returns the indices of the candidates with the highest gain and their Newton leaf values. `sums` has the layout
     /// `[tree][leaf][gradients, second derivatives]`. If the trees are deeper than the depth in `SETTINGS_BY_SIZE`, all
-    /// leaves below one node at that depth share the same values.
+    /// leaves below the same tree node at that depth share the same values.
     pub(super) fn select_best_trees(
         &self,
         sums: &[f64],

@@ -126,8 +126,8 @@ pub(super) fn probabilities_from_evidence(
     }
 }
 
-/// Derives from `subset_seed` the categories that take the right branch. Each of the `values` categories does so with
-/// probability one half. If all would take the same branch, one is moved to the other branch.
+/// Derives from `subset_seed` the categories that take the right-hand branch. Each of the `values` categories does so
+/// with probability one half. If all would take the same branch, one is moved to the other branch.
 pub(super) fn random_subset(subset_seed: f32, values: u32) -> Vec<bool> {
     let subset_seed = subset_seed as u32;
     let mut goes_right = Vec::with_capacity(values as usize);
@@ -155,8 +155,9 @@ mod tests {
             [0.5, 0.5],
             "probabilities must stay uniform until there are enough evaluations"
         );
-        // Each of three columns has 40 evaluations, followed by its excess signal. Only the first is informative, so it
-        // gets all of `EVIDENCE_SHARE` (0.6), and each column gets a third of the remaining 0.4.
+        // Each pair of numbers is one column's count of evaluated splits (40) and its excess signal. Only the first
+        // column is informative, so it gets all of `EVIDENCE_SHARE` (0.6), and each column gets a third of the
+        // remaining 0.4.
         let probabilities = column_probabilities(&[40.0, 400.0, 40.0, 0.0, 40.0, -30.0]);
         assert!((probabilities.iter().sum::<f64>() - 1.0).abs() < 1e-12);
         assert!(

@@ -1,4 +1,4 @@
-//! A forest stored as one flat parameter vector: the trees so far, the next round's candidates and per-feature
+//! A forest stored as one flat parameter vector: the trees so far, the next round's candidate trees and per-feature
 //! statistics.
 //!
 //! The tensors, in order (a tensor with tree-building methods in parentheses exists only for those variants of
@@ -204,7 +204,7 @@ impl Shape {
         self.intercepts().end
     }
 
-    /// Returns the range of the per-feature statistics, which are stored as the tensor `found`.
+    /// Returns the index range of the per-feature statistics, which are stored as the tensor `found`.
     pub(super) fn feature_stats(&self) -> Range<usize> {
         let start = self.curvature() + 1;
         start..start + self.columns * FEATURE_STATS_LEN
@@ -249,7 +249,8 @@ impl Shape {
         start + stage * length..start + (stage + 1) * length
     }
 
-    /// Returns the range of leaf values of every tree slot, including unused slots.
+    /// Returns the index range of each tree's leaf values in the parameter vector, including trees that are not grown
+    /// yet.
     pub(crate) fn all_leaves(&self) -> impl Iterator<Item = Range<usize>> {
         (0..self.trees).map(|number| self.tree(number).1)
     }
@@ -260,7 +261,7 @@ impl Shape {
         start + number * length..start + (number + 1) * length
     }
 
-    /// Returns the parameter ranges of a tree's splits and of its leaf values.
+    /// Returns the index ranges, in the parameter vector, of a tree's splits and of its leaf values.
     pub(super) fn tree(&self, number: usize) -> (Range<usize>, Range<usize>) {
         let start = self.candidate(self.candidate_count).start + number * self.tree_len();
         let leaves = start + self.depth * SPLIT_LEN;
@@ -327,8 +328,9 @@ impl<'a> Forest<'a> {
         self.trees.sum_kind().momentum()
     }
 
-    /// Returns a tree's weight. Momentum repeats a step in later rounds, so the weight is `(1 - m^a) / (1 - m)` for
-    /// momentum `m`, where `a` counts the round that added the tree and all rounds since.
+    /// Returns a tree's weight. Momentum adds the tree's leaf values again, with decay, in each later round, so the
+    /// weight is `(1 - m^a) / (1 - m)` for momentum `m`, where `a` counts the round that added the tree and all rounds
+    /// since.
     #[must_use]
     pub fn weight(&self, number: usize) -> f32 {
         let rounds = self.rounds().saturating_sub(number / self.shape.trees_per_round.max(1));

@@ -13,9 +13,9 @@ use super::forest::{CUTS, Shape};
 use super::method::Method;
 use crate::arithmetic::ln_ratio;
 
-/// Fraction of the statistics round's squared sensitivity that goes to the label's totals and moments. Every later step
-/// depends on these statistics. If each column had the same weight as the label, the label's fraction would be almost 0
-/// in a table with many columns.
+/// Fraction of the statistics round's squared sensitivity that goes to the label's totals and moments. All later
+/// training rounds depend on these statistics. If each column had the same weight as the label, the label's fraction
+/// would be almost 0 in a table with many columns.
 const LABEL_SHARE: f64 = 0.3;
 
 impl Trees {
@@ -48,8 +48,8 @@ impl Trees {
     }
 }
 
-/// Writes the estimates from the statistics round into the parameters. `noise` is the standard deviation of the noise
-/// in each count.
+/// Writes the estimates from the statistics round into the model's parameter vector. `noise` is the standard deviation
+/// of the noise in each count.
 pub(super) fn store_estimates(
     (trees, shape): (&Trees, Shape),
     kind: Outcomes,
@@ -65,7 +65,7 @@ pub(super) fn store_estimates(
     let mut curvature = 1.0;
     if let Outcomes::Classes(_) = kind {
         // A binary model's single intercept is the log-odds of class 1 against class 0. With one output per class, each
-        // intercept is the logarithm of its class's share.
+        // intercept is the logarithm of the fraction of records in its class.
         let reference = if shape.outputs() == 1 { totals[0] } else { records };
         let intercepts = parameters[shape.intercepts()].iter_mut().rev().zip(totals.iter().rev());
         intercepts.for_each(|(intercept, total)| *intercept = ln_ratio(*total, reference) as f32);

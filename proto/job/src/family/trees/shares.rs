@@ -53,8 +53,8 @@ fn number_shares(cuts: &[f32], bins: usize) -> Vec<f64> {
     let is_used = |boundary: Option<usize>| {
         boundary.and_then(|boundary| counts.get(boundary)).is_none_or(|n| *n > 0)
     };
-    // Each quantile was moved to the nearest bin boundary. Where consecutive bins are empty, the boundary before them
-    // received the quantiles from the bin on its left, and the boundary after them received those from the bin on its
+    // Each quantile was moved to the nearest bin boundary. Where consecutive bins are empty, all quantiles at the
+    // boundary before them are attributed to the bin on its left, and all at the boundary after them to the bin on its
     // right. Elsewhere a boundary's quantiles are divided evenly between its two bins.
     shares_between(&counts, |boundary| {
         match (is_used(boundary.checked_sub(1)), is_used(Some(boundary + 1))) {

@@ -1,4 +1,5 @@
-//! A model state whose model-sized vectors are spooled to scratch storage, with a server step that works in chunks.
+//! A model state whose model-sized vectors are spooled to scratch storage, with a server optimiser step that works in
+//! chunks.
 //!
 //! The aggregator uses this form because it trains nothing and needs no model in memory. Only the outline, which is the
 //! state without those vectors, stays in memory. The encoded state and its hash are the same as with [`ModelState`] and

@@ -1,8 +1,8 @@
 //! Continuing training from another job's model (a warm start).
 //!
 //! The manifest names the predecessor job and the hash of its certified state. Every party receives and verifies that
-//! job's manifest, certificate and state. The new job takes over the released parameters and the normalisation;
-//! optimiser state, round count and evaluations start afresh. This module does no I/O.
+//! job's manifest, certificate and state. The new job takes over the predecessor's resulting model parameters and its
+//! feature normalisation; optimiser state, round count and evaluations start afresh. This module does no I/O.
 
 use serde_json::Value;
 use tributary_secagg::{Digest, ResultQc};
@@ -29,7 +29,7 @@ pub struct Predecessor {
 /// The model that a job takes over from its predecessor.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StartModel {
-    /// The parameters that the earlier job would release.
+    /// The predecessor's resulting parameters: those of its best evaluation if it keeps them, and otherwise its latest.
     pub parameters: Vec<f32>,
     /// Standardisation of the numeric features.
     pub normalisation: Normalisation,
@@ -50,8 +50,8 @@ impl Predecessor {
     /// Verifies the canonical manifest and state certificate of the predecessor of job `new`.
     ///
     /// # Errors
-    /// If the manifest is not that of the named job, no quorum of its roster has signed the named state, or its model
-    /// is incompatible with the new job.
+    /// If `manifest` is not that of the predecessor named in `new`, no quorum of the predecessor's roster has signed
+    /// the state named in `new`, or the predecessor's model is incompatible with the new job.
     pub fn verify(new: &Manifest, manifest: &[u8], certificate: &[u8]) -> Result<Self, StartError> {
         let to_error = |e: &dyn std::fmt::Display| StartError(e.to_string());
         let start = new
@@ -103,9 +103,10 @@ impl Predecessor {
     }
 }
 
-/// Checks that a new job can continue the job with this manifest. Both need the same model, inputs and shared tensors,
-/// so that parameters keep their meaning. The new job must not evaluate on records that the old one trained on, and a
-/// project's model must stay in its project. Agencies, rounds, learning rates and noise may differ.
+/// Checks that a new job can continue the job with this manifest. Both need the same model, inputs and choice of
+/// personalised tensors, so that parameters keep their meaning. The new job must not evaluate on records that the old
+/// one trained on, and a project's model must stay in its project. Agencies, rounds, learning rates and noise may
+/// differ.
 ///
 /// # Errors
 /// If the jobs are incompatible. The message names the sections that differ.
@@ -120,7 +121,7 @@ pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), Star
         ("data.label", previous.label == current.label),
         ("data.features", previous.features == current.features),
         ("data.text", previous.text == current.text),
-        // The new job uses the same feature bounds, so it must keep any warning about their origin.
+        // The new job uses the same feature bounds, so it must keep any warning that they were taken from the data.
         (
             "data.bounds_from",
             previous.bounds_from.warning().is_none() || previous.bounds_from == current.bounds_from,
@@ -204,8 +205,8 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
 fn comparable_model(model: &ModelSpec) -> Option<Value> {
     let mut section = serde_json::to_value(model).ok()?;
     let fields = section.as_object_mut()?;
-    // The jobs may differ in the microbatch size, the tree capacity, and the histogram bins of the statistics round,
-    // which the new job does not repeat.
+    // The jobs may differ in the microbatch size, the tree capacity, and the histogram bins of the statistics round.
+    // The new job does not run that round.
     for field in ["microbatch", "trees", "histogram_bins"] {
         fields.remove(field);
     }

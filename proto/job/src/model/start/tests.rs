@@ -131,7 +131,7 @@ fn continuation_starts_from_the_predecessors_best_model() {
 }
 
 #[test]
-fn continuation_has_no_statistics_round_or_charge() {
+fn continuation_neither_runs_nor_pays_for_a_statistics_round() {
     let job = JOB.replace("epsilon = 2.0", "noise_multiplier = 2.0");
     let (fresh, next) = (manifest(&job), predecessor_fixture(JOB).continuation_manifest(&job));
     let [fresh, next] = [fresh, next].map(|manifest| Job::new(manifest).unwrap().plan().clone());
@@ -144,7 +144,7 @@ fn continuation_has_no_statistics_round_or_charge() {
 }
 
 #[test]
-fn incompatible_model_or_data_section_is_named() {
+fn error_names_the_incompatible_model_or_data_section() {
     let old = predecessor_fixture(JOB);
     for (from, to, section) in [
         ("hidden = [4]", "hidden = [5]", "model"),
@@ -196,8 +196,8 @@ fn holdout_must_exclude_the_predecessors_training_records() {
         Ok(()),
         "every manifest version holds out the same persons"
     );
-    // Adding groups changes the record content that determines the held-out set. It has no effect if records are held
-    // out by person identifier.
+    // Adding fairness groups (`data.groups`) changes the record content that determines the held-out set. It has no
+    // effect if records are held out by person identifier.
     let values = vec!["f".into(), "m".into()];
     let groups = vec![GroupSpec { column: "sex".into(), values, edges: Vec::new() }];
     let mut with_groups = next.clone();

@@ -6,8 +6,8 @@
 /// two cannot be confused: read as a float, the tag is far below any valid factor.
 pub(crate) const TAG: &[u8; 8] = b"TRBFAIR1";
 
-/// Appends the canonical little-endian encoding: the tag, the number of sums, and the sums. The plan determines their
-/// lengths.
+/// Appends the canonical little-endian encoding: the tag, the number of sum vectors, and their elements. The vectors'
+/// lengths are not encoded, because the plan determines them.
 pub(crate) fn encode_into(sums: &[Vec<i64>], out: &mut Vec<u8>) {
     out.extend_from_slice(TAG);
     out.extend_from_slice(&(sums.len() as u32).to_le_bytes());

@@ -1,4 +1,4 @@
-//! The shared state of a job and the deterministic server step.
+//! The model state that all parties of a job share, and the deterministic step of the server optimiser.
 //!
 //! Every node and the aggregator hold this state and compute the next one from the published sum. They use only
 //! `+ - * / sqrt` on IEEE floats, in a fixed order and without fused multiply-add or libm. The state is therefore
@@ -165,7 +165,8 @@ impl ModelState {
         Self { second_moment, ..self }
     }
 
-    /// Returns the parameters to release: those of the best evaluation if the job keeps them, and otherwise the latest.
+    /// Returns the parameters of the model to publish: those of the best evaluation if the job keeps them, and
+    /// otherwise the latest.
     #[must_use]
     pub fn released_parameters(&self) -> &[f32] {
         let best = self.evaluations.as_ref().and_then(|e| e.best.as_ref());
@@ -214,8 +215,8 @@ impl ModelState {
     /// heavy-ball SGD; otherwise the job's server rule or Adam is used. `sums` has one value per parameter, which is an
     /// integer except with the compact encoding, whose random rotation the caller has already inverted.
     ///
-    /// `batch` is the public expected batch size: the sampling rate times the agencies' total records. `training_round`
-    /// counts from 0.
+    /// `batch` is the public expected batch size: the sampling rate times the agencies' total declared records, reduced
+    /// for any holdout and repair. With local training, it is the number of agencies. `training_round` counts from 0.
     pub fn apply_training(
         &mut self,
         training: &TrainingSpec,
@@ -508,7 +509,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_covers_job_momentum_and_round() {
+    fn state_hash_depends_on_the_job_the_momentum_and_the_round() {
         let (a, job) = (state(), JobHash([1; 32]));
         let mut b = a.clone();
         b.momentum[0] = 1.0;

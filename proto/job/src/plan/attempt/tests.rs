@@ -1,4 +1,4 @@
-//! Which attempts a plan allows, what they cost, and what an empty round does to the state.
+//! Which attempts a plan allows, what they cost, and what an empty round does to the model state.
 
 use super::*;
 use crate::calibration::Statistic;
@@ -18,8 +18,9 @@ fn version_12(text: &str) -> Plan {
 #[test]
 fn spare_attempts_become_empty_rounds_unless_budget_is_reserved() {
     // `expected` is (charged training attempts, maximum number of empty rounds). `spare_attempts` defaults to 10.
-    // Budget is reserved for the spare attempts on request, if they exceed both that default and half of the rounds, or
-    // if the job has fewer than four rounds. At least one round must not be empty.
+    // Budget is reserved for the spare attempts in three cases: if `reserve_spare_attempts` is set, if they exceed both
+    // that default and half of the rounds, or if the job has fewer than four rounds. At least one round must not be
+    // empty.
     for (rounds, settings, expected) in [
         (100, "", (100, 10)),
         (100, "spare_attempts = 50", (100, 50)),

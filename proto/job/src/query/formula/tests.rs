@@ -29,7 +29,7 @@ fn evaluate_formulas(columns: &[Formula]) -> Vec<Option<f64>> {
     sums.extend([0.0, 1.0, 0.0, 1.0, 0.0, 0.0, 0.0, 0.0, 2.0, 0.0, 1.0]);
     // Table 2: the rows in which x is 1, 3, 8, unlisted and missing.
     sums.extend([1.0, 1.0, 2.0, 0.0, 1.0]);
-    // Table 3: the rows without and with x.
+    // Table 3: the number of rows in which x is missing, then the number in which it is present.
     sums.extend([1.0, 4.0]);
     let grid = Grid::finest(1000);
     let total: Vec<i64> = sums.iter().map(|sum| (sum * grid.steps() as f64) as i64).collect();

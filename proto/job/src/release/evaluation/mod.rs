@@ -1,5 +1,5 @@
 //! The evaluation operation, which sums counts and losses on held-out records. Its results determine early stopping and
-//! the best parameters. Both decisions are computed from the plan and the state alone.
+//! the best parameters. Both decisions are computed from the plan and the model state alone.
 
 use serde::{Deserialize, Serialize};
 use tributary_dp::Unit;
@@ -20,7 +20,7 @@ pub struct EvaluationPoint {
     pub round: u32,
     /// Number of training rounds before this evaluation.
     pub trained: u32,
-    /// The metrics with pointwise 95 % intervals; absent if noise dominates the sum.
+    /// The metrics with 95 % intervals that hold for this evaluation taken alone; absent if noise dominates the sum.
     pub measured: Option<EvaluationMetrics>,
     /// The metrics with intervals that hold simultaneously for all planned evaluations.
     pub among_all: Option<EvaluationMetrics>,
@@ -35,7 +35,7 @@ pub struct ModelSelection {
     pub evaluation: Option<u32>,
     /// Number of planned evaluations, all of which could influence the selection.
     pub planned_evaluations: u32,
-    /// Whether the evaluations ended the job before its last round.
+    /// Whether early stopping ended the job before its last planned round.
     pub stopped: bool,
 }
 

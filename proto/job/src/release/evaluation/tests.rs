@@ -1,4 +1,5 @@
-//! Tests of periodic evaluations: their reserved cost, early stopping, and rejection of forged histories.
+//! Tests of periodic evaluations: the privacy budget reserved for them, early stopping, and rejection of forged
+//! histories.
 
 use crate::Job;
 use crate::evaluation::Keep;
@@ -133,7 +134,8 @@ fn evaluations_do_not_advance_the_learning_rate_schedule() {
     assert!(one.evaluations.is_none() && periodic.evaluations.is_some());
 }
 
-/// A state is rejected if its evaluations do not match its rounds, or its best evaluation does not match its sums.
+/// A model state is rejected if its evaluation history does not match its number of completed rounds, or if the
+/// evaluation that it names as best is not the best according to its evaluation sums.
 #[test]
 fn state_with_a_forged_evaluation_history_is_rejected() {
     let job = job(PERIODIC_EVALUATION);

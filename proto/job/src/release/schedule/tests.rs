@@ -36,7 +36,8 @@ fn query_has_one_round_and_no_training() {
 #[test]
 fn one_evaluation_has_all_its_attempts_and_several_share_the_spare_ones() {
     // `evaluation_attempts` takes the maximum attempts per round and the job's number of spare attempts. The
-    // evaluations share those spare attempts, and always have at least one round's retries.
+    // evaluations share those spare attempts, and together always have at least as many retries as a single round may
+    // use.
     assert_eq!(schedule(true, 10, None).evaluation_attempts(3, 0), 3);
     assert_eq!(schedule(true, 10, None).evaluation_attempts(3, 10), 3);
     let five_evaluations = schedule(true, 10, Some(2));

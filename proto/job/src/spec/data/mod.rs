@@ -1,7 +1,8 @@
 //! The `[data]` section: how rows map to a label, features and persons.
 //!
-//! Everything that shapes an input is public and stated here. Bounds, categories and classes that were computed from
-//! records reveal information about those records, so a job that uses them declares this in `bounds_from`.
+//! Every setting that determines how a row is encoded as model inputs is public and stated in this section. Bounds,
+//! categories and classes that were computed from records reveal information about those records, so a job that uses
+//! them declares this in `bounds_from`.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -200,7 +200,8 @@ fn invalid_labels_features_and_person_settings_are_rejected() {
     }
 }
 
-/// A long prefix times a large count would exhaust the memory of any party that validates the job.
+/// Expanding a feature block with a long prefix into many column names would exhaust the memory of any party that
+/// validates the job.
 #[test]
 fn long_or_padded_names_are_rejected_before_blocks_are_expanded() {
     let block = |prefix: &str| FeatureSpec::Block {

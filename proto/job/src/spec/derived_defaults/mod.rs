@@ -19,7 +19,7 @@ use trees::OpenTreeSettings;
 /// Assumed records per agency until the declared counts are known.
 pub const PLACEHOLDER_RECORDS: u64 = 10_000;
 
-/// The default clip norm in mode `none`. It is large enough to clip few records, and small enough for fine
+/// The default clip norm in privacy mode `none`. It is large enough to clip few records, and small enough for fine
 /// quantisation.
 pub(super) const CLIP_NORM: f64 = 10.0;
 
@@ -61,8 +61,9 @@ pub struct OmittedSettings {
     optimiser: bool,
     clip_norm: bool,
     sampling_rate: bool,
-    /// Open only if the clip norm is omitted too. A job with an explicit clip norm is assumed to be tuned, and gets no
-    /// calibration rounds by default.
+    /// Whether the number of rounds that recalibrate predictions is open. It is open only if the file omits both it and
+    /// the clip norm. A job with an explicit clip norm is assumed to be tuned, and gets no calibration rounds by
+    /// default.
     calibration_rounds: bool,
     trees: OpenTreeSettings,
     noise: OpenNoise,
@@ -204,7 +205,7 @@ impl JobSpec {
         self.fill_open(PLACEHOLDER_RECORDS.saturating_mul(self.agencies.len() as u64));
     }
 
-    /// Makes [`Self::resolve_defaults`] leave most of the privacy budget to training, for a job that may run under a
+    /// Makes [`Self::resolve_defaults`] leave most of the job's epsilon to training, for a job that may run under a
     /// manifest version before 12. Those versions add the costs of evaluation and training, whereas later ones charge
     /// only the larger.
     pub fn assume_sequential_composition(&mut self) {
@@ -250,7 +251,7 @@ impl JobSpec {
         self.open.noise.fill(self);
     }
 
-    /// Fills this job's open settings with the values from `resolved`, the version of this job that was run.
+    /// Fills this job's open settings with the values from `resolved`, the specification with which this job was run.
     pub fn take_open_from(&mut self, resolved: &Self) {
         let (training, privacy) = (&resolved.training, &resolved.privacy);
         let chosen = DefaultSettings {

@@ -76,7 +76,7 @@ impl LabelSpec {
         Self { column: column.into(), values, ..Self::default() }
     }
 
-    /// A label of two values.
+    /// A label with two possible values.
     pub fn binary(
         column: impl Into<String>,
         positive: impl Into<String>,

@@ -1,6 +1,6 @@
-//! Chooses a job's manifest version from its features, its agencies' software and the agencies' declared record counts
-//! (`declared`). A round has *headroom* if no count that an agency contributes can be so large that encoding clamps it.
-//! `is_continuation` is whether the job starts from an earlier job's model.
+//! Chooses a job's manifest version from the job's settings, its agencies' software versions and the agencies' declared
+//! record counts (`declared`). A round has *headroom* if no count that an agency contributes can be so large that
+//! encoding clamps it. `is_continuation` is whether the job starts from an earlier job's model.
 
 use crate::operation::Operation;
 use crate::plan::{MAX_RECORDS_PER_NODE, Plan};
@@ -19,8 +19,9 @@ impl Version {
     #[must_use]
     pub fn known_for(spec: &JobSpec, declared: &[u64], is_continuation: bool, known: u32) -> Self {
         let is_known = |version: &Self| version.number() <= known;
-        // A job from an older client has both `reserve_spare_attempts` and `always_allow_dropouts` set, which is how
-        // version 12 behaves. Do not give it version 13, which that client cannot read.
+        // A job that was submitted with an older command-line client has both `reserve_spare_attempts` and
+        // `always_allow_dropouts` set, which is how version 12 behaves. Do not give it version 13, which that client
+        // cannot read.
         let allows_thirteen =
             spec.secure_aggregation.adapts_attempts() && is_known(&Self::THIRTEEN);
         // From version 13, truncation keeps part of the prompt before a long answer, and the model card names the base

@@ -226,7 +226,8 @@ fn card_lists_each_withdrawal_date_once() {
     assert_eq!(card.origin.unwrap().withdrawn, ["2026-12-05"]);
 }
 
-/// If the model card may not name agencies, no other document identifies them, by name or by linkable details.
+/// If the job forbids the model card to name agencies, no other document of the release identifies them, by name or by
+/// linkable details.
 #[test]
 fn release_names_agencies_only_if_the_job_permits_it() {
     for may_name_agencies in [false, true] {
@@ -297,7 +298,7 @@ fn bom_rounds_epsilon_up() {
 
 /// The job has ten rounds: statistics, then three cycles of two training rounds and an evaluation.
 #[test]
-fn trailing_evaluation_rounds_are_not_counted() {
+fn trailing_evaluation_rounds_do_not_count_as_contributing_to_the_model() {
     let job = job(|_| ());
     let model_rounds = |completed| {
         Lineage::contributing_rounds(&job, &ModelState { completed, ..job.initial_state() })

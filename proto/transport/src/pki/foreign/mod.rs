@@ -158,7 +158,7 @@ impl ForeignVerifier {
         }
     }
 
-    /// Describes, for the operator, why this agency's certificate chain was rejected.
+    /// Describes, for the aggregator's operator, why this agency's certificate chain was rejected.
     pub(crate) fn reason(&self, error: &Error) -> String {
         self.crl_fault.as_ref().map_or_else(|| error.to_string(), ToString::to_string)
     }

@@ -72,7 +72,7 @@ impl AttackSection {
             Some(value) => {
                 class_of(label, &value.text()).map_err(|e| format!("attacks.{field}: {e}"))
             }
-            None => Err(format!("attacks.{field}: specify a label")),
+            None => Err(format!("attacks.{field}: specify a value of the label column")),
         };
         let factor = self.factor.filter(|factor| (1e-6..=1e9).contains(factor));
         if factor != self.factor {

@@ -1,7 +1,7 @@
 //! Data poisoning, which modifies the attackers' records before training.
 //!
-//! Poisoned tables have the format of the originals, so training treats them like any other. A backdoor also writes a
-//! table for measuring its success.
+//! Poisoned tables have the format of the originals, so training treats them like any other. For a backdoor attack,
+//! this module also writes a test table for measuring the attack's success.
 
 use std::path::Path;
 

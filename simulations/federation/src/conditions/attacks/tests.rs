@@ -1,4 +1,4 @@
-//! Tests of each attack on an agency's records or vector.
+//! Tests of each attack in which a malicious agency alters its own records or vector.
 
 use std::path::Path;
 
@@ -85,8 +85,8 @@ fn backdoor_poisons_records_and_writes_a_triggered_test_table() {
     assert_eq!(tables_after(dir.path(), &[]).1, None);
 }
 
-/// The other four agencies have converged, so their updates are zero and the mean of all five vectors equals the
-/// attacker's update before scaling.
+/// The test assumes that training has converged, so the other four agencies' updates are zero and the mean of all five
+/// vectors equals the attacker's update before scaling.
 #[test]
 fn a_scaled_vector_replaces_the_model() {
     let attacker_update = [12, -7, 0];
@@ -188,7 +188,7 @@ fn invalid_attack_error_names_the_field() {
         ("kind = \"scale\"\nshare = 0.2\nfactor = -1.0", "attacks.factor: must be between"),
         ("kind = \"scale\"\nshare = 0.2\nnoise = 1.0", "attacks.noise: does not apply"),
         ("kind = \"free-rider\"\nshare = 0.2\nnoise = -1.0", "attacks.noise: must be between"),
-        ("kind = \"flip-labels\"\nshare = 0.2\nfrom = 1", "attacks.to: specify a label"),
+        ("kind = \"flip-labels\"\nshare = 0.2\nfrom = 1", "attacks.to: specify a value of the label column"),
         (
             "kind = \"flip-labels\"\nshare = 0.2\nfrom = 1\nto = 2",
             "attacks.to: \"2\" is not one of",

@@ -1,7 +1,7 @@
 //! Model poisoning: the vectors that attackers send instead of honest ones.
 //!
-//! The values are quantised integers at the plan's scale, before masking. No party can inspect a single vector, so the
-//! values are bounded only by the integer range of secure aggregation.
+//! The values are quantised integers at the plan's scale, before masking. No party can inspect another agency's
+//! individual vector, so the values are bounded only by the integer range of secure aggregation.
 
 use super::{Attack, AttackKind};
 use crate::draws::{gaussian, stream};

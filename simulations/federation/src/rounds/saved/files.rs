@@ -18,7 +18,8 @@ pub const KEY_FILE: &str = "key";
 const JOB_LOG_FILE: &str = "rounds.jsonl";
 /// For each round, a header and the sum in the format of the evidence.
 const SUMS_FILE: &str = "sums.bin";
-/// Length of a sum's header: the round's duration in milliseconds (f64) and the sum's length (u64), both little-endian.
+/// Length of a sum's header: the round's duration in milliseconds (f64) and the sum's length in bytes (u64), both
+/// little-endian.
 const HEADER_BYTES: usize = 16;
 /// The data restored from an interrupted run.
 #[derive(Debug, Default)]
@@ -112,7 +113,7 @@ pub fn try_lock_folder(folder: &Path) -> Result<Option<File>, SimulationError> {
 
 /// Removes an earlier run's data, and writes `key`, the hash of this run's inputs, to the locked `KEY_FILE`.
 pub fn reset_folder(folder: &Path, lock: &mut File, key: &str) -> std::io::Result<()> {
-    // The file may not exist.
+    // Ignore errors, because the file might be missing.
     drop(fs::remove_file(folder.join(JOB_LOG_FILE)));
     // No client state file has the round count `usize::MAX`, so this removes all such files.
     client_state::remove_stale(folder, usize::MAX);
@@ -131,7 +132,7 @@ fn append(path: &Path, length: u64, bytes: &[u8]) -> std::io::Result<u64> {
     Ok(length + bytes.len() as u64)
 }
 
-/// Parses the complete sums, each with its round's duration in milliseconds.
+/// Parses the sums that were written in full, each with its round's duration in milliseconds.
 fn parse_sums(mut bytes: &[u8]) -> Vec<(f64, &[u8])> {
     let mut found = Vec::new();
     while let Some((header, rest)) = bytes.split_at_checked(HEADER_BYTES) {

@@ -32,7 +32,7 @@ pub struct SavedRounds {
     folder: Option<PathBuf>,
     /// Hash of all inputs of the rounds.
     key: String,
-    /// Whether the interrupted run had different inputs.
+    /// Whether the interrupted run's inputs differ from this run's.
     inputs_changed: bool,
     restored: RestoredRun,
     /// The lengths of this run's files up to the last completely saved round.
@@ -84,7 +84,7 @@ impl SavedRounds {
         Ok(saved)
     }
 
-    /// Returns a message that states where the run resumes, or why it restarts.
+    /// Returns a message that states at which round the run resumes, or why it starts again from the first round.
     #[must_use]
     pub fn describe(&self, total: u32) -> Option<String> {
         match self.rounds() {

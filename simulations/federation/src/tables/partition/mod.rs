@@ -1,7 +1,8 @@
 //! Partitions one table among agencies, as is usual in federated learning experiments.
 //!
-//! The output is the same folder of CSV files as for real tables. Rows are streamed, and memory grows by only one
-//! number per row. This module uses the job's label and agencies, and is independent of training.
+//! The output is a folder of CSV files with the same layout as when the user supplies one table per agency. Rows are
+//! streamed, and memory grows by only one number per row. This module uses the job's label and agencies, and is
+//! independent of training.
 
 mod assignment;
 mod hold_out;
@@ -64,8 +65,8 @@ pub enum PartitionRule {
     Iid,
     /// Label skew: agencies have equal sizes, and each draws its label mix from `Dir(alpha p)`, where p holds the
     /// labels' shares in the whole table (Hsu, Qi and Brown 2019, "Measuring the effects of non-identical data
-    /// distribution for federated visual classification", section 3). Later agencies get less of a label that has run
-    /// out.
+    /// distribution for federated visual classification", section 3). Once all records with a label are assigned, the
+    /// agencies that are still to be filled get other labels instead.
     Dirichlet {
         /// Concentration. Smaller values make agencies differ more.
         alpha: f64,

@@ -160,7 +160,8 @@ fn test_records_are_independent_of_the_partition_rule() {
     assert_eq!(first, test(5, PartitionRule::Dirichlet { alpha: 1.0 }));
 }
 
-/// Measures the fraction of each agency's most common label, averaged over agencies. In the whole table it is 3/7.
+/// Measures the fraction of an agency's rows that have its most common label, averaged over agencies. In the whole
+/// table it is 3/7.
 #[test]
 fn small_dirichlet_alpha_skews_labels() {
     let majority_label_share = |alpha| {
@@ -178,7 +179,7 @@ fn small_dirichlet_alpha_skews_labels() {
 }
 
 #[test]
-fn values_of_a_column_stay_together() {
+fn rows_with_the_same_column_value_go_to_one_agency() {
     let by = || PartitionRule::Column { column: "writer".into() };
     for agencies in [4, 10] {
         let (all, _) = partitioned(500, agencies, by()).unwrap();
@@ -308,7 +309,7 @@ fn spellings_of_one_label_share_a_partition_key() {
 }
 
 #[test]
-fn default_thresholds_follow_the_new_agency_count() {
+fn default_secure_aggregation_thresholds_follow_the_new_agency_count() {
     let section: PartitionSection = toml::from_str("table = \"t.csv\"\nagencies = 200").unwrap();
     let mut spec = job(5);
     let explicit_thresholds = spec.secure_aggregation.clone();

@@ -12,7 +12,7 @@ use crate::error::{SimulationError, make_folder, write_file};
 use crate::tables::text_table::{TextTable, add_line, cells};
 use crate::tables::user_tables::TableFile;
 
-/// Buffered bytes at which all tables are flushed.
+/// All tables are flushed when their buffers together hold this many bytes.
 const MAX_BUFFERED_BYTES: usize = 64 << 20;
 
 /// Tables with the same columns.
@@ -58,7 +58,7 @@ impl TableWriter {
     }
 }
 
-/// Writes a whole table as plain CSV.
+/// Writes a whole table as comma-separated CSV with one header row.
 pub(crate) fn write_plain(from: &TableFile, to: &Path) -> Result<(), SimulationError> {
     let mut reader = TextTable::open(from)?;
     let mut writer = TableWriter::new(vec![to.to_owned()], reader.names())?;

@@ -144,8 +144,8 @@ impl UserTables {
         Ok(to)
     }
 
-    /// Returns the first error in the original tables. Use this if their copies fail to load, so that the message
-    /// refers to the user's own file and line numbers.
+    /// Reads the user's original tables, and returns the first error that occurs. Use this if their copies fail to
+    /// load, so that the message refers to the user's own file and line numbers.
     pub fn find_error(
         &self,
         agencies: &[String],

@@ -92,7 +92,7 @@ impl TableFormat {
         self.mapping("").map(drop).map_err(describe_error)
     }
 
-    /// Sets the row filter to the conjunction of `conditions`.
+    /// Replaces the row filter with `conditions`, joined by `and`.
     pub fn with_row_filter(self, conditions: &[String]) -> Self {
         Self { rows: (!conditions.is_empty()).then(|| conditions.join(" and ")), ..self }
     }
@@ -173,8 +173,8 @@ impl TableFormat {
         read_options.csv =
             CsvDialect { delimiter: read_options.csv.delimiter, ..CsvDialect::default() };
         let Self { sheet, member, layout, lines_above, .. } = self.clone();
-        // All agencies share these settings, so apply the layout only if the file's name does not indicate another
-        // format.
+        // All agencies share these settings, so apply the fixed-width layout only if the file's name does not indicate
+        // another format.
         let extension = unpacked_name(path).extension().unwrap_or_default();
         let is_delimited = ["csv", "tsv"].iter().any(|name| extension.eq_ignore_ascii_case(name));
         if layout.is_some() && read_options.format == Format::Csv && !is_delimited {

@@ -206,7 +206,7 @@ fn derived_column_may_differ_from_another_only_in_case() {
     let cells = [",zahl\n", ",25\n", ",14\n", ",1\n"];
     let expected: String =
         table.lines().zip(cells).map(|(line, cell)| line.to_owned() + cell).collect();
-    // An entry for `Zahl` declares that the file's column is distinct from the derived column `zahl`.
+    // The empty setting `columns.Zahl` declares that the file's column is distinct from the derived column `zahl`.
     let both = format!("{derived}columns.Zahl = {{}}\n");
     assert_eq!(read("csv", table.as_bytes(), &both), Ok(expected));
 }
@@ -233,7 +233,7 @@ fn read_errors_recommend_scenario_settings() {
         assert!(problem.contains("own/north/train.csv"), "{problem}");
         assert!(!problem.contains("mapping") && !problem.contains("--format"), "{problem}");
     }
-    // The error does not suggest a setting that is already given.
+    // The error does not suggest a setting that the scenario already has.
     let problem =
         read("csv", spreadsheet_export(" ", ".", "").as_bytes(), "delimiter = \";\"").unwrap_err();
     assert!(problem.ends_with("tage\", because the delimiter ';' does not split it"), "{problem}");

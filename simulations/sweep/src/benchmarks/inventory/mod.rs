@@ -92,8 +92,8 @@ pub fn run(
     let runner = Runner::new(&sweep, &written, trainer)?;
     let agencies = Agencies::new(&data, &job, &runner)?;
     let training_files = job.agencies.iter().map(|agency| data.train(agency));
-    // The inputs of the cache keys that version 0.1.0 computed, so that its results are reused. `LegacyKeys` describes
-    // the three elements.
+    // The inputs of the cache keys that version 0.1.0 computed, so that results cached by that version are reused.
+    // `LegacyKeys` describes the three elements.
     let legacy_keys = (
         "tributary/inventory/v1",
         " Federated",

@@ -21,7 +21,7 @@ const PRIOR_PRECISION: f64 = 0.3;
 /// Number of Newton iterations, which is ample for fitting a single scalar offset.
 const NEWTON_STEPS: u32 = 50;
 
-/// Probabilities and labels of an agency's descriptions.
+/// The predicted probabilities and the true labels of an agency's descriptions.
 pub type Predictions = (Vec<f32>, Vec<f32>);
 
 /// Computes the metrics of all agencies' predictions. `can_train` marks the agencies with enough data to train alone;

@@ -70,7 +70,8 @@ fn assign_writers(writers: &[(u32, u32)]) -> BTreeMap<u32, usize> {
     writers.iter().for_each(|(_, writer)| *counts.entry(*writer).or_default() += 1);
     let mut preceding_images = 0;
     let assignments = counts.into_iter().map(|(writer, count)| {
-        // The midpoint of the writer's range of images selects the agency. It is doubled to keep it an integer.
+        // The midpoint of the writer's range of images selects the agency. The midpoint is doubled to keep it an
+        // integer.
         let doubled_midpoint = 2 * preceding_images + count;
         preceding_images += count;
         (writer, (doubled_midpoint * AGENCIES / (2 * writers.len())).min(AGENCIES - 1))

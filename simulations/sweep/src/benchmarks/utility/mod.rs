@@ -100,7 +100,8 @@ struct Document<'a> {
     runs: &'a [Run],
 }
 
-/// Builds tables from the raw files in a folder. The flag selects the validation split.
+/// Builds tables from the raw files in a folder. If the `bool` is true, a fifth of the training records is held out in
+/// place of the test records.
 type TableReader = fn(&Path, bool) -> Result<Tables, SimulationError>;
 
 /// A benchmark problem: its raw data and its sweep.

@@ -1,4 +1,4 @@
-//! Checks the benchmark's results against its utility targets.
+//! Checks the benchmark's results against its utility targets, which are minimum values for metrics of model quality.
 
 use serde::{Deserialize, Serialize};
 use tributary_federation::error::SimulationError;

@@ -5,8 +5,8 @@ const MIB: u64 = 1 << 20;
 /// Maximum size of an unpacked table. It allows over 1,000 bytes for each of the 52 million rows that a job can use.
 const MAX_ARCHIVE_BYTES: u64 = 64 << 30;
 
-/// Largest ratio of unpacked to packed size. Typical tables have a ratio of 5 to 50, and the deflate algorithm cannot
-/// exceed 1,032.
+/// Maximum accepted ratio of unpacked to packed size. Typical tables have a ratio of 5 to 50, and the deflate algorithm
+/// cannot exceed 1,032.
 const MAX_EXPANSION: u64 = 200;
 
 /// Unpacked size up to which any ratio is accepted.
@@ -15,7 +15,8 @@ const EXPANSION_ALLOWANCE: u64 = 32 * MIB;
 /// Maximum size of an unpacked workbook. It allows about 50 columns at Excel's limit of 1,048,576 rows.
 const MAX_WORKBOOK_BYTES: u64 = 2048 * MIB;
 
-/// Largest shared-string table of a workbook. That table stores each distinct text once, and is held in memory.
+/// Maximum unpacked size of a workbook's shared-string table. That table stores each distinct text once, and is held in
+/// memory.
 const MAX_SHARED_STRINGS_BYTES: u64 = 256 * MIB;
 
 /// Maximum size of each other workbook part that is held in memory: styles, the list of sheets, relationships.

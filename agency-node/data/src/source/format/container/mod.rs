@@ -34,7 +34,7 @@ impl Container {
     /// bytes.
     ///
     /// # Errors
-    /// If the file cannot be read, or is a zip archive whose directory cannot be read.
+    /// If the file cannot be read, or is a zip archive whose central directory cannot be read.
     pub fn detect(path: &Path) -> Result<Self, DataError> {
         if !path.is_file() {
             return Ok(Self::Plain);

@@ -90,8 +90,8 @@ fn detect(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
     title::header_below(lines, found, fixed).unwrap_or(found)
 }
 
-/// Removes the rows below the `found` header one at a time, and repeats [`detect`] without each. Returns the number of
-/// lines above the header in the first result that differs.
+/// Repeats [`detect`] for each row below the `found` header, leaving out only that row. Returns the number of lines
+/// above the header in the first result that differs.
 fn detect_without_a_row(lines: &[&[u8]], found: (usize, u8), fixed: Option<u8>) -> Option<usize> {
     // A row ends with the line on which all of its quotation marks are closed.
     let mut is_in_quotes = false;
@@ -178,7 +178,7 @@ fn find_header_candidate(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
     title.map_or((0, declared.unwrap_or(b',')), |(above, delimiter, _)| (above, delimiter))
 }
 
-/// Returns the delimiter of a header that starts at the first line. If its first name spans several lines, the
+/// Returns the delimiter of a header that starts at the first line. If its first column name spans several lines, the
 /// delimiter is detected from those lines joined together.
 pub(super) fn header_delimiter(lines: &[&[u8]]) -> u8 {
     let first = lines.first().copied().unwrap_or_default();

@@ -43,8 +43,8 @@ pub(super) struct Line {
     /// Whether a quoted cell opens and closes on this line. A cell does not count if it is empty, holds only quotation
     /// marks, or [begins and ends with the delimiter](is_gap_between_texts).
     pub(super) has_quoted_cell: bool,
-    /// Whether a complete quoted cell has no delimiter, quotation mark or surrounding white space, and so would not
-    /// have needed quoting.
+    /// Whether some cell that counts for `has_quoted_cell` contains no delimiter, no quotation mark and no leading or
+    /// trailing white space, and so would not have needed quoting.
     pub(super) quotes_needlessly: bool,
 }
 
@@ -102,7 +102,8 @@ pub(super) fn parse_cells(
         }
         let is_quoted = open.is_some();
         if is_quoted {
-            // A cell that began on an earlier line is not complete on this one.
+            // A cell that began on an earlier line does not count for `has_quoted_cell`, even if it closes on this
+            // line.
             let begins_here = at > 0;
             match parse_quoted(rest(at), escape, record) {
                 Some(length) => at += length,
@@ -140,8 +141,8 @@ pub(super) fn is_gap_between_texts(cell: &[u8], delimiter: u8) -> bool {
     cell.first() == Some(&delimiter) && cell.last() == Some(&delimiter)
 }
 
-/// Appends quoted text up to its closing mark. Returns the offset after the mark, or `None` if the line does not close
-/// it.
+/// Appends quoted text up to its closing mark. Returns the offset after the mark, or `None` if the line has no closing
+/// mark.
 fn parse_quoted(line: &[u8], escape: Escape, record: &mut Record) -> Option<usize> {
     let mut at = 0;
     loop {

@@ -51,11 +51,11 @@ fn push_batch_row<'a>(
 /// The dialect of a CSV file. Unset fields are detected from the file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CsvDialect {
-    /// The cell delimiter; detected from the header.
+    /// The cell delimiter; detected from the header if unset.
     pub delimiter: Option<u8>,
-    /// Number of lines above the header; detected from the first lines.
+    /// Number of lines above the header; detected from the first lines if unset.
     pub lines_above: Option<usize>,
-    /// Number of header lines; detected from the first lines.
+    /// Number of header lines; detected from the first lines if unset.
     pub header_lines: Option<usize>,
     /// Whether quoted cells may span lines. If this is unset, such cells are allowed.
     pub multiline: Option<bool>,
@@ -76,7 +76,8 @@ pub struct CsvTable<R> {
     /// The index of each selected column in the header.
     positions: Vec<usize>,
     record: Record,
-    /// The all-empty rows that precede a non-empty row, as (number of rows, line number of the first).
+    /// The all-empty rows anywhere between the header and the latest non-empty row, as (number of rows, line number of
+    /// the first).
     blank: (u64, u64),
     /// Like `blank`, for the all-empty rows since the last non-empty row.
     blank_since: (u64, u64),
@@ -116,7 +117,7 @@ impl<R: Read> CsvTable<R> {
             RecordReader::new(Utf8Reader::new(source, encoding), delimiter.unwrap_or(b','));
         let mut records =
             records.map_err(|source| DataError::Io { path: Default::default(), source })?;
-        // If the header's position is known, the rows below it are not examined.
+        // If the header's position is known, only the file's first line is checked for signs of another file format.
         let start =
             if above.is_some() { first_line(records.buffered()) } else { records.buffered() };
         if let Some(foreign_description) = foreign_format(start) {
@@ -219,7 +220,7 @@ impl<R: Read> Table for CsvTable<R> {
             ));
             return Ok(true);
         }
-        // Extra empty cells come from trailing delimiters and are accepted.
+        // Empty cells beyond the header's width come from trailing delimiters and are accepted.
         if !record.fits(width) {
             let (expected, found) = (width as u64, record.len() as u64);
             row.set_defect(Defect::Ragged { expected, found });

@@ -10,15 +10,15 @@
 //! - In narrow tables (those with few columns), continuation lines may look like rows. If every row has a quoted cell
 //!   (`quoted`), continuation lines can still be recognised: writers double each quotation mark within a cell, so an
 //!   apparent quoted cell on a continuation line contains nothing but quotation marks.
-//! - In other narrow tables, only lines that open a quoted cell are certain to start a row. One row still cannot affect
-//!   properly quoted rows: its stray opening mark cannot pair with their closing marks, because their own opening marks
-//!   come first. Only two rows with stray marks can absorb the rows between them. They absorb at most `rows` rows, the
-//!   largest number of row-like lines that any cell had at registration.
+//! - In narrow tables without `quoted`, only lines that open a quoted cell are certain to start a row. One row still
+//!   cannot affect properly quoted rows: its stray opening mark cannot pair with their closing marks, because their own
+//!   opening marks come first. Only two rows with stray marks can absorb the rows between them. They absorb at most
+//!   `rows` rows, the largest number of row-like lines that any cell had at registration.
 //!
 //! In narrow tables without `quoted`, a rule can only bound the effect of a row, not eliminate it. Take k lines that
 //! are valid rows, between a line that opens a quoted cell and one that closes it. If such cells are supported at all,
-//! all k + 2 lines form one row; without the opening and closing lines there are k rows. So one of the two lines
-//! changes the count by at least (k - 1) / 2.
+//! all k + 2 lines form one row; without the opening and closing lines there are k rows. So adding the opening line or
+//! the closing line changes the row count by at least (k - 1) / 2.
 //!
 //! A cell whose lines contradict the rule invalidates only its own row. Registration stores the `quoted` rule if it
 //! fits the file (`evidence.rs`), and otherwise a [`super::Quoting`]. The other rules remain for datasets that were

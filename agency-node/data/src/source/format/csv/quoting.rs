@@ -54,7 +54,7 @@ pub struct QuoteEvidence {
 }
 
 impl QuoteEvidence {
-    /// Records a row of one line, given how it was parsed.
+    /// Updates the evidence for a single-line row, given how it was parsed.
     pub(super) fn add_line(
         &mut self,
         line: &[u8],
@@ -78,8 +78,8 @@ impl QuoteEvidence {
         }
     }
 
-    /// Records a valid multi-line row of a table with `width` columns, so that the operator can be warned if it may
-    /// have absorbed other rows.
+    /// Records a valid multi-line row of a table with `width` columns, so that the node's operator can be warned if it
+    /// may have absorbed other rows.
     pub(super) fn add_valid_multiline_row(
         &mut self,
         row: &[u8],

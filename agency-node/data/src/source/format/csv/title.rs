@@ -106,7 +106,8 @@ fn looks_like_prose(line: &[u8], delimiter: u8) -> bool {
         || split_cells(line, delimiter).into_iter().any(is_number)
 }
 
-/// Returns whether a cell starts with a digit, ignoring quotes, signs and points, as numbers and dates do.
+/// Returns whether a cell looks like a number or a date: it starts with a digit after any quotation marks, signs and
+/// decimal points.
 fn is_number(cell: &[u8]) -> bool {
     let first = cell.iter().find(|byte| !b"\"+-.".contains(byte));
     first.is_some_and(u8::is_ascii_digit)
@@ -124,7 +125,8 @@ mod tests {
         while table.next(&mut row).unwrap() {
             rows += usize::from(row.defect().is_none());
         }
-        // The stored format gives the same result without detection.
+        // Reopening the file with the detected dialect, as it would be stored at registration, gives the same column
+        // names.
         let stored_dialect =
             CsvDialect { delimiter: dialect.delimiter, ..table.notes().dialect.unwrap() };
         let reopened = CsvTable::with_dialect(text.as_bytes(), stored_dialect, None).unwrap();

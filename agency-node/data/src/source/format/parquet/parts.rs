@@ -95,7 +95,8 @@ fn list_parts(
     entries.sort_by_key(std::fs::DirEntry::file_name);
     for entry in entries {
         let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
-        // Symbolic links may form cycles, and the computation of the dataset's version skips them too.
+        // Symbolic links are skipped because they may form cycles. The computation of the dataset's version skips
+        // symbolic links too.
         let kind = entry.file_type().map_err(to_io_error)?;
         if name.starts_with(['_', '.']) || kind.is_symlink() {
             continue;
@@ -344,7 +345,8 @@ impl Part {
         self.partitions.iter().map(|(name, _)| name.clone())
     }
 
-    /// Writes a partition value to a cell. `2024` is a number, as it would be in the files, and `007` is a text.
+    /// Writes a partition value to a cell. `2024` becomes a number, as it would be in a column inside the Parquet
+    /// files, and `007` stays a text.
     fn write_partition_value(&self, name: &str, at: usize, row: &mut Row) {
         let find_partition = |is_match: &dyn Fn(&str) -> bool| {
             self.partitions.iter().find(|(partition_name, _)| is_match(partition_name))

@@ -1,4 +1,5 @@
-//! Decodes the indices of dictionary-encoded pages, which the Parquet library does not expose.
+//! Decodes the dictionary indices in dictionary-encoded pages, because the Parquet library does not expose those
+//! indices.
 //!
 //! Definition levels and indices use the RLE/bit-packing hybrid (Parquet's "Encodings", RLE = 3). This module never
 //! sees the dictionary values to which the indices refer. The library handles all other pages, such as those with

@@ -1,8 +1,8 @@
 //! One worksheet of an Excel workbook (`.xlsx`, `.xlsm`) as a table.
 //!
 //! Every cell has its own type in the file, so the way a cell is read never depends on other cells. The sheet and the
-//! position of its header are detected at registration and stored. Rows are streamed; only the workbook's distinct
-//! texts and styles are held in memory.
+//! position of its header are detected when the dataset is registered, and are saved with that registration. Rows are
+//! streamed; only the workbook's distinct texts and styles are held in memory.
 
 mod cell;
 mod header;
@@ -28,7 +28,7 @@ const UNCALCULATED: &str =
 /// A worksheet.
 pub(crate) struct WorkbookTable {
     batches: Background<Vec<SheetRow>>,
-    /// Rows that were received and not yet returned. Empty rows are left out.
+    /// Rows that were received from `batches` and that `next` has not yet returned. Empty rows are left out.
     pending: VecDeque<SheetRow>,
     /// Name and sheet column of each column that has a header cell.
     columns: Vec<(String, u32)>,
@@ -42,9 +42,9 @@ pub(crate) struct WorkbookTable {
     /// Whether a trailing total or footnote row is an error. This is false for a registered dataset, where no row may
     /// make a job fail, and for prediction, which covers every row.
     checks_last_row: bool,
-    /// The last row that was returned, and whether empty rows came before it.
+    /// The last row that was returned, and whether empty rows came directly before it.
     last: Option<(SheetRow, bool)>,
-    /// The count of empty rows between data rows, and the row number of the first.
+    /// The count of empty rows between data rows, and the one-based row number of the first such empty row.
     blank_rows: Option<(u64, u64)>,
 }
 

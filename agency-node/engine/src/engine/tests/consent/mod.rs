@@ -354,7 +354,7 @@ pub(super) fn charge_count(fixture: &ConsentFixture) -> usize {
 }
 
 #[test]
-fn a_round_of_an_approved_job_is_charged_and_recorded() {
+fn round_of_an_approved_job_is_charged_and_written_to_the_audit_log() {
     let mut fixture = ConsentFixture::new();
     fixture.approve("2026-01-31T00:00:00Z");
     fixture.assert_all_accept();
@@ -374,7 +374,7 @@ fn a_round_of_an_approved_job_is_charged_and_recorded() {
 }
 
 #[test]
-fn only_final_steps_of_a_charged_attempt_skip_reloading_decisions() {
+fn only_final_messages_of_a_charged_attempt_skip_reloading_steward_decisions() {
     let mut fixture = ConsentFixture::new();
     fixture.approve("2026-01-31T00:00:00Z");
     fixture.assert_all_accept();
@@ -419,7 +419,7 @@ fn a_revocation_stops_the_job_before_its_next_charge_and_ends_it_here() {
     assert!(matches!(fixture.federation.persisted[0].last(), Some(StateChange::Ended { .. })));
     let event_kinds = fixture.audit_event_kinds();
     assert_eq!(event_kinds[event_kinds.len() - 2..], ["job-paused", "job-ended"]);
-    // A new approval does not revive the job, because its keys are erased.
+    // A new approval does not revive the job, because the node has erased the job's secure aggregation keys.
     fixture.approve("2026-01-31T00:00:00Z");
     assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::Unsupported);
 }
@@ -636,7 +636,7 @@ fn first_use_pins_durably_before_the_job_is_accepted_and_refuses_another_key_lat
     let other = Identity::generate().unwrap().verifying_key();
     next.federation.change(|manifest| manifest.roster[2].signing_key = other.to_string());
     assert_eq!(refusal_code_of(&next.answer()), RefusalCode::PolicyRoster);
-    // A pinned key takes precedence even if the policy trusts the aggregator's roster.
+    // A key that differs from the pinned one is refused even if the policy trusts the aggregator's roster.
     let mut trusting =
         ConsentFixture::with_policy_change(|policy| policy.roster = RosterTrust::Aggregator);
     trusting.consent.peers = fixture.consent.peers.clone();
@@ -678,7 +678,7 @@ fn job_that_ended_while_the_node_was_offline_is_listed_in_hello_and_closed() {
             "the job's end must be written to the audit log only once"
         );
     }
-    // The end of a job that is offered again and accepted is also audited only once.
+    // The end of a job that is offered again and accepted is also written to the audit log only once.
     assert_eq!(waiting_jobs_in_hello(&mut fixture), [job]);
     fixture.approve("2026-01-31T00:00:00Z");
     assert_eq!(fixture.answer(), JobDecision::Accepted);
@@ -712,7 +712,7 @@ fn the_end_of_a_job_that_waits_closes_the_request() {
 }
 
 #[test]
-fn no_steward_is_asked_without_a_policy_and_a_refusal_closes_the_request() {
+fn no_steward_is_asked_without_a_policy_and_a_refusal_by_policy_closes_the_request() {
     let mut fixture = ConsentFixture::new();
     let requests = |fixture: &ConsentFixture| {
         let is_request = |change: &&StateChange| matches!(change, StateChange::Requested { .. });

@@ -1,7 +1,7 @@
 //! A seeded simulation which tests that jobs competing for privacy budget do not deadlock. It uses the real node
-//! engines and the aggregator's job coordinators. Budgets and slot counts are random, approvals and frames arrive in
-//! random order, and the nodes and the aggregator restart at random times. Approvals never time out, so each job must
-//! either certify a round or be refused because another job has spent the budget.
+//! engines and the aggregator's job coordinators. Each node's budget and number of job slots are random, approvals and
+//! frames arrive in random order, and the nodes and the aggregator restart at random times. Approvals never time out,
+//! so each job must either certify a round or be refused because another job has spent the budget.
 //!
 //! `TRIBUTARY_TEST_SEEDS` sets the number of seeds.
 
@@ -63,7 +63,7 @@ struct Simulation {
     agencies: Vec<Agency>,
     /// The jobs, oldest first.
     jobs: Vec<SimulatedJob>,
-    /// The outstanding approvals, as pairs of agency index and job index.
+    /// The approvals that stewards have not yet given, as pairs of agency index and job index.
     approvals: Vec<(usize, usize)>,
     now: Now,
     /// State of splitmix64 (Steele et al. 2014).
@@ -183,7 +183,8 @@ impl Simulation {
         }
     }
 
-    /// Notifies a job's coordinator that an agency has connected, which triggers an offer.
+    /// Notifies a job's coordinator that an agency has connected, so that the coordinator offers the job to that
+    /// agency.
     fn offer(&mut self, job: usize, agency: usize) {
         let SimulatedJob { coordinator, bridge, .. } = &mut self.jobs[job];
         let ignores_ranks = self.agencies[agency].ignores_ranks;
@@ -192,7 +193,7 @@ impl Simulation {
         self.handle(job, Event::Connected(NodeIndex(agency as u16), resume));
     }
 
-    /// Replaces an agency's session; the frames of the earlier one are lost.
+    /// Replaces an agency's session; the earlier session's undelivered frames are lost.
     fn connect(&mut self, agency: usize) {
         (0..JOBS).for_each(|job| self.handle(job, Event::Disconnected(NodeIndex(agency as u16))));
         let (engine, agency_state) =

@@ -114,7 +114,7 @@ async fn accept_head_needs_a_missing_head_file_and_the_matching_head() {
 }
 
 #[tokio::test]
-async fn an_auditor_checks_an_export_with_the_agencys_key_alone() {
+async fn auditor_checks_an_export_with_only_the_agencys_public_key() {
     let (root, dir) = enrolled_data_dir();
     let lines = with_charges(&dir, 2).await;
     let file = root.path().join("book.jsonl");

@@ -140,9 +140,9 @@ fn hidden_column_with_a_readable_source_gives_a_warning() {
     }
 }
 
-/// A column that the card shows is readable even if the mapping derives it from a hidden column.
+/// Jobs may read a column that the card lists as visible, even if the mapping derives it from a hidden column.
 #[test]
-fn column_derived_from_a_hidden_one_gives_a_warning() {
+fn visible_column_derived_from_a_hidden_one_gives_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("t.csv");
     std::fs::write(&path, "salary,rent\n50000,900\n").unwrap();
@@ -214,7 +214,7 @@ fn sample_facts() -> RegistrationFacts {
 }
 
 #[test]
-fn card_bound_equal_to_an_extreme_gives_a_warning() {
+fn card_bound_equal_to_the_columns_minimum_or_maximum_gives_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let warnings = |file: &str, table: &str, columns: &str| {
         let path = dir.path().join(file);

@@ -63,7 +63,7 @@ async fn study_approval_expires_with_the_study_and_can_be_revoked() {
 }
 
 #[tokio::test]
-async fn approval_covers_custom_networks_only_on_request() {
+async fn approval_covers_custom_networks_only_if_the_steward_includes_them() {
     let (_root, dir, _) = node_with_pending_job().await;
     let jane = register(&context(&dir).await, "jane").await;
     let hash = offer(&dir, |_| {}).await;
@@ -112,7 +112,7 @@ async fn invalid_study_approval_is_not_stored() {
     storage.publish_card("d", 1, &restricted).await.unwrap();
     assert_refused(&jane, thirty_days(true), "NCU: no commercial use").await;
     storage.withdraw_card("d").await.unwrap();
-    // An approval for all versions does not depend on the file.
+    // An approval for all versions of the dataset succeeds even if the dataset's file is missing.
     std::fs::remove_file(root.path().join("t.csv")).unwrap();
     assert_refused(&jane, thirty_days(false), "t.csv").await;
     let before = context(&dir).await;
@@ -189,7 +189,7 @@ async fn closed_study_cannot_be_approved() {
 }
 
 /// The daemon may be stopped while one steward revokes the study's approval and another approves the study again. The
-/// daemon then never sees the study's revocation, so the command itself must end the jobs.
+/// daemon then never sees the study's revocation, so the revoking command itself must end the study's jobs.
 #[tokio::test]
 async fn revoking_a_study_ends_its_jobs_permanently() {
     let (hash, _) = canonical(&study("Delays by hour of day"));

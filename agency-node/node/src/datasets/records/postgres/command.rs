@@ -3,7 +3,7 @@
 //! The scanner recognises strings, identifiers and comments, but no grammar:
 //! <https://www.postgresql.org/docs/current/sql-syntax-lexical.html>.
 
-/// Strips a query's terminating semicolon and everything after it, so that it can be a subquery.
+/// Strips a query's terminating semicolon and everything after it, so that the query can be used as a subquery.
 pub(super) fn without_terminator(query: &str) -> &str {
     let mut at = 0;
     while let Some(rest) = query.get(at..).filter(|rest| !rest.is_empty()) {
@@ -38,7 +38,8 @@ pub(super) fn without_order(query: &str) -> &str {
     query.get(..end).unwrap_or(query)
 }
 
-/// Returns the byte length of the leading comment, string, word or character. An unterminated token extends to the end.
+/// Returns the byte length of the leading comment, string, word or character. An unterminated token extends to the end
+/// of `text`.
 fn token_len(text: &str) -> usize {
     let end_of_next = |from: usize, end: &str| {
         let found = text.get(from..).and_then(|rest| rest.find(end));

@@ -47,8 +47,8 @@ impl PushdownSession {
         let text = without_terminator(config.query.trim()).to_owned();
         let uses_indexes = config.questions == Some(PushdownMode::Indexed);
         let mut session = Self { query: Query::connect(config)?, agency_sql: text, uses_indexes };
-        // In other encodings a cell may not convert to UTF-8, and the error would reveal that the cell's row matched
-        // the researcher's filter.
+        // In server encodings other than UTF8 and LATIN1, a cell may not convert to UTF-8, and the error would reveal
+        // that the cell's row matched the researcher's filter.
         let encoding_check = "SELECT current_setting('server_encoding') IN ('UTF8', 'LATIN1')";
         session.uses_indexes = uses_indexes && session.is_true(encoding_check.to_owned())?;
         Ok(session)
@@ -58,7 +58,8 @@ impl PushdownSession {
         Source { query: &self.agency_sql, types: &self.query.types }
     }
 
-    /// Returns the first cell of each row of a statement, or `None` if the statement fails recoverably.
+    /// Returns the first cell of each row of a statement, or `None` if the statement fails but the connection stays
+    /// usable.
     fn first_column(&mut self, statement: String) -> Result<Option<Vec<String>>, DataError> {
         self.query.request(RowRequest::Statement(statement))?;
         let (mut row, mut texts) = (Row::default(), Vec::new());

@@ -17,8 +17,8 @@ use super::types::Type;
 /// Timeout for rolling back and closing.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Number of cells at which a batch is sent early. It applies to `Cursor` and `Statement` requests, whose rows a
-/// researcher's query can make very wide.
+/// Number of cells at which a batch is sent even if it has fewer than `fetch_rows` rows. It applies to `Cursor` and
+/// `Statement` requests, whose rows a researcher's query can make very wide.
 const MAX_BATCH_CELLS: usize = 1 << 18;
 
 /// Sets a savepoint, and disables sorting and JIT compilation. For a `GROUP BY` on buckets of a numeric column, the
@@ -82,7 +82,7 @@ pub(super) fn run(
             Ok(RowRequest::Cursor(statement)) => {
                 break Some(runtime.block_on(reader.cursor(&statement)));
             }
-            // `records` is the cursor that `open` declared for the agency's query.
+            // `records` is the cursor that `open` declared for the SQL query that defines the dataset.
             Ok(RowRequest::Columns(column_indices)) => {
                 break Some(runtime.block_on(reader.fetch("records", Some(&column_indices))));
             }
@@ -168,8 +168,8 @@ impl Reader<'_> {
 impl Failure {
     fn from_error(error: &sqlx::Error, timed_out: bool) -> Self {
         let code = error.as_database_error().and_then(|error| error.code());
-        // SQLSTATE class 08 is a connection error. Class 57 is an operator's intervention, and its code 57014 also
-        // covers the statement timeout.
+        // SQLSTATE class 08 is a connection error. Class 57 is an intervention on the database server, such as a
+        // cancellation or a shutdown, and its code 57014 also covers the statement timeout.
         let is_recoverable = code.is_some_and(|code| match code.get(..2) {
             Some("08") => false,
             Some("57") => timed_out && code == "57014",

@@ -1,4 +1,5 @@
-//! A snapshot of a query's rows, for callers that read them more than once.
+//! A local copy of the rows of the SQL query that defines a PostgreSQL dataset, for callers that read them more than
+//! once.
 //!
 //! The rows are stored in an unnamed temporary file, encrypted with a key that exists only in memory. No other process
 //! can read them, and nothing remains after the last reader or the process ends.
@@ -45,7 +46,7 @@ impl fmt::Debug for Snapshot {
 }
 
 impl SnapshotOrigin {
-    /// Runs the query of a configuration file and stores all of its rows.
+    /// Runs the SQL query in the configuration file `path`, and writes all resulting rows to the temporary file.
     ///
     /// # Errors
     /// Fails if the query fails or the temporary file cannot be written.

@@ -14,7 +14,7 @@ use tributary_job::query::TimeUnit;
 use super::command::without_order;
 use super::types::{Type, float_literal, string_literal, timestamp_literal};
 
-/// The agency's query as one command, and the types of its columns.
+/// The agency's query, which defines the dataset, as a single SQL statement, and the types of its columns.
 pub(super) struct Source<'a> {
     pub(super) query: &'a str,
     pub(super) types: &'a [Type],
@@ -67,8 +67,8 @@ impl Source<'_> {
         )
     }
 
-    /// Returns the agency's query as a subquery `q`. Its `ORDER BY` is removed, because a sort would read every row
-    /// first.
+    /// Returns the agency's query as a subquery `q`. Its `ORDER BY` is removed unless the set of rows may depend on it,
+    /// because a sort reads every row before it returns any.
     pub(super) fn table(&self) -> String {
         self.with_positional_columns(without_order(self.query))
     }
@@ -202,7 +202,8 @@ impl Source<'_> {
 }
 
 /// Returns the SQL for the fixed-point sum of a product. `ceil(x - 0.5)` rounds each row's term to the nearest integer,
-/// with ties rounded down. The sum is exact, because PostgreSQL sums `int8` values as `numeric`.
+/// with ties rounded down. Adding the rounded terms causes no further error, because PostgreSQL sums `int8` values as
+/// `numeric`.
 fn sum(factors: &[Factor]) -> String {
     let powers = factors.iter().flat_map(|factor| vec![scaled(factor); usize::from(factor.power)]);
     let product = powers.collect::<Vec<_>>().join(" * ");

@@ -7,7 +7,8 @@ use tributary_data::query::pushdown::CellType;
 use tributary_value::calendar::Moment;
 use tributary_value::number::MAX_EXACT_INTEGER;
 
-/// The type of a column. For a domain, this is its base type. `Single` is `float4`, and `Instant` is `timestamptz`.
+/// The type of a column. For a PostgreSQL domain (`CREATE DOMAIN`), this is the domain's base type. `Single` is
+/// `float4`, and `Instant` is `timestamptz`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Type {
     Integer,
@@ -101,7 +102,7 @@ impl Type {
         }
     }
 
-    /// Formats a bound from `lower_bound` as an SQL constant that the column's index can use.
+    /// Formats a bound from `lower_bound` as an SQL constant that a database index on the column can use.
     pub(super) fn constant(self, bound: f64) -> String {
         match self {
             Self::Integer => (bound as i64).to_string(),

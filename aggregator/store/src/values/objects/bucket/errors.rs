@@ -41,7 +41,7 @@ impl BucketError {
     }
 }
 
-/// The bucket rejects the credentials as expired or invalid. The remedy depends on their source.
+/// The bucket rejects the credentials as expired or invalid. The remedy depends on where the credentials came from.
 #[derive(Debug, thiserror::Error)]
 #[error("the credentials {problem} ({code})")]
 pub(super) struct BadCredentials {

@@ -1,7 +1,7 @@
 //! Objects in an S3-compatible bucket.
 //!
-//! Credentials are always explicit, and each connector is restricted to one endpoint. The `object_store` crate
-//! therefore never looks for credentials at a cloud metadata address, and could not reach one.
+//! This module always supplies the credentials itself, and each HTTP connector is restricted to one endpoint. The
+//! `object_store` crate therefore never looks for credentials at a cloud metadata address, and could not reach one.
 
 mod connector;
 mod credentials;
@@ -79,7 +79,7 @@ impl Bucket {
         let credentials = Arc::new(Provider::new(credentials, authorities.as_deref())?);
         let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
         let connector = Connector::new(&endpoint, authorities.as_deref())?;
-        // Keep retries short: callers retry too, and report the error meanwhile.
+        // Keep retries short: callers retry too, and they report the error between their own retries.
         let retry_timeout = Duration::from_secs(10);
         let mut client = AmazonS3Builder::new()
             .with_bucket_name(bucket)

@@ -23,7 +23,7 @@ use crate::failure_cause::FailureCause;
 /// The retry delay after a failed renewal, while the earlier credentials are still valid.
 const RENEWAL_RETRY: Duration = Duration::from_secs(10);
 
-/// A role and the token with which it is assumed.
+/// An IAM role and the OpenID Connect token with which it is assumed.
 #[derive(Debug, Clone)]
 pub struct WebIdentity {
     /// The token service, `https://HOST:PORT`.

@@ -14,7 +14,7 @@ use tributary_launcher::command::tail;
 const TAIL_LINES: usize = 8;
 /// Maximum number of failed processes whose standard error is shown.
 const MAX_SHOWN_FAILURES: usize = 3;
-/// Time to wait for further failures, because the first one observed may not be the cause.
+/// Time to wait for further failures, because the first one observed may be a consequence of another process's failure.
 const FAILURE_GRACE_PERIOD: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// Child processes, which are killed when this value is dropped.

@@ -1,5 +1,6 @@
 //! Routes messages between the nodes' sessions and the aggregator's secure-aggregation state machine, and counts the
-//! messages' bytes. A broadcast is encoded once, and its bytes are shared.
+//! messages' bytes. A broadcast is encoded once, and all recipients share that buffer, but its size is counted once per
+//! recipient.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -51,7 +52,8 @@ impl FrameBytes {
 }
 
 impl Hub {
-    /// Creates a hub that receives `events`. It blocks, so it must be used outside the runtime.
+    /// Creates a hub that receives `events`. The hub's methods block while they wait for an event, so they must be
+    /// called outside the Tokio runtime.
     pub fn new(events: mpsc::Receiver<Event>, runtime: Handle) -> Self {
         let (up, down) = (FrameBytes::default(), FrameBytes::default());
         Self { events, runtime, outboxes: BTreeMap::new(), up, down }

@@ -68,7 +68,7 @@ impl Runner {
     /// Creates a runner for nodes that have already connected.
     ///
     /// # Errors
-    /// If the plan is invalid.
+    /// If the benchmark's settings are invalid.
     pub fn new(plan: &Plan, federation: Federation, hub: Hub, dir: &Path) -> Result<Self> {
         let scratch = model::scratch(dir);
         let config =
@@ -118,7 +118,7 @@ impl Runner {
         Ok(began.elapsed().as_secs_f64())
     }
 
-    /// Returns the quantisation step.
+    /// Returns the quantisation step: the real value of one integer unit.
     pub fn quantisation_step(&self) -> f64 {
         self.arithmetic.quantisation_step()
     }

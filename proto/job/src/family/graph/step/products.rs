@@ -92,7 +92,7 @@ pub struct Attention {
     pub scale: Option<f64>,
 }
 
-/// A unidirectional recurrent layer with a zero initial state. The output is the state at every time step.
+/// A unidirectional recurrent layer with a zero initial state. The output is the hidden state at every time step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Recurrent {

@@ -35,7 +35,7 @@ pub(crate) enum MultilineMode {
     /// Cells may span lines as in RFC 4180, with at most this many lines per record. This mode collects the evidence
     /// for detecting the dialect, and applies to the header and to files without a stored dialect.
     Detect(u64),
-    /// Every cell ends with its line.
+    /// No cell continues beyond the end of its line.
     SingleLine,
     /// Cells may span lines under this rule.
     Rule(TextRule),
@@ -88,7 +88,8 @@ impl<R: Read> RecordReader<R> {
         })
     }
 
-    /// Switches from the header to rows of `width` cells, and discards the evidence from the header.
+    /// Switches from the header to rows of `width` cells, and discards the dialect evidence that was collected while
+    /// reading the header.
     pub(super) fn start(&mut self, width: usize, mode: MultilineMode) {
         (self.width, self.multiline) = (width, mode);
         (self.seen_multiline, self.evidence) = (false, Evidence::default());
@@ -195,8 +196,9 @@ impl<R: Read> RecordReader<R> {
         self.lines.consume(next_line_start(end));
     }
 
-    /// Reads a record whose first line has quotation marks and ends at `end`. Returns the start of the next record, or
-    /// the status if the file's rule rejects the record or its last quoted cell is not properly closed.
+    /// Reads a record whose first line has quotation marks and ends at `end`. Returns the buffer offset of the next
+    /// record, or the current record's status if the file's rule rejects the record or its last quoted cell is not
+    /// properly closed.
     fn read_quoted(
         &mut self,
         end: Option<usize>,
@@ -248,8 +250,8 @@ impl<R: Read> RecordReader<R> {
         Ok(next_record_start.ok_or(RecordStatus::Unclosed))
     }
 
-    /// Continues a record whose first line ends at `end` inside a quoted cell. Returns the start of the next record, or
-    /// `None` if the cell is not properly closed.
+    /// Continues a record whose first line ends at `end` inside a quoted cell. Returns the buffer offset of the next
+    /// record, or `None` if the cell is not properly closed.
     fn read_multiline(
         &mut self,
         end: usize,

@@ -49,7 +49,7 @@ impl Server {
         std::fs::read_to_string(self.path("log")).unwrap()
     }
 
-    /// The errors in the log.
+    /// Returns the error lines of the PostgreSQL server's log.
     fn errors(&self) -> String {
         self.log().split_inclusive('\n').filter(|line| line.contains("ERROR:")).collect()
     }
@@ -127,7 +127,7 @@ fn query_is_read_as_a_table_and_cannot_modify_data() {
 }
 
 #[test]
-fn columns_are_found_as_in_a_file() {
+fn column_names_are_matched_by_the_same_rules_as_in_a_table_file() {
     let Some(server) = Server::start() else { return };
     let query = "SELECT 1.5 AS Age, 2 AS \"Größe\", 3 AS \"A\", 4 AS a";
     let records = server.records(query, "");

@@ -1,4 +1,5 @@
-//! Tests of the statements that a query sends to the database, and of the fallback when they fail.
+//! Tests of the SQL statements that the node sends to its database for a researcher's query, and of the fallback when
+//! they fail.
 
 use std::collections::BTreeMap;
 
@@ -60,7 +61,7 @@ fn checked_sums(records: &Records, local_snapshot: &Records, spec: &QuerySpec) -
 }
 
 #[test]
-fn indexed_mode_uses_indexes_and_query_strings_never_reach_sql() {
+fn indexed_mode_uses_indexes_and_text_constants_of_a_query_never_reach_sql() {
     let Some(server) = Server::start() else { return };
     server.sql(None, STAYS);
     let local_snapshot = server.records_with(None, QUERY, "", "").snapshot().unwrap();
@@ -103,7 +104,7 @@ fn indexed_mode_uses_indexes_and_query_strings_never_reach_sql() {
         let log = server.log();
         let last = log.rsplit("statement: ").find(|logged| logged.contains("GROUP BY")).unwrap();
         let statement = last.split_inclusive(" AS g").next().unwrap();
-        // This statement fails unless the query plan uses the index.
+        // This statement fails unless PostgreSQL's execution plan uses the index.
         server.sql(
             None,
             &format!(
