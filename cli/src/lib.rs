@@ -1,8 +1,8 @@
 //! The command `tributary`: the commands of `simulate`, `aggregator` and `agency-node` under one name.
 //!
-//! Each program declares its own commands and options, and runs them. This crate only decides where they appear
-//! (`routes`), assembles them into one tree (`tree`), and hands the parsed arguments back to the program that declares
-//! the command.
+//! Each program declares its own commands and options, and runs them. This crate only decides under which `tributary`
+//! subcommand each command appears (`routes`), assembles them into one tree (`tree`), and hands the parsed arguments
+//! back to the program that declares the command.
 
 mod help;
 mod parse;

@@ -75,7 +75,7 @@ fn subcommands() -> Vec<Command> {
     commands
 }
 
-/// Appends commands that are defined elsewhere to a group.
+/// Adds `members` as further subcommands of the command `group`.
 fn extend_group(mut group: Command, members: Vec<Command>) -> Command {
     if members.is_empty() {
         return group;

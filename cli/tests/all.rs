@@ -1,5 +1,5 @@
-//! All tests that start the program or compare a simulation with the daemons' code. They form one test program to save
-//! link time.
+//! All tests that start the `tributary` executable or compare a simulation with the daemons' code. They form one test
+//! program to save link time.
 
 mod calibration;
 mod command_line;

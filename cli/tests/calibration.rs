@@ -1,4 +1,5 @@
-//! Tests of the calibration and unfinished-training warnings of `simulate demo` and `simulate run`.
+//! Tests the warnings of `simulate demo` and `simulate run` that a model's predictions are miscalibrated, or that the
+//! model was still learning when training ended.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -66,7 +67,7 @@ fn default_run_reports_calibration_without_warnings() {
 }
 
 #[test]
-fn a_small_clip_norm_is_warned_of_in_the_summary_and_on_the_card() {
+fn miscalibration_from_a_small_clip_norm_is_printed_and_on_the_model_card() {
     let dir = project("--epsilon 8 --family mlp");
     let path = dir.path().join("job/job.toml");
     let job =

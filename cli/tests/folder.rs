@@ -57,7 +57,7 @@ fn user_files_in_the_results_folder_are_never_overwritten() {
         );
         fs::remove_file(remaining.next().unwrap()).unwrap();
     }
-    // The run's own files are replaced.
+    // Files that an earlier run wrote are replaced without an error.
     for _ in 0..2 {
         assert_eq!(run_stderr(dir.path(), "toy.toml --out ."), "");
     }
@@ -119,7 +119,7 @@ fn results_folder_records_the_scenario_and_options() {
     assert!(read("run/scenario.toml").ends_with(RECORDS));
 }
 
-/// The run is killed during training, and again during evaluation.
+/// The run is killed during training, and again after the last round, while it verifies the job log.
 #[test]
 fn killed_run_resumes_with_bit_identical_results() {
     let dir = project();
@@ -154,6 +154,6 @@ fn killed_run_resumes_with_bit_identical_results() {
             ["whole", "out"].map(|out| fs::read(dir.path().join(out).join(name)));
         assert!(uninterrupted.unwrap() == resumed.unwrap(), "{name}");
     }
-    // The saved rounds are removed, so the next run starts from the beginning.
+    // The completed run has removed the saved rounds, so the next run starts from the beginning.
     assert!(!dir.path().join("out/.simulate/rounds").exists());
 }

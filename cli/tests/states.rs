@@ -32,7 +32,8 @@ const BIASED_STATES: [&str; 2] = ["mo", "ks"];
 /// The total privacy budget of each agency's dataset.
 const BUDGET: f64 = 4.0;
 
-/// Number of runs on census data. At least `MIN_DETECTIONS` of them must identify both biased states.
+/// Number of runs on census data. At least `MIN_DETECTIONS` of them must give the biased states the first two ranks in
+/// the attribution.
 const RUNS: u64 = 40;
 const MIN_DETECTIONS: usize = 34;
 
@@ -46,7 +47,7 @@ fn scenario() -> Scenario {
     .unwrap()
 }
 
-/// Runs a whole federation and replays its evidence.
+/// Simulates all rounds of `job`, and verifies the result by replaying its evidence.
 fn run(job: &JobSpec, (data, tables): (&DataDir, &Tables), seed: u64) -> (Replay, Fairness) {
     let declared = tables.declared_records(job.privacy.mode);
     let trainer = TrainerKind::Reference;
@@ -59,7 +60,7 @@ fn run(job: &JobSpec, (data, tables): (&DataDir, &Tables), seed: u64) -> (Replay
     (replayed, fairness)
 }
 
-/// Returns the repair job: a copy of `job` that excludes training records as recommended in `fairness`.
+/// Returns the repair job: a copy of `job` that excludes some of its training records, as recommended in `fairness`.
 fn repair_job(job: &JobSpec, fairness: &Fairness) -> JobSpec {
     let file =
         repair::write_repair_job("income", &toml::to_string(job).unwrap(), fairness).unwrap();
@@ -131,7 +132,7 @@ fn attribution_ranks_biased_states_first_and_repair_closes_the_gap() {
     check_accuracy_does_not_reveal_bias(&accuracy_by_state(&replayed, &tables));
     // The attribution also shows the cause: the two biased states have hardly any women with a high income.
     let agencies = &fairness.attribution.as_ref().unwrap().agencies;
-    // Returns the confidence interval of the share of women with a high income, for the state at this rank.
+    // Returns the confidence interval of the high-income rate among the women of the state at this attribution rank.
     let positive_women = |rank: usize| agencies[rank].positives[1].unwrap();
     assert!(
         (2..8)
@@ -185,7 +186,7 @@ fn gap_without(state: Option<&str>, job: &JobSpec, (data, tables): (&DataDir, &T
 }
 
 /// Writes census tables with the job's column names and values. Two states use variants that lack many women with a
-/// high income. Prints the reason and returns `None` in short test runs or if the files are missing.
+/// high income. Prints the reason and returns `None` if `TRIBUTARY_ALL` is not set or if the files are missing.
 fn write_census_tables(root: &Path, states: &[String]) -> Option<DataDir> {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         println!("skipped: long; `cargo xtask test --all` runs it");

@@ -26,8 +26,8 @@ fn scenario(folder: &Path, vary: &str) -> PathBuf {
     path
 }
 
-/// Runs the sweep with two seeds per setting, and returns the result table if this call wrote it. `task` selects a
-/// share of the cells, as `INDEX/COUNT`.
+/// Runs the sweep with two seeds per combination of settings, and returns the result table if this call wrote it.
+/// `task` selects a share of the cells, as `INDEX/COUNT`.
 fn run(file: &Path, out: &Path, task: Option<&str>) -> Option<String> {
     try_run(file, out, task).unwrap()
 }
@@ -111,7 +111,7 @@ fn infeasible_cells_are_reported_before_training() {
 
 /// Two of the four cells fail, because their learning rate causes an overflow.
 #[test]
-fn the_last_task_writes_the_tables_although_cells_have_failed() {
+fn last_task_to_finish_writes_the_result_files_although_cells_have_failed() {
     let dir = tempfile::tempdir().unwrap();
     let file = write_diverging_scenario(dir.path());
     for order in [["0/4", "1/4", "2/4", "3/4"], ["3/4", "2/4", "1/4", "0/4"]] {
@@ -163,7 +163,7 @@ fn killed_sweep_resumes_and_keeps_finished_cells() {
 
 /// If no row had the positive label, the model would always predict the negative one and score perfectly.
 #[test]
-fn a_label_that_no_row_has_is_refused() {
+fn positive_label_value_that_no_row_has_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (file, job) = (scenario(dir.path(), MODES), dir.path().join("toy-job.toml"));
     let values = "positive = \"1\"\nnegative = \"0\"";
@@ -201,7 +201,7 @@ fn write_diverging_scenario(folder: &Path) -> PathBuf {
 }
 
 #[test]
-fn cells_with_the_same_data_settings_share_their_tables() {
+fn cells_with_the_same_data_settings_share_their_input_tables() {
     let dir = tempfile::tempdir().unwrap();
     let vary = "[[vary]]\nmode = \"none\"\nsynthetic.spread = [0.0, 2.0]";
     let (file, out) = (scenario(dir.path(), vary), dir.path().join("out"));

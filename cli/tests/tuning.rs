@@ -243,8 +243,8 @@ fn folder_of_documents_is_read_as_a_text_dataset() {
     assert!(plan.contains("3 agencies, 24 declared records"), "{plan}");
 }
 
-/// A custom network's first layer is frozen at the weights of a public file, and only the classification head is
-/// transmitted.
+/// A custom network's first layer is frozen at the weights of a public file, so only the classification head is trained
+/// and written to the model file.
 #[test]
 fn head_trains_on_frozen_pretrained_weights() {
     if !trainer_is_built() {

@@ -21,7 +21,7 @@ pub enum DpError {
     NoHonestNoise {
         /// Minimum number of survivors for which nodes unmask a sum.
         min_survivors: u16,
-        /// Colluding nodes assumed (at least one).
+        /// The number of nodes that are assumed to collude, which is at least one.
         colluders: u16,
     },
     /// The noisy sum does not fit into lanes (the vector elements of secure aggregation) of 32 bits.
@@ -40,7 +40,7 @@ pub enum DpError {
     },
     /// No noise multiplier reaches the target epsilon. A *release* is one noisy sum, and a *fixed-noise* release is one
     /// whose noise is not calibrated to the target. The *deductions* are the parts of delta that are set aside for
-    /// rounding, sampler error, masking and cryptographic failure.
+    /// rounding, the noise sampler's error, masking and cryptographic failure.
     #[error(
         "epsilon {target} cannot be reached at delta {delta}: the fixed-noise releases and the deductions from delta \
          (for numerical and cryptographic error) alone cost epsilon {floor}; raise the target epsilon or the noise \

@@ -73,8 +73,8 @@ mod tests {
     }
 
     proptest! {
-        /// At every bit width, the modular sum of lanes equals the true sum reduced modulo 2^bits. Wraparound is
-        /// therefore post-processing of the true sum.
+        /// At every bit width, the modular sum of lanes equals the ordinary integer sum reduced modulo 2^bits.
+        /// Wraparound is therefore post-processing of that integer sum.
         #[test]
         fn sums_of_lanes_are_wrapped_sums(
             values in prop::collection::vec(-(1_i64 << 40)..1 << 40, 1..20), bits in 1..=32_u8,

@@ -8,8 +8,8 @@
 //!
 //! The order of use at a node: [`poisson_sample`] picks the units, [`add_clipped`] sums their clipped contributions,
 //! [`quantise`] turns the sum into integers, [`DiscreteGaussian`] adds this node's noise share and [`to_lanes`] or
-//! [`to_narrow_lanes`] hands the result to secure aggregation, depending on the release's `lane_bits`. [`JobPrivacy`]
-//! computes the privacy cost, and [`PrivacyStatement`] is the published guarantee.
+//! [`to_narrow_lanes`] (the release's `lane_bits` determines which) encodes the result for secure aggregation.
+//! [`JobPrivacy`] computes the privacy cost, and [`PrivacyStatement`] is the published guarantee.
 
 pub mod account;
 pub mod accountant;

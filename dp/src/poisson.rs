@@ -7,12 +7,13 @@ use rand_core::{CryptoRng, RngCore};
 
 use crate::error::{DpError, check_range};
 
-/// Maximum number of units for which a full 64-bit word is drawn per unit.
+/// If there are at most this many privacy units in total, a full 64-bit word is drawn for each.
 const MAX_UNITS_FOR_FULL_WORDS: usize = 1 << 20;
 
 /// Draws a fresh sample from `n` units and returns its indices in ascending order. Each index is included independently
-/// with probability `floor(q 2^64) / 2^64`, hence at most `q`. One 64-bit word is drawn per unit. Above 2^20 units, one
-/// byte is drawn per unit, and the other seven only if that byte equals the highest byte of `floor(q 2^64)`.
+/// with probability `floor(q 2^64) / 2^64`, hence at most `q`. One 64-bit word is drawn per unit. If `n` exceeds 2^20,
+/// one byte is drawn per unit instead, and the other seven only if that byte equals the highest byte of
+/// `floor(q 2^64)`.
 ///
 /// # Errors
 /// If `q` is outside [0, 1] or `n` exceeds 2^32.
@@ -87,7 +88,8 @@ mod tests {
             let (mean, size) = (f64::from(n) * q, sample.len() as f64);
             assert!((size - mean).abs() < 6.0 * (mean * (1.0 - q)).sqrt(), "{q}: {size}");
         }
-        // The most significant byte is always 0, so the other seven decide.
+        // With `ConstantRng`, the most significant byte of each random number is 0, so for thresholds below 2^56 the
+        // other seven decide.
         let sample_size =
             |word, threshold| sample_by_bytes(9999, threshold, &mut ConstantRng(word)).len();
         assert_eq!(

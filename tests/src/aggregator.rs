@@ -93,7 +93,7 @@ impl Aggregator {
         })
     }
 
-    /// Waits until a job has `round` certified rounds.
+    /// Waits until a job has at least `round` certified rounds, and asserts that it is still running.
     pub fn wait_for_round(&self, job: &str, round: u64) {
         let status = self.wait_until(job, &format!("at round {round}"), SHORT_TIMEOUT, |s| {
             s["round"].as_u64() >= Some(round) || has_ended(s)
@@ -105,8 +105,8 @@ impl Aggregator {
     pub fn wait_until_over(&self, job: &str) -> Value {
         let start = Instant::now();
         self.wait_until(job, "over", crate::JOB_TIMEOUT, |status| {
-            // Each poll starts a process that competes with the job for the processor, so the interval grows over
-            // time.
+            // Each poll starts a process that competes with the job for the processor, so the pause between polls is
+            // lengthened over time.
             if !has_ended(status) {
                 std::thread::sleep((start.elapsed() / 8).min(Duration::from_millis(300)));
             }

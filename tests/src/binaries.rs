@@ -9,8 +9,8 @@ use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
-/// Environment variable that names a folder of programs to test instead of this build's, such as a release. Programs in
-/// that folder are never rebuilt.
+/// Environment variable that names a folder of programs to test instead of this build's, such as the programs of a
+/// released version. Programs in that folder are never rebuilt.
 pub const OVERRIDE: &str = "TRIBUTARY_TEST_BINARIES";
 
 /// A program of the workspace.

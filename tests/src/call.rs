@@ -58,8 +58,8 @@ impl Outcome {
         stdout.lines().last().expect("the command should print at least one line").trim().to_owned()
     }
 
-    /// Asserts that the command failed without crashing (a panic exits with code 101) and that its error contains all
-    /// of `words`. Returns the error message.
+    /// Asserts that the command failed without crashing (a panic exits with code 101) and that its standard error
+    /// contains all of `words`. Returns the whole standard error.
     ///
     /// # Panics
     /// If it did not.

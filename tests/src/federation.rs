@@ -97,7 +97,7 @@ impl Federation {
         node.expect("an agency of this federation")
     }
 
-    /// Returns a job in which all agencies take part.
+    /// Builds a job in which all agencies take part, without submitting it.
     pub fn job(&self, rounds: u32) -> Job {
         Job::new(self.agencies(), rounds)
     }

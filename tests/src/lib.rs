@@ -43,7 +43,8 @@ pub fn root() -> PathBuf {
     crate_folder.parent().expect("the crate lies in the repository").to_owned()
 }
 
-/// Polls until the closure returns `Ok`, and returns that value. An `Err` describes the current state.
+/// Polls until the closure returns `Ok`, and returns that value. An `Err` from the closure describes what it observed,
+/// and the last one appears in the panic message.
 ///
 /// # Panics
 /// On timeout.

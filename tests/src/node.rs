@@ -127,8 +127,8 @@ impl Node {
         self.daemon.budget(dataset).unwrap()
     }
 
-    /// Like [`Node::budget`], but waits until no reservation remains. A node learns of a job's end shortly after the
-    /// aggregator records it.
+    /// Like [`Node::budget`], but waits until no job holds a reservation on the dataset's privacy budget. A node learns
+    /// of a job's end shortly after the aggregator records it.
     pub fn settled_budget(&self, dataset: &str) -> Value {
         eventually(
             &format!("{} has no budget reservation left", self.agency()),

@@ -1,4 +1,4 @@
-//! A process of the test harness. Any failure fails the test.
+//! A child process that a test starts. Its methods panic instead of returning errors.
 
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
@@ -38,7 +38,8 @@ impl Process {
         self.0.wait_until(&what, within, |process| process.log().contains(words)).unwrap();
     }
 
-    /// Waits until the log contains `words` after a byte offset from [`Self::log_len`].
+    /// Waits until the log contains `words` after the byte position `offset`, which is an earlier result of
+    /// [`Self::log_len`].
     #[track_caller]
     pub fn wait_for_more_log(&mut self, offset: usize, words: &str, within: Duration) {
         let what = format!("say {words:?} once more");

@@ -1,4 +1,4 @@
-//! Locates optional third-party programs. If one is missing, its test is skipped with a message.
+//! Locates optional third-party programs. If one is missing, the tests that need it are skipped with a message.
 
 use std::env;
 use std::path::PathBuf;

@@ -22,7 +22,7 @@ const SAS_PLAIN_FORMATS: [&str; 24] = [
 #[derive(Debug)]
 pub(crate) struct Column {
     pub(crate) name: String,
-    /// The type of the raw values.
+    /// The type of the values as the input file stores them.
     storage_type: Type,
     temporal: Option<Temporal>,
     /// Value labels, keyed by their code as text. Labels of missing-value codes are omitted.
@@ -32,15 +32,16 @@ pub(crate) struct Column {
     missing_ranges: Vec<(Value, Value)>,
     /// A SAS format whose labels were not found.
     unknown_format: Option<String>,
-    /// The number of cells so far that have a value label. `unlabelled` counts the cells without one, and
-    /// `invalid_dates` the dates outside the years 1 to 9999.
+    /// The number of cells so far that have a value label. `unlabelled` counts the non-missing cells without one in a
+    /// column that has labels, and `invalid_dates` the dates outside the years 1 to 9999.
     labelled: u64,
     unlabelled: u64,
     invalid_dates: u64,
 }
 
 impl Column {
-    /// Creates the converter. `catalog` holds the value labels of SAS formats; with `None`, the column keeps its codes.
+    /// Creates the converter. `catalog` holds the value labels of SAS formats; with `None`, no value labels are applied
+    /// in any file format, so the column keeps its codes.
     pub(crate) fn new(
         variable: &Variable,
         format: StatisticalFormat,

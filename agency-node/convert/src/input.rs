@@ -21,8 +21,8 @@ pub(crate) struct Input {
 }
 
 impl Input {
-    /// Detects the file's format from its content. A compressed file is unpacked into the folder of `out`, because that
-    /// folder is allowed to hold sensitive records.
+    /// Detects the file's format from its content. A compressed file is unpacked into the folder that contains the
+    /// output file `out`, because that folder is allowed to hold sensitive records.
     pub(crate) fn open(options: &Options, out: &Path) -> Result<Self, ConvertError> {
         let path = &options.file;
         let to_convert_error = |error: DataError| match error {

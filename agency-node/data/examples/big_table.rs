@@ -4,10 +4,10 @@
 //! cargo run --release -p tributary-data --example big_table [-- MILLIONS...]
 //! ```
 //!
-//! Rows have four numbers, two categories and a label. The largest file takes 2 GB in the system's folder for temporary
-//! files (`TMPDIR`) while it is read. For each size, the output shows how long it took to read the file, to prepare the
-//! inputs of a small sample, to sum the statistics of all records and to find which are held out. Peak memory is
-//! measured from the start of the process, so give the sizes in ascending order. Nothing is trained.
+//! The table has four numeric columns, two categorical columns and a label. The largest file takes 2 GB in the system's
+//! folder for temporary files (`TMPDIR`) while it is read. For each size, the output shows how long it took to read the
+//! file, to prepare the inputs of a small sample, to sum the statistics of all records and to find which are held out.
+//! Peak memory is measured from the start of the process, so give the sizes in ascending order. Nothing is trained.
 
 use std::error::Error;
 use std::fs::File;
@@ -61,7 +61,7 @@ fn measure(path: &Path, millions: u64) -> Result<(), Box<dyn Error>> {
     let split_seconds = start.elapsed().as_secs_f64();
 
     let (records, size) = (data.len(), std::fs::metadata(path)?.len() as f64 / 1e6);
-    println!("{millions} million rows, {size:.0} MB: {records} records in {read_seconds:.1} s");
+    println!("{millions} million rows, {size:.0} MB: {records} records read in {read_seconds:.1} s");
     println!(
         "  memory: {resident_mib} MiB resident, {peak_after_mib} MiB peak ({peak_before_mib} MiB before loading)"
     );

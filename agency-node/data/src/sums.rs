@@ -8,7 +8,7 @@
 /// that depends on the sample size.
 pub const MICROBATCH: usize = 256;
 
-/// Maximum rows that a node sums at a time, a multiple of the microbatch size. The group sums are then added, so that
+/// Maximum rows in one partial sum, a multiple of the microbatch size. A node then adds up the partial sums, so that
 /// memory and the length of addition chains grow more slowly than the table.
 pub const SUM_GROUP_ROWS: usize = 16 * MICROBATCH;
 

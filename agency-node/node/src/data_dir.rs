@@ -142,7 +142,8 @@ impl DataDir {
         }
     }
 
-    /// Opens the state database and checks that its budget ledger is up to date.
+    /// Opens the state database and checks its budget ledger against the file `book.head`, which detects an outdated
+    /// copy of the database.
     ///
     /// # Errors
     /// As [`Storage::open`] and [`Storage::check_ledger_head`].
@@ -162,7 +163,7 @@ impl DataDir {
         Ok(storage)
     }
 
-    /// Opens the state database without checking that its budget ledger is up to date, for inspection or repair.
+    /// Opens the state database without checking its budget ledger against `book.head`, for inspection or repair.
     ///
     /// # Errors
     /// As [`Storage::open`].

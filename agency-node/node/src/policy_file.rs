@@ -1,4 +1,4 @@
-//! Loads the policy file and watches it for changes, which take effect as soon as they are saved.
+//! Loads the policy file and watches it for changes, which take effect at the next poll, without a restart of the node.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -44,7 +44,7 @@ pub struct PolicyWatcher {
 }
 
 impl PolicyWatcher {
-    /// Starts watching from the file's current contents.
+    /// Reads the file's current contents, so that `poll` reports only later changes.
     pub fn new(path: PathBuf) -> Self {
         let last_contents = std::fs::read_to_string(&path).ok();
         Self { path, last_contents }

@@ -10,8 +10,8 @@ use tributary_daemon::process;
 use crate::commands::Cli;
 use crate::datasets::records::postgres;
 
-/// Runs the program. The first argument is its name.
-// This function is not generic, because every program that calls it would then compile all commands again.
+/// Runs the program. The first element of `arguments` is the program's name.
+// This function is not generic, because a generic function would make every calling crate compile all commands again.
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
     run_matches(&command().get_matches_from(arguments))
 }

@@ -5,9 +5,9 @@
 //! ```
 //!
 //! A private step runs the forward and backward passes and sums the clipped gradients of 256 rows, each of which is one
-//! privacy unit. A non-private step runs only the two passes. Both use two threads: the private step gives each thread
-//! its own microbatches, and the non-private step uses libtorch's intra-op parallelism. `cargo xtask bench dp` compares
-//! this benchmark with Opacus.
+//! privacy unit. A non-private step runs only the two passes. Both kinds of step use two threads: the private step
+//! gives each thread its own microbatches, and the non-private step uses libtorch's intra-op parallelism.
+//! `cargo xtask bench dp` compares this benchmark with Opacus.
 
 use std::num::NonZeroUsize;
 use std::time::Instant;
@@ -87,8 +87,8 @@ fn measure(
     tch::set_num_threads(THREADS.get() as i32);
     let non_private_ms =
         step_times_ms(repeats, || Ok(plain_gradient(network, parameters, &tensors)?.len()))?;
-    // The JSON keys are fixed. `independent_of_company` and `independent_of_place` report whether a row's gradient is
-    // independent of the other rows and of its position in the microbatch.
+    // The JSON keys must not be renamed. `independent_of_company` and `independent_of_place` report whether a row's
+    // gradient is independent of the other rows and of its position in the microbatch.
     println!(
         "{{\"bench\":\"dp_step\",\"model\":\"{name}\",\"parameters\":{},\"batch\":{BATCH},\
          \"threads\":{THREADS},\"microbatch\":{microbatch},\"private_ms\":{},\"plain_ms\":{},\

@@ -33,13 +33,13 @@ enum Values {
 }
 
 impl Inputs {
-    /// Creates inputs without columns. `bad` has one flag per row, which is set if the row is invalid. Privacy units
-    /// that contain an invalid row contribute exact zeros.
+    /// Creates inputs that have no columns (input tensors) yet. `bad` has one flag per row, which is set if the row is
+    /// invalid. Privacy units that contain an invalid row contribute exact zeros.
     pub fn new(bad: Vec<bool>) -> Self {
         Self { bad, ..Self::default() }
     }
 
-    /// Groups the rows into the units of `batch`.
+    /// Groups the rows into the privacy units of `batch`.
     pub(crate) fn with_units_of(mut self, batch: &Batch<'_>) -> Self {
         self.units = batch.units().map(|lengths| lengths.iter().map(|n| *n as usize).collect());
         self

@@ -1,4 +1,4 @@
-//! The sandbox that the trainer program enters before it receives a record.
+//! The sandbox that the trainer program enters before it receives any training data.
 //!
 //! The program can still use its socket to the node, allocate memory and start threads. Landlock restricts only the
 //! calling thread and the threads that it starts later, so file access is restricted before any other thread exists.
@@ -139,7 +139,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
     use std::process::Command;
 
-    /// Runs in its own thread, so that other tests are not restricted.
+    /// The test enters the sandbox in a separate thread, so that other tests are not restricted.
     #[test]
     fn sandboxed_thread_can_open_only_base_models() {
         let dir = tempfile::tempdir().unwrap();

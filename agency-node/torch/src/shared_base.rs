@@ -26,8 +26,8 @@ pub(crate) fn tensors(
     Ok(tensors)
 }
 
-/// Sets all parameters from the base model with this hash. The closure `load` is called only if the model's tensors are
-/// not cached yet.
+/// Sets every tensor in `parameters` to its value in the base model with this hash. The closure `load` is called only
+/// if the model's tensors are not cached yet.
 ///
 /// # Errors
 /// Fails if `load` fails, or if a cached tensor cannot be assigned to its parameter.

@@ -37,7 +37,7 @@ pub struct TrainerCore<N> {
 /// Metadata that determines how a network's rows are batched.
 #[derive(Debug)]
 pub struct BatchingSpec {
-    /// The key under which the network's probe result is cached.
+    /// The network's name in the key under which the result of the independence probe is cached.
     pub(crate) name: String,
     /// The job's microbatch size.
     pub(crate) microbatch: u32,
@@ -84,8 +84,8 @@ impl<N: Network> TrainerCore<N> {
         no_grad(pass).map_err(crate::backend_error)
     }
 
-    /// Applies `forward` to each row separately, in order. Evaluation rounds require that a record's prediction does
-    /// not depend on other records.
+    /// Applies `forward` to each row separately, and returns the results in row order. Evaluation rounds require that a
+    /// record's prediction does not depend on other records.
     pub(crate) fn infer_rows<T: Send>(
         &self,
         inputs: &Inputs,
@@ -94,7 +94,8 @@ impl<N: Network> TrainerCore<N> {
         self.infer_groups(inputs, 1, forward)
     }
 
-    /// Applies `forward` to groups of `size` rows, in order. The last group may be smaller.
+    /// Applies `forward` to groups of `size` consecutive rows, and returns the results in row order. The last group may
+    /// be smaller.
     pub(crate) fn infer_groups<T: Send>(
         &self,
         inputs: &Inputs,

@@ -105,7 +105,7 @@ fn pretrained_decoders_and_adapters_match_transformers_and_peft() {
             max_difference(&logits, &case["logits"]) > 1e-2,
             "{name}: the adapters must change the logits"
         );
-        // Feed tokens one at a time, as in generation, and then start another text.
+        // Feed tokens one at a time, as in generation, and then go back to a shorter prefix, as when a new text starts.
         for length in [1, 2, 3, 4, width - 1, 2] {
             let text = Rows::new(&rows[..length], length).unwrap();
             let next = trainer.next_logits(&parameters, text).unwrap();
@@ -195,7 +195,7 @@ fn gradients_are_per_record_and_cover_only_answer_tokens() {
         row_gradients.iter().all(|sum| (0.0099..=0.01).contains(&norm(sum))),
         "every record's gradient must be clipped"
     );
-    // A row without targets and a row of only padding give a zero gradient and no error.
+    // A row with prompt tokens but no answer tokens and a row of only padding give a zero gradient and no error.
     assert_eq!(norm(&sum(&[row(7, 0, 1), row(0, 0, 1)]).sum), 0.0);
     let mut broken = row(3, 5, 1);
     // This token is outside the vocabulary.

@@ -73,7 +73,7 @@ fn killed_process_is_restarted_and_gives_identical_results() {
     assert_ne!(
         process.id().unwrap(),
         first_pid,
-        "the trainer process was not killed during the call"
+        "the trainer process must have been killed and restarted during the call"
     );
 }
 

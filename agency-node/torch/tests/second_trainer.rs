@@ -400,7 +400,7 @@ fn invalid_text_does_not_affect_other_records() {
 }
 
 #[test]
-fn lower_precisions_and_two_processes_stay_close_and_keep_the_clip_norm() {
+fn sums_at_lower_precision_or_in_two_processes_are_near_full_precision_and_clipped() {
     let Some(fixture) = fixture() else { return };
     let job = fixture.decoder_job("qwen3");
     let sum = |precision, processes| {
@@ -480,6 +480,6 @@ fn eight_billion_parameters_at_2048_tokens_fit_the_memory_estimate_and_24_gb() {
     let tensor_bytes =
         measurement["weight_bytes"].as_u64().unwrap() + measurement["pass_bytes"].as_u64().unwrap();
     println!("tensors: {tensor_bytes} bytes; planned: {planned_bytes} bytes");
-    // The planned memory also includes 1 GiB for the runtime.
+    // The memory estimate must cover the measured tensors plus 1 GiB for the runtime.
     assert!(tensor_bytes + (1 << 30) < planned_bytes && planned_bytes < 24_000_000_000);
 }

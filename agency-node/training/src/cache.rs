@@ -2,7 +2,8 @@
 //!
 //! A value depends only on one record and the public base model, so the cache changes no result. The cache's contents
 //! do affect a round's duration, which could reveal which records were sampled. A node therefore fills the cache in
-//! table order, and disables writes while it processes a round's secret sample. Simulations never disable writes.
+//! table order, and disables writes to the cache while it processes a round's secret sample. Simulations never disable
+//! writes.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -63,7 +64,7 @@ impl<K, V> RecordCache<K, V> {
 
 impl<K: Eq + Hash, V> RecordCache<K, V> {
     /// Applies `copy` to a record's cached value. If the record is not cached, counts a miss and returns `None`. The
-    /// caller then computes the value without holding the lock, so that other threads can read meanwhile.
+    /// caller then computes the value without holding the cache's lock, so that other threads can read meanwhile.
     pub fn get<T>(&self, key: &K, copy: impl FnOnce(&V) -> T) -> Option<T> {
         let mut store = self.lock();
         let found = store.values.get(key).map(copy);
@@ -74,7 +75,7 @@ impl<K: Eq + Hash, V> RecordCache<K, V> {
     /// Stores a value if there is room. `bytes` is the combined size of the key and the value.
     pub fn insert(&self, key: K, value: V, bytes: usize) {
         let mut store = self.lock();
-        // Two threads may have computed the same record.
+        // Two threads may have computed the value of the same record.
         if store.values.contains_key(&key) {
             return;
         }

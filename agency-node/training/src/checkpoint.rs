@@ -29,7 +29,7 @@ pub struct Checkpoint(Vec<Shard>);
 struct Shard {
     path: PathBuf,
     file: File,
-    /// Byte offset of the tensor data.
+    /// Byte offset of the tensor data from the start of the file.
     start: u64,
     header: Metadata,
 }
@@ -160,7 +160,7 @@ pub fn read(
     wanted.iter().map(|(name, shape)| file.tensor(&candidate_names(name, kind), shape)).collect()
 }
 
-/// Possible names of a tensor, the usual one first.
+/// Returns the names under which a checkpoint may store the tensor with this BERT name, the usual one first.
 fn candidate_names(name: &str, kind: EncoderKind) -> Vec<String> {
     let legacy_name = LEGACY_SUFFIXES.iter().find_map(|(current_suffix, legacy_suffix)| {
         let module = name.strip_suffix(current_suffix)?;

@@ -13,9 +13,10 @@ use crate::trees::last_splits;
 /// The structure of a model with a linear last layer, without its parameters.
 #[derive(Debug, Clone)]
 pub enum ExplainableModel<'a> {
-    /// A fully connected network, explained by its last layer.
+    /// A fully connected network, for which influence is computed over the last layer's parameters only.
     Network(MlpShape),
-    /// Boosted trees, approximated by a linear model over indicators of the branch that a record takes at each split.
+    /// Boosted trees, approximated by a linear model over indicators of the branch that a record takes at each of the
+    /// most recent splits.
     Trees(&'a Trees, &'a DataSpec),
 }
 

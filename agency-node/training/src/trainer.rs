@@ -91,8 +91,8 @@ pub trait Trainer: Send {
         false
     }
 
-    /// Computes [`Trainer::clipped_gradient_sum`] directly on units of a table. Returns `None` unless the trainer
-    /// caches per-record state between rounds.
+    /// Computes [`Trainer::clipped_gradient_sum`] on the selected privacy units of a table, without building a
+    /// [`Batch`]. Returns `None` unless the trainer caches per-record state between rounds.
     ///
     /// # Errors
     /// As [`Trainer::clipped_gradient_sum`].
@@ -135,7 +135,8 @@ pub trait Trainer: Send {
 
     /// Runs plain gradient descent: after each batch, `parameters -= learning_rate * mean gradient`. Returns false and
     /// does nothing if the trainer has no specialised implementation; the caller then uses [`Trainer::gradient_sum`].
-    /// This is for non-private training within an agency, and may round differently.
+    /// This is for non-private training within an agency, and its floating-point rounding may differ from that of
+    /// [`Trainer::gradient_sum`].
     ///
     /// # Errors
     /// As [`Trainer::gradient_sum`]; [`TrainerError::NonFinite`] if the final parameters are not finite.
@@ -187,8 +188,8 @@ pub trait Trainer: Send {
         Ok(None)
     }
 
-    /// Returns the expected number of events per time interval for a record with score 0. The result is empty except
-    /// for proportional hazards models.
+    /// Returns the expected number of events per time interval for a record whose log hazard ratio is 0. The result is
+    /// empty except for proportional hazards models.
     fn baseline_hazards(&self, _parameters: &[f32]) -> Vec<f32> {
         Vec::new()
     }
@@ -353,9 +354,9 @@ pub enum TrainerError {
     /// The parameter vector has the wrong length for the model.
     #[error("trainer: {found} parameters given, but this model has {expected}")]
     ParameterLength {
-        /// Parameters of the model.
+        /// Number of parameters that the model has.
         expected: usize,
-        /// Parameters given.
+        /// Number of parameters that the caller passed.
         found: usize,
     },
     /// The row width differs from the model's input width.
@@ -382,7 +383,7 @@ pub enum TrainerError {
         /// Number of labels.
         labels: usize,
     },
-    /// The unit lengths do not partition the rows.
+    /// The privacy units' row counts do not partition the batch's rows.
     #[error(
         "trainer: {units} privacy units do not divide {rows} rows into groups of 1 to {} rows",
         crate::batch::MICROBATCH

@@ -65,7 +65,7 @@ pub enum AuditEvent {
         /// The user's groups that grant a role.
         groups: Vec<String>,
     },
-    /// A known user's sign-in was refused. Logged once a day per reason.
+    /// A known user's sign-in was refused. Logged at most once a day for each user and reason.
     SignInRefused {
         /// The provider.
         issuer: String,
@@ -74,20 +74,21 @@ pub enum AuditEvent {
         /// The reason shown to the user.
         reason: String,
     },
-    /// The sign-in provider no longer grants a user's role, so that user's certificates and sessions for the role have
-    /// ended.
+    /// A user has lost a role, through a change at the identity provider or in the `[sign_in]` settings, so that user's
+    /// certificates and sessions for the role have ended.
     RoleEnded {
         /// Role and name.
         member: String,
     },
-    /// A user approved the code of a command-line sign-in, so the command may obtain a certificate in the user's name.
+    /// A user approved the one-time code of a command-line sign-in, so the command may obtain a certificate in the
+    /// user's name.
     CommandAllowed {
         /// The machine that the command claims to run on.
         machine: String,
         /// The certificate's expiry.
         until: String,
     },
-    /// A user denied the code of a command-line sign-in.
+    /// A user denied the one-time code of a command-line sign-in.
     CommandDenied {
         /// The machine that the command claims to run on.
         machine: String,
@@ -124,7 +125,7 @@ pub enum AuditEvent {
         /// The new certificate's serial number.
         serial: String,
     },
-    /// A member or a single certificate was revoked.
+    /// A member (an enrolled agency or user) or a single certificate was revoked.
     Revoked {
         /// The member, or the certificate's serial number.
         target: String,
@@ -174,7 +175,7 @@ pub enum AuditEvent {
         /// The decision.
         answer: &'static str,
     },
-    /// A study ended early because its requester lost access.
+    /// A study ended early because its requester lost their role or their membership of the study's project.
     AccessEnded {
         /// The study's hash.
         study: String,
@@ -334,7 +335,7 @@ pub enum AuditEvent {
         /// The backup's creation time in Unix seconds.
         made_at: i64,
     },
-    /// A database that `store copy` had marked as moved was reopened, without the changes made at the copy's
+    /// A database that `store copy` had marked as moved was put back into use, without the changes made at the copy's
     /// destination.
     StateReopened {
         /// The destination of the abandoned move.

@@ -34,7 +34,8 @@ enum WorkId {
     Study([u8; 32]),
 }
 
-/// Applies the settings to the stored accounts when the service starts, and returns the task that keeps checking open work.
+/// Applies the `[sign_in]` settings to the stored user accounts when the service starts, and returns the task that
+/// keeps checking open work.
 ///
 /// # Errors
 /// If the certificates and sessions of a role that the settings no longer grant cannot be invalidated.
@@ -98,9 +99,9 @@ async fn end_lost_credentials(
 ) -> Result<(), StoreError> {
     for account in store.accounts().await? {
         if let Some(settings) = settings.filter(|_| account.group_roles.is_empty()) {
-            // An account that last signed in before an upgrade has no record of the roles that its groups granted.
-            // Store those roles now; otherwise renaming a group would later look like a lost role and end that person's
-            // jobs and studies.
+            // An account that last signed in under an earlier software version has no record of the roles that its
+            // groups granted. Store those roles now; otherwise renaming a group would later look like a lost role and
+            // end that person's jobs and studies.
             let roles = settings.roles_of_groups(&groups_of(store, &account).await?);
             let roles: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
             store.fill_group_roles(&account.name, &roles).await?;
@@ -108,7 +109,8 @@ async fn end_lost_credentials(
         let roles = current_roles(store, settings, &account).await?;
         for lost_role in Role::ALL.into_iter().filter(|role| !roles.contains(role)) {
             let member = format!("{lost_role}/{}", account.name);
-            // The store invalidates the role's credentials in the transaction that logs an event with this key.
+            // The store invalidates this user's certificates and sessions for the role in the transaction that logs an
+            // event with this key.
             let dedup_key = PendingEvent::RoleEnd(member.clone(), unix_now());
             if service
                 .log_event_once(

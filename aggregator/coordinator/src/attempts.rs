@@ -2,8 +2,9 @@
 //!
 //! A round is first tried as a whole-cohort attempt, whose noise assumes that no agency drops out. If that attempt
 //! fails, the retry is dropout-tolerant, and so are the following rounds until enough consecutive rounds have finished
-//! without a dropout. The required number of rounds doubles with each failure, so a job on an unreliable network has
-//! only a few failed attempts before it runs mostly with noise calibrated for the minimum number of survivors.
+//! without a dropout. The required number of dropout-free rounds doubles with each failed whole-cohort attempt, so a
+//! job on an unreliable network has only a few failed attempts before it runs mostly with noise calibrated for the
+//! minimum number of survivors.
 //!
 //! Where the plan charges privacy budget only once per round, a round whose charged attempt fails is completed as an
 //! empty round, which leaves the model unchanged.
@@ -13,7 +14,7 @@
 use serde::{Deserialize, Serialize};
 use tributary_job::{AttemptKind, AttemptPlan, Job, OperationPlan, PlanError};
 
-/// Dropout-free rounds required after the first failure before the next whole-cohort attempt.
+/// Dropout-free rounds required between a job's first failed whole-cohort attempt and its next whole-cohort attempt.
 const INITIAL_BACKOFF_ROUNDS: u32 = 4;
 
 /// A round begins with a whole-cohort attempt only if the plan allows at least this many attempts per round, so that
@@ -79,8 +80,8 @@ impl AttemptPolicy {
         if self.is_paid && self.empty_rounds >= plan.max_empty_rounds {
             return Err(AttemptError::SpareAttemptsSpent(plan.max_empty_rounds));
         }
-        // A persistent failure, such as an overflowing model, ends the job once charged attempts have failed in
-        // `max_attempts` consecutive rounds.
+        // A persistent failure, such as model parameters that become non-finite, ends the job once charged attempts
+        // have failed in `max_attempts` consecutive rounds.
         if self.is_paid && self.empty_in_a_row + 1 >= plan.max_attempts {
             return Err(AttemptError::FailsRepeatedly(self.empty_in_a_row + 1));
         }

@@ -27,7 +27,7 @@ pub struct Timeouts {
     pub gather: u64,
     /// Time for a protocol step that involves no training.
     pub step: u64,
-    /// Time for training and upload.
+    /// Time for one phase of an attempt in which nodes may be training, uploading or fetching the sum.
     pub train: u64,
     /// Time for enough agencies to reconnect.
     pub rejoin: u64,
@@ -88,7 +88,7 @@ pub struct Resume {
 /// The effect of a node's refusal on the job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
-    /// The node is in another job or has reached its rate limit. The offer is repeated later.
+    /// The node is running another job or has reached its rate limit. This job is offered to the node again later.
     Busy,
     /// The node defers the job, pending an approval or its operating hours, and may accept later in the same session.
     NotYet,
@@ -149,8 +149,8 @@ pub struct DurableUpdate {
     pub finished: Option<(bool, String)>,
     /// The typed reason that belongs to `finished`.
     pub end_reason: Option<EndReason>,
-    /// The head of the job log after an irreversible step (a certified round or the job's end). The head is signed and
-    /// sent to every agency, but only once the step is durable.
+    /// The head of the job log after a round is certified or the job ends, both of which are irreversible. The head is
+    /// signed and sent to every agency, but only once this update is durable.
     pub checkpoint: Option<Head>,
 }
 
@@ -189,7 +189,7 @@ pub enum Effect {
     },
     /// Send the initial state, taken from the job that this job continues, to a node that may lack it.
     Start(NodeIndex),
-    /// Tell a node why it is excluded from rounds.
+    /// Tell a node why it takes no part in the running attempt.
     Idle(NodeIndex, String),
     /// Close a node's session, with the reason.
     Disconnect(NodeIndex, String),

@@ -10,9 +10,9 @@ pub const KIND_MANIFEST: &str = "manifest";
 pub const KIND_UNMASKED: &str = "unmasked";
 /// Kind of the entry that records a completed key agreement (key epoch).
 pub const KIND_EPOCH: &str = "epoch";
-/// Kind of a certified round.
+/// Kind of the entry that records a certified round.
 pub const KIND_ROUND: &str = "round";
-/// Kind of an aborted attempt.
+/// Kind of the entry that records an aborted attempt.
 pub const KIND_ABORT: &str = "attempt-aborted";
 /// Kind of the entry that records a report by an agency or a fault attributed to an agency.
 pub const KIND_AGENCY: &str = "agency";
@@ -46,9 +46,9 @@ pub struct RoundEntry {
     pub state_hash: String,
     /// The round certificate, in hex.
     pub certificate: String,
-    /// Total bytes of the protocol frames that the nodes sent in this round.
+    /// Total bytes of the protocol frames that the nodes sent in the attempt that succeeded.
     pub bytes_up: u64,
-    /// Milliseconds from start to certificate.
+    /// Milliseconds from the start of the attempt that succeeded to the round certificate.
     pub millis: u64,
     /// Agencies that missed a deadline.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -90,8 +90,8 @@ fn noiseless_job_requires_the_whole_roster() {
     }
 }
 
-/// A node that reports a missing state receives it before the next attempt, even if the report refers to another
-/// attempt.
+/// A node that reports that it lacks the model state receives that state before the next attempt, even if the report
+/// does not refer to the current attempt.
 #[test]
 fn a_missing_state_is_sent_again_whatever_attempt_the_report_names() {
     for (lacks_state, expected_transfers) in [(true, 1), (false, 0)] {
@@ -125,7 +125,7 @@ fn nodes_that_missed_rounds_share_one_copy_of_the_state() {
     assert_eq!(transfers[0].1.as_ptr(), transfers[1].1.as_ptr());
 }
 
-/// Two conflicting signed answers prove a fault, so the agency is excluded immediately.
+/// Two conflicting signed acknowledgements of one result prove a fault, so the agency is excluded immediately.
 #[test]
 fn a_proven_fault_excludes_at_once_and_a_restart_does_not_change_that() {
     let mut f = in_round_one();

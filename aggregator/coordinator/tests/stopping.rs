@@ -46,7 +46,8 @@ fn stagnant_metric_stops_the_job_early_at_all_parties() {
 /// A certified round is neither lost nor counted twice, whenever the aggregator crashes.
 #[test]
 fn a_crash_at_any_moment_leaves_the_same_history() {
-    // Count the events of an uninterrupted run. The loop below crashes the aggregator after every eleventh event.
+    // Count the events of an uninterrupted run. Each iteration of the loop below runs a new job and crashes the
+    // aggregator once, eleven events later than in the previous iteration.
     let events = {
         let mut f = Federation::with_lines(EARLY_STOPPING);
         f.connect_all();

@@ -63,7 +63,8 @@ impl Charges {
     }
 }
 
-/// Returns the cumulative epsilon charged after each round. Empty in mode `none`.
+/// Returns, for each certified round, the epsilon charged for this job up to and including that round. The list is
+/// empty in privacy mode `none`.
 ///
 /// Every epsilon is evaluated at the delta that the whole job's guarantee uses for its conversion to epsilon
 /// (`delta_terms.remaining`), so that the last value matches the privacy statement.
@@ -153,8 +154,8 @@ mod tests {
         Plan::expected(&spec, &[1000; 5], false).unwrap()
     }
 
-    /// Builds a job log from the number of each round's successful attempt. The round's earlier attempts were aborted.
-    /// If `total_attempts` is given, the log has an end entry with that total.
+    /// Builds a job log from the zero-based index of each round's successful attempt. The round's earlier attempts were
+    /// aborted. If `total_attempts` is given, the log has an end entry with that total.
     fn job_log(successful_attempts: &[u16], total_attempts: Option<u32>) -> JobLog {
         let entry = |(round, attempt): (usize, &u16)| RoundEntry {
             late: Vec::new(),

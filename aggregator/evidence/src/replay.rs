@@ -1,8 +1,9 @@
-//! Replays a run from its evidence, verifying every certificate, sum and state.
+//! Replays a run from its evidence, verifying every round certificate, sum and model state.
 //!
-//! Only the manifest and its keys are trusted; the user who verifies the run must compare the manifest's hash with the
-//! one that the agencies approved. The replay starts from the initial state that the manifest fixes, by a seed or by
-//! the hash of another job's certified state, and recomputes each state from the published sums, as every node did.
+//! Only the manifest and the public keys that it lists are trusted; the user who verifies the run must compare the
+//! manifest's hash with the one that the agencies approved. The replay starts from the initial state that the manifest
+//! fixes, by a seed or by the hash of another job's certified state, and recomputes each state from the published sums,
+//! as every node did.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +61,8 @@ impl Replay {
         answer.map(Some).map_err(|error| EvidenceError::refused("the answer", error))
     }
 
-    /// Returns the final state with the parameters that the job selects for release.
+    /// Returns a copy of the final state whose parameters are replaced by those of the exported model, which may come
+    /// from an earlier round.
     #[must_use]
     pub fn released(&self) -> ModelState {
         ModelState { parameters: self.state.released_parameters().to_vec(), ..self.state.clone() }
@@ -341,7 +343,8 @@ impl RoundReplay<'_> {
     }
 }
 
-/// Checks, using only the roster's keys, that the evidence proves a protocol violation by the accused agency.
+/// Checks, using only the roster's keys, that the signed messages in the accusation prove a protocol violation by the
+/// accused agency.
 fn check_accusation(job: &Job, accusation: &Accusation) -> Result<(), String> {
     let bytes = hex::decode(&accusation.evidence).map_err(|e| e.to_string())?;
     let limits = Limits::for_members(job.roster().size());

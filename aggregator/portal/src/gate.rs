@@ -63,7 +63,7 @@ async fn admit(visitor: &Visitor, request: Request) -> Result<Request, ErrorPage
             ),
         });
     }
-    // These requests have no session: a sign-in link carries its own secret, and the others come from the command line
+    // These requests need no session: a sign-in link carries its own secret, and the others come from the command line
     // or the identity provider.
     let needs_no_session = matches!(
         path.as_deref(),

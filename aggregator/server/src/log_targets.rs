@@ -1,4 +1,5 @@
-//! The module paths under which earlier releases logged, so that an operator's `RUST_LOG` keeps selecting the same lines.
+//! The module paths under which earlier versions of Tributary logged, so that an operator's `RUST_LOG` keeps selecting
+//! the same lines.
 
 /// Former and current paths. The first entry makes `tributary_server` select the whole control plane.
 pub const MOVED_MODULES: &[(&str, &str)] = &[

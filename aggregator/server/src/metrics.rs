@@ -38,7 +38,7 @@ pub struct Metrics {
     /// The time of the hub's last heartbeat in milliseconds after `started`, plus one, so that 0 means no heartbeat
     /// yet.
     last_heartbeat: AtomicU64,
-    /// The error that currently prevents writing the state, if any.
+    /// The error that currently prevents writing to the aggregator's disk or database, if any.
     disk_problem: Mutex<Option<String>>,
     /// The error that currently prevents writing to the object store, if any.
     object_store_problem: Mutex<Option<String>>,
@@ -60,8 +60,8 @@ pub struct Metrics {
     certified: Counter,
     failed: Counter,
     jobs: Family<Label, Counter>,
-    // Queries are measured separately: their identifiers would create unbounded series, and a query takes seconds,
-    // whereas training takes hours.
+    // Queries are measured separately: their identifiers, used as labels, would create an unbounded number of time
+    // series, and a query takes seconds, whereas training takes hours.
     queries_ended: Family<Label, Counter>,
     query_seconds: Histogram,
     round_seconds: Histogram,
@@ -154,7 +154,8 @@ impl Metrics {
         self.last_heartbeat.store(millis.saturating_add(1), Ordering::Relaxed);
     }
 
-    /// Sets or clears the error that prevents writing the state. Returns whether an outage began or ended.
+    /// Sets or clears the error that prevents writing to the aggregator's disk or database. Returns whether an outage
+    /// began or ended.
     pub fn set_disk_problem(&self, problem: Option<&str>) -> bool {
         replace_problem(&self.disk_problem, problem)
     }
@@ -258,7 +259,7 @@ impl Metrics {
         self.jobs.get_or_create(&outcome(complete)).inc();
     }
 
-    /// Records the end of a query and the time since its offer.
+    /// Records the end of a query and the time since the aggregator offered it to the agencies.
     pub fn query_ended(&self, complete: bool, duration: Duration) {
         self.queries_ended.get_or_create(&outcome(complete)).inc();
         self.query_seconds.observe(duration.as_secs_f64());

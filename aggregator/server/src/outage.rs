@@ -1,5 +1,5 @@
-//! Background task that checks whether this process can store rounds, and records any outage in the database. The
-//! metrics also show an outage of the object store.
+//! Background task that checks whether this process can write the results of rounds to its disk and object store, and
+//! records any outage in the database. The metrics also show an outage of the object store.
 //!
 //! It runs independently of the hub (the task that schedules jobs), because an unresponsive object store keeps jobs
 //! waiting for minutes without an error.
@@ -29,8 +29,8 @@ const REPORT_VALID: Duration = Duration::from_secs(40);
 /// Time between two renewals of an outage report.
 const REPORT_RENEWAL: Duration = Duration::from_secs(5);
 
-/// Monitors storage until the future is dropped. `process` is this process's name in the cluster. It is empty with
-/// SQLite, which has a single process.
+/// Monitors storage until the future is dropped. `process` is this process's name in the cluster. The name is empty
+/// with SQLite, which has a single process.
 pub(crate) async fn watch(writer: Writer, process: String) -> Infallible {
     let (mut probe_failure, mut probed_at) = (None, None::<Instant>);
     // The status last written to the database, and when it was written. It starts as `None` to force a first write, so
@@ -44,8 +44,8 @@ pub(crate) async fn watch(writer: Writer, process: String) -> Infallible {
         } else {
             PROBE_WHEN_IDLE
         };
-        // An object store may accept a small probe but reject a model, so a job's failed write takes precedence over
-        // the probe.
+        // An object store may accept a small probe but reject a write as large as a model, so a job's failed write
+        // takes precedence over the probe.
         let write_failure =
             writer.object_store_error().map(|problem| (OutageKind::ObjectStore, problem));
         if write_failure.is_none() && probed_at.is_none_or(|at| at.elapsed() >= interval) {

@@ -26,14 +26,14 @@ use crate::membership::MembershipService;
 use crate::metrics::Metrics;
 use crate::service::FederationService;
 
-/// Capacity of the queue from all sessions to the hub, the task that routes frames and schedules jobs. Each session
-/// also has its own limit, to bound memory.
+/// Capacity of the queue from all sessions to the hub, the task that routes frames and schedules jobs. The number of
+/// pending frames of each session is limited too, to bound memory.
 const HUB_QUEUE: usize = 256;
 
 /// Runs until SIGTERM or Ctrl-C.
 ///
 /// # Errors
-/// When the service cannot start, or its state cannot be made durable any more.
+/// When the service cannot start, or can no longer persist changes in its store.
 pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     tributary_transport::install_provider();
     let config = dir.config()?;

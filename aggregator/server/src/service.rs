@@ -43,8 +43,8 @@ impl Federation for FederationService {
     type Frames = Frames;
 
     async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
-        // A session is relayed at most once. The hub closes a relayed session if this process does not own the agency's
-        // jobs.
+        // A session that another process has relayed here is never relayed onwards. The hub closes a relayed session if
+        // this process does not own the agency's jobs.
         let (session, cluster_relay) = match request.extensions().get::<RelayedSession>() {
             Some(relayed) => (relayed.clone(), None),
             None => {
@@ -174,7 +174,7 @@ async fn forward(
     loop {
         let next = async { (permits.clone().acquire_owned().await, incoming.message().await) };
         let (permit, message) = tokio::select! {
-            // The hub has closed the session. The stream ends when this task drops its sender.
+            // The hub has closed the session. The response stream to the node ends when this task drops `frames`.
             _ = &mut closed => return,
             next = next => next,
         };

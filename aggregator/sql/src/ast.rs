@@ -63,7 +63,7 @@ pub(crate) enum Constant {
     Boolean(bool),
 }
 
-/// A result expression.
+/// An expression that has one value per group, in `SELECT`, `HAVING` or `ORDER BY`.
 #[derive(Debug, Clone)]
 pub(crate) enum Value {
     Number(f64),
@@ -192,7 +192,7 @@ impl Condition {
         }
     }
 
-    /// Returns the location of the condition's first column.
+    /// Returns the position, in the SQL text, of the first column name in the condition.
     pub(crate) fn location(&self) -> Option<Location> {
         match self {
             Self::All(parts) | Self::Any(parts) => parts.iter().find_map(Self::location),

@@ -76,7 +76,7 @@ pub(crate) fn compare(
                 );
                 return refuse(name.location, problem);
             }
-            // Adding 0.0 normalises a negative zero.
+            // Adding 0.0 turns -0.0 into 0.0.
             let contains_operand = |values: &Vec<f64>| values.contains(&(operand + 0.0));
             let is_listed =
                 comparison != Comparison::Equal || values.as_ref().is_none_or(contains_operand);
@@ -148,7 +148,7 @@ fn is_satisfiable(comparison: Comparison, operand: f64, min: f64, max: f64) -> b
     }
 }
 
-/// Compiles a comparison on a date column, which may be truncated to weeks, months or another unit.
+/// Compiles a comparison on a date column whose values are truncated to `domain.unit`, such as days, weeks or months.
 pub(crate) fn compare_date(
     name: &ColumnRef,
     column: String,

@@ -111,7 +111,7 @@ impl Builder<'_> {
     }
 }
 
-/// Builds a disjunction, merging value lists on the same column.
+/// Builds a disjunction, in which all `Filter::In` parts on the same column are merged into one.
 fn disjunction(parts: Vec<Filter>) -> Filter {
     let (mut alternatives, mut values_by_column): (Vec<Filter>, BTreeMap<String, Vec<String>>) =
         Default::default();

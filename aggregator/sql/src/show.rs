@@ -35,7 +35,7 @@ pub struct Heading {
     pub text: String,
     /// Whether the column contains text rather than numbers.
     pub is_text: bool,
-    /// For an interval column, the name of the column that it belongs to.
+    /// For a column of confidence intervals, the name of the column with the corresponding estimates.
     pub interval_of: Option<String>,
 }
 
@@ -89,7 +89,7 @@ pub fn forecast(forecast: &Forecast) -> String {
     text + &widths(forecast).aligned()
 }
 
-/// Formats the predicted interval widths as table cells.
+/// Formats the predicted half-widths of the confidence intervals as table cells.
 pub fn widths(forecast: &Forecast) -> Cells {
     let heading =
         |heading_text, is_text| Heading { text: heading_text, is_text, interval_of: None };

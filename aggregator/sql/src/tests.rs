@@ -74,8 +74,8 @@ fn query_compiles_to_the_minimal_sums_and_norm() {
         let text = format!("SELECT {columns} FROM flights");
         assert_eq!(norm_and_width(&text), (squared_norm, sums_per_group), "{text}");
     }
-    // A median uses histogram bins, unless the column lists only a few values. `month` needs five sums: three for its
-    // values, one for unlisted values and one for missing values.
+    // A median uses histogram bins, unless the schema lists a small set of values for the column. `month` needs five
+    // sums: three for its values, one for unlisted values and one for missing values.
     assert_eq!(norm_and_width("SELECT MEDIAN(dep_delay) FROM flights"), (1, 130));
     assert_eq!(
         norm_and_width(
@@ -219,7 +219,7 @@ fn dates_and_date_parts_are_grouping_keys() {
     ] {
         assert_eq!(key(group), (group_count, first_label.to_owned()), "{group}");
     }
-    // A column keeps its name alongside the columns that are derived from it.
+    // The compiled query has `day` and two columns derived from it, and all three read the source column `day`.
     let spec = compile_valid(
         "SELECT year(day), COUNT(*), AVG(month(day)) FROM f WHERE day > '2013-05-05' GROUP BY year(day)",
     );

@@ -20,7 +20,8 @@ pub(crate) struct Scope {
     pub(crate) outputs: Vec<(String, usize)>,
 }
 
-/// Returns an expression's start location, without recursion so that deep trees are safe.
+/// Returns an expression's start location, without recursion so that a deeply nested expression cannot overflow the
+/// stack.
 pub(crate) fn start_location(expr: &Expr) -> Location {
     let mut expr = expr;
     loop {
@@ -332,7 +333,7 @@ fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal>
     Ok(if name.starts_with("STDDEV") { Value::SquareRoot(Box::new(value)) } else { value })
 }
 
-/// Returns the two columns of a product, if the expression is one.
+/// Returns both columns if the expression is a product of two columns.
 fn factors(expr: &Expr, scope: &Scope) -> Option<(ColumnRef, ColumnRef)> {
     let Expr::BinaryOp { left, op: BinaryOperator::Multiply, right } = strip_parentheses(expr)
     else {
@@ -345,7 +346,7 @@ fn factors(expr: &Expr, scope: &Scope) -> Option<(ColumnRef, ColumnRef)> {
 fn non_column_argument(name: &str, expr: &Expr) -> Refusal {
     let problem = match expr {
         Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Function(_) => format!(
-            "{name} takes a plain column: apply arithmetic to its result, as in {name}(x) * 2, or ask the agencies \
+            "{name} takes a plain column: apply arithmetic to the aggregate's result, as in {name}(x) * 2, or ask the agencies \
              to derive the column in their mappings"
         ),
         other => unsupported_message(other),

@@ -52,7 +52,8 @@ pub struct Figure {
 }
 
 impl Outcome {
-    /// Returns the outcome of a job in this state, or `None` unless it is an analysis that has finished all its rounds.
+    /// Returns a job's outcome from the sums that `state` holds, or `None` unless the job is an analysis that has
+    /// finished all its rounds.
     pub fn from_job(job: &tributary_job::Job, state: &tributary_job::ModelState) -> Option<Self> {
         let (analysis, context) = job.spec().query.as_ref()?.analysis_at(&job.spec().agencies)?;
         let sums = job.plan().published_sums(state);

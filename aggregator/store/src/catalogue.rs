@@ -44,8 +44,8 @@ pub struct OfferedDataset {
 }
 
 impl Store {
-    /// Replaces an agency's offered datasets. A card is deleted with its dataset, or when the advertised hash changes.
-    /// Returns the datasets that advertise a card hash but whose card is not stored yet.
+    /// Replaces an agency's offered datasets. A stored card is deleted if its dataset is no longer offered, or if the
+    /// advertised card hash changes. Returns the datasets that advertise a card hash but whose card is not stored yet.
     pub async fn put_offers(
         &self,
         agency: &str,
@@ -93,7 +93,7 @@ impl Store {
         Ok(())
     }
 
-    /// The recorded manifest version of each agency that has connected and is not revoked.
+    /// The newest supported manifest version of each agency that has ever connected and is not revoked.
     pub async fn manifest_versions(&self) -> Result<BTreeMap<String, u32>, StoreError> {
         let select = "SELECT name, manifest_version FROM agency \
                       WHERE manifest_version IS NOT NULL AND revoked_at IS NULL";

@@ -20,7 +20,7 @@ pub struct StoredLedgerHead {
 }
 
 impl Store {
-    /// Stores ledger heads, replacing the agencies' previous ones.
+    /// Stores ledger heads, replacing the previous heads of those agencies only.
     pub async fn put_ledger_heads(&self, heads: &[StoredLedgerHead]) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
         for StoredLedgerHead { agency, entries, mark } in heads {

@@ -1,6 +1,7 @@
-//! Records which agencies are connected to which aggregator process, for commands and other processes to read.
+//! Records which agencies are connected to which aggregator process, for CLI commands and other aggregator processes to
+//! read.
 //!
-//! With SQLite the rows are valid only while the service runs, which the caller must check.
+//! With SQLite the rows are valid only while the aggregator daemon runs, which the caller must check.
 
 use crate::Store;
 use crate::model::StoreError;
@@ -56,7 +57,7 @@ impl Store {
             .collect())
     }
 
-    /// Returns the connected agencies with their processes.
+    /// Returns each connected agency with the name of the aggregator process to which it is connected.
     pub async fn connected_with_process(
         &self,
     ) -> Result<Vec<(ConnectedAgency, String)>, StoreError> {

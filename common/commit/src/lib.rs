@@ -13,8 +13,8 @@ const ARCHIVED_COMMIT: &str = include_str!("../archived-commit.txt");
 
 /// Expands to a `&'static str` with the first eight digits of the commit's hash.
 ///
-/// The variable `TRIBUTARY_COMMIT` overrides it at build time. The value is `unknown` for sources that are neither a git
-/// checkout nor made by `git archive`.
+/// The environment variable `TRIBUTARY_COMMIT` overrides the string at build time. Without that variable, the string is
+/// `unknown` for sources that are neither a git checkout nor made by `git archive`.
 #[proc_macro]
 pub fn commit(_input: TokenStream) -> TokenStream {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");

@@ -9,7 +9,7 @@ use tributary_secagg::VerifyingKey;
 /// Options that select the log to verify and the values to verify it against.
 #[derive(Debug, Default)]
 pub struct AuditLogCheck {
-    /// An exported file to verify instead of the stored log.
+    /// An exported file to verify instead of the log in the data directory.
     pub file: Option<PathBuf>,
     /// The public key of the log's signer, in hex, which is required if no data directory is given. It takes precedence
     /// over the data directory's key.

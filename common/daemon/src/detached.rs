@@ -1,4 +1,5 @@
-//! Runs work that may hang without blocking the daemon: on a detached thread, or in a child process with a timeout.
+//! Keeps work that may hang from blocking the daemon, by running it on a detached thread or in a child process with a
+//! timeout.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;

@@ -115,7 +115,7 @@ impl Report {
     }
 
     /// Returns false and adds a problem if this user may not read the data directory, which would otherwise look empty.
-    /// `doctor` is the command line to suggest, which the directory's owner should run.
+    /// The suggested fix is to run the command line `doctor` as the directory's owner.
     pub fn check_access(&mut self, data_dir: &Path, doctor: &str) -> bool {
         let is_denied = std::fs::read_dir(data_dir)
             .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
@@ -147,7 +147,7 @@ impl Report {
     /// Prints the report.
     ///
     /// # Errors
-    /// After printing, if a problem remains.
+    /// Fails after printing if there is a problem that `--ignore` does not name.
     pub fn print(mut self, options: &DoctorOptions) -> anyhow::Result<()> {
         self.ignore(&options.ignore);
         let ready = self.problems.is_empty();

@@ -9,8 +9,8 @@ pub fn init(json: bool) {
     init_with_moved_modules(json, &[]);
 }
 
-/// Like [`init`], for a program whose modules had other paths in earlier releases. Each pair is a former and a current
-/// path. A filter that names a former path, or its crate, applies to the current path too.
+/// Like [`init`], for a program whose modules had other paths in earlier releases. Each pair in `moved` is a former and
+/// a current module path. A filter that names a former path, or its crate, applies to the current path too.
 pub fn init_with_moved_modules(json: bool, moved: &[(&str, &str)]) {
     let filter = std::env::var(EnvFilter::DEFAULT_ENV)
         .ok()

@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 const MAX_CONNECTIONS: usize = 16;
 /// Time limit for receiving the request line and headers.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time after which any connection is closed.
+/// Time from accepting a connection until it is closed, even if it is still active.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of a request, in bytes.
 const MAX_REQUEST_BYTES: usize = 16 * 1024;

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use tokio::runtime::Builder;
 use tributary_process::format_error_chain;
 
-/// Runs a command on a new runtime, and prints any error with its chain of causes.
+/// Runs the future `command` on a new Tokio runtime, and prints any error with its chain of causes.
 pub fn run<E: AsRef<dyn Error + Send + Sync>>(
     runtime: &mut Builder,
     command: impl Future<Output = Result<(), E>>,

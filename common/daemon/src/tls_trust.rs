@@ -24,7 +24,7 @@ pub fn system_authorities_pem() -> Vec<u8> {
 }
 
 /// Explains a failed TLS handshake, with the remedy. `ca_setting` is the name of the setting that selects the server's
-/// CA certificate. Returns `None` if the error has another cause.
+/// CA certificate. Returns `None` unless the cause is a problem with a certificate or the client key.
 pub fn explain(error: &(dyn Error + 'static), ca_setting: &str) -> Option<String> {
     use AlertDescription as Alert;
     match tls_cause(error)? {
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wrapped_tls_error_is_explained_and_no_other() {
+    fn a_wrapped_tls_error_is_explained_and_a_non_tls_error_is_not() {
         let refused = rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer);
         let wrapped = ureq::Error::Io(io::Error::new(io::ErrorKind::InvalidData, refused));
         assert!(explain(&wrapped, "objects_ca").unwrap().contains("`objects_ca` names"));

@@ -60,7 +60,7 @@ impl ScratchFolder {
 }
 
 impl ScratchFile {
-    /// Reports the file's first error and closes the idle files, since the disk may be full.
+    /// Reports the file's first error and closes the pool's idle files, since the disk may be full.
     fn track_error<T>(&mut self, result: io::Result<T>) -> io::Result<T> {
         if let Err(error) = &result
             && error.kind() != io::ErrorKind::Interrupted

@@ -29,7 +29,7 @@ fn model_folder(name: &str) -> Option<PathBuf> {
     Some(cache_folder()?.join(format!("models--{}", name.replace('/', "--"))))
 }
 
-/// Reads the licence from the model card's front matter.
+/// Reads the licence's identifier, such as `mit`, from the model card's front matter.
 pub(crate) fn read_licence(folder: &Path) -> Option<String> {
     let card = std::fs::read_to_string(folder.join("README.md")).ok()?;
     let mut lines = card.lines().take(500);

@@ -89,7 +89,7 @@ impl Drop for IncompleteFile<'_> {
     }
 }
 
-/// Copies a local file, and checks its length and hash.
+/// Copies `source` to `target`, and checks it against the maximum length and, if given, the hash in `expected`.
 ///
 /// # Errors
 /// If the content is too long or has the wrong hash, or on an I/O error. `target` is then neither created nor changed.

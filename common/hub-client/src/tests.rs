@@ -164,7 +164,7 @@ fn a_short_range_is_not_the_end_of_the_file() {
 }
 
 #[test]
-fn a_server_without_ranges_sends_the_file_again() {
+fn a_download_restarts_if_the_server_ignores_the_range_request() {
     let hub = Hub::start([(WEIGHTS, Fault::CutAfter(4)), (WEIGHTS, Fault::IgnoreRange)]);
     assert_eq!(weights_of(&hub.download().unwrap()), CONTENT);
 }
@@ -181,7 +181,7 @@ fn next_download_resumes_a_failed_one() {
 }
 
 #[test]
-fn a_failure_is_not_taken_for_an_absent_file() {
+fn an_http_error_is_not_mistaken_for_an_absent_file() {
     let hub = Hub::start([(TOKENIZER_CONFIG, Fault::Status(429))]);
     assert!(hub.download().unwrap().folder.join(TOKENIZER_CONFIG).is_file());
     let hub = Hub::start([(TOKENIZER_CONFIG, Fault::Status(400))]);
@@ -228,7 +228,7 @@ fn model_names_reject_path_and_url_syntax() {
 }
 
 #[test]
-fn weights_are_one_file_or_the_parts_of_an_index() {
+fn weights_are_one_file_or_the_shards_that_an_index_lists() {
     let folder = tempfile::tempdir().unwrap();
     let refused = list_weight_files(folder.path()).unwrap_err().to_string();
     assert!(refused.contains("save_pretrained"), "{refused}");

@@ -1,4 +1,4 @@
-//! Tests of downloads from a mock hub: file selection, verification and cleanup after failures.
+//! Tests of downloads from a mock of the Hugging Face Hub: file selection, verification and cleanup after failures.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

@@ -85,7 +85,7 @@ impl Aggregator {
         self.json(&["job", "status", job])
     }
 
-    /// Exports a job's results and its job log to a directory.
+    /// Exports a job's evidence, including its manifest, job log and sums, to the directory `out`.
     pub fn export(&self, job: &str, out: &Path) -> Result<()> {
         self.call(&["job", "export", job, "--out", &out.to_string_lossy()]).map(drop)
     }

@@ -82,7 +82,7 @@ impl Daemon {
         serde_json::from_str(&output).with_context(|| format!("invalid JSON: {}", output.trim()))
     }
 
-    /// Runs the program without a data directory and returns its output.
+    /// Runs the program without appending `--data-dir` or `--identity`, and returns its standard output.
     pub(crate) fn call_without_dir(&self, args: &[&str]) -> Result<String> {
         self.call_logged(Command::new(&self.program).args(args))
     }
@@ -123,7 +123,7 @@ pub(crate) fn write_secret(path: &Path, text: &str) -> Result<()> {
 /// Applies `(from, to)` text replacements to a configuration file.
 ///
 /// # Errors
-/// If a `from` text is missing, or the file cannot be read or written.
+/// If a `from` text does not occur in the file, or the file cannot be read or written.
 pub fn edit_config(path: &Path, changes: &[(&str, &str)]) -> Result<()> {
     let error_context = || format!("configuring {}", path.display());
     let mut text = fs::read_to_string(path).with_context(error_context)?;

@@ -14,7 +14,7 @@ use crate::{Daemon, Process, edit_config};
 /// Time limit for the desk (the data steward's web interface) to start.
 const DESK_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A node, which may not be enrolled yet.
+/// A node, before or after its enrolment.
 #[derive(Debug)]
 pub struct Node {
     daemon: Daemon,
@@ -47,7 +47,8 @@ impl Node {
         self.enrol_by(aggregator, token, |args| self.call(args))?.map(drop)
     }
 
-    /// Writes the token to a private file and calls `run` with the arguments of the enrolment command.
+    /// Writes the token to a file that only its owner can read, and calls `run` with the arguments of the enrolment
+    /// command.
     pub fn enrol_by<T>(
         &self,
         aggregator: &str,

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use crate::daemon::write_secret;
 use crate::{Aggregator, Daemon};
 
-/// An enrolled user. Commands run with the user's identity.
+/// An enrolled user. Commands run with `--identity`, which names the folder with the user's certificate and key.
 #[derive(Debug)]
 pub struct Person(Daemon);
 

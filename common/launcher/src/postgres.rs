@@ -1,4 +1,5 @@
-//! A disposable PostgreSQL server, run from the local installation in a temporary directory.
+//! A disposable PostgreSQL server, which uses the locally installed programs and keeps its files in a temporary
+//! directory.
 //!
 //! Clients connect through a socket in that directory as the user `owner`, without a password.
 
@@ -138,8 +139,8 @@ impl Postgres {
         started.map(drop).with_context(|| log_tail(&log, 10))
     }
 
-    /// Copies this server's data into the empty data directory of `standby`, which must be stopped. When `standby` is
-    /// next started, it runs as a streaming standby of this server.
+    /// Copies this server's data to the server `standby`. The caller must have stopped `standby` and emptied its data
+    /// directory. When `standby` is next started, it runs as a streaming standby of this server.
     ///
     /// # Errors
     /// If `pg_basebackup` fails.
@@ -152,7 +153,8 @@ impl Postgres {
         Ok(fs::write(&file, fs::read_to_string(&file)? + &socket)?)
     }
 
-    /// Builds a command that runs as the server's user, because PostgreSQL refuses to run as root.
+    /// Builds a command that runs as the server's user: the current operating-system account, or `postgres` if that
+    /// account is root, because PostgreSQL refuses to run as root.
     pub fn command_as_server_user(program: &Path) -> Command {
         let mut command = Command::new(if is_root() { Path::new("setpriv") } else { program });
         if is_root() {

@@ -137,7 +137,7 @@ impl Process {
         self.child.wait().with_context(|| format!("cannot wait for {}", self.name)).map(drop)
     }
 
-    /// Waits for a clean exit after SIGTERM.
+    /// Waits for a clean exit after the caller has sent SIGTERM.
     ///
     /// # Errors
     /// If the timeout expires or the exit code is not 0.
@@ -206,8 +206,8 @@ pub fn call(command: &mut Command, log: &Path) -> Result<String> {
     Err(output.process.failure(&format!("failed ({})", output.status)))
 }
 
-/// Returns the command lines that mention `folder`, to detect leftover processes. The list is empty on systems other
-/// than Linux.
+/// Returns the command lines of this machine's running processes that contain the path `folder`, to detect leftover
+/// processes. The list is empty on systems other than Linux.
 pub fn processes_mentioning(folder: &Path) -> Vec<String> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let lines = entries.filter_map(|entry| fs::read(entry.path().join("cmdline")).ok());

@@ -1,5 +1,5 @@
-//! Process and terminal helpers for command-line programs: error formatting, memory, the user's account, shell quoting,
-//! prompts and the browser.
+//! Process and terminal helpers for command-line programs: error formatting, memory, the user's operating system
+//! account, shell quoting, prompts and the browser.
 //!
 //! This crate must not depend on an async runtime, networking, or any workspace crate except `tributary-files`.
 

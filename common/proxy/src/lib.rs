@@ -1,6 +1,6 @@
 //! Interprets `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` for the gRPC client and all HTTP clients. The
-//! rules are curl's, except where the HTTP clients must stay compatible with earlier releases, which used the rules of
-//! the ureq library.
+//! rules are curl's, except where the HTTP clients must stay compatible with earlier versions of Tributary, which used
+//! the rules of the ureq library.
 //!
 //! This crate resolves no names and opens no connections.
 

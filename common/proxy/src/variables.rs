@@ -56,7 +56,7 @@ impl ProxyVariables {
         parsed
     }
 
-    /// The destinations that the gRPC client reaches directly.
+    /// The destinations to which the gRPC client connects without a proxy.
     pub fn no_proxy(&self) -> &NoProxy {
         &self.no_proxy
     }
@@ -73,9 +73,10 @@ impl ProxyVariables {
         variable.map(|(name, text)| ProxyAddress::parse(text, name)).transpose()
     }
 
-    /// Returns an HTTP client's proxy for a destination. The rules are those of earlier releases, on which deployments
-    /// rely: the upper-case name takes precedence, the other scheme's variable (such as `HTTP_PROXY` for an HTTPS
-    /// destination) is the last fallback after `ALL_PROXY`, and the default port is 80.
+    /// Returns an HTTP client's proxy for a destination. The rules differ from those of [`Self::proxy`], because
+    /// existing Tributary deployments rely on them: the upper-case name takes precedence, the other scheme's variable
+    /// (such as `HTTP_PROXY` for an HTTPS destination) is the last fallback after `ALL_PROXY`, and the default port
+    /// is 80.
     pub(crate) fn http_client_proxy(
         &self,
         scheme: Scheme,

@@ -7,9 +7,9 @@ use crate::chart::{Chart, Mark};
 pub struct DailyBudget {
     /// The day number, from an arbitrary origin.
     pub day: i32,
-    /// The total spent.
+    /// The cumulative budget spent up to and including this day.
     pub spent: f64,
-    /// The total spent or reserved.
+    /// The cumulative budget spent, together with what is reserved at the end of this day.
     pub committed: f64,
 }
 

@@ -53,8 +53,8 @@ impl Section {
         Self { title: title.into(), ..Self::default() }
     }
 
-    /// Sets a line that identifies the subject, such as its name and state. A terminal shows it verbatim instead of the
-    /// title.
+    /// Sets a line that identifies the subject, such as its name and state. A terminal shows this line instead of the
+    /// title, without converting it to upper case.
     #[must_use]
     pub fn with_subject(self, subject: &str) -> Self {
         Self { subject: printable(subject), ..self }

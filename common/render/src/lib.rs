@@ -27,5 +27,5 @@ pub use text::{Text, escape_markdown};
 /// The stylesheet of a standalone page, such as a report: colours, text, tables and charts.
 pub const STYLE: &str = include_str!("../style.css");
 
-/// The stylesheet of a site, which adds forms and navigation.
+/// The stylesheet of a web interface, such as the portal: [`STYLE`] followed by the rules for forms and navigation.
 pub const SITE_STYLE: &str = concat!(include_str!("../style.css"), include_str!("../site.css"));

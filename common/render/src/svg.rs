@@ -26,14 +26,14 @@ impl Scale {
         Self { values: (low, high), pixels }
     }
 
-    /// Returns a value's coordinate, clamped to the range.
+    /// Returns a value's coordinate, clamped to the range `pixels`.
     pub fn at(&self, value: f64) -> f64 {
         let (low, high) = self.values;
         let fraction = ((value - low) / (high - low)).clamp(0.0, 1.0);
         self.pixels.0 + fraction * (self.pixels.1 - self.pixels.0)
     }
 
-    /// Returns about `count` tick positions at round numbers within the range.
+    /// Returns about `count` round numbers within the value range, for ticks. They are values, not coordinates.
     pub fn ticks(&self, count: usize) -> Vec<f64> {
         let (low, high) = self.values;
         let step = nice_step((high - low) / count.max(1) as f64);

@@ -5,7 +5,7 @@ use std::fmt;
 use maud::{Markup, Render, html};
 use tributary_value::terminal::printable;
 
-/// Inline text. Conversion from a string escapes all markup; only [`Text::from_markdown`] interprets it.
+/// Inline text. Conversion from a string escapes all markup; only [`Text::from_markdown`] interprets markup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Text {
     markdown: String,
@@ -39,7 +39,7 @@ impl Text {
         Self::from_markdown(format!("**{}**", escape_markdown(&printable(text))))
     }
 
-    /// Creates text that is a link in HTML.
+    /// Creates text that is rendered as a link in HTML, and as plain text in the other formats.
     pub fn link(text: &str, address: impl Into<String>) -> Self {
         Self { address: address.into(), ..Self::from(text) }
     }

@@ -131,7 +131,7 @@ impl<'a> AmountParser<'a> {
         found
     }
 
-    /// Strips one leading or trailing currency.
+    /// Strips one leading or trailing currency code or symbol.
     fn take_currency(&mut self) -> bool {
         let text = self.text;
         // A currency code must not be part of a longer word, as `EUR` is in `EURO`.
@@ -143,7 +143,7 @@ impl<'a> AmountParser<'a> {
             || CURRENCIES.iter().find_map(|name| text.strip_suffix(name).filter(is_word_start));
         let without_symbol =
             text.strip_prefix(is_currency_symbol).or_else(|| text.strip_suffix(is_currency_symbol));
-        // Codes come first, because `US$` and `R$` end with a symbol.
+        // Codes are tried before symbols, because `US$` and `R$` end with a symbol.
         self.take(strip_leading_code().or_else(strip_trailing_code).or(without_symbol))
     }
 }
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn amounts_name_their_currency() {
+    fn currency_is_recognised_from_an_amounts_symbol_or_code() {
         for (text, expected) in [
             ("$1,234.50", Some("USD")),
             ("100 USD", Some("USD")),

@@ -1,8 +1,9 @@
 //! Parses numbers as people and spreadsheets write them.
 //!
-//! Without context, only unambiguous text is a number. `1,234.50` and `12 %` are unambiguous, but `1,234` depends on
-//! the column's decimal separator, which the caller must determine. Use [`parse`] where the text may be a category
-//! code, and [`parse_amount`] in a numeric column, where `$5` and `(5)` are also numbers.
+//! If the column's separator convention is unknown, only unambiguous text is parsed as a number. `1,234.50` and `12 %`
+//! are unambiguous, but `1,234` depends on the column's decimal separator, which the caller must determine. Use
+//! [`parse`] where the text may be a category code, and [`parse_amount`] in a numeric column, where `$5` and `(5)` are
+//! also numbers.
 
 use std::borrow::Cow;
 

@@ -71,8 +71,8 @@ fn find_booleans<'a>(list: &[&'a str], all_boolean: bool) -> [Option<&'a str>; 2
     let [no, yes] = [false, true].map(|wanted| found(wanted).collect::<Vec<_>>());
     match (no.as_slice(), yes.as_slice()) {
         ([no], [yes]) => [Some(*no), Some(*yes)],
-        // If a list has two values and only one is boolean, that value must be a whole word, like "yes" in the list
-        // "yes", "maybe".
+        // If a list has two values and only one parses as a boolean, that value counts as a boolean only if it is a
+        // whole word, like "yes" in the list "yes", "maybe".
         ([], [yes]) if !is_pair || is_whole_word(yes) => [None, Some(*yes)],
         ([no], []) if !is_pair || is_whole_word(no) => [Some(*no), None],
         _ => [None; 2],

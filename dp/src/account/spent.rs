@@ -8,7 +8,7 @@ pub const UNPRICED: f64 = 1e9;
 /// The actual or maximum privacy cost of a set of noisy releases.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Spent {
-    /// Renyi divergence at the account's order.
+    /// Renyi divergence at the Renyi order of the privacy budget (account) to which this cost applies.
     pub rdp: f64,
     /// `mu^2` of Gaussian differential privacy. It is meaningless in accounts without a Gaussian limit.
     pub gaussian: f64,

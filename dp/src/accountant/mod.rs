@@ -1,7 +1,7 @@
 //! Privacy accounting. The Renyi accountant provides curves at fixed integer orders, composition, conversion to
-//! (epsilon, delta), noise calibration, and the epsilon, largest sampling rate or largest step count for a given noise
-//! multiplier. Privacy-loss distributions provide the privacy cost (price) that a job is charged against a budget
-//! ([`GaussianLimit`]) and a numerical estimate of epsilon.
+//! (epsilon, delta), noise calibration, and the epsilon, largest sampling rate or largest number of composed releases
+//! for a given noise multiplier. Privacy-loss distributions provide the privacy cost (price) that a job is charged
+//! against a budget ([`GaussianLimit`]) and a numerical estimate of epsilon.
 //!
 //! This module is independent of clip norms, scales, cohorts and nodes. Every Renyi result and every price is an upper
 //! bound, because f64 rounding errors are bounded and added. The result of [`pld_epsilon`] is only an estimate.

@@ -1,6 +1,6 @@
-//! Computes epsilon, the number of steps or the sampling rate from the other privacy parameters. For the noise
-//! multiplier, see [`calibrate`](super::calibrate). Results are conservative: epsilon is rounded upwards, and the steps
-//! and sampling rate downwards.
+//! Computes epsilon, the number of steps (composed releases) or the sampling rate from the other privacy parameters.
+//! For the noise multiplier, see [`calibrate`](super::calibrate). Results are conservative: epsilon is rounded upwards,
+//! and the steps and sampling rate downwards.
 
 use super::convert::{Epsilon, epsilon};
 use super::curve::RdpCurve;
@@ -14,8 +14,8 @@ const MIN_SAMPLING_RATE: f64 = 1e-9;
 
 /// Epsilon, rounded upwards, of `fixed` plus `steps` releases at sampling rate `q` and noise multiplier `z`: the
 /// inverse of [`calibrate`](super::calibrate). `fixed` is the Renyi DP curve of the job's other releases. `correction`
-/// is added to each step's subsampled Gaussian curve: it comes from `discrete_correction` with the compact encoding,
-/// and is zero otherwise.
+/// is added to each step's subsampled Gaussian curve: it is a result of `discrete_correction`, or the zero curve if the
+/// noise needs no such correction.
 ///
 /// # Errors
 /// If a parameter is outside its domain.

@@ -1,4 +1,5 @@
-//! A numerical estimate of a job's epsilon, reported alongside the bound and never charged.
+//! A numerical estimate of a job's epsilon, reported alongside the proven upper bound and never charged to a privacy
+//! budget.
 
 use super::{Adversary, JobPrivacy, Part, ReleaseSeries};
 use crate::accountant::{LossMechanism, pld_epsilon};
@@ -22,8 +23,8 @@ impl JobPrivacy {
         let delta = bound.delta_terms.remaining;
         let estimate_part = |partition| self.estimate_for(partition, adversary, delta);
         let estimates = self.unit_parts().map(estimate_part).collect::<Result<Vec<f64>, _>>()?;
-        // Cap the estimate at the guaranteed bound. A bound from loss distributions is about as tight as the estimate,
-        // so the estimate could otherwise slightly exceed it.
+        // Cap the estimate at the guaranteed bound. If that bound also comes from privacy-loss distributions, the two
+        // are almost equal, so the estimate could otherwise slightly exceed the bound.
         Ok(estimates.into_iter().fold(0.0, f64::max).min(bound.epsilon.epsilon))
     }
 
@@ -56,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn estimate_is_below_the_bound_and_grows_with_the_adversary() {
+    fn estimate_is_below_the_bound_and_larger_for_stronger_adversaries() {
         // The cohort has 20 agencies, with at least 17 survivors and at most 2 colluders.
         let job = example(20, 17, 2);
         let mut last = 0.0;

@@ -21,8 +21,8 @@ pub use part::Part;
 pub use running_total::RunningEpsilon;
 
 /// Probability, per job, that the masking graph or its quorums fail against the tolerated number of corrupt nodes (the
-/// complete graph never fails; the sparse one is sized for a lower probability). Such an event does not depend on the
-/// data and its probability is deducted from delta once.
+/// complete graph never fails; the sparse one is sized to fail with less than this probability). Such an event does not
+/// depend on the data and its probability is deducted from delta once.
 pub const MASKING_FAILURE: f64 = 1.0 / (1_u64 << 40) as f64;
 
 /// Distinguishing advantage assumed against AES-256, SHA-2, HKDF, X25519, ML-KEM-768 and Ed25519 together, per job.
@@ -41,7 +41,8 @@ pub enum Adversary {
     Public,
     /// The aggregator without colluders, assuming that each round has only the minimum number of survivors.
     Aggregator,
-    /// The aggregator with the tolerated colluders among the survivors. The budget ledger charges this case.
+    /// The aggregator with the tolerated colluders among the survivors. The budget ledger charges the privacy loss
+    /// against this adversary.
     Colluders,
     /// The aggregator and every node but the one that holds the targeted data. Only that node's noise share gives
     /// protection.
@@ -49,7 +50,7 @@ pub enum Adversary {
 }
 
 impl Adversary {
-    /// The four adversaries of current statements, strongest guarantee first.
+    /// The four adversaries that privacy statements of the current format list, strongest guarantee first.
     pub const ALL: [Self; 4] =
         [Self::Observer, Self::Aggregator, Self::Colluders, Self::EverybodyElse];
 
@@ -111,7 +112,7 @@ impl Adversary {
 /// Releases of one kind that a job plans.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ReleaseSeries {
-    /// The caller's label for this kind of release. It appears in statements and affects no computation.
+    /// The caller's label for this kind of release. It appears in privacy statements and affects no computation.
     pub kind: String,
     /// The mechanism of each release.
     pub release: Release,
@@ -124,7 +125,7 @@ pub struct ReleaseSeries {
 /// All planned releases of a job, grouped by kind.
 #[derive(Debug, Clone, PartialEq)]
 pub struct JobPrivacy {
-    /// The auxiliary releases, whose noise is fixed.
+    /// The auxiliary releases, whose noise stays unchanged when that of `main` is calibrated.
     pub others: Vec<ReleaseSeries>,
     /// The job's main releases. Their noise is calibrated to the target epsilon, if there is one.
     pub main: ReleaseSeries,
@@ -158,7 +159,7 @@ pub struct DeltaTerms {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Guarantee {
-    /// Epsilon at the job's full delta.
+    /// The epsilon that holds at the job's whole delta, which includes the deductions in `delta_terms`.
     pub epsilon: Epsilon,
     /// How delta was spent.
     pub delta_terms: DeltaTerms,

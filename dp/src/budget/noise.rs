@@ -13,7 +13,7 @@ pub enum Accountant {
     /// Renyi divergence, at the order that gives the smallest epsilon.
     #[default]
     Renyi,
-    /// Privacy-loss distributions, which give an epsilon about a tenth lower for the same releases.
+    /// Privacy-loss distributions, which give an epsilon about 10 % lower than `Renyi` for the same releases.
     Losses,
 }
 
@@ -21,7 +21,8 @@ impl Accountant {
     /// All accountants.
     const ALL: [Self; 2] = [Self::Renyi, Self::Losses];
 
-    /// Name and version, as statements publish them. A version changes whenever a published number could change.
+    /// Name and version, as they appear in privacy statements. A version changes whenever a published number could
+    /// change.
     pub(crate) fn name(self) -> String {
         match self {
             Self::Renyi => format!("{ACCOUNTANT_NAME} {ACCOUNTANT_VERSION}"),
@@ -35,7 +36,7 @@ impl Accountant {
     }
 }
 
-/// The releases of a job against one adversary.
+/// The privacy accounting of a job's noisy releases against one adversary.
 pub(super) struct NoiseAccounting<'a> {
     job: &'a JobPrivacy,
     adversary: Adversary,
@@ -66,8 +67,8 @@ impl<'a> NoiseAccounting<'a> {
         Ok(Self { job, adversary, losses, curve: OnceCell::new() })
     }
 
-    /// Returns the smallest epsilon at `delta`. Falls back to Renyi divergence if the privacy losses are too large to
-    /// discretise.
+    /// Returns the smallest epsilon that holds at `delta` for every data partition. Falls back to Renyi divergence if
+    /// the privacy losses are too large to discretise.
     pub(super) fn epsilon(&self, delta: f64) -> Result<Epsilon, DpError> {
         let larger = |maximum: f64, losses: &JobLoss| Some(losses.epsilon(delta)?.max(maximum));
         let losses = self.losses.as_ref();

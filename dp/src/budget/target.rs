@@ -25,14 +25,15 @@ impl JobPrivacy {
     ///
     /// With the privacy loss distribution accountant ([`Accountant::Losses`]), the whole job also fits into a new
     /// privacy budget (account) of that epsilon and delta, so that no agency with such a budget refuses the job.
-    /// Fitting the budget takes about 1 % more noise than the target alone at sampling rates of at least 0.1, and more
-    /// for small rates and few releases: 5 % for 22 releases at 0.01, and 8 % or more at 0.001. All parties compute
-    /// bit-identical results, because the search uses no platform-dependent math library. The exception is a job that
-    /// cannot fit such an account with any amount of noise, which falls back to Renyi calibration.
+    /// Fitting into that budget takes about 1 % more noise than merely meeting the target epsilon at sampling rates of
+    /// at least 0.1, and more for small rates and few releases: 5 % for 22 releases at 0.01, and 8 % or more at 0.001.
+    /// All parties compute bit-identical results, because the search uses no platform-dependent math library. The
+    /// exception is a job that cannot fit such an account with any amount of noise, which falls back to Renyi
+    /// calibration.
     ///
     /// # Errors
-    /// If a parameter is outside its domain, if the target cannot be met, or if the noise does not fit
-    /// into the lanes.
+    /// If a parameter is outside its domain, if the target cannot be met, or if the noise would overflow the vector's
+    /// integer elements (lanes).
     pub fn calibrate(
         accountant: Accountant,
         target_epsilon: f64,
@@ -48,7 +49,8 @@ impl JobPrivacy {
         };
         let uncalibrated = UncalibratedReleases { rate: parameters.sampling_rate, count, part };
         let found = account.as_ref().map(|limit| uncalibrated.min_noise_steps(limit, &others));
-        // If there is no account limit, or no amount of noise meets it, calibrate with Renyi divergence instead.
+        // If `account` is `None`, or no amount of noise keeps the job within that limit, calibrate with Renyi
+        // divergence instead.
         let (account, steps) = match found.transpose()?.flatten() {
             Some(steps) => (account, steps as f64),
             None => (

@@ -30,7 +30,8 @@ pub(crate) fn example(n: u16, t: u16, c: u16) -> JobPrivacy {
     JobPrivacy::new("training", release, 300, 1e-6)
 }
 
-/// Adds `count` auxiliary releases of 30 coordinates on all units.
+/// Returns `job` with its auxiliary (non-training) releases replaced by `count` releases of 30 coordinates, each of
+/// which reads all privacy units.
 fn with_auxiliary(job: &JobPrivacy, kind: &str, noise_multiplier: f64, count: u32) -> JobPrivacy {
     let parameters = ReleaseParameters {
         sampling_rate: 1.0,
@@ -72,7 +73,7 @@ fn deductions_from_delta_are_small_but_nonzero() {
     );
     assert!(terms.at_epsilon >= g.epsilon.epsilon);
     // The job has 15 honest noise shares, 300 releases and a million coordinates. `tv` bounds the total variation
-    // distance of one sample.
+    // distance of one sampled noise value from the ideal distribution.
     let tv = total_variation_bound(job.main.release.sigma_local).unwrap();
     let expected = (1.0 + terms.at_epsilon.exp()) * 15.0 * 300.0 * 1e6 * tv;
     assert!((terms.sampler / expected - 1.0).abs() < 1e-9 && terms.sampler > 0.0);
@@ -99,7 +100,7 @@ fn statistics_and_retries_are_charged() {
 }
 
 #[test]
-fn calibration_meets_the_target_on_a_grid() {
+fn calibrated_noise_multiplier_meets_the_target_and_has_three_decimals() {
     let template =
         ReleaseParameters { sampling_rate: 0.1, ..example(20, 17, 2).main.release.parameters };
     let calibrated = |target, others: &[ReleaseSeries], template: &ReleaseParameters| {
@@ -150,7 +151,8 @@ fn local_noise_guarantee_holds_against_all_other_parties() {
     let epsilon = |job: &JobPrivacy, a| job.guarantee(a).unwrap().epsilon.epsilon;
     let local_epsilon = epsilon(&local, Adversary::Colluders);
     assert_eq!(local_epsilon, epsilon(&local, Adversary::EverybodyElse));
-    // The same multiplier costs the same (apart from the delta set aside for a failure of masking) ...
+    // The same noise multiplier gives the same epsilon as with distributed noise (apart from the delta set aside for a
+    // failure of masking) ...
     let distributed_epsilon = epsilon(&distributed, Adversary::Colluders);
     assert!(
         (local_epsilon / distributed_epsilon - 1.0).abs() < 1e-3,
@@ -249,8 +251,8 @@ fn pld_accountant_needs_less_noise_than_rdp() {
     }
 }
 
-/// The Renyi curve is used if the target epsilon is too large for a privacy budget, or the losses are too large to
-/// discretise.
+/// The Renyi curve is used if the target epsilon is too large for a privacy budget, or the privacy losses are too large
+/// to discretise.
 #[test]
 fn very_large_target_epsilon_falls_back_to_rdp() {
     let template = example(20, 17, 2).main.release.parameters;
@@ -271,7 +273,7 @@ fn very_large_target_epsilon_falls_back_to_rdp() {
     assert!(matches!(refused, Err(DpError::Unreachable { floor, .. }) if floor > 4.0));
 }
 
-/// Held-out units and training units each pay only for their own releases.
+/// The epsilon of held-out privacy units, like that of training units, counts only the releases that read them.
 #[test]
 fn job_cost_is_the_maximum_over_disjoint_parts() {
     let job = example(20, 17, 2);

@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{DpError, check_range};
 
-/// Probability, per release, that rounding adds more than the sensitivity allows for.
+/// Probability, per release, that rounding makes the L2 distance between the sums of neighbouring datasets exceed the
+/// sensitivity.
 pub(super) const BETA: f64 = 1e-15;
 
 /// An upper bound on `ln(1 / BETA)`.
@@ -26,8 +27,8 @@ const SHARED_BIAS: f64 = 1.0 / 65_536.0 + 1.0 / (1_u64 << 40) as f64;
 /// Bound on how much floating-point error in the rotation adds to the L2 change that one privacy unit causes, relative
 /// to the clip norm. The rotation applies at most two Hadamard transforms. A transform has at most 20 levels of
 /// additions and one scaling. Each of these has an error of at most u = 2^-53 relative to the vector's L2 norm, so 24 u
-/// per transform is a safe bound. Each of two neighbouring sums thus errs by at most `2 * 24 u` of its norm, which is
-/// at most 2^26 clip norms. The total is 96 * 2^26 u = 7.2e-7.
+/// per transform is a safe bound. Each of the sums over two neighbouring datasets thus errs by at most `2 * 24 u` of
+/// its norm, which is at most 2^26 clip norms. The total is 96 * 2^26 u = 7.2e-7.
 pub(crate) const ROTATION_ERROR: f64 = 1e-6;
 
 /// Compact encoding of a release.

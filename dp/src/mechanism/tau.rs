@@ -2,8 +2,8 @@
 
 use std::f64::consts::PI;
 
-/// Bound tau on the log-ratio, in one coordinate, between the sum of `shares` independent discrete Gaussians with
-/// parameter `sigma_local` (at least 1/2) and a discrete Gaussian of the summed variance:
+/// Bound tau on the log-ratio of probabilities, in one coordinate, between the sum of `shares` independent discrete
+/// Gaussians with parameter `sigma_local` (at least 1/2) and a discrete Gaussian of the summed variance:
 /// `10 * sum_{k=1}^{h-1} exp(-2 pi^2 sigma^2 k/(k+1))` (Kairouz, Liu, Steinke 2021, theorem 11). Here h is `shares`.
 /// The bound is exactly 0 for one share.
 ///

@@ -42,7 +42,7 @@ pub struct DiscreteGaussian {
 static IN_USE: Mutex<BTreeMap<u64, Weak<TableSum>>> = Mutex::new(BTreeMap::new());
 
 impl DiscreteGaussian {
-    /// Creates a sampler whose parameter equals `sigma` or exceeds it by a few units in the last place (ULPs).
+    /// Creates a sampler whose actual sigma equals `sigma` or exceeds it by a few units in the last place (ULPs).
     ///
     /// # Errors
     /// If `sigma` is outside [0.5, 2^28].
@@ -63,13 +63,13 @@ impl DiscreteGaussian {
         Ok(Self { layout, sum })
     }
 
-    /// Returns the realised sigma, rounded down. It is never below the requested value.
+    /// Returns the requested sigma. The actual sigma of the samples equals it, or exceeds it by a rounding error.
     pub fn sigma(&self) -> f64 {
         self.layout.sigma
     }
 
     /// Bound on the total variation distance between one sample and the discrete Gaussian with parameter
-    /// [`DiscreteGaussian::sigma`] (strictly, with the realised sigma before it is rounded down).
+    /// [`DiscreteGaussian::sigma`] (strictly, with the actual sigma of the samples).
     pub fn total_variation(&self) -> f64 {
         self.layout.total_variation
     }
@@ -101,7 +101,7 @@ impl DiscreteGaussian {
 /// One table: its thresholds are exact cumulative probabilities rounded down to multiples of 2^-128, so every
 /// probability is off by at most 2^-128 and the probability of all values beyond the table is below 2^-128.
 ///
-/// Two levels: for x1, x2 from N_Z(0, s^2) the distribution of `x1 + k x2` is, completing the square,
+/// Two draws per sample: for x1, x2 from N_Z(0, s^2) the distribution of `x1 + k x2` is, completing the square,
 /// `exp(-x^2 / (2 (1+k^2) s^2)) * sum_y exp(-(y - c_x)^2 / (2v))` up to a constant, with `v = s^2 / (1+k^2)`. By
 /// Poisson summation the sum over y is constant in x up to a factor in `1 +- e`, `e = 2 sum_m exp(-2 pi^2 m^2 v)`. So
 /// the distribution is, pointwise within `(1+e)/(1-e)`, the discrete Gaussian with `sigma^2 = (1+k^2) s^2`. The rule

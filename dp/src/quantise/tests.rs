@@ -22,7 +22,8 @@ fn stochastic_rounding_is_unbiased() {
     }
 }
 
-/// A value rounds up exactly if the uniform number U is below the value's fractional part, down to U's last bit.
+/// A value rounds up if and only if the uniform number U is below the value's fractional part. The comparison uses all
+/// 52 bits of U.
 #[test]
 fn every_bit_of_the_uniform_number_counts() {
     // `round_one` takes the value, the scale, the clamp, and U as an integer multiple of this step.
@@ -62,7 +63,8 @@ fn non_finite_is_exactly_zero_and_the_clamp_holds() {
     assert_eq!(quantise(&[1e300, -1e300], 1.0, i64::MAX, &mut rng), [1 << 50, -1 << 50]);
 }
 
-/// Compares with `ceil(x - U)`, for magnitudes up to 2^31 - 1, the largest clamping bound that a release can have.
+/// Compares with `ceil(x - U)`, for magnitudes up to 2^31 - 1, the largest clamping bound that the privacy mechanism
+/// can use.
 #[test]
 fn agrees_with_the_ceiling_for_large_values() {
     let limit = 2_147_483_647.0;
@@ -77,7 +79,8 @@ fn agrees_with_the_ceiling_for_large_values() {
     }
 }
 
-/// Full tiles, the final partial tile, both input types and all output types use the same randomness.
+/// With the same seed, both input types and all output types give the same integers, in full tiles and in a final
+/// partial tile.
 #[test]
 fn all_input_and_output_types_quantise_identically() {
     // The output buffers are reused for both longer and shorter inputs.

@@ -25,7 +25,7 @@ pub use wording::Wording;
 
 /// The newest statement format.
 ///
-/// - 1: assumes no dropouts in the guarantee against the public.
+/// - 1: assumes no dropouts in the guarantee against an outside adversary (the public).
 /// - 2: allows for dropouts in that guarantee.
 /// - 3: adds accounting by privacy loss distributions, simulations, and trust assumptions for jobs without noise.
 /// - 4: has the fields and claims of format 3 in [`Wording::Standard`].
@@ -39,7 +39,8 @@ pub enum Mode {
     Record,
     /// Distributed noise; differential privacy for all of a person's records at one agency.
     Person,
-    /// Every node adds the whole noise; differential privacy for one record or one person.
+    /// Every node by itself adds all the noise that the guarantee needs; differential privacy for one record or one
+    /// person.
     RecordLocal,
     /// Distributed noise; differential privacy for the whole contribution of an agency.
     Silo,
@@ -123,8 +124,8 @@ pub struct PrivacyStatement {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Claims {
-    /// The epsilon that the budget ledger records. It holds against an aggregator that colludes with as many agencies
-    /// as the job tolerates.
+    /// The epsilon of this job alone, for all releases that are reserved in the budget ledger. It holds against an
+    /// aggregator that colludes with as many agencies as the job tolerates.
     pub epsilon: f64,
     /// Delta of the whole job.
     pub delta: f64,
@@ -168,19 +169,19 @@ pub struct AdversaryClaim {
     pub pld_estimate: Option<f64>,
 }
 
-/// One kind of release.
+/// One kind of release, where a release is one invocation of the privacy mechanism.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseClaim {
     /// The job's label for this kind, such as `statistics` or `training`. The label does not affect the privacy
     /// accounting.
     pub kind: String,
-    /// Number of charged releases, including retries.
+    /// Maximum number of releases of this kind that the job may charge, including retries.
     pub count: u32,
     /// The data partition (training, held-out or all privacy units) that these releases use.
     #[serde(default, skip_serializing_if = "Part::is_all")]
     pub part: Part,
-    /// All parameters and what is derived from them.
+    /// All parameters of the privacy mechanism, and the values that are derived from them.
     pub release: Release,
     /// The noise sampler.
     pub sampler: SamplerClaim,

@@ -1,6 +1,6 @@
-//! The fixed texts of a privacy statement. Changing one changes the published guarantee, and verification compares them
-//! word for word. Only the results of [`part`] and [`warning`] are displayed without being stored. [`Wording`] selects
-//! between a text of this module and its counterpart in `legacy`.
+//! The fixed texts of a privacy statement. Changing one changes the published guarantee, and verification compares a
+//! statement's texts with them word for word. Only the results of [`part`] and [`warning`] are displayed without being
+//! stored in the statement. [`Wording`] selects between a text of this module and its counterpart in `legacy`.
 
 use super::{Mode, Unit, Wording, legacy};
 use crate::budget::Part;
@@ -154,8 +154,8 @@ const DISTRIBUTED: &str = "distributed discrete Gaussian: contributions clipped 
     independent discrete Gaussian with parameter sigma_local = z D / sqrt(h); the sum modulo \
     2^lane_bits is unmasked";
 
-/// Describes the noise sampler. If sigma exceeds 1024, a sample is `x1 + k x2`, where `x1` and `x2` are drawn from a
-/// narrower table and k is an integer stride.
+/// Describes the noise sampler. If sigma exceeds 1024, a sample is `x1 + k x2`, where `x1` and `x2` are drawn from the
+/// table of a discrete Gaussian with a smaller sigma, and k is an integer stride.
 pub(super) const SAMPLER: &str = "inverse-CDF table with 128-bit thresholds; above sigma 1024 the sum \
 x1 + k x2 of two draws with 1 + k^2 <= sigma / 2.13";
 
@@ -178,7 +178,7 @@ const FLOATING_POINT: &str = "norms are bounded from above and clipping factors 
     error of scaling the sum as sqrt(d) 2^-20; integers and noise are exact; the accountant \
     rounds upwards";
 
-/// Returns the limitations listed in a statement of this format.
+/// Returns the limitations listed in a statement whose format version is `format`.
 pub(super) fn not_covered(format: u32) -> Vec<String> {
     let wording = legacy::wording_for_format(format);
     let format_specific = if format == 1 {

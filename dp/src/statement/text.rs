@@ -1,4 +1,4 @@
-//! Summarises a statement's guarantee in sentences. The caller chooses the presentation.
+//! Summarises a privacy statement's guarantee in sentences. The caller chooses the presentation.
 
 use super::promises;
 use super::{Claims, PrivacyStatement, ReleaseClaim, TABLE_BOUNDS_WARNING, Unit};
@@ -8,7 +8,7 @@ impl PrivacyStatement {
     pub fn summary_sentences(&self) -> Vec<String> {
         let bounds_warning = self.bounds_from_table.then(|| TABLE_BOUNDS_WARNING.to_owned());
         let Some(claims) = &self.claims else {
-            // The sentences for mode `none` name no privacy unit, so the argument is unused.
+            // The sentences for mode `none` name no privacy unit, so the argument `"nobody"` is unused.
             return [self.guarantee_sentence("nobody")].into_iter().chain(bounds_warning).collect();
         };
         let unit = match self.about.unit {

@@ -4,8 +4,9 @@
 //! the earlier rounds. [`sum_units`] enforces the sensitivity, so a mistake in a method can spoil a result but not the
 //! privacy guarantee.
 //!
-//! Every party derives the same round from the same published sums, bit for bit. This crate therefore uses only
-//! `+ - * /`, `sqrt` and the `libm` crate, in a fixed order. It is independent of files, noise, keys and jobs.
+//! From the published sums of the earlier rounds, every party must derive the same computation for the next round, bit
+//! for bit. This crate therefore uses only `+ - * /`, `sqrt` and the `libm` crate, in a fixed order. It is independent
+//! of files, noise, keys and jobs.
 
 mod analysis;
 mod contribution;

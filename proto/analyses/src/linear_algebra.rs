@@ -143,8 +143,8 @@ impl Matrix {
         Some(inverse_cholesky.transpose().times(&inverse_cholesky))
     }
 
-    /// Applies a function to the eigenvalues of a symmetric matrix, which it finds by cyclic Jacobi rotations
-    /// (Golub and Van Loan, Matrix Computations, section 8.5).
+    /// Returns this symmetric matrix with `function` applied to each eigenvalue and the eigenvectors unchanged. The
+    /// eigenvalues are found by cyclic Jacobi rotations (Golub and Van Loan, Matrix Computations, section 8.5).
     pub fn map_eigenvalues(&self, function: impl Fn(f64) -> f64) -> Self {
         let size = self.size;
         let (mut rotated, mut vectors) = (self.clone(), Self::diagonal(size, 1.0));
@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_inverses_invert_a_hilbert_matrix() {
+    fn cholesky_and_eigenvalue_methods_both_invert_a_hilbert_matrix() {
         let hilbert = Matrix::from_fn(5, |a, b| 1.0 / (a + b + 1) as f64);
         for inverse in [hilbert.inverse().unwrap(), hilbert.map_eigenvalues(|value| 1.0 / value)] {
             let error = inverse.times(&hilbert).plus(-1.0, &Matrix::diagonal(5, 1.0));

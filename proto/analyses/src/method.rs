@@ -43,7 +43,7 @@ pub struct AnalysisError(pub String);
 
 /// One kind of analysis.
 pub trait Method {
-    /// Returns the names of the columns that the analysis reads, each once. There is at least one.
+    /// Returns the names of the columns that the analysis reads. The list has no duplicates and is never empty.
     fn columns(&self) -> Vec<String>;
 
     /// Validates the untrusted settings against the context and returns the size of the analysis.
@@ -52,8 +52,8 @@ pub trait Method {
     /// If a setting is invalid or beyond a limit. The other methods are called only after this one has succeeded.
     fn shape(&self, context: &Context) -> Result<Shape, AnalysisError>;
 
-    /// Derives the round that follows the published sums of `earlier` rounds. A dishonest agency can make those sums
-    /// arbitrary, so this must terminate without a panic for any values.
+    /// Derives the next round's computation from `earlier`, the published sums of all previous rounds. A dishonest
+    /// agency can make those sums arbitrary, so this must terminate without a panic for any values.
     fn round<'a>(
         &'a self,
         context: &'a Context,

@@ -1,5 +1,6 @@
 //! The definition of a job: the specification that a researcher writes, the manifest that every party hashes and signs,
-//! the derived plan, the model's layout and state, and the deterministic server step that each node recomputes.
+//! the derived plan, the model's layout and state, and the deterministic update of that state from a round's sum (the
+//! server step), which each node recomputes.
 //!
 //! This crate uses no sockets, clocks, files or databases.
 

@@ -1,7 +1,7 @@
 //! Snapshots of everything that the parties of a job must agree on: job hashes, round parameter hashes, planned
-//! releases and privacy costs. If a line of a snapshot changes, agencies with older software would disagree about that
-//! job, so put the change behind a new manifest version (`src/version/`) or undo it. The names of snapshots and the
-//! labels inside them are fixed.
+//! releases (noisy sums) and privacy costs. If a line of a snapshot changes, agencies with older software would
+//! disagree about that job, so put the change behind a new manifest version (`src/version/`) or undo it. Do not change
+//! the names of snapshots or the labels inside them.
 //!
 //! `INSTA_UPDATE=always cargo test -p tributary-job --test unchanged` writes the lines for new sample jobs.
 
@@ -29,13 +29,15 @@ const CUSTOM_NETWORK_VERSIONS: [u32; 2] = [7, 8];
 /// The last version that clamped large counts, and the first with enough headroom in its lanes to never clamp them.
 const HEADROOM_VERSIONS: [u32; 2] = [8, 9];
 
-/// The last version that summed the sensitivities of a query's tables, and the first that bounds them jointly.
+/// The last version that summed the sensitivities of a query's tables of sums (one per entry of `tables`), and the
+/// first that bounds them jointly.
 const SENSITIVITY_VERSIONS: [u32; 2] = [9, 10];
 
 /// The last version with the Renyi accountant, and the first with the privacy loss distribution accountant.
 const ACCOUNTANT_VERSIONS: [u32; 2] = [10, 11];
 
-/// The last version that composes training and evaluation sequentially, and the first that composes them in parallel.
+/// The last version that composes the privacy costs of training and evaluation sequentially, and the first that
+/// composes them in parallel.
 const COMPOSITION_VERSIONS: [u32; 2] = [11, 12];
 
 /// Declared records of the first agency, and the increment for each further agency.
@@ -210,8 +212,8 @@ fn describe(out: &mut String, name: &str, spec: &JobSpec, records: u64, versions
     }
 }
 
-/// Appends the charged releases and the epsilon against each adversary. Epsilon has six decimal places, because later
-/// digits differ between processors.
+/// Appends the number of charged releases (noisy sums) of each kind, and the epsilon against each adversary. Epsilon
+/// has six decimal places, because later digits differ between processors.
 fn costs(out: &mut String, spec: &JobSpec, plan: &Plan) {
     let Some(privacy) = &plan.privacy else { return };
     let identification = Identification {
@@ -403,7 +405,7 @@ fn noise_of_jobs_with_held_out_records_is_unchanged() {
 /// Uses a job that was run with the first software release (commit `dd5d274`). Its five agencies signed round contexts
 /// derived from these hashes, and charged their privacy budgets under them.
 #[test]
-fn a_job_of_the_first_release_is_still_the_same_job() {
+fn a_job_of_the_first_software_release_keeps_its_hashes_and_epsilon() {
     let text = include_str!("released/manifest.json").trim_end();
     let job = Job::from_canonical(text).unwrap();
     let plan = job.plan();

@@ -1,4 +1,4 @@
-//! Canonical JSON: one byte string per value, so that equal values have equal hashes.
+//! Canonical JSON: each value has exactly one encoding, so that equal values have equal hashes.
 //!
 //! Object keys are sorted by their UTF-8 bytes, there is no white space, and numbers appear as `serde_json` prints them
 //! (integers exactly, floats in the shortest form that reads back to the same bits).

@@ -1,8 +1,8 @@
 //! A verifiable append-only log: JSON lines, each with a signature and the hash of the previous entry.
 //!
-//! The aggregator keeps one log per job, and every node keeps its own. A modified, missing or reordered line breaks the
-//! hash chain; a forged line fails signature verification. Storage, clocks and the meaning of entries are left to
-//! callers.
+//! The aggregator keeps one log per job, and every node keeps its budget ledger and its audit log in this format. A
+//! modified, missing or reordered line breaks the hash chain; a forged line fails signature verification. Storage,
+//! clocks and the meaning of entries are left to callers.
 
 pub mod canonical;
 pub mod chain;

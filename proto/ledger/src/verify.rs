@@ -41,7 +41,8 @@ pub enum LedgerError {
 }
 
 /// Verifies each line against its predecessor and the writer's Ed25519 key, then passes the entry to `visit`. Returns
-/// the head. A truncated log still verifies, so the caller should compare the head with one stored elsewhere.
+/// the log's head: its number of entries and the hash of the last one. A truncated log still verifies, so the caller
+/// should compare the head with one stored elsewhere.
 ///
 /// # Errors
 /// At the first invalid line.

@@ -196,8 +196,8 @@ pub fn read_with_metadata(path: &Path) -> Result<(ModelDescription, ModelFile), 
     let capacity = bytes.len() / 4;
     let refuse = |expected| Err(ExportError::Length { expected, found: capacity });
     // Metadata may claim any size. Build a layout only if the file is large enough for the claimed parameters. A file
-    // that omits the personalised tensors is smaller than its model, so check that model against the job limits
-    // instead.
+    // that omits the personalised tensors is smaller than its model, so check that model against the size limits that
+    // apply to every job instead.
     let is_shared_only = !description.personal.is_empty() && description.agency.is_none();
     let claimed_parameters = description.model.parameters(inputs, outputs);
     let is_plausible = match claimed_parameters {
@@ -390,7 +390,7 @@ mod tests {
         assert!(matches!(decode_model(b"", &layout), Err(ExportError::Format(_))));
     }
 
-    /// An agency's file contains all tensors; a file without an agency contains only the shared ones.
+    /// A file whose metadata names an agency contains all tensors; any other file omits the personalised ones.
     #[test]
     fn shared_model_file_omits_personalised_tensors() {
         let dir = tempfile::tempdir().unwrap();

@@ -74,7 +74,7 @@ fn mask_large(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// Benchmarks a single mask, including key expansion and the final partial block.
+/// Benchmarks a single mask, including the AES key schedule and the final partial block.
 fn mask_single(criterion: &mut Criterion) {
     let mut group = group(criterion, "mask/single");
     let key = MaskKey::copied(&[7; 32]);

@@ -1,5 +1,5 @@
-//! Shamir sharing of a node's two seeds. The *self seed* generates the node's self mask, and the *escrow seed* decrypts
-//! its pairwise mask secrets if it drops out.
+//! Shamir sharing of a node's two seeds. The *self seed* generates the node's self mask, and the *escrow seed* lets the
+//! aggregator decrypt the node's pairwise mask secrets if the node drops out.
 //!
 //! The *dealer* owns the seeds. It publishes the hash of each share, and seals (encrypts) a pair of shares for each
 //! *holder*. A holder's *slot* is the x-coordinate of its shares.
@@ -41,7 +41,7 @@ impl SharePair {
     /// Seals the pair for its holder with AES-256-GCM. Context, dealer and holder are the associated data.
     ///
     /// The key is single-use, but a node whose disk was rolled back would reuse it for different shares. The nonce is
-    /// therefore random, so that the two ciphertexts leak nothing about each other.
+    /// therefore random, so that the ciphertexts from before and after a rollback do not reveal the XOR of the shares.
     pub(crate) fn seal(
         &self,
         key: &ShareKey,
@@ -137,8 +137,8 @@ pub(crate) fn deal(
     Ok(holders.iter().map(|(holder, _)| *holder).zip(pairs).collect())
 }
 
-/// Returns the holders of `dealer`'s shares within `cohort` and their slots, sorted by node index. Both are derived
-/// from the communication graph, not taken from a message.
+/// Returns the holders of `dealer`'s shares within `cohort` and their slots, sorted by node index. The holders and the
+/// slots are derived from the communication graph, not taken from a message.
 pub(crate) fn holders(graph: &Graph, dealer: NodeIndex, cohort: &NodeSet) -> Vec<(NodeIndex, u8)> {
     let holders = graph.holders(dealer).intersection(cohort);
     holders.iter().filter_map(|holder| Some((holder, graph.slot(dealer, holder)?))).collect()

@@ -1,9 +1,9 @@
 //! The key schedule: HKDF-SHA-256 (RFC 5869) with one label per key, and the hashes that commit to keys. Info strings
 //! and hash inputs are length-prefixed, so no two derivations can collide.
 //!
-//! `chain[s]` is the ratchet key of nodes u and v at step s, and `ctx` is the attempt's context hash. An *edge* is the
-//! secret behind their pairwise mask. `b_u` seeds u's self mask. `z_u`, the escrow seed, encrypts u's edges so that the
-//! aggregator can recover them if u drops out.
+//! `chain[s]` is the ratchet key of nodes u and v after s ratchet steps, and `ctx` is the attempt's context hash. An
+//! *edge* is the secret behind their pairwise mask. `b_u` seeds u's self mask. `z_u`, the escrow seed, encrypts u's
+//! edges so that the aggregator can recover them if u drops out.
 //!
 //! ```text
 //! chain[s+1] = Expand(chain[s], "ratchet")
@@ -54,7 +54,7 @@ impl ChainKey {
         EdgeKey::filled(|out| expand(self.expose(), "edge", &[&ctx.0], out))
     }
 
-    /// The key for the shares that `from` deals to `to` under `ctx`.
+    /// The key that encrypts the Shamir shares that `from` deals to `to` under `ctx`.
     pub(crate) fn share_key(
         &self,
         ctx: &Digest,
@@ -140,7 +140,7 @@ impl EscrowSeed {
 }
 
 impl AckKey {
-    /// Computes the MAC by which `from` proves to `to` that it acknowledged the survivor manifest whose hash is
+    /// Computes the MAC by which `from` proves to `to` that `from` acknowledged the survivor manifest whose hash is
     /// `manifest`. The direction is part of the input, so a tag cannot be reflected to its sender.
     pub(crate) fn tag(
         &self,
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn escrow_opens_to_the_same_edge_and_only_for_its_peer() {
+    fn sealed_edge_decrypts_correctly_only_with_the_same_escrow_seed_and_peer_index() {
         let (z, edge) = (EscrowSeed::copied(&[3; 32]), EdgeKey::copied(&[9; 32]));
         let ctx = hash("ctx", &[]);
         let sealed = z.seal(&ctx, NodeIndex(4), &edge).unwrap();

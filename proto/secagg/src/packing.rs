@@ -1,5 +1,5 @@
 //! Packing of words to `b` bits per lane (vector element), and unpacking. The width is a const parameter of the inner
-//! loop, so shifts and masks are known at compile time. 32 lanes fill exactly `b` 32-bit words.
+//! loop, so shifts and bit masks are known at compile time. 32 lanes fill exactly `b` 32-bit words.
 
 use std::iter::repeat;
 
@@ -66,7 +66,8 @@ pub(crate) fn pack_with_prefix<W: Word>(head: &[u8], bits: LaneBits, words: &[W]
     out
 }
 
-/// Adds packed lanes to `words` element by element, stopping at the end of the shorter input.
+/// Adds the packed lanes in `bytes` to the unpacked lanes in `words`, element by element, stopping at the end of the
+/// shorter input.
 pub(crate) fn add<W: Word>(bits: LaneBits, bytes: &[u8], words: &mut [W]) {
     // Compiled once per instruction set, with identical results. This makes unpacking 1.5 times as fast. Packing is a
     // chain of shifts and would gain nothing.
@@ -134,8 +135,8 @@ fn pack_width<const BITS: usize, W: Word>(words: &[W], out: &mut [u8]) {
     }
 }
 
-/// Packs 32 lanes into `BITS` words. The loop is unrolled, so that indices and shifts are compile-time constants and
-/// values stay in registers.
+/// Packs 32 lanes into `BITS` 32-bit words. The loop is unrolled, so that indices and shifts are compile-time constants
+/// and values stay in registers.
 #[inline]
 fn pack_group<const BITS: usize, W: Word>(group: &[W; GROUP_LANES], out: &mut [u8]) {
     let words = out.as_chunks_mut::<4>().0;

@@ -1,5 +1,5 @@
-//! The roster of a job: the members' keys, the aggregator's key and the thresholds. It is fixed for the lifetime of the
-//! job.
+//! The roster of a job: the public signing keys of the nodes and of the aggregator, and the thresholds. It is fixed for
+//! the lifetime of the job.
 
 use std::collections::BTreeSet;
 

@@ -54,7 +54,7 @@ impl ChunkStream {
         self.hashes.get(position) == Some(&chunk_hash(self.kind, &self.ctx, position, bytes))
     }
 
-    /// Validates and records a chunk. Returns `false` if the same chunk was already accepted at that position.
+    /// Validates a chunk and stores its hash. Returns `false` if the same chunk was already accepted at that position.
     ///
     /// # Errors
     /// A description of the sender's violation.
@@ -93,7 +93,7 @@ impl ChunkStream {
     /// Returns the root of the complete vector.
     ///
     /// # Errors
-    /// If chunks are missing; the message gives the count.
+    /// If chunks are missing; the message gives the numbers of received and expected chunks.
     pub(crate) fn root(&self) -> Result<Digest, String> {
         let expected_count = chunk_count(self.shape.length);
         if self.hashes.len() != expected_count {

@@ -30,7 +30,7 @@ const DROPOUT_POINTS: [Kind; 7] = [
     Kind::ResultAck,
 ];
 
-/// Returns the nodes that have not dropped out at or before `point`.
+/// Returns the nodes that stay long enough to send the message `point`.
 fn alive_after(n: u16, dies_before: &BTreeMap<NodeIndex, Kind>, point: Kind) -> NodeSet {
     let gone = |node: &NodeIndex| dies_before.get(node).is_some_and(|kind| *kind <= point);
     NodeSet::from_nodes(n, (0..n).map(NodeIndex).filter(|node| !gone(node)))
@@ -125,7 +125,8 @@ fn sum_is_exact_with_up_to_two_dropouts_at_any_step() {
             check_next(BTreeMap::from([(NodeIndex(5), one)]), silently);
         }
         for other in DROPOUT_POINTS {
-            // This arbitrary condition makes some of the cases silent.
+            // This arbitrary condition selects the cases in which the aggregator notices the dropouts only at the
+            // deadline.
             let silently = one > other;
             check_next(BTreeMap::from([(NodeIndex(1), one), (NodeIndex(4), other)]), silently);
         }

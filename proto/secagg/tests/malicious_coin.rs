@@ -1,4 +1,5 @@
-//! Tests that neither the aggregator nor the last node to reveal can choose the neighbours in the sparse graph.
+//! Tests that neither the aggregator nor the last node to reveal its random coin can choose the neighbours in the
+//! sparse graph.
 //!
 //! Each node commits to a random *coin* in its hello message, and reveals it after seeing the *roll*, the list of all
 //! hellos. Together the coins determine the graph, here a ring of sixteen nodes of degree twelve.
@@ -226,12 +227,12 @@ fn withheld_coin_restarts_the_epoch_without_its_node() {
 
 #[test]
 fn epoch_aborts_after_the_maximum_number_of_restarts() {
-    // One node withholds its coin in each setup attempt but the last, so setup succeeds.
+    // In each setup attempt but the last, a different node withholds its coin, so setup succeeds.
     let (members, _, log) =
         run_with_withheld_coins(&|node, restart| node == u16::from(restart) + 1 && restart < 3);
     assert_eq!(members.unwrap().len(), 13);
     assert_eq!(restarts(&log).last().unwrap().0, MAX_RESTARTS);
-    // One more restart aborts the setup.
+    // If a coin is withheld in the last allowed attempt too, the setup aborts instead of restarting.
     let (members, _, log) =
         run_with_withheld_coins(&|node, restart| node == u16::from(restart) + 1);
     assert!(members.is_none());
@@ -274,8 +275,8 @@ fn hello_from_an_excluded_node_is_stale() {
     assert!(matches!(fault, Fault::Stale { .. }), "{fault}");
 }
 
-/// A complaint about the key confirmation of a non-peer is rejected and blamed on its sender. The accused node is not
-/// excluded.
+/// A complaint about the key confirmation of a non-peer is rejected and blamed on the node that complained. The accused
+/// node is not excluded.
 #[test]
 fn complaint_about_a_non_peer_is_blamed_on_its_sender() {
     let mut setup = Setup::new(ring_thresholds());

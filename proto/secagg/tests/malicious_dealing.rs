@@ -195,8 +195,8 @@ fn swapped_slots_are_complained_about_by_both_holders() {
     assert_eq!(outcome.complaints.len(), 2);
 }
 
-/// A dealer cheats all holders while a node is missing. The attempt aborts, but the dealer is still identified so that
-/// the next attempt can exclude it.
+/// A dealer cheats all holders after node 4 has dropped out. The attempt aborts, but the dealer is still identified so
+/// that the next attempt can exclude it.
 #[test]
 fn dealer_that_cheats_many_holders_is_identified_even_if_the_attempt_aborts() {
     let mut cluster = common::attack::cluster();
@@ -250,8 +250,8 @@ fn collude(kind: Kind, change: impl Fn(&Identity, NodeMessage) -> Vec<NodeMessag
     (run(&mut cluster, &view, &vectors, script), vectors)
 }
 
-/// The first colluder is evicted with the node that it accuses, and the second colluder stays: a corrupt node is
-/// evicted for every honest node that is evicted.
+/// The first colluder is evicted with the node that it accuses, and the second colluder is not evicted. Thus one
+/// corrupt node is evicted for every honest node that is evicted.
 #[track_caller]
 fn assert_one_colluder_and_victim_evicted((outcome, vectors): Round) {
     let evicted = NodeSet::from_nodes(11, [0, 5].map(NodeIndex));
@@ -261,7 +261,7 @@ fn assert_one_colluder_and_victim_evicted((outcome, vectors): Round) {
 }
 
 #[test]
-fn two_colluders_cannot_evict_an_honest_node_alone() {
+fn evicting_an_honest_node_also_evicts_one_of_two_colluders() {
     assert_one_colluder_and_victim_evicted(collude(Kind::Ready, |identity, message| {
         let (context, against) = (message.context(), NodeSet::from_nodes(11, [NodeIndex(5)]));
         let complaint = Complaint { context, against, signature: [0; 64] };

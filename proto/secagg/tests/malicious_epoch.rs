@@ -56,8 +56,8 @@ fn node_rejects_a_forged_or_foreign_epoch_start() {
     assert_blames(open(&start), AGGREGATOR, "left this node out");
 }
 
-/// Epochs beyond `MAX_EPOCHS` or restarts beyond `MAX_RESTARTS` would redraw the graph more often than the thresholds'
-/// failure bound allows.
+/// Epochs beyond `MAX_EPOCHS` or restarts beyond `MAX_RESTARTS` would redraw the graph more often than the bound on the
+/// thresholds' failure probability assumes.
 #[test]
 fn node_enforces_the_epoch_and_restart_limits() {
     let setup = Setup::new(four_node_thresholds());

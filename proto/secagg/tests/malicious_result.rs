@@ -170,8 +170,8 @@ fn node_rejects_a_certificate_with_surplus_signatures() {
     );
 }
 
-/// A slow node may receive the certificate before it has computed its own state. The node compares its state with the
-/// certificate's afterwards: an equal state is certified, and a different state returns `Fault::Incompatible`.
+/// A slow node may receive the certificate before it has computed the new model state. The node compares its state with
+/// the certificate's afterwards: an equal state is certified, and a different state returns `Fault::Incompatible`.
 #[test]
 fn early_certificate_is_checked_against_the_nodes_state() {
     let mut cluster = cluster();
@@ -179,7 +179,8 @@ fn early_certificate_is_checked_against_the_nodes_state() {
     let ServerMessage::RoundResult(result) = message else { unreachable!() };
     let (sum, survivors) = outcome.unmasked.clone().unwrap();
     let state = state_of(&sum);
-    // Both nodes receive the certificate early. `slow` then computes the certified state, and `wrong` a different one.
+    // The nodes `slow` and `wrong` receive the certificate before they have computed the new model state. `slow` then
+    // computes the certified state, and `wrong` a different one.
     let (slow, wrong) = (VICTIM, NodeIndex(1));
     let mut signatures = Vec::new();
     for (node, machine) in &mut outcome.nodes {

@@ -58,7 +58,7 @@ fn node_rejects_a_cohort_below_u_min() {
     assert_refused(&with_start(|start| start.cohort = nodes(&[0, 1, 2])), "fewer than u_min");
 }
 
-/// A different cohort gives a different context, which has no quorum.
+/// A different cohort gives a different context, which no quorum of nodes signs.
 #[test]
 fn inconsistent_cohorts_give_incompatible_contexts() {
     assert_refused(&with_start(|start| start.cohort = nodes(&[0, 1, 2, 3])), "context differs");
@@ -159,7 +159,8 @@ fn node_rejects_messages_not_signed_by_the_aggregator() {
 // ---- the relay of the shares
 
 /// The victim cannot distinguish tampering by the aggregator from a bad dealer, so it complains and would continue
-/// without the dealer. The victim's vector is not in the sum, and the signed commit and relay convict the aggregator.
+/// without the dealer. The victim's vector is not in the sum, and the dealer's signed commit and the aggregator's
+/// signed relay together prove that the aggregator altered the shares.
 #[test]
 fn tampered_share_ciphertexts_convict_the_aggregator() {
     type Change = fn(&mut tributary_secagg::messages::ShareRelay);
@@ -191,8 +192,8 @@ fn tampered_share_ciphertexts_convict_the_aggregator() {
         let [(by, dealer, why)] = outcome.complaints.as_slice() else { panic!("{outcome:?}") };
         assert_eq!((*by, *dealer), (VICTIM, NodeIndex(2)));
         assert!(why.contains(expected_text), "{why}");
-        // The aggregator's state machine is honest and sent no such relay, so it evicts the victim, which acknowledged
-        // the tampered relay, and no other node.
+        // The aggregator's state machine is honest and sent no such relay, so it evicts the victim for acknowledging
+        // the tampered relay. It evicts no other node.
         let expected_text = "acknowledged a share relay other than the one it was sent";
         assert_eq!(outcome.evicted, BTreeMap::from([(VICTIM, expected_text.to_owned())]));
         assert!(outcome.evidence.is_empty(), "there is no evidence against the victim");

@@ -119,9 +119,10 @@ fn too_many_altered_ciphertexts_leave_too_few_holders() {
     assert_eq!(fault.suspects(), [Party::Node(dealers[0]), Party::Aggregator]);
 }
 
-/// One complaint is tolerated: the accuser and the accused dealer are evicted, and the other nodes get their sum.
+/// The attempt continues after one complaint: the accuser and the accused dealer are evicted, and the sum over the
+/// other nodes is unmasked.
 #[test]
-fn one_altered_ciphertext_evicts_both_peers() {
+fn one_altered_ciphertext_evicts_its_dealer_and_its_recipient() {
     let mut cluster = cluster();
     let vectors = cluster.vectors(6);
     let view = cluster.view(0, 0, 6);

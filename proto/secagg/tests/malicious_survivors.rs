@@ -83,8 +83,8 @@ fn conflicting_manifests_yield_equivocation_evidence() {
     assert!(what.contains("two different SurvivorManifest messages"), "{what}");
 }
 
-/// A node cannot be both a survivor and a dropout. The survivor set determines which of the two share types is
-/// revealed.
+/// A node cannot be both a survivor and a dropout. The survivor set determines whether the shares of its self seed (for
+/// a survivor) or of its escrow seed (for a dropout) are revealed.
 #[test]
 fn peer_cannot_be_both_survivor_and_dropout() {
     let mut cluster = cluster();
@@ -115,8 +115,8 @@ fn peer_cannot_be_both_survivor_and_dropout() {
     assert_refused(&both, "root hashes that differs from the number of survivors");
 }
 
-/// The manifest is withheld from a node that uploaded. Its vector stays in the sum, because the others reconstruct its
-/// self mask. The node itself reveals no shares and does not obtain the sum.
+/// The survivor manifest is withheld from a node that uploaded. Its vector stays in the sum, because the others
+/// reconstruct its self mask. The node itself reveals no shares and does not obtain the sum.
 #[test]
 fn node_without_a_manifest_reveals_no_shares() {
     let mut cluster = cluster();
@@ -275,8 +275,9 @@ fn node_rejects_a_quorum_with_too_few_signers_or_tags() {
     );
 }
 
-/// Signers that send one node invalid tags can leave it without a quorum. The aggregator cannot check tags, so the node
-/// reports a dispute between the first such signer and the aggregator, instead of blaming the aggregator alone.
+/// Signers that send invalid tags to one node can leave that node without a quorum. The aggregator cannot check tags,
+/// so the node reports a dispute between the first such signer and the aggregator, instead of blaming the aggregator
+/// alone.
 #[test]
 fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
     let mut cluster = Cluster::new(11, 0.15, 0.2, 6);

@@ -39,7 +39,8 @@ fn node_rejects_replayed_rounds_and_attempts() {
         let ServerMessage::RoundStart(start) = tap.sent_to(0, Kind::RoundStart) else { panic!() };
         starts.push(start);
     }
-    // The node rejects its latest attempt, an earlier attempt of the same round, and an earlier round.
+    // The node rejects a `RoundStart` for its latest attempt, an earlier attempt of the same round, and an earlier
+    // round.
     let earlier = cluster.view(4, 3, 2);
     starts.push(signed_start(&cluster, &earlier, NodeSet::full(5)));
     for start in starts {
@@ -154,8 +155,8 @@ fn a_restarted_node_does_not_open_a_spent_attempt_again() {
     assert!(refusal.unwrap_err().to_string().contains("another roster"));
 }
 
-/// A node crashes at each point between its commit and the certificate. After the restart the attempt cannot be
-/// reopened, so the node cannot mask a second vector in it.
+/// A node crashes at each point between sending its `RoundCommit` and receiving the round certificate. After the
+/// restart the attempt cannot be reopened, so the node cannot mask a second vector in it.
 #[test]
 fn attempt_stays_spent_after_a_crash_at_any_step() {
     for point in [
@@ -168,7 +169,8 @@ fn attempt_stays_spent_after_a_crash_at_any_step() {
     ] {
         let mut cluster = cluster();
         let (outcome, _) = run_until(&mut cluster, point);
-        // Simulate the crash: drop the state machine, and restore the epoch that was stored before the commit.
+        // Simulate the crash: drop the state machine, and restore the key epoch as it was stored just before
+        // `RoundCommit` was sent, when the attempt was already marked as spent.
         let stored = cluster.epochs[0].to_secret_bytes();
         drop(outcome);
         cluster.epochs[0] = NodeEpoch::from_secret_bytes(&cluster.roster, &stored).unwrap();
@@ -214,10 +216,10 @@ fn ready_message_is_independent_of_the_vector() {
 
 /// This crate cannot detect a rollback of its stored state. A node restored from an older copy of that state can start
 /// the same attempt again, and the caller must prevent that with its budget ledger and a log whose head is also stored
-/// elsewhere. Even so, the seeds are fresh and the encryption of the shares is randomised, so the two commits leak
-/// nothing. The second commit becomes evidence of the node's equivocation instead of entering a sum.
+/// elsewhere. Even so, the seeds are fresh and the encryption of the shares is randomised, so the two `RoundCommit`
+/// messages leak nothing. The second commit becomes evidence of the node's equivocation instead of entering a sum.
 #[test]
-fn commit_after_a_restored_backup_is_fresh_and_detected() {
+fn round_commit_after_a_restored_backup_has_fresh_seeds_and_is_detected_as_equivocation() {
     let mut cluster = cluster();
     let view = cluster.view(0, 0, 2);
     let backup = cluster.epochs[0].to_secret_bytes();

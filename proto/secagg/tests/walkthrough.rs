@@ -62,9 +62,9 @@ fn collect(
 #[test]
 fn five_nodes_complete_a_round_with_one_dropout() {
     // Before the first round, the nodes have agreed on pairwise keys (a key epoch). A fraction of 0.2 of the five
-    // nodes, that is one node, may be corrupt, and the same fraction may drop out. A quorum is therefore four
-    // signatures, four shares reconstruct a seed, and a sum needs at least four survivors. R0 to R6 below are the steps
-    // of `PROTOCOL.md`.
+    // nodes, that is one node, may be corrupt, and one node may drop out. A quorum is therefore four signatures, four
+    // shares reconstruct a seed, and a sum needs at least four survivors. R0 to R6 below are the steps of
+    // `PROTOCOL.md`.
     let mut cluster = Cluster::new(5, 0.2, 0.2, 4);
     let t = cluster.roster.thresholds;
     assert_eq!((t.n, t.corrupt, t.quorum, t.shamir_t, t.u_min), (5, 1, 4, 4, 4));
@@ -75,11 +75,11 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     let (mut server, invitations) =
         ServerRound::open(&cluster.server, &cluster.facts, view.clone(), NodeSet::full(5)).unwrap();
 
-    // R1. Each node compares the invitation with its own model hash, parameters and round number, and computes the
-    // context (the hash that identifies this attempt) itself. It draws two seeds: b generates its self mask, and z
-    // encrypts its edges (the secrets behind its pairwise masks). It deals Shamir shares of both seeds to all nodes.
-    // The caller stores the advanced key ratchet before it sends the commit, the signed message that carries those
-    // shares. The ratchet derives fresh keys for every attempt.
+    // R1. Each node compares the invitation with its own model hash, hash of the round's public parameters, and round
+    // number, and computes the context (the hash that identifies this attempt) itself. It draws two seeds: b generates
+    // its self mask, and z encrypts its edges (the secrets behind its pairwise masks). It deals Shamir shares of both
+    // seeds to all nodes. The caller stores the advanced key ratchet before it sends the commit, the signed message
+    // that carries those shares. The ratchet derives fresh keys for every attempt.
     let mut nodes = BTreeMap::new();
     let mut commits = Vec::new();
     for (node, message) in sends(invitations) {
@@ -93,9 +93,9 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     let relays = collect(&mut server, commits);
     assert_eq!(server.phase(), ServerPhase::Training);
 
-    // Each node receives its shares, and proof that a quorum signed the same context hash. Invalid shares would be
-    // detected here. The state machine then asks its caller for the vector, which a real node has been computing in the
-    // meantime.
+    // Each node receives the shares that the other nodes dealt to it, and proof that a quorum signed the same context
+    // hash. Invalid shares would be detected here. The state machine then asks its caller for the vector, which a real
+    // node has been computing in the meantime.
     let node_outputs = deliver(&mut nodes, relays);
     assert!(node_outputs.iter().all(|(_, output)| *output == NodeOutput::VectorNeeded));
 
@@ -157,8 +157,8 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     let acknowledgements = deliver(&mut nodes, manifests);
     let quorums = collect(&mut server, acknowledgements);
 
-    // R5. Once a survivor sees four signatures on the manifest that it signed, it reveals its shares: those of the
-    // self seed b for each survivor, and that of the escrow seed z for the dropout.
+    // R5. Once a survivor sees four signatures on the manifest that it signed, it reveals shares that it holds: those
+    // of the self seed b for each survivor, and that of the escrow seed z for the dropout.
     let shares = deliver(&mut nodes, quorums);
     for (_, output) in &shares {
         let NodeOutput::Send(NodeMessage::UnmaskShares(shares)) = output else {
@@ -186,7 +186,7 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     assert_eq!(sum, plain_sum(&vectors, &survivors));
 
     // R6. Every survivor gets the sum and computes the new state from it. In this test, the state is simply the hash of
-    // the sum. The aggregator does the same.
+    // the sum. The aggregator also computes the state.
     let state = state_of(&sum);
     assert!(server.provide_state(state).is_empty());
     let mut attestations = Vec::new();
@@ -198,8 +198,8 @@ fn five_nodes_complete_a_round_with_one_dropout() {
         attestations.extend(outputs.into_iter().map(|output| (node, output)));
     }
 
-    // Four signatures on one state certify the result. Only now may a model be released, and the next round's context
-    // includes this certificate's digest.
+    // Four signatures on one state certify the result. Only now may the resulting model be exported, and the next
+    // round's context includes this certificate's digest.
     let certificates = collect(&mut server, attestations);
     assert_eq!(server.phase(), ServerPhase::Certified);
     let mut digests = Vec::new();

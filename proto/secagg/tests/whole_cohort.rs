@@ -11,8 +11,8 @@ use tributary_secagg::{NodeIndex, NodeSet};
 use crate::common::attack::{Tap, assert_refused, cluster};
 use crate::common::{Cluster, Outcome, Script, plain_sum, run, run_cohort};
 
-/// Returns five nodes with `u_min = 4` that require all five survivors in this attempt. A dishonest aggregator
-/// continues with four.
+/// Returns five nodes with `u_min = 4` that require all five survivors in this attempt. Unless `aggregator_is_honest`
+/// is set, the aggregator is configured to continue with only four.
 fn strict_cluster(aggregator_is_honest: bool) -> Cluster {
     let mut cluster = cluster();
     cluster.node_configs =
@@ -24,7 +24,7 @@ fn strict_cluster(aggregator_is_honest: bool) -> Cluster {
 }
 
 /// Runs an attempt in which node 4 drops out instead of sending its message of the kind `before`. Also returns whether
-/// any share was revealed.
+/// any node sent the aggregator its secret shares for unmasking.
 fn with_dropout(cluster: &mut Cluster, before: Kind) -> (Outcome, bool) {
     let (vectors, view, tap) = (cluster.vectors(3), cluster.view(0, 0, 3), Tap::default());
     let dies_before = BTreeMap::from([(NodeIndex(4), before)]);
@@ -51,7 +51,7 @@ fn an_aggregator_that_leaves_a_node_out_gets_no_share() {
 }
 
 #[test]
-fn a_cohort_below_the_minimum_is_refused() {
+fn a_cohort_smaller_than_the_noise_requires_is_refused() {
     let mut cluster = strict_cluster(false);
     let (vectors, view) = (cluster.vectors(3), cluster.view(0, 0, 3));
     let four = NodeSet::from_nodes(5, (0..4).map(NodeIndex));

@@ -1,5 +1,5 @@
-//! The byte format: snapshots of every message (a change here breaks running
-//! deployments and needs a new protocol version), and decoding of corrupted input.
+//! The byte format: snapshots of every message (a change to a snapshot breaks running deployments and needs a new
+//! protocol version), and decoding of corrupted input.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests may panic")]
 
@@ -79,7 +79,7 @@ fn every_frame_round_trips_and_nothing_else_decodes() {
 }
 
 /// Asserts that every truncation, an extra byte and a different protocol version are rejected. A frame with a changed
-/// byte must be rejected or re-encode to the same bytes. `decode` decodes a frame and encodes it again.
+/// byte must be rejected or re-encode to exactly the changed frame. `decode` decodes a frame and encodes it again.
 fn assert_corruption_is_handled(
     bytes: &[u8],
     decode: impl Fn(&[u8]) -> Result<Vec<u8>, DecodeError>,

@@ -1,8 +1,8 @@
 //! Forwarding of node sessions between the processes of an aggregator cluster, over mutual TLS on a dedicated port.
 //!
 //! Both ends derive a CA from a secret that all processes share, and trust only that CA. The certificates of agencies
-//! and users are therefore rejected, and rotating the CA that issues them has no effect here. The receiver trusts the
-//! agency identity that the sender reports. The relay forwards frames without interpreting them.
+//! and users are therefore rejected, and rotating the CA that issues them has no effect here. The receiving process
+//! trusts the agency identity that the forwarding process reports. The relay forwards frames without interpreting them.
 
 use std::sync::Arc;
 use std::time::Duration;

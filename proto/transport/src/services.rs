@@ -54,13 +54,13 @@ pub fn control_server<I: Interceptor>(
     InterceptedService::new(limited!(ControlServer::new(control)), interceptor)
 }
 
-/// A client of the membership service with the message size limit.
+/// Returns a client of the membership service that limits the size of incoming messages.
 pub fn membership_client(channel: Channel) -> MembershipClient<Channel> {
     MembershipClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-/// Returns a control client with the message size limit. `interceptor` may add the caller's identity to the
-/// request's metadata.
+/// Returns a client of the control service that limits the size of incoming messages. `interceptor` may add the
+/// caller's identity to the request's metadata.
 pub fn control_client<I: Interceptor>(
     channel: Channel,
     interceptor: I,
@@ -69,14 +69,14 @@ pub fn control_client<I: Interceptor>(
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-/// A client of the enrolment service with the message size limit.
+/// Returns a client of the enrolment service that limits the size of incoming messages.
 pub fn enrolment_client(channel: Channel) -> EnrolmentClient<Channel> {
     EnrolmentClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
 /// Returns a client of the federation service that limits the size of incoming messages. Outgoing messages are limited
-/// only by the server, whose error states the size and the limit. A client-side limit would surface as an unexplained
-/// HTTP/2 reset.
+/// only by the server, whose error states the size and the limit. A client-side limit on outgoing messages would
+/// surface as an unexplained HTTP/2 reset.
 pub fn federation_client(channel: Channel) -> FederationClient<Channel> {
     FederationClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }

@@ -184,8 +184,8 @@ async fn certificate_without_a_member_identity_is_rejected() {
         let expected = TransportError::OwnCertificateNotAnAgency { endpoint: endpoint.clone() };
         assert_eq!(error, expected);
     }
-    // A server certificate is not valid for a client, whatever its name. A client certificate with the same name is
-    // accepted.
+    // A client cannot authenticate with a certificate whose key usage is server authentication, even if it names an
+    // agency. A client certificate that names the same agency is accepted.
     assert!(matches!(
         test_server.connection_error(&server).await,
         TransportError::Handshake { .. }
@@ -240,7 +240,7 @@ async fn plain_http_is_dropped_and_the_server_keeps_serving() {
 }
 
 #[tokio::test]
-async fn timeout_refusal_and_unknown_host_have_distinct_errors() {
+async fn timeout_and_refused_connection_and_unknown_host_have_distinct_errors() {
     let credentials = node_credentials(&new_test_ca(), "north", SystemTime::now());
     let options =
         ClientOptions { handshake_timeout: Duration::from_millis(200), ..ClientOptions::default() };

@@ -20,7 +20,8 @@ async fn server_learns_the_client_identity_and_key_exchange_is_post_quantum() {
     for name in ["north", "south-2"] {
         let mut session = Session::open(test_server.connect(name).await).await.unwrap();
         let ToNode::Welcome(welcome) = session.receive().await.unwrap() else { panic!() };
-        // The test server reports the client's name and the key exchange group in place of its software version.
+        // The test server reports the client's name and the key exchange group in the field for the server's software
+        // version.
         assert_eq!(welcome.software_version.as_str(), format!("{name} X25519MLKEM768"));
         for byte in 0..5 {
             session.send(ping(byte)).await;
@@ -199,7 +200,7 @@ async fn credentials_can_be_replaced_while_serving() {
     let next_ca = new_test_ca();
     let credentials = next_ca.issue_server(&["127.0.0.1"], HOUR, SystemTime::now()).unwrap();
     test_server.tls.replace(&credentials, next_ca.certificate_pem()).unwrap();
-    // The server closes an open connection whose CA is no longer trusted.
+    // The server closes an open connection once it no longer trusts the CA of the client's certificate.
     let ended =
         timeout(TEST_TIMEOUT, old_session.receive()).await.expect("the connection is still open");
     assert!(ended.is_err());

@@ -35,8 +35,8 @@ pub const MAX_PROJECT_MEMBERS: usize = 1000;
 pub const MAX_LINK_CHARS: usize = 1024;
 /// Maximum size of a job manifest, in bytes of canonical JSON.
 pub const MAX_MANIFEST_BYTES: usize = 3 * 1024 * 1024;
-/// Maximum size of an offer in bytes: the manifest, plus the manifest and round certificate of a job that it continues.
-/// It leaves room for the enclosing protobuf message.
+/// Maximum size in bytes of a job offer to a node: the job's manifest, plus the manifest and round certificate of the
+/// earlier job, if it continues one. The limit leaves room for the enclosing protobuf message.
 pub const MAX_OFFER_BYTES: usize = MAX_MESSAGE_BYTES - 64 * 1024;
 /// Maximum size of a secure-aggregation frame, in bytes. It leaves room for the enclosing protobuf message.
 pub const MAX_SECAGG_BYTES: usize = MAX_MESSAGE_BYTES - 64 * 1024;
@@ -53,7 +53,7 @@ pub const MAX_TOKEN_CHARS: usize = 1024;
 pub const MAX_CSR_BYTES: usize = 16 * 1024;
 /// Maximum size of a PEM text (certificate chain or CAs), in bytes.
 pub const MAX_PEM_BYTES: usize = 64 * 1024;
-/// Maximum number of CAs that a member may trust at a time.
+/// Maximum number of CAs that a node or user may list as trusted when renewing a certificate.
 pub const MAX_AUTHORITIES: usize = 8;
 /// Maximum size of a job file, in bytes.
 pub const MAX_JOB_BYTES: usize = 1024 * 1024;

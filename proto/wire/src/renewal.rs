@@ -16,6 +16,6 @@ pub struct Renewed {
     pub certificate_chain_pem: Option<String>,
     /// The authorities to trust from now on.
     pub ca_pem: String,
-    /// The certificate in use should be renewed now, whatever its age.
+    /// Whether the member should renew its current client certificate now, whatever its age.
     pub renew_now: bool,
 }

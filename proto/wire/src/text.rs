@@ -11,8 +11,8 @@ use crate::limits::MAX_TEXT_CHARS;
 pub struct Text(String);
 
 impl Text {
-    /// Truncates the text, marking the cut with `...`, and replaces control characters with spaces. Use this where a
-    /// shortened message is better than an error.
+    /// Truncates the text if it exceeds [`MAX_TEXT_CHARS`] characters, marking the cut with `...`, and replaces control
+    /// characters with spaces. Use this where a shortened message is better than an error.
     pub fn clipped(text: impl fmt::Display) -> Self {
         let text = text.to_string();
         let clean = text.chars().map(|c| if c.is_control() { ' ' } else { c });

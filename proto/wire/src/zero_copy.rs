@@ -39,7 +39,7 @@ impl ServerFrame {
     }
 }
 
-/// Writes the key and length prefix of a length-delimited field.
+/// Writes the protobuf tag (field number and wire type) and length prefix of a length-delimited field.
 fn write_field_header(field: u32, length: usize, out: &mut Vec<u8>) {
     encode_key(field, WireType::LengthDelimited, out);
     encode_varint(length as u64, out);

@@ -1,4 +1,5 @@
-//! Black-box lower bounds on epsilon from releases of two neighbouring datasets.
+//! Black-box lower bounds on epsilon from releases (noisy outputs of the privacy mechanism) on two neighbouring
+//! datasets.
 //!
 //! The only input is one number per release: its projection onto the gradient of the canary, the one record in which
 //! the datasets differ.
@@ -19,7 +20,7 @@ pub struct NeighbourProjections {
 struct Event {
     threshold: f64,
     above: bool,
-    /// Whether the event is more likely with the canary.
+    /// Whether the bound treats the event as more likely with the canary than without it. Both settings are tried.
     likelier_with_canary: bool,
 }
 
@@ -153,7 +154,8 @@ mod tests {
         let separable =
             NeighbourProjections { without_canary: vec![0.0; 2000], with_canary: vec![1.0; 2000] };
         let bound = epsilon_lower_bound(&separable, 1e-5, 0.95);
-        // With 1000 held-out releases, the Clopper-Pearson bounds are 0.9963 and 0.0037, whose log ratio is 5.6.
+        // With 1000 held-out releases per dataset, the Clopper-Pearson bounds are 0.9963 and 0.0037, whose log ratio is
+        // 5.6.
         assert!((bound - 5.6).abs() < 0.05, "{bound}");
     }
 }

@@ -2,7 +2,7 @@
 //! which were included.
 //!
 //! The release uses a synthetic linear model, the probe model, in which every canary has its own gradient coordinate.
-//! The guesses depend only on the release.
+//! The guesses use the release's noisy sum, and never the coin flips that decided inclusion.
 
 use rand_core::RngCore as _;
 use tributary_federation::error::SimulationError;
@@ -26,7 +26,7 @@ impl Runner<'_> {
         (self.progress)("one run", 0, 1);
         let noise_multiplier = self.subject.release().parameters.noise_multiplier;
         let delta = self.subject.job().privacy.delta;
-        // The probe model has one input per canary, and the sampling rate is 1.
+        // The probe model has one input feature per canary, and the sampling rate is 1.
         let mut setting = self.subject.probe_setting(canaries, canaries, 1.0, noise_multiplier)?;
         let mut rng = audit_rng(self.seed, Stream::OneRun as u32);
         let (mut records, mut included, mut signs) = (Vec::new(), Vec::new(), Vec::new());
@@ -84,9 +84,10 @@ impl Runner<'_> {
     }
 }
 
-/// Returns how many of the highest and of the lowest scores to guess: the number that gives the best bound if the
-/// scores of included and excluded canaries are Gaussian with means `mu` standard deviations apart. It depends on the
-/// plan, never on a release.
+/// Returns the number k such that the k highest-scoring canaries are guessed to be included and the k lowest-scoring to
+/// be excluded. This is the candidate number that gives the largest lower bound on epsilon if the scores of included
+/// and excluded canaries are Gaussian with means `mu` standard deviations apart. It depends on the plan, never on a
+/// release.
 fn guesses_on_each_side(canaries: usize, mu: f64, delta: f64, significance: f64) -> usize {
     // The largest bound so far, and the number of guesses per side that gives it.
     let mut best = (-1.0, canaries / 2);

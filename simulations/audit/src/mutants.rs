@@ -32,7 +32,7 @@ pub enum Mutant {
     NoiseFrozen,
     /// All nodes draw the same noise.
     NoiseShared,
-    /// One draw of noise is added to every coordinate.
+    /// The same noise value is added to every coordinate.
     NoiseRepeated,
     /// A batch of fixed size is drawn.
     FixedSize,
@@ -116,8 +116,8 @@ impl MutantPipeline {
         Ok(self.last_sampler.insert(sampler).clone())
     }
 
-    /// Computes the noise-free vector from one seed and adds noise from another. With `repeat`, one noise draw is added
-    /// to every coordinate.
+    /// Computes the noise-free vector from one seed and adds noise from another. With `repeat`, the same noise value is
+    /// added to every coordinate.
     fn with_noise_from(
         &mut self,
         call: &MechanismCall<'_>,
@@ -146,7 +146,8 @@ impl MutantPipeline {
         Ok(operation.to_lanes(&values))
     }
 
-    /// Rotates the sum and rounds all coordinates with one draw, so that the pipeline receives integers.
+    /// Rotates the sum and rounds all coordinates with the same random number, so that the pipeline receives values
+    /// that are already integers after scaling.
     fn with_shared_rounding(
         &mut self,
         call: &MechanismCall<'_>,
@@ -272,7 +273,7 @@ enum Fault {
     NoClip,
     /// Divides by the actual batch size and multiplies by the nominal size, `BACKGROUND_RECORDS`.
     Mean,
-    /// Samples a batch of this fixed size, using the given seed.
+    /// Samples a batch whose size is the first field, using the second field as the seed.
     Draw(usize, [u8; 32]),
     /// Multiplies the sum by the given scale, rounds it with the given function, and divides it by the scale again.
     Round(f64, fn(f64) -> f64),

@@ -1,7 +1,7 @@
 //! Lower bounds on epsilon from one run with many canaries.
 //!
-//! Each of m canaries (test records) is included in the mechanism's input with probability 1/2. An adversary sees the
-//! result and guesses the membership of as many canaries as it chooses. `guesses` is the number of guesses, and
+//! Each of m canaries (planted records) is included in the mechanism's input with probability 1/2. An adversary sees
+//! the result and guesses the membership of as many canaries as it chooses. `guesses` is the number of guesses, and
 //! `correct` the number of right ones. A private mechanism bounds the success of every such adversary. This module uses
 //! only m, `guesses` and `correct`.
 
@@ -99,7 +99,8 @@ fn min_false_alarm_rate(power: f64, mu: f64) -> f64 {
     normal_cdf(normal_quantile(power) - mu)
 }
 
-/// Returns the largest refuted value up to `limit`, or 0 if there is none. `refuted` must be monotone.
+/// Returns the largest refuted value up to `limit`, or 0 if there is none. If `refuted` is true for a value, it must be
+/// true for all smaller values.
 fn largest_refuted(limit: f64, refuted: impl Fn(f64) -> bool) -> f64 {
     let (mut low, mut high) = (0.0, limit);
     for _ in 0..BISECTION_STEPS {

@@ -84,7 +84,8 @@ pub fn build_dataset(spec: &DataSpec, records: &[Record]) -> Result<Dataset, Sim
     // With several classes, use the first two, whose gradients oppose each other.
     let values = match &label.values {
         LabelValues::Binary { positive, negative } => {
-            // If no negative value is named, any other text is negative.
+            // If the job names no label for the negative class, any text other than the positive label denotes that
+            // class.
             let negative = negative.clone().unwrap_or_else(|| format!("not {positive}"));
             [positive.clone(), negative]
         }
@@ -136,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn synthetic_records_support_blocks_and_classes() {
+    fn synthetic_records_support_column_blocks_and_multiclass_labels() {
         let (mut job, _) = super::super::built_in_job().unwrap();
         let (prefix, count, min, max) = ("p".to_owned(), 7, 0.0, 255.0);
         job.data.features.push(FeatureSpec::Block { prefix, count, min, max });

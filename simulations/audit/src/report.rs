@@ -1,4 +1,4 @@
-//! The audit report: one line per check, the verdict, and explanatory text.
+//! The report of a privacy audit: one line per check, the verdict, and explanatory text.
 //!
 //! This module is independent of mechanisms and computes no statistics.
 
@@ -121,7 +121,7 @@ pub struct Report {
     /// release, and is valid because a job makes at least one such release. It is the value for a privacy statement's
     /// `audit_lower_bound`.
     pub audit_lower_bound: f64,
-    /// Confidence of each epsilon bound.
+    /// Confidence level of each lower bound on epsilon, taken individually.
     pub confidence: f64,
     /// Whether no check failed.
     pub passed: bool,

@@ -28,7 +28,7 @@ pub(super) struct Runner<'a> {
     pub seed: u64,
     /// The number of repetitions for each kind of check.
     pub effort: Effort,
-    /// Receives the name of the current step, its completed repetitions and its total repetitions.
+    /// Receives the name of the current stage of the audit, its completed repetitions and its total repetitions.
     pub progress: &'a mut dyn FnMut(&str, u64, u64),
 }
 
@@ -67,8 +67,9 @@ impl Runner<'_> {
         let mut setting = self.subject.setting(1.0, noise_multiplier)?;
         let (canary, gradient) =
             setting.canary(&mut audit_rng(self.seed, Stream::Canary as u32))?;
-        // The background gradients oppose the canary's. If a faulty mechanism divides by the record count, adding the
-        // canary then moves the mechanism's output twice as far as it would with background gradients of zero.
+        // The background records' gradients point in the opposite direction to the canary's gradient. If a faulty
+        // mechanism divides by the record count, adding the canary then moves the mechanism's output twice as far as it
+        // would with background gradients of zero.
         let background = vec![canary.opposite(); BACKGROUND_RECORDS];
         let pair = neighbours(&setting, &canary, &background, &gradient)?;
         let mut moments = Moments::default();
@@ -123,7 +124,8 @@ impl Runner<'_> {
         ];
         for (world, (name, background)) in backgrounds.into_iter().enumerate() {
             let pair = neighbours(&setting, &canary, &background, &gradient)?;
-            // Each set of background records uses two seed indices: one without the canary and one with it.
+            // Each set of background records uses two values of `world`, and so two random streams: one without the
+            // canary and one with it.
             let world = 2 * world as u32;
             checks.push(self.check_mean_shift(&mut setting, &pair, world, name)?);
             if self.subject.is_compact() && name == "against" {
@@ -197,7 +199,7 @@ impl Runner<'_> {
                 "p-value: rounding errors have mean zero",
             ));
             if self.subject.is_compact() {
-                // The bound on the total rounding error assumes that coordinates are independent.
+                // The bound on the total rounding error assumes that the coordinates are rounded independently.
                 let description =
                     "p-value: rounding errors of adjacent coordinates are uncorrelated";
                 checks.push(Check::p_value(
@@ -231,8 +233,9 @@ impl Runner<'_> {
         Ok(Check::within("sensitivity.rounded", measured, None, Some(1.0), description))
     }
 
-    /// Checks that the canary moves the mean of many releases by no more than the planned bound. `world` is the seed
-    /// index of the dataset without the canary, and `background` is the name of the set of background records.
+    /// Checks that the canary moves the mean of many releases by no more than the planned bound. `world` selects the
+    /// random stream for the dataset without the canary (`world + 1` selects it for the other dataset), and
+    /// `background` is the name of the set of background records.
     fn check_mean_shift(
         &mut self,
         setting: &mut Setting,
@@ -311,7 +314,8 @@ impl Runner<'_> {
         Ok(worlds)
     }
 
-    /// Compares empirical lower bounds with the accountant's epsilon. Returns the bound at the job's delta.
+    /// Compares empirical lower bounds with the accountant's epsilon. Returns the empirical lower bound at the job's
+    /// delta.
     fn check_epsilon(
         &self,
         checks: &mut Vec<Check>,

@@ -1,4 +1,4 @@
-//! The setup of an audit: the plan derived from a job, and synthetic records within its bounds.
+//! The setup of an audit: the plan derived from a job, and synthetic records within the job's column bounds.
 //!
 //! A *release* is one noisy sum, a *canary* is a planted record, and `d` is the number of model parameters. Plans are
 //! always derived from job specifications, exactly as every party derives them. No table is read, because an audit
@@ -42,7 +42,7 @@ pub struct Subject {
     release: Release,
 }
 
-/// A plan with the state, trainer and sampler needed to make releases.
+/// A plan with the model state, trainer and noise sampler needed to make releases.
 pub struct Setting {
     /// The plan of a training round's release.
     pub operation: OperationPlan,
@@ -115,7 +115,7 @@ impl Subject {
         self.trainer
     }
 
-    /// Returns the planned release of a training round.
+    /// Returns the planned parameters of a training round's release, such as its sensitivity and noise.
     #[must_use]
     pub fn release(&self) -> &Release {
         &self.release
@@ -139,9 +139,9 @@ impl Subject {
         )
     }
 
-    /// Returns a setting with the job's cohort and thresholds but a probe model: logistic regression on `inputs`
-    /// numeric features. Weight i is coordinate i, so a record that sets only input i moves that coordinate and hardly
-    /// any other. Each node declares at least `records` records.
+    /// Returns a setting with the job's cohort and secure aggregation thresholds but a probe model: logistic regression
+    /// on `inputs` numeric features. Weight i is coordinate i, so a record that sets only input i moves that coordinate
+    /// and hardly any other. Each node declares at least `records` records.
     ///
     /// # Errors
     /// If no valid plan can be derived.
@@ -197,7 +197,7 @@ impl Setting {
         })
     }
 
-    /// The release that the plan describes.
+    /// The planned parameters of a training round's release, such as its sensitivity and noise.
     #[must_use]
     pub fn release(&self) -> &Release {
         &self.release

@@ -21,8 +21,8 @@ use crate::decide::times;
 use crate::detect::leaks::Outcomes;
 use crate::profile::columns::Columns;
 
-/// With `--keep-all`, the job lists every category value if the table has fewer rows than this and no person column,
-/// because hardly any value would reach the minimum frequency.
+/// With `--keep-all`, the job lists every category value if the table has fewer rows than this and no person column. In
+/// such a table, hardly any value would occur often enough to be listed otherwise.
 const TINY_TABLE_ROWS: u64 = 100;
 
 /// The name of a column that is left out, and why.
@@ -173,8 +173,8 @@ impl Drafting<'_> {
             chosen.push((index, self.feature(index, context)));
         }
         if chosen.iter().all(|(_, feature)| feature.is_err()) {
-            // No feature remains, so admit the columns that leak the target. A model with a warning is more useful
-            // than no model.
+            // No feature remains, so use the columns that were left out for target leakage as features. A model with a
+            // warning is more useful than no model.
             for (index, feature) in &mut chosen {
                 if feature.as_ref().is_err_and(|left_out| left_out.is_leak) {
                     *feature = self.feature(*index, Context { keeps_leaks: true, ..context });

@@ -56,7 +56,7 @@ pub struct DraftOutput {
 ///
 /// # Errors
 /// If the table cannot be read, lacks a column that an option names, or has no usable target or feature; if the user
-/// does not answer a prompt; or if the files exist and `--replace` is not given.
+/// does not answer a prompt; or if `job.toml` or `scenario.toml` exists and `--replace` is not given.
 pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationError> {
     let dataset = sanitise_name(&table_name(&options.table));
     let out = options.out.clone().unwrap_or_else(|| PathBuf::from(format!("tributary-{dataset}")));
@@ -110,7 +110,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
     })
 }
 
-/// The contents of the drafted files, for either kind of job.
+/// The contents of the drafted files, for either a prediction job or a fine-tuning job.
 struct DraftContents {
     /// The text of the job file.
     job: String,

@@ -35,7 +35,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Replaces a column by an expression.
+    /// Adds the mapping rule that computes the values of `column` from `expression`.
     pub fn compute(&mut self, column: &str, expression: String) {
         let rule = Table::from_iter([("expr".to_owned(), expression.into())]);
         self.rules.insert(column.to_owned(), rule.into());

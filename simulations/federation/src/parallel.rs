@@ -20,7 +20,7 @@ pub fn map<I: Send, T: Send>(
 }
 
 /// Like [`map`], with one thread per element of `workers`, which `work` receives as that thread's mutable state. There
-/// must be at least one worker. A single worker runs on the caller's thread.
+/// must be at least one worker. If there is only one worker or one item, `work` runs on the caller's thread.
 pub(crate) fn map_with<W: Send, I: Send, T: Send>(
     workers: &mut [W],
     items: impl IntoIterator<Item = I>,

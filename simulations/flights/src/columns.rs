@@ -29,9 +29,9 @@ const SCHEDULE: &str = "published schedule";
 const REGISTRY: &str = "aircraft registry; the tail is assigned before boarding";
 const WEATHER: &str = "observed at the origin in the hour before the scheduled departure hour";
 
-/// The columns, in file order. The texts are frozen: they are written to `dictionary.csv`, whose digest is pinned. "The
-/// tail" is the individual aircraft, and "it is not" marks the label as unknown before departure. "Time zones removed"
-/// means corrected for the time difference between the two airports.
+/// The columns, in file order. The descriptions must not be reworded: they are written to `dictionary.csv`, whose
+/// digest is pinned. "The tail" is the individual aircraft, and "it is not" marks the label as unknown before
+/// departure. "Time zones removed" means corrected for the time difference between the two airports.
 pub const COLUMNS: [Column; 25] = [
     column("carrier", "IATA code of the carrier", SCHEDULE),
     column("month", "1 to 12", SCHEDULE),

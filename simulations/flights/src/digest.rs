@@ -37,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_more_than_one_block_agree_with_bytes() {
+    fn large_file_has_the_same_hash_as_its_bytes_in_memory() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("big");
         let bytes: Vec<u8> = (0..(1_usize << 20) + 17).map(|i| (i % 251) as u8).collect();

@@ -8,7 +8,7 @@ use csv::{Reader, StringRecord};
 /// A cell of a row.
 #[derive(Debug, Clone, Copy)]
 pub struct Cell<'a> {
-    /// Empty for `NA`.
+    /// The cell's text, or an empty string if the file has `NA` in this cell.
     text: &'a str,
     column: &'a str,
 }

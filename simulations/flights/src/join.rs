@@ -24,7 +24,7 @@ impl Split {
     }
 }
 
-/// Returns the `count` carriers with the most flights, in descending order. Ties are broken by carrier code.
+/// Returns the `count` carriers with the most flights, the largest carrier first. Ties are broken by carrier code.
 pub fn largest_carriers(flights: &[Flight], count: usize) -> Vec<String> {
     let mut flight_counts: HashMap<&str, u64> = HashMap::new();
     for flight in flights {
@@ -55,8 +55,8 @@ impl<'a> Congestion<'a> {
     }
 }
 
-/// The cells of a flight in the order of [`crate::columns::COLUMNS`]; none if it was cancelled or
-/// diverted and so has no arrival delay. Missing values are empty cells.
+/// The cells of a flight in the order of [`crate::columns::COLUMNS`]; `None` if the flight was cancelled or diverted
+/// and so has no arrival delay. Missing values are empty cells.
 pub fn joined_row(
     flight: &Flight,
     tables: &Tables,

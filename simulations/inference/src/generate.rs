@@ -200,8 +200,8 @@ fn prompt_values(columns: &[String], given: &[String]) -> Result<Vec<String>, Si
     }
 }
 
-/// Continues `prompt` until the model generates the sequence `end_tokens` or reaches the token limit, and returns the
-/// new tokens.
+/// Continues `prompt` until the model generates the sequence `end_tokens` or has generated `options.tokens` tokens, and
+/// returns the new tokens.
 fn generate_tokens(
     trainer: &mut dyn Trainer,
     parameters: &[f32],

@@ -1,4 +1,4 @@
-//! Learns a tokenizer for the next job from text that a released language model generates.
+//! Learns a tokenizer, for use in a later training job, from text that a released language model generates.
 //!
 //! Only the model's file is read, so this is post-processing with no further privacy cost. No records or federation are
 //! involved.
@@ -57,8 +57,8 @@ pub struct LearnedTokenizer {
     pub excerpt: String,
 }
 
-/// Generates text and learns the tokenizer. `progress` receives the number of tokens generated so far. The result is
-/// deterministic on one machine.
+/// Generates text and learns the tokenizer. `progress` receives the number of tokens generated so far. On the same
+/// machine, the same options always give the same result.
 ///
 /// # Errors
 /// If the file is not a released decoder, or this build has no libtorch.

@@ -52,7 +52,7 @@ pub fn check(path: &Path, run: &RunDir, replayed: &Replay) -> Result<ModelCard, 
 
 /// Returns whether a card's terms of use, data markings and dataset withdrawals match the agencies' statements. For a
 /// model that continues another job, the run's evidence does not cover all datasets, so this function returns true, and
-/// the release's lineage is checked instead.
+/// the lineage in the model's signed release is checked instead.
 fn terms_match(
     stated: &ModelCard,
     run: &RunDir,
@@ -79,13 +79,13 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
     let refuse = |problem: String| SimulationError::evidence(path.display().to_string(), problem);
     let stated = serde_json::from_str::<Value>(&read_text(path)?);
     let stated = stated.map_err(|e| refuse(format!("not a model card: {e}")))?;
-    // Some fairness details are known only to the aggregator and cannot be recomputed, so take them from the stored
-    // card.
+    // A waiver of the fairness gate and the number of earlier jobs with a gate are known only to the aggregator and
+    // cannot be recomputed, so take them from the stored card.
     let stated_fairness =
         stated.get("fairness").and_then(|value| serde_json::from_value(value.clone()).ok());
     let mut derived = build(replayed)?.with_stated_fairness(stated_fairness);
-    // Software that used manifest version 12 or earlier wrote cards without calibration metrics. Cards of later jobs
-    // must include them.
+    // Software that used manifest version 12 or earlier wrote cards without calibration metrics. Cards of jobs with a
+    // later manifest version must include them.
     let may_be_older = replayed.job.manifest().version <= Version::TWELVE.number();
     if may_be_older && stated.get("calibration").is_none() {
         derived.calibration = None;

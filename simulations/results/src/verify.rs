@@ -36,7 +36,7 @@ pub struct Verdict {
     answer: Option<Answer>,
     /// The recomputed fairness results, if the job compares groups.
     fairness: Option<Fairness>,
-    /// The card's fairness claims that the evidence cannot confirm.
+    /// A caveat that describes the model card's fairness claims that the evidence cannot confirm.
     not_checked: Option<String>,
 }
 
@@ -93,7 +93,7 @@ pub fn verify(dir: &Path, statement: Option<&Path>) -> Result<Verdict, Simulatio
     })
 }
 
-/// Verifies that a model file is the one that a run released.
+/// Verifies that a model file holds the model that the run's evidence yields.
 ///
 /// # Errors
 /// [`SimulationError::Evidence`] with the mismatch.
@@ -124,9 +124,9 @@ pub(crate) fn check_model(path: &Path, replay: &Replay) -> Result<(), Simulation
 /// The first manifest version in which a simulated model's metadata must mark it as simulated.
 const FIRST_MARKED_VERSION: u32 = 13;
 
-/// Returns the first provenance key of a model's metadata that contradicts the evidence. Simulated models omit the
-/// provenance keys, so a missing key is accepted, except that `KEY_FROM_JOB` is required if the job continues another
-/// job.
+/// Returns the name of the first provenance field in a model's metadata that contradicts the evidence. Simulated models
+/// omit the provenance keys, so a missing key is accepted, except that `KEY_FROM_JOB` is required if the job continues
+/// another job.
 fn mismatched_metadata_key(
     metadata: &BTreeMap<String, String>,
     replay: &Replay,
@@ -223,7 +223,7 @@ impl fmt::Display for Verdict {
         if !self.without_source.is_empty() {
             writeln!(
                 f,
-                "            MISSING: {}. Their software is older, or their source statement was omitted; in the second \
+                "            MISSING: {}. Their software predates source statements, or their source statement was omitted; in the second \
                  case the statement is in the agency's audit log",
                 self.without_source.join(", ")
             )?;

@@ -14,7 +14,7 @@ use tributary_secagg::CHUNK_LANES;
 
 use crate::tuning_plan::TuningPlan;
 
-/// Assumed declared records per agency if the counts are unknown.
+/// The declared record count that is assumed for each agency if the agencies' own counts are unknown.
 pub const ASSUMED_RECORDS: u64 = 10_000;
 
 /// A job's plan in numbers.
@@ -22,11 +22,11 @@ pub const ASSUMED_RECORDS: u64 = 10_000;
 pub struct PlanReport {
     /// The job's name.
     pub job: String,
-    /// Agencies with their declared records.
+    /// Each agency's name and declared record count.
     pub agencies: Vec<(String, u64)>,
     /// C, the number of colluding agencies that the protocol tolerates.
     pub corrupt: u16,
-    /// Signatures that make a quorum.
+    /// Number of signatures that make a quorum.
     pub quorum: u16,
     /// Minimum number of survivors whose sum is unmasked.
     pub min_survivors: u16,
@@ -138,10 +138,10 @@ pub fn tuning_plan(spec: &JobSpec, plan: &Plan, declared: &[u64]) -> Option<Tuni
 }
 
 impl PlanReport {
-    /// Builds the report for a job and its declared records, in the order of the job's agencies.
+    /// Builds the report for a job. `declared` holds the declared record counts, in the order of the job's agencies.
     ///
     /// # Errors
-    /// If no plan can be derived; the message names the section to change.
+    /// If no plan can be derived; the message names the section of the job file to change.
     pub fn new(spec: &JobSpec, declared: &[u64]) -> Result<Self, PlanError> {
         let plan = Plan::expected(spec, declared, false)?;
         let thresholds = plan.thresholds;
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn declared_records_must_fit_the_agencies() {
+    fn each_agency_needs_one_declared_record_count() {
         let spec = JobSpec::from_toml(JOB).unwrap();
         let error = PlanReport::new(&spec, &[1, 2]).unwrap_err().to_string();
         assert!(error.contains("2 declared record counts for 5 agencies"), "{error}");

@@ -21,7 +21,7 @@ const MIN_PASSES: f64 = 0.5;
 /// Estimates for a job with a pretrained base.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct TuningPlan {
-    /// How often each record is read, on average.
+    /// The expected number of times that a record is sampled, over all training rounds.
     pub passes: f64,
     /// Memory in bytes that the libtorch trainer needs for the base model and one thread's activations; `None` if the
     /// libtorch trainer cannot train the model.

@@ -81,7 +81,7 @@ fn each_cell_is_trained_once_and_is_independent_of_parallelism() {
         let cached = cached.map(|text| serde_json::from_slice::<Value>(&text).unwrap());
         let keys: BTreeSet<String> = cached.map(|cell| cell["key"].to_string()).collect();
         assert_eq!(keys.len(), 14, "every cell must have its own cache key");
-        // A second run finds all results in the cache.
+        // Running the sweep again finds all results in the cache.
         let again = run(dir.path(), text, 1).unwrap();
         assert_eq!(again, (table.clone(), vec!["preparing the tables".to_owned()]));
         (table, runs)
@@ -143,7 +143,7 @@ fn toggling_per_agency_scores_replaces_cached_results() {
 }
 
 #[test]
-fn the_example_runs() {
+fn example_sweep_file_gives_a_complete_table() {
     let dir = tempfile::tempdir().unwrap();
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sweep/toy.toml");
     let (out, jobs) = (dir.path().to_owned(), NonZeroUsize::MIN);
@@ -184,7 +184,7 @@ fn invalid_settings_are_reported_before_training() {
 }
 
 /// Settings under which training overflows: a huge learning rate with four hidden layers. The `model.hidden` list lacks
-/// its closing bracket, so that callers can append further values.
+/// its closing bracket, so that callers can append further architectures for the sweep to try.
 const DIVERGES: &str =
     "mode = \"none\"\nrounds = 3\nlearning_rate = 1e30\nmodel.hidden = [[8, 8, 8, 8]";
 
@@ -252,7 +252,7 @@ fn built_in_sweeps_do_not_overwrite_user_files() {
 
 /// Runs the preparation scripts of `language` and `inventory` on raw files, and returns each command's error message
 /// and tables. Both commands are expected to fail after the preparation, because training needs libtorch and an
-/// encoder. Returns `None` without Python.
+/// encoder. Returns `None` if Python is not installed.
 fn prepare_built_in_tables(
     data: &Path,
     validation: bool,
@@ -379,7 +379,7 @@ fn preparation_converts_valid_raw_files_and_rejects_malformed_ones() {
             .sum()
     };
     assert_eq!(
-        // 48 of the 60 use cases have a label. Each of the three agencies holds out the same number.
+        // 48 of the 60 use cases have a label. Each of the three agencies holds out equally many test rows.
         (rows(&use_cases), rows(&validation_tables)),
         (48, 48 - held_out.lines().count() * 3)
     );

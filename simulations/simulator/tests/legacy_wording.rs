@@ -16,7 +16,7 @@ fn stored_run() -> PathBuf {
 }
 
 #[test]
-fn stored_card_and_statement_verify() {
+fn legacy_model_card_and_privacy_statement_verify() {
     let verdict = verify(&stored_run(), None).unwrap().to_string();
     assert!(verdict.contains("model-card.json") && verdict.contains(statement::FILE), "{verdict}");
     let replay = Replay::verify(&RunDir::find(&stored_run()).unwrap()).unwrap();

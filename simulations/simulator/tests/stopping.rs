@@ -1,5 +1,5 @@
-//! Tests evaluation rounds from job to release: early stopping, best-model selection, and that a tampered model card or
-//! privacy statement is refused.
+//! Tests evaluation rounds from the job file to the released model: early stopping, best-model selection, and that a
+//! tampered model card or privacy statement is refused.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -153,7 +153,7 @@ fn a_statement_that_leaves_evaluations_out_is_refused() {
     let mut understated_privacy = replayed.job.plan().privacy.clone().unwrap();
     let evaluations =
         understated_privacy.others.iter_mut().find(|planned| planned.kind == "evaluation").unwrap();
-    // The plan reserves eight evaluations and five spare attempts, but only two evaluations ran.
+    // The plan reserves privacy budget for eight evaluations and five retries in total, but only two evaluations ran.
     assert_eq!(evaluations.count, 13);
     evaluations.count = 2;
     let name = "privacy-statement.json";

@@ -23,7 +23,8 @@ use tributary_training::local::{LocalTraining, Optimiser, Source, train};
 const HOSPITALS: [&str; 4] = ["cleveland", "hungarian", "switzerland", "va"];
 
 /// Pairs of a cell's name and the prefix of the cache key that version 0.1.0 computed for the raw files below. A cell
-/// is one cached benchmark run. Its name gives the problem, the method or privacy mode, and any epsilon and seed index.
+/// is one cached benchmark run. Its name gives the benchmark dataset, the method or privacy mode, and any epsilon and
+/// seed index.
 const RELEASED_CACHE_KEYS: [(&str, &str); 12] = [
     ("heart-pooled", "48c2ec71"),
     ("heart-none-0", "92c1d22d"),
@@ -197,7 +198,7 @@ fn from_raw_files_to_table_and_plot() {
         let svg = std::fs::read_to_string(out.join(format!("utility-{problem}.svg"))).unwrap();
         assert!(svg.starts_with("<svg xmlns") && svg.contains("record-local"), "{svg}");
     }
-    // Results cached by earlier releases are found under the same keys.
+    // Results cached by earlier versions of Tributary are found under the same keys.
     for (cell, key) in RELEASED_CACHE_KEYS {
         let found = json(&out.join(format!("cells/{cell}.json")));
         assert!(found["key"].as_str().unwrap().starts_with(key), "{cell}: {}", found["key"]);
@@ -324,7 +325,7 @@ fn cnn_beats_softmax_regression_on_a_digit_subset() {
 /// build: `cargo test --release -p tributary-simulator --test all utility -- --ignored`.
 #[test]
 #[ignore = "takes minutes: run it with --release -- --ignored"]
-fn the_targets_are_met() {
+fn benchmark_accuracy_targets_are_met() {
     let Some(dir) = public_data_dir() else { return };
     let out = tempfile::tempdir().unwrap();
     let options = Options { quick: false, ..quick_options(&dir, out.path()) };

@@ -125,7 +125,8 @@ fn is_enabled(dependent: &Package, used: &str, active: &BTreeSet<String>) -> boo
     })
 }
 
-/// Returns a package's transitive dependencies, each with the package through which it was reached.
+/// Returns a package's transitive dependencies, each with the package that depends on it directly on a shortest path
+/// from `from`.
 pub fn transitive_dependencies(edges: &Edges, from: &str) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     let mut queue = VecDeque::from([from.to_owned()]);

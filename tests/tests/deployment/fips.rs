@@ -42,7 +42,7 @@ fn the_lock_file_fits_the_fips_build() {
     assert_eq!(
         module,
         Some("0.14.6"),
-        "on a version change, update the release and certificate in docs/trust/fips.md"
+        "on a version change, update the AWS-LC release and its validation certificate in docs/trust/fips.md"
     );
     let syn = |name| {
         let needs = package(name)["dependencies"].as_array().unwrap();
@@ -121,7 +121,8 @@ fn the_fips_build_names_its_module_and_refuses_tls_that_is_not_approved() {
     let Some(fips) = fips_programs() else { return };
     for name in ["aggregator", "agency-node"] {
         let output = call(Command::new(fips.join(name)).arg("--version")).ok();
-        // A different release series has a different FIPS certificate: see docs/trust/fips.md.
+        // Each major version of the AWS-LC FIPS module needs its own FIPS 140 validation certificate: see
+        // docs/trust/fips.md.
         assert!(output.contains("(AWS-LC FIPS 4.") && output.contains("FIPS mode"), "{output}");
     }
     for (program, is_fips) in

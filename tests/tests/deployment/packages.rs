@@ -1,8 +1,8 @@
 //! Installs and uses the output of `cargo xtask package`: the wheel in a new virtual environment, and the Debian
 //! packages in a temporary root directory.
 //!
-//! The packages contain this test run's programs. Without Python, pip or `dpkg`, a test is skipped with a message,
-//! unless `TRIBUTARY_REQUIRE_PYTHON=1` is set.
+//! The packages contain this test run's programs. Without Python, pip or `dpkg`, a test that needs the missing tool is
+//! skipped with a message, or fails if `TRIBUTARY_REQUIRE_PYTHON=1` is set.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 

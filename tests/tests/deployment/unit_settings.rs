@@ -8,7 +8,7 @@ use std::path::Path;
 
 use tributary_tests::root;
 
-/// Each systemd unit with its daemon's folder of guides and sample configuration.
+/// Each systemd unit, the folder with its daemon's guides, and that daemon's sample configuration file.
 const DAEMONS: [(&str, &str, &str); 2] = [
     ("aggregator.service", "docs/central", "deploy/config/aggregator.toml"),
     ("agency-node.service", "docs/agency", "deploy/config/node.toml"),

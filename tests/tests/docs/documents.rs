@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 
 use crate::architecture::files;
 
-/// Pages that mention source paths. Those paths may omit `src/`.
+/// The pages, or folders of pages, in which source paths are checked for existence. Those paths may omit `src/`.
 const PAGES_WITH_SOURCE_PATHS: [&str; 3] =
     ["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/developers/"];
 
@@ -153,7 +153,7 @@ fn target(page: &str, link: &str) -> String {
     parts.display().to_string()
 }
 
-/// Links within the project.
+/// Returns the link targets in `text` that point into this repository.
 fn links(text: &str) -> impl Iterator<Item = &str> {
     let all = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
     all.filter(|link| !link.contains("://") && !link.contains(' '))

@@ -13,13 +13,14 @@ use std::process::Command;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::python;
 
-/// The tutorial's ports for nodes and for the web portal. The test replaces them with free ports.
+/// The ports on which the tutorial's aggregator accepts nodes and serves the web portal. The test replaces them with
+/// free ports.
 const PORTS: [&str; 2] = [":7443", ":8443"];
 
 /// Prefix of a chapter's title in the script's output.
 const CHAPTER: &str = "CHAPTER ";
 
-/// The expected output of each chapter.
+/// Each chapter's title, with texts that its output must contain.
 const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
     ("Set up", &["enrolled as nih"]),
     (

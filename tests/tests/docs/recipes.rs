@@ -110,7 +110,8 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
     };
     isle(&mut federation, &|isle| isle.run_fence(&back_up));
 
-    // The backup's ledger export predates this job, so the procedure has to find the node's newest database.
+    // The backup's ledger export predates this job, so the restore command fails, and the node's newest database has to
+    // be put back.
     let later_charges = run_job_and_list_charges(&mut federation);
     assert!(later_charges.len() > charges_at_backup.len());
     isle(&mut federation, &|isle| {

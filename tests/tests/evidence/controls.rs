@@ -24,7 +24,7 @@ struct Table {
     modified: String,
     /// The URL of NIST's catalog of controls.
     catalog: String,
-    /// The beginning and the end of the page.
+    /// The Markdown before (`head`) and after (`tail`) the table of controls in the generated page.
     head: String,
     tail: String,
     component: Vec<Component>,
@@ -47,7 +47,7 @@ struct Control {
     /// Names of the components that implement the control. `does` describes how they do so.
     of: Vec<String>,
     does: String,
-    /// The organisation's remaining responsibility.
+    /// What the organisation that operates Tributary must still do itself to meet the control.
     left: String,
     tests: Vec<String>,
 }

@@ -35,8 +35,8 @@ fn ca_is_rotated_while_a_federation_runs() {
     let status = || federation.aggregator.call(&["ca", "status"]).ok();
     wait_for("every agency is ready", || status().contains("every agency is ready"));
     assert!(status().contains("researcher/ada"), "the status must also list users: {}", status());
-    // A user's identity adopts the new authority when the user runs commands. `ca status` then no longer lists that
-    // user.
+    // A user's identity directory is updated for the new authority automatically when the user runs CLI commands.
+    // `ca status` then no longer lists that user.
     crate::identity::helpers::call_with_identity(&ada, &["job", "list"]).ok();
     crate::identity::helpers::call_with_identity(&ada, &["job", "list"]).ok();
     assert!(!status().contains("researcher/ada"), "{}", status());
@@ -49,7 +49,7 @@ fn ca_is_rotated_while_a_federation_runs() {
         try_connect(&federation.aggregator, &old_credentials).is_some()
     });
     federation.aggregator.cancel_after_progress(&job);
-    // All members keep working under the new authority alone, also after a restart.
+    // All members keep working under the new authority alone, and a node reconnects after it restarts.
     for identity in [&ada, &bob] {
         crate::identity::helpers::call_with_identity(identity, &["job", "list"]).ok();
     }

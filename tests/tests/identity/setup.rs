@@ -245,7 +245,7 @@ fn the_doctors_fixes_lead_to_a_working_node_and_a_changed_roster_is_not_pinned()
 }
 
 #[test]
-fn the_fix_for_a_readable_key_changes_its_mode_and_replaces_nothing() {
+fn the_fix_for_a_world_readable_key_changes_its_mode_and_replaces_nothing() {
     let fixture = SetupFixture::new();
     let _aggregator = fixture.serve();
     fixture.setup("a", "a", "").ok();

@@ -53,7 +53,7 @@ fn tls_1_3_alone_with_a_post_quantum_key_exchange() {
     let hybrid = s_client(&aggregator, &["-tls1_3", "-groups", "X25519MLKEM768"]).unwrap();
     match hybrid {
         (true, transcript) => assert!(transcript.contains("X25519MLKEM768"), "{transcript}"),
-        // OpenSSL before 3.5 does not know this group and does not connect.
+        // OpenSSL before 3.5 does not know the key exchange group X25519MLKEM768 and does not connect.
         (false, transcript)
             if transcript.contains("group") && !transcript.contains("CONNECTED") =>
         {

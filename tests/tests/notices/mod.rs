@@ -28,7 +28,7 @@ fn fences(language: &str) -> Vec<String> {
         .collect()
 }
 
-/// Returns the guide's notification targets, pointed at the test's servers.
+/// Returns the guide's `[[follow]]` sections, with the addresses and files of the test's servers.
 fn guide_targets(servers: &Servers) -> String {
     let servers_folder = servers.file("").display().to_string();
     let targets = fences("toml")[0]
@@ -196,7 +196,8 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
         .find_map(|line| line.strip_prefix("hangs")?.split_whitespace().next()?.parse().ok());
     assert!(pending_count >= Some(delivered.len()), "{list}");
     check_copies_match_the_audit_log(&federation, &servers);
-    // The logs must reveal neither the webhooks' paths nor the token and mail password, which both contain "sesame".
+    // The daemons' process logs must reveal neither the webhooks' paths nor the token and mail password, which both
+    // contain "sesame".
     let log = federation.aggregator.process().log() + &federation.nodes[0].process().log();
     assert!(
         !log.contains("sesame") && !log.contains("/chat/") && !log.contains("/signed"),

@@ -94,7 +94,7 @@ impl Servers {
         fs::read_to_string(self.file(name)).unwrap_or_default()
     }
 
-    /// Waits until a line of the file contains all of `words`, and returns the file's JSON lines.
+    /// Waits until a line of the file contains all of `words`, and returns every line of the file, parsed as JSON.
     #[track_caller]
     pub fn wait_for_json(&self, name: &str, words: &[&str]) -> Vec<Value> {
         self.wait_for_text(name, words)

@@ -39,7 +39,8 @@ max_epsilon = 0.5
 max_rounds = 1
 "#;
 
-/// Publishes a dataset card, and either approves queries automatically or forbids them.
+/// Publishes a dataset card, and edits the node's policy so that it either approves queries automatically or forbids
+/// them.
 fn prepare(node: &Node, allows_queries: bool) {
     let file = node.dir().join("card.toml");
     std::fs::write(&file, CARD).unwrap();
@@ -95,8 +96,8 @@ fn agencies_answer_a_query_and_are_charged_once() {
         call_with_identity(&ada, &[&["query", QUERY][..], extra_arguments].concat())
     };
 
-    // Dataset cards and sessions appear shortly after the nodes start. Until then, the command reports that it runs
-    // "without" some agencies.
+    // The aggregator learns of the nodes' dataset cards and sessions shortly after the nodes start. Until then, the
+    // command reports that it runs "without" some agencies.
     let plan = eventually("every agency is available for queries", SHORT_TIMEOUT, || {
         let Outcome { code, stdout, stderr, .. } = run_query(&["--plan"]);
         let complete = code == Some(0) && !stderr.contains("without");
@@ -140,7 +141,7 @@ fn agencies_answer_a_query_and_are_charged_once() {
     }
     verify(&federation.export(&job));
 
-    // A repeated query is answered from the store, also for other users.
+    // A repeated query gets the answer that the aggregator has stored, even if another user repeats it.
     let bob = person(&federation.aggregator, &root, "researcher", "bob");
     let cached = call_with_identity(&bob, &["query", "--format", "json", QUERY]);
     expect_words("again", &cached.stderr, &[&job, "the stored answer", "--again"]);

@@ -111,7 +111,8 @@ fn published_dataset_card_is_found_in_the_catalogue() {
     drop(west);
 }
 
-/// Validates a catalogue against the DCAT-US schema, if that is present beside the repository.
+/// Validates a catalogue against the DCAT-US schema, if the schema is in `../shared/reference`, relative to the
+/// repository root.
 fn assert_valid_dcat(file: &Path) {
     let schema = tributary_tests::root().join("../shared/reference/dcat-us-3.0");
     if !schema.is_dir() {

@@ -1,4 +1,4 @@
-//! Tests a PostgreSQL dataset behind PgBouncer through the operator's commands.
+//! Tests a PostgreSQL dataset behind PgBouncer through the node's `dataset add` command.
 
 #![cfg(unix)]
 
@@ -70,7 +70,7 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
     let wrong = write("c.toml", "", 5432, "SELECT id FROM nothing");
     let message = add("c", &wrong)
         .refused(&["c.toml could not be registered", "PostgreSQL: preparing the query: relation"]);
-    // The message names the missing table (`nothing`) and the settings file only once each.
+    // The message names the missing table (`nothing`) and the connection settings file (`c.toml`) only once each.
     assert_eq!(
         (message.matches("nothing").count(), message.matches("c.toml").count()),
         (1, 1),

@@ -62,7 +62,8 @@ fn a_job_beyond_the_datasets_limit_fails_and_names_the_agency() {
         "a refused job must not spend budget"
     );
 
-    // The same job runs on a dataset with unspent budget, and a smaller job fits the remaining budget.
+    // The same job runs on a dataset with unspent budget, and a job with a smaller epsilon fits the remaining budget of
+    // the dataset `spent`.
     assert_eq!(submit(&federation, &job("fresh", "1.5"))["state"], "done");
     let small = Job { rounds: 2, ..job("spent", "0.5") };
     let status = submit(&federation, &small);

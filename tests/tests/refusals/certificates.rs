@@ -29,7 +29,7 @@ fn a_foreign_or_expired_certificate_is_rejected() {
     let words = ["does not accept the authority", "enrol with this aggregator"];
     federation.nodes[0].try_serve().refused(&words);
 
-    // Conversely, the node rejects an aggregator whose certificate is not from the CA with which it enrolled.
+    // Conversely, the node rejects an aggregator whose certificate is not from the CA that the node trusts.
     NodeCredentials::load(foreign_node.dir()).unwrap().save(&node_dir).unwrap();
     // Only the aggregator can fix this, so the node keeps running and retrying.
     federation.nodes[0].serve();
@@ -64,7 +64,7 @@ fn a_key_that_others_may_read_is_not_used() {
     node.call(&["check-config"]).ok();
 }
 
-/// Returns credentials from this aggregator's CA that expired an hour ago.
+/// Returns credentials whose node certificate was issued by this aggregator's CA and expired an hour ago.
 fn expired_credentials(aggregator: &Path, agency: &str) -> NodeCredentials {
     let read = |name: &str| fs::read_to_string(aggregator.join(name)).unwrap();
     let domain = TrustDomain::default();

@@ -32,7 +32,7 @@ fn only_a_fresh_token_of_this_aggregator_enrols() {
     second.try_enrol(&url, &foreign).refused(&["authority", "token is for another aggregator"]);
     second.try_enrol(&other.url(), &foreign).ok();
 
-    // Earlier failures affect neither the data directory nor the next token.
+    // After a failed enrolment, the same data directory can still be enrolled with a valid token.
     let third = Node::new("third", root.path());
     third.try_enrol(&url, "hunter2").refused(&[]);
     third.enrol(&aggregator);
@@ -95,7 +95,7 @@ fn check_rerun_changes_only_settings(aggregator: &Aggregator, node: &Node, root:
     let path = file.to_str().unwrap();
     let read = |dir: &Path, name: &str| fs::read_to_string(dir.join(name)).unwrap();
     let url = aggregator.url();
-    // The token file does not exist, because an enrolled node needs no token.
+    // The token file is deliberately missing, to check that an enrolled node needs no token.
     let enrol = ["enrol", "--aggregator", &url, "--token-file", "gone", "--settings", path];
     let before = contents(node.dir());
     // `thread` is a misspelling of `threads`, and `agency` can be set only by enrolment.
@@ -143,7 +143,7 @@ fn setting_up_twice_changes_nothing() {
     check_rerun_changes_only_settings(&aggregator, &node, root.path());
     // The rejected enrolment did not consume the token.
     Node::new("fresh", root.path()).try_enrol(&aggregator.url(), &token).ok();
-    // That enrolment replaced north's signing key, so the operator must be warned.
+    // The enrolment from `fresh` replaced north's signing key, so the aggregator's operator must be warned.
     let warning = "north was enrolled already, and has another signing key now";
     aggregator.process().wait_for_log(warning, SHORT_TIMEOUT);
 }

@@ -1,4 +1,5 @@
-//! Tests that an agency that violates the protocol is disconnected and reported, while the others continue.
+//! Tests that an agency that violates the protocol is disconnected and its fault is logged, while the other agencies
+//! continue the job.
 
 use tributary_tests::session::{RawSession, hello};
 use tributary_tests::{Federation, SHORT_TIMEOUT};
@@ -9,7 +10,7 @@ use tributary_wire::session::{FromNode, Secagg, SessionRefusalCode};
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
 #[test]
-fn another_protocol_version_is_refused_with_both_numbers() {
+fn refusal_of_another_protocol_version_states_both_versions() {
     let mut federation = Federation::enrolled(&["north"]);
     let (url, dir) = (federation.aggregator.url(), federation.nodes[0].dir().to_owned());
     let mut session = RawSession::open(&url, &dir, hello(999));

@@ -33,7 +33,7 @@ fn a_damaged_state_database_is_refused_and_left_as_it_is() {
     node.call(&["budget", "show"]).refused(&["file is not a database"]);
     assert!(files(node) == before, "the damaged files must stay unchanged");
 
-    // A limit that is raised directly in the file breaks the budget ledger's hash chain.
+    // An epsilon limit that is raised by editing the database file breaks the budget ledger's hash chain.
     let (from, to) = (b"\"epsilon\":4.0", b"\"epsilon\":9.0");
     let at = intact.windows(from.len()).position(|w| w == from).expect("the registered limit");
     let mut forged = intact.clone();
@@ -148,7 +148,8 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Unmount lazily: the node is still running, and the folder must be free before the federation is dropped.
+        // Unmount lazily: the node is still running, and the folder must no longer be a mount point before the
+        // federation is dropped.
         let _ = Command::new("umount").arg("-l").arg(&self.0).output();
     }
 }

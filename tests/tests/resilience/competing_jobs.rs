@@ -18,7 +18,7 @@ fn the_older_job_runs_and_the_younger_one_releases_its_reservations() {
     let (aggregator, nodes) = (&federation.aggregator, &federation.nodes);
     let job = Job { epsilon: "3.5".into(), ..federation.job(2) };
     let [one, other] = [(); 2].map(|()| aggregator.submit(&job));
-    // Jobs submitted in the same second are ordered by hash.
+    // Of two jobs submitted in the same second, the one with the smaller hash counts as older.
     let time_and_hash = |job: &str| {
         let status =
             aggregator.wait_until(job, "offered", SHORT_TIMEOUT, |s| s["hash"].is_string());

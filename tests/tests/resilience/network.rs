@@ -1,5 +1,5 @@
 //! Tests of real daemons on connections that are slow, cut during an upload, stalled or proxied. Rounds finish, uploads
-//! resume at the next chunk, and no agency is charged twice.
+//! resume at the first chunk that the aggregator lacks, and no agency's privacy budget is charged twice for a round.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 

@@ -1,5 +1,5 @@
-//! Tests what the guide `docs/agency/running.md` says about a running node: adding data during a job, running two jobs,
-//! and failing over from an unresponsive address.
+//! Tests what the guide `docs/agency/running.md` says about a running node: registering new datasets during a job,
+//! running two jobs, and failing over from an unresponsive address.
 
 #![allow(clippy::unwrap_used)]
 
@@ -126,7 +126,7 @@ fn two_jobs_take_turns_at_a_node_and_both_go_on_after_it_is_killed() {
         federation.aggregator.submit(&Job { name: name.into(), ..federation.job(400) })
     });
     jobs.iter().for_each(|job| federation.aggregator.wait_for_round(job, 2));
-    // The node also announces new data while jobs take turns.
+    // The node advertises new datasets to the aggregator even while it alternates between two jobs.
     add_data(&mut federation);
     let isle = federation.node("isle");
     let status: Value = serde_json::from_str(&isle.call(&["status", "--json"]).ok()).unwrap();

@@ -1,6 +1,6 @@
-//! Tests state in PostgreSQL and an object store, with the settings and commands of the guide `docs/central/store.md`.
-//! A running job migrates there, survives a database crash and a modified object, and migrates back with the same
-//! evidence.
+//! Tests keeping the aggregator's state (all of its stored data) in PostgreSQL and an object store, with the settings
+//! and commands of the guide `docs/central/store.md`. A running job migrates there, survives a database crash and a
+//! modified object, and migrates back with the same evidence.
 
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, clippy::panic)]
@@ -22,8 +22,8 @@ fn guide_code_blocks(language: &str) -> Vec<String> {
     page.split(&begin).skip(1).map(|rest| rest.split("```").next().unwrap().to_owned()).collect()
 }
 
-/// Configures the server to listen on loopback and require TLS and a password, with the guide's role and database.
-/// Returns the matching settings.
+/// Configures the PostgreSQL server to listen on loopback and require TLS and a password, with the guide's role and
+/// database. Returns the `[store]` section with which the aggregator connects to it.
 fn configure_postgres_per_guide(postgres: &Postgres, dir: &Path) -> String {
     let self_signed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let port = free_address().unwrap().port();
@@ -50,7 +50,8 @@ fn configure_postgres_per_guide(postgres: &Postgres, dir: &Path) -> String {
     guide_code_blocks("toml")[0].replace("db.example.gov", &format!("127.0.0.1:{port}"))
 }
 
-/// Migrates the state to `settings` with the guide's commands. `between` runs while the service is stopped.
+/// Migrates the aggregator's state to the store that `settings` configures, with the guide's commands. `between` runs
+/// while the service is stopped.
 fn move_state(aggregator: &mut Aggregator, settings: &str, between: impl Fn(&Aggregator)) {
     let file = aggregator.dir().with_file_name("new.toml");
     fs::write(&file, settings).unwrap();
@@ -132,7 +133,8 @@ fn running_job_migrates_to_postgresql_and_back_despite_failures() {
     move_state(&mut federation.aggregator, &postgres_settings, |aggregator| {
         let again = ["store", "copy", "--to", &format!("{}/aggregator.toml", dir.display())];
         aggregator.call(&again).refused(&["PostgreSQL database tributary", "not empty"]);
-        // Removing `[store]` from the settings does not silently revive the old state.
+        // Removing `[store]` from the settings does not make the aggregator silently use the outdated SQLite database
+        // again.
         fs::write(dir.join("aggregator.toml"), &sqlite_settings).unwrap();
         for command in [&["serve"][..], &["job", "list"]] {
             aggregator.call(command).refused(&["has moved to PostgreSQL", "store reopen"]);
@@ -192,7 +194,8 @@ fn running_job_migrates_to_postgresql_and_back_despite_failures() {
     assert!(!dir.join("aggregator.db").exists() && evidence(&federation, &first) == before);
 }
 
-/// Checks that access fails with a wrong or missing key, a wrong password, or a different CA.
+/// Checks that a second aggregator cannot use the database with the wrong CA certificate for PostgreSQL, a wrong
+/// database password, another federation's keys, or no signing key.
 fn check_wrong_credentials_are_refused(federation: &Federation, settings: &str) {
     let (original_dir, other_root) =
         (federation.aggregator.dir(), federation.root().join("stranger"));

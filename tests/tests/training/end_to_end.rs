@@ -37,7 +37,7 @@ fn five_agencies_train_one_model_and_everything_about_it_can_be_checked() {
     let mut verify = Command::new(binaries::path(Program::Simulate));
     call(verify.arg("verify").arg("--run").arg(&export)).ok();
 
-    // The exported model equals the state recomputed from the rounds' sums.
+    // The exported model's parameters equal those recomputed from the rounds' sums.
     let out = federation.root().join("model.safetensors");
     let out_path = out.to_str().unwrap();
     federation.aggregator.call(&["model", "export", &job, "--out", out_path]).ok();
@@ -54,7 +54,7 @@ fn five_agencies_train_one_model_and_everything_about_it_can_be_checked() {
     let spent: BTreeSet<String> = federation.nodes.iter().map(|n| spent(n, planned)).collect();
     assert_eq!(spent.len(), 1, "identical agencies spent different budgets: {spent:?}");
 
-    // All daemons shut down cleanly, in any order.
+    // All daemons shut down cleanly, whether a node stops before or after the aggregator.
     let [first, rest @ ..] = federation.nodes.as_mut_slice() else { panic!("no nodes") };
     assert_eq!(first.terminate(), Some(0), "{}", first.agency());
     assert_eq!(federation.aggregator.terminate(), Some(0), "the aggregator");

@@ -27,7 +27,8 @@ pub(super) fn publish(node: &Node, file: &PathBuf, card: &str) {
 #[test]
 fn job_drafted_from_cards_runs_at_agencies_with_complete_cards() {
     let mut federation = Federation::start(&["north", "east", "south", "west"]);
-    // Allow three survivors, because one of the four agencies will be excluded from the job.
+    // Let each policy accept a sum of only three agencies, because one of the four agencies will be excluded from the
+    // job.
     federation.nodes.iter().for_each(|node| node.write_policy(&["toy"], 3));
     let ada = person(&federation.aggregator, federation.root(), "researcher", "ada");
     let card = federation.root().join("card.toml");
@@ -91,7 +92,7 @@ fn table_derived_bounds_warn_researcher_steward_and_model_card() {
     let card = fs::read_to_string(model.with_file_name("model-card.md")).unwrap();
     expect_words("the card", &card, &words[..1]);
 
-    // A job that continues the model has the same bounds, so it must also set `bounds_from`.
+    // A job that continues to train the model has the same feature bounds, so it must also set `bounds_from`.
     fs::write(&file, unmarked).unwrap();
     submit(&["--from-job", &job]).refused(&["data.bounds_from must be as in job"]);
 }

@@ -10,7 +10,7 @@ use tributary_tests::lossy::LossyRelay;
 
 const AGENCIES: [&str; 10] = ["a0", "a1", "a2", "a3", "a4", "a5", "a6", "a7", "a8", "a9"];
 
-/// Duration of the measurement, during which the status is not polled.
+/// Duration of the measurement, during which the test does not poll the job's status.
 const MEASUREMENT_TIME: Duration = Duration::from_secs(5);
 
 /// Returns the round time in milliseconds: the wall-clock mean, and the median from the job log, which times a round

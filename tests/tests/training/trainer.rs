@@ -48,7 +48,7 @@ tensors = [
 ]
 "#;
 
-/// Returns the test job with images instead of columns.
+/// Returns the test job with the pixel columns of `images` as its features, and `NETWORK` as its model.
 fn job(federation: &Federation, rounds: u32) -> String {
     let text =
         federation.job(rounds).to_toml().replace("dataset = \"toy\"", "dataset = \"pictures\"");

@@ -55,7 +55,7 @@ fn steward_sees_the_requester_and_the_denial_reason_stays_internal() {
     };
     wait_for("has no full name", &|| show(&hash));
 
-    // The steward also sees requester details that are added after the request.
+    // The steward also sees requester details that are added at the aggregator after the study was submitted.
     let details = [
         "--full-name",
         "Central team",

@@ -18,7 +18,7 @@ use crate::support::interrupt;
 
 /// Lines of a log that an error shows.
 const LOG_TAIL_LINES: usize = 15;
-/// Time to clean up after SIGTERM.
+/// How long a benchmark program may take to exit after SIGTERM, before its process group gets SIGKILL.
 const GRACE: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 
@@ -80,8 +80,8 @@ impl Drop for Group {
             while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < deadline {
                 std::thread::sleep(POLL);
             }
-            // Children may outlive the group leader. A failure is ignored: either no process is left, or it cannot be
-            // killed.
+            // Children may outlive the group leader. A failure to send the signal is ignored: either no process is
+            // left, or the remaining ones cannot be killed.
             self.signal(Signal::SIGKILL);
         }
         let _ = self.child.wait();

@@ -39,11 +39,11 @@ const METRICS: [(&str, &str, &str); 8] = [
         cargo xtask bench dp --peers"
 )]
 pub struct DpArgs {
-    /// Also time opendp's full measurement API and Opacus's training steps. The first run downloads Opacus and PyTorch
-    /// from PyPI (several gigabytes).
+    /// Also time opendp's complete Gaussian mechanism (its measurement API) and Opacus's training steps. The first run
+    /// downloads Opacus and PyTorch from PyPI (several gigabytes).
     #[arg(long)]
     peers: bool,
-    /// Shorten the benchmark by using fewer samples and repetitions.
+    /// Shorten the benchmark by using fewer noise samples and repetitions when timing the samplers.
     #[arg(long)]
     quick: bool,
 }
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_measurement_is_an_error() {
+    fn missing_required_timing_is_an_error() {
         let [without_peers, with_peers] =
             [false, true].map(|peers| cells(&DpArgs { peers, quick: false }));
         assert!(

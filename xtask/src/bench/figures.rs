@@ -43,7 +43,8 @@ pub fn ratio(numerator: f64, denominator: f64) -> Option<f64> {
     quotient.is_finite().then(|| (quotient * 1000.0).round() / 1000.0)
 }
 
-/// Formats one line for every number and every map of numbers in a results file.
+/// Formats one line for each top-level field of a results file that holds a number or a map of numbers, except
+/// `version`.
 pub fn table(file: &Map<String, Value>) -> Vec<String> {
     let figures = file.iter().filter(|(name, _)| *name != "version");
     let line = |(name, value): (&String, &Value)| {

@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_without_git_has_no_commit() {
+    fn commit_is_unknown_outside_a_git_repository() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(commit(&Repo::at(dir.path(), dir.path())), "unknown");
         assert!(describe()["cores"].as_u64() > Some(0));

@@ -1,4 +1,4 @@
-//! The object store of a chaos run with several aggregators, and its outages.
+//! The object store of a chaos run with several aggregator processes, and the simulated outages of that store.
 //!
 //! The store is a SeaweedFS bucket behind a loopback relay, which can cut or stall all connections. Without SeaweedFS
 //! it is a folder, which is renamed to simulate an outage.
@@ -27,7 +27,7 @@ pub enum Outage {
 /// Where the aggregators keep models and sums.
 #[derive(Debug)]
 pub enum ObjectStore {
-    /// A real S3 server.
+    /// A local S3-compatible server (SeaweedFS).
     Bucket {
         /// Runs until it is dropped.
         _server: S3,

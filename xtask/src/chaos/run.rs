@@ -84,8 +84,8 @@ pub fn run_disturbed(
         let are_kills_done = summary.kills >= args.kills;
         // Restart killed processes and end any outage: when that is due or, with `true`, immediately.
         federation.revive(are_kills_done)?;
-        // Submit the next job only after every open job has certified a round, so that it is offered during another
-        // job's training.
+        // Submit the next job only after every unfinished job has certified a round, so that the nodes are asked to
+        // accept the new job during another job's training.
         let has_room =
             open_jobs.len() < CONCURRENT_JOBS && open_jobs.iter().all(|job| job.round > 0);
         if has_room && (!are_kills_done || submitted < CONCURRENT_JOBS) {
@@ -162,7 +162,8 @@ fn disturb(
     let is_cluster = federation.processes.cluster.is_some();
     if is_cluster && victim == Victim::Aggregator && is_due && !federation.has_outage() {
         federation.revive(true)?;
-        // Every other takeover suspends the job's owning process instead of killing it.
+        // Every second takeover is forced by suspending the aggregator process that runs the job, instead of killing
+        // it.
         let freeze = summary.takeover_seconds.len().is_multiple_of(2);
         summary.takeover_seconds.extend(takeover::force(&mut federation.processes, job, freeze)?);
         return Ok(());

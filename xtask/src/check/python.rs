@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_files_are_linted_and_only_sources_need_types() {
+    fn files_that_are_not_exempt_are_linted_and_tests_are_not_type_checked() {
         let checked =
             checked_files("src/old.py\nsrc/new.py\ntests/new.py\n", "# Older.\nsrc/old.py\n");
         assert_eq!(checked, ["src/new.py", "tests/new.py"]);

@@ -1,4 +1,4 @@
-//! Runs tests in parallel batches and reports the slowest.
+//! Runs tests in parallel batches and reports the slowest tests.
 //!
 //! Each batch uses one thread, so the time between two output lines is the duration of one test. There are more workers
 //! than cores, so that a core stays busy while a test sleeps or waits for I/O.
@@ -170,7 +170,7 @@ impl Batch<'_> {
         command.stdout(writer.try_clone().context("cannot duplicate a pipe")?).stderr(writer);
         let mut child =
             command.spawn().with_context(|| format!("cannot start {package}'s tests"))?;
-        // Close the command's ends of the pipe, or reading would never finish.
+        // Close the pipe's write ends that `command` still holds in this process, or reading would never finish.
         drop(command);
         let (mut batch_result, mut text, mut last) =
             (BatchResult::default(), String::new(), Instant::now());

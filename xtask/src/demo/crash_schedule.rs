@@ -23,8 +23,9 @@ pub enum Action {
 }
 
 impl CrashPlan {
-    /// Plans a crash for these agencies (largest first) and rounds. Returns `None` if a round could not tolerate one
-    /// dropout, or if there are too few rounds for the node to drop out and rejoin.
+    /// Plans a crash for these agencies, ordered by decreasing number of records, in a job of `rounds` rounds. Returns
+    /// `None` if a round could not tolerate one dropout, or if there are too few rounds for the node to drop out and
+    /// rejoin.
     ///
     /// The victim is the second smallest of at least five agencies, so that most of the data stays available.
     pub fn plan(agencies: &[String], rounds: u32) -> Option<Self> {
@@ -71,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn skipped_rounds_do_not_skip_actions() {
+    fn late_polling_still_returns_every_overdue_action() {
         let mut crash_plan = CrashPlan::plan(&agencies(5), 20).unwrap();
         assert_eq!(crash_plan.due(1), None);
         assert_eq!(crash_plan.due(19), Some(Action::Kill));

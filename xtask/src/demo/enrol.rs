@@ -5,7 +5,7 @@ use tributary_launcher::Federation;
 
 use super::DemoContext;
 
-/// Policy edit that turns approvals off, because the demo runs unattended.
+/// Policy edit that lets a node accept jobs without a steward's approval, because the demo runs unattended.
 const APPROVAL: (&str, &str) = ("required = true", "required = false");
 
 /// Sets up the aggregator, enrols every agency and starts the aggregator and the nodes.

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_earlier_demo_is_cleared() {
+    fn only_a_folder_that_an_earlier_demo_created_is_cleared() {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().join("demo");
         let out = Output::prepare(&root).unwrap();

@@ -63,7 +63,8 @@ pub fn install_s3_server(root: &Path) {
     install_from_conda(&root.join("target").join("tools"), "weed", "version", &["seaweedfs"]);
 }
 
-/// Whether a tool is neither in `tools/bin` nor on the `PATH`. It must exit with success when called with `flag`.
+/// Whether a tool is neither in `tools/bin` nor on the `PATH`. A tool on the `PATH` counts as present only if it exits
+/// with success when called with `flag`.
 fn is_missing(tools: &Path, tool: &str, flag: &str) -> bool {
     !tools.join("bin").join(tool).exists() && !runs(tool, &[flag])
 }
@@ -92,7 +93,7 @@ fn unpack(package: &str, into: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Links a program below `tools` into `tools/bin`.
+/// Creates a hard link in `tools/bin` to `program`, a path relative to `tools`.
 fn link(tools: &Path, program: &str) -> Result<()> {
     let name = program.rsplit('/').next().unwrap_or(program);
     fs::create_dir_all(tools.join("bin"))?;

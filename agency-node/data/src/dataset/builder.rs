@@ -87,7 +87,7 @@ impl Builder {
         Self { dataset, grouping, texts, split_keys: ChunkedRows::new(1) }
     }
 
-    /// Adds a row unless its person has reached the record limit. Returns whether the row was added.
+    /// Adds a row unless its person has reached the per-person record limit. Returns whether the row was added.
     pub(super) fn push(&mut self, cells: &TypedRow) -> bool {
         if let Some(grouping) = &mut self.grouping {
             if !grouping.admit(&cells.person) {

@@ -1,7 +1,7 @@
-//! Compact storage of small integers, using only as many bytes as the largest one needs.
+//! Compact storage of small integers, using only as many bytes (1, 2 or 4) as the largest permitted value needs.
 //!
-//! A category with a dozen values takes one byte per record instead of four. For three million records and ten
-//! categories, that is 30 MB instead of 120.
+//! A categorical column with a dozen values takes one byte per record instead of four. For three million records and
+//! ten such columns, that is 30 MB instead of 120.
 
 use super::chunked::ChunkedRows;
 
@@ -26,7 +26,7 @@ impl Codes {
         Self { bytes: ChunkedRows::new(width), width, len: 0 }
     }
 
-    /// Appends a code, or none.
+    /// Appends a code. `None` appends an entry that marks the code as missing.
     pub(super) fn push(&mut self, code: Option<u32>) {
         // 0 is reserved for a missing code.
         let stored = code.map_or(0, |code| code.wrapping_add(1));

@@ -19,10 +19,10 @@ impl Dataset {
     /// - Inputs scaled only by public bounds are in `[-1, 1]` (`[0, 1]` for a block feature, which is a run of numbered
     ///   columns such as pixels), or 0 if missing.
     /// - Categories are one-hot encoded over the listed values.
-    /// - Text is a window's exact token IDs, followed by [`PADDING`](crate::PADDING).
+    /// - Text is a window's unscaled token IDs, followed by [`PADDING`](crate::PADDING).
     ///
-    /// If `norm` has fewer entries than there are standardised features, standardisation is skipped: each such input is
-    /// `u` itself, or NaN if it is missing. Models that read unstandardised cells rely on this.
+    /// If `norm` has fewer entries than there are standardised features, standardisation is skipped for all of them:
+    /// each such input is `u` itself, or NaN if it is missing. Models that read unstandardised cells rely on this.
     ///
     /// # Panics
     /// If a row index is out of range. Indices come from this process's own sampler, never from outside.

@@ -28,7 +28,7 @@ impl Dataset {
         Self::load_csv_with_counts(path, spec, assets).map(|(data, _)| data)
     }
 
-    /// Like [`Dataset::load_csv`], but also returns the counts of truncated and skipped texts.
+    /// Like [`Dataset::load_csv`], but also returns the numbers of truncated texts and of skipped texts.
     ///
     /// # Errors
     /// [`DataError`], which must not leave the agency.

@@ -139,7 +139,7 @@ fn unsupervised_table_needs_no_label_column() {
 }
 
 #[test]
-fn a_persons_rows_stay_together_and_count_as_one_in_the_statistics() {
+fn a_persons_rows_are_grouped_and_clipped_together_in_the_statistics() {
     let text = "a,b,c,y,who\n10,,g,1,eve\n-10,5,r,0,bob\n10,,b,1,eve\n10,,r,1,eve\n5,5,r,0,zoe\n";
     let data = Dataset::read_csv(text.as_bytes(), &persons_spec(2)).unwrap();
     let persons = data.persons().unwrap();

@@ -16,7 +16,7 @@ pub struct Detokenizer {
 }
 
 impl Detokenizer {
-    /// Creates a decoder from a text specification. A tokenizer file is looked up in `assets`.
+    /// Creates a detokenizer from a job's `data.text` settings. A tokenizer file is looked up in `assets`.
     ///
     /// # Errors
     /// [`DataError::Tokenizer`] if a required file is missing or does not match the specification.

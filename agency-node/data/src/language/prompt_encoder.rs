@@ -64,7 +64,8 @@ impl PromptEncoder {
         tokens
     }
 
-    /// Returns the tokens that end an answer. The slice is empty if answers run to the end of the context.
+    /// Returns the token sequence that marks the end of an answer. The slice is empty if answers run to the end of the
+    /// model's context window.
     pub fn end_tokens(&self) -> &[u32] {
         self.answers.end_tokens()
     }

@@ -1,5 +1,5 @@
-//! The rule for one column of a job: its source, and the transformations that are applied in this order: missing-value
-//! codes, date pattern, code table, decimal comma, unit.
+//! A dataset mapping's rule for one column that jobs can read: its source, and the transformations that are applied in
+//! this order: missing-value codes, date pattern, code table, decimal comma, unit.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +22,8 @@ pub(super) struct Rule {
     date: Option<(String, Option<u16>)>,
     codes: Option<CodeTable>,
     decimal: Option<char>,
-    /// Whether the mapping's `[written]` section declares a date pattern for an input column, whose dates then arrive
-    /// in ISO 8601 form.
+    /// Whether the mapping's `[written]` section declares a date pattern for an input column, whose dates then reach
+    /// this rule in ISO 8601 form.
     pub(super) has_dates: bool,
     /// The dataset's time zone.
     pub(super) zone: Zone,
@@ -45,7 +45,7 @@ struct CodeTable {
     /// An index that also matches variant spellings of the codes. It is empty unless `unlisted` is `Missing`, so under
     /// the other policies codes must match exactly.
     listed: ValueIndex,
-    /// The target value of each code in `listed`.
+    /// The value to which each code in `listed` is translated.
     targets: Vec<String>,
     unlisted: UnlistedCodePolicy,
 }
@@ -59,7 +59,8 @@ enum UnlistedCodePolicy {
 }
 
 impl Rule {
-    /// Sets whether the expression's string functions receive dates in canonical form.
+    /// Sets whether the expression's string functions receive dates in canonical form, without a trailing midnight
+    /// time.
     pub(super) fn set_date_normalisation(&mut self, normalises_dates: bool) {
         if let Origin::Expression(expression) = &mut self.origin {
             expression.set_date_normalisation(normalises_dates);

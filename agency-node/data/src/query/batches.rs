@@ -1,9 +1,9 @@
 //! Query execution over dictionary-encoded batches. The sums and the randomness consumed are identical to those of
 //! row-by-row execution.
 //!
-//! Each distinct cell is interpreted once per dictionary code. To keep the running time from revealing which rows
-//! match, that work never depends on the outcome of a condition, and even parts of a file whose rows cannot match are
-//! read.
+//! A cell value is interpreted once per dictionary code, not once per row. To keep the running time from revealing
+//! which rows match, that work never depends on whether a row meets the query's filters, and even parts of a file whose
+//! rows cannot match are read.
 
 use rand_core::CryptoRng;
 
@@ -25,8 +25,8 @@ struct DecodedColumns {
     person_keys: Vec<(Option<PersonKey>, Option<PersonRef>)>,
 }
 
-/// Adds all batches of a table whose columns are already selected. Returns the number of rows, and the number that are
-/// unreadable or lack a person identifier.
+/// Adds the rows of all batches to the query's sums. The table's columns must already be selected. Returns the number
+/// of rows, and the number that are unreadable or lack a person identifier.
 ///
 /// # Errors
 /// If reading the file fails.

@@ -19,7 +19,8 @@ pub(super) enum Condition {
     Missing(usize),
 }
 
-/// The index of a column that the query does not list. It is out of range, so the column reads as missing.
+/// The placeholder index for a column that is not in `QuerySpec::columns`. It is out of range, so the column reads as
+/// missing.
 pub(super) const UNLISTED: usize = usize::MAX;
 
 /// Returns a column's index among the query's columns.

@@ -61,8 +61,8 @@ pub fn check_hidden(spec: &QuerySpec, hidden: &[String]) -> Result<(), DataError
     }
 }
 
-/// Returns whether the query clamps this column to its bounds anywhere. Sums and bands (histogram bins) clamp, while
-/// conditions see the original value.
+/// Returns whether the query clamps this column to its bounds in at least one of the places where it uses the column.
+/// Sums and bands (histogram bins) clamp, whereas conditions test the unclamped value.
 pub(crate) fn is_clamped(spec: &QuerySpec, column: &str) -> bool {
     let in_sums = |moments: &Moments| {
         let mut powers =
@@ -95,7 +95,8 @@ pub fn compute_sums<R: RngCore + CryptoRng + ?Sized>(
     scan(table, spec, grid, &mut rng)
 }
 
-/// Selects the query's columns followed by the person identifier, and returns the identifier's position.
+/// Selects the query's columns followed by the person identifier, and returns the identifier's position among the
+/// selected columns.
 fn select_columns(table: &mut dyn Table, spec: &QuerySpec) -> Result<usize, DataError> {
     let sources = spec.columns.iter().map(|(name, column)| column.source(name).to_owned());
     let person = spec.person.iter().map(|person| person.column.clone());

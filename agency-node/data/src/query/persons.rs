@@ -36,7 +36,7 @@ enum RowLimit {
 }
 
 impl Persons {
-    /// Creates an empty set of persons. If rows are sampled, the key is drawn from `rng`.
+    /// Creates an empty set of persons. If rows are sampled, the random key for the rows' ranks is drawn from `rng`.
     pub(super) fn new(
         person: &Person,
         spec: &QuerySpec,
@@ -64,7 +64,7 @@ impl Persons {
         PersonRef { number, is_identified, seed: person_key.words().fold(self.key, splitmix) }
     }
 
-    /// Prefetches the state of the persons whose rows come next.
+    /// Prefetches into the CPU cache the sampling state of the persons whose rows come next.
     pub(super) fn prefetch(&self, persons: &[PersonRef]) {
         if let RowLimit::Sampled(sampler) = &self.limit {
             sampler.prefetch(persons);
@@ -107,7 +107,7 @@ impl Persons {
         }
     }
 
-    /// Adds the sampled rows to the sums after the last row.
+    /// Adds the sampled rows to the sums. Call this once the whole dataset has been scanned.
     pub(super) fn finish(self, sums: &mut Sums<'_>, rng: &mut dyn CryptoRng) {
         if let RowLimit::Sampled(sampler) = self.limit {
             sampler.add_to(sums, rng);

@@ -28,7 +28,8 @@ fn rows_per_person_are_bounded_in_each_table() {
         vec![row_count_tally(), Tally { filter: Some(x_above_3), ..row_count_tally() }, persons];
     let table =
         ["p,a,1,0", "p,b,1,0", "p,a,5,0", "q,a,5,0", "q,a,5,0", "q,a,5,0", ",a,5,0", "p,c,5,0"];
-    // Each case is the row limit per person, and the expected count of each of the three tables, summed over ports.
+    // Each case is the row limit per person, and the expected count in each of the query's three tables of sums, summed
+    // over ports.
     for (records, expected) in [(1, [2, 2, 2]), (2, [4, 4, 3]), (3, [6, 5, 4]), (9, [7, 5, 4])] {
         let spec = person_level_query(records, tables.clone());
         for key in 0..50 {
@@ -43,7 +44,8 @@ fn rows_per_person_are_bounded_in_each_table() {
     assert_eq!(sums_with_key(&person_level_query(u32::MAX, tables), &table, 1), all);
 }
 
-/// Sampling favours neither early rows nor cells with many rows.
+/// Each of a person's rows is equally likely to be sampled. In a distinct-person count, each group in which the person
+/// has rows is equally likely instead, regardless of their number of rows in it.
 #[test]
 fn sampling_is_uniform_over_rows_or_distinct_cells() {
     const KEYS: u64 = 4000;
@@ -74,7 +76,8 @@ fn sampling_is_uniform_over_rows_or_distinct_cells() {
             }
         }
     }
-    // The sum of `x` must use the value of the sampled row. The bounds scale 0, 4 and 8 to -1, 0 and 1.
+    // The sum of `x` must use the value of the sampled row. The values 0, 4 and 8 are scaled to -1, 0 and 1 according
+    // to the column's bounds.
     let spec = QuerySpec { groups: Vec::new(), ..person_level_query(1, vec![mean]) };
     let table =
         ["p,a,0,0", other_persons_rows[0], "p,a,4,0", "p,a,8,0", "p,a,,0", other_persons_rows[1]];

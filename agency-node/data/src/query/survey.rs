@@ -12,7 +12,7 @@ use crate::source::{Row, Table};
 /// The profile of a table.
 #[derive(Debug, Clone)]
 pub struct Survey {
-    /// Number of rows.
+    /// Number of rows, including malformed rows, which are not profiled.
     pub rows: u64,
     /// The profiles of the requested columns, in order.
     pub columns: Vec<Profile>,
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn numeric_dates_in_one_table_do_not_hide_dates_in_another() {
+    fn dates_are_recognised_even_if_another_table_writes_them_as_numbers() {
         let digits = merged_kind(&["x\n20130210\n20130211\n20130212\n", "x\n2013-02-10\n"]);
         assert!(matches!(&digits, Kind::Dates(span) if span.values.as_ref().unwrap().len() == 3));
         // These numbers are Excel's serial day numbers for the same dates.

@@ -65,7 +65,7 @@ pub(super) fn sums_with_key(spec: &QuerySpec, rows: &[&str], key: u64) -> Vec<i6
     let lines = rows.iter().map(|row| format!("{row},.\n"));
     let text = format!("who,port,x,y,end\n{}", lines.collect::<String>());
     let mut table = CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None).unwrap();
-    // The range of 2^62, divided among 2^60 values, gives 4 grid steps per unit.
+    // The range of 2^62, divided among 2^60 values, gives 4 grid steps for the value 1.
     let grid = Grid::finest(1 << 60);
     let counted =
         compute_sums(&mut table, spec, grid, &mut ChaCha20Rng::seed_from_u64(key)).unwrap();
@@ -324,7 +324,7 @@ fn clamped_columns_are_reported_only_if_they_affect_the_answer() {
     let mut spec = query_with_tables(vec![row_count_tally()]);
     spec.groups = vec![bands];
     assert_eq!(clamped(&spec), x);
-    // Conditions use unclamped numbers, and counting numbers needs no bounds.
+    // Conditions use unclamped numbers, and counting the non-missing values needs no bounds.
     let present = Tally { moments: vec![moments(&["x"], &[[0, 0]])], ..row_count_tally() };
     let mut spec = query_with_tables(vec![present]);
     spec.filter = Some(Filter::Compare { column: "x".into(), is: Comparison::Greater, to: 3.0 });

@@ -22,8 +22,8 @@ pub struct ColumnContent {
 }
 
 impl Records {
-    /// Returns the column names that jobs see, without line breaks, or `None` if the format has no fixed columns (JSON
-    /// lines).
+    /// Returns the column names after the dataset's mapping is applied, without line breaks, or `None` if the format
+    /// has no fixed columns (JSON lines).
     ///
     /// # Errors
     /// If the table cannot be opened.
@@ -68,7 +68,8 @@ impl Records {
     }
 }
 
-/// Replaces line breaks and tabs in a column name with spaces. Column lookup accepts both forms.
+/// Replaces line breaks and tabs in a column name with spaces. A column can be selected by either the original or the
+/// resulting name.
 fn on_one_line(name: &str) -> String {
     if name.contains(['\n', '\r', '\t']) {
         name.split_whitespace().collect::<Vec<_>>().join(" ")

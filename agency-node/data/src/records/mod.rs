@@ -2,7 +2,8 @@
 //! and units.
 //!
 //! This module opens tables and is independent of privacy budgets, peers and database drivers; callers supply a
-//! database as an [`Origin`]. Whether a table can be opened must not depend on any cell: see [`crate::source`].
+//! database as an [`Origin`]. Whether a table can be opened must not depend on the value of any data cell: see
+//! [`crate::source`].
 
 mod changes;
 mod columns;
@@ -93,7 +94,7 @@ impl Records {
     /// Returns a snapshot for repeated reading, so that a database runs its query only once. Files are not copied.
     ///
     /// # Errors
-    /// If the database cannot be read to the end, or there is no room for its rows.
+    /// If the database cannot be read to the end, or there is no space for a local copy of its rows.
     pub fn snapshot(&self) -> Result<Self, DataError> {
         let mut records = self.clone();
         if let Source::External(origin) = &self.source
@@ -138,8 +139,8 @@ impl Records {
             .map_err(|e| e.with_file(&self.path))
     }
 
-    /// Computes the table's contribution to a query's sums, in steps of the fixed-point grid. `hidden` columns are
-    /// treated as non-existent.
+    /// Computes the table's contribution to a query's sums, in units of the fixed-point grid's spacing. `hidden`
+    /// columns are treated as non-existent.
     ///
     /// # Errors
     /// [`DataError`], which must stay local. No error depends on a cell.
@@ -345,7 +346,7 @@ impl Records {
     }
 }
 
-/// A table with column names and no rows, for validating a selection before any rows are fetched.
+/// A table with column names and no rows, for checking that the requested columns exist before any rows are fetched.
 struct Header(Vec<String>);
 
 impl Table for Header {

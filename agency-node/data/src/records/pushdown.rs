@@ -10,7 +10,7 @@ use crate::query::pushdown::{QueryOutcome, compute_sums_in_database};
 
 impl Records {
     /// Like [`Records::compute_sums`], but pushes as much work as possible down to a database. If the database aborts
-    /// the request, all rows are read instead, so an answer never depends on the pushdown succeeding.
+    /// the request, the node reads all rows and computes the sums itself, so the query is still answered.
     ///
     /// # Errors
     /// As [`Records::compute_sums`].

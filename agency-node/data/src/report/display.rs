@@ -22,8 +22,8 @@ pub struct ReportDisplay<'a> {
 }
 
 impl Report {
-    /// Returns a displayable report. If `codes` is true, it includes the values that the job does not list, which only
-    /// the data's owner may see.
+    /// Returns a displayable report. If `codes` is true, it includes the cell values that the job does not list. Only
+    /// the data's owner may see these values.
     pub fn display(&self, codes: bool) -> ReportDisplay<'_> {
         ReportDisplay { report: self, shows_codes: codes }
     }

@@ -1,8 +1,9 @@
 //! The data quality report, which shows the data's owner how a table fits a job before the job runs.
 //!
 //! It reads every row, valid or not, and counts each column's cells: total, missing, non-numeric, out of bounds and
-//! unlisted (a category value that the job does not list). The whole report depends on records and stays at the agency.
-//! The unlisted values themselves are stored separately and shown only on request.
+//! unlisted (a category value that the job does not list). The whole report is derived from the agency's private
+//! records and must stay at the agency. The unlisted values themselves are kept in separate fields (`Codes`) and shown
+//! only on request.
 
 mod display;
 mod groups;
@@ -140,7 +141,7 @@ impl Report {
         let columns = Columns::resolve(table, spec)?;
         let groups = GroupReport::for_all_attributes(columns.groups());
         let mut report = Self { labels: label_values(spec), groups, ..Self::default() };
-        // In a selected row, the label and the person identifier precede the features.
+        // Among the columns that are selected from the table, the label and the person identifier precede the features.
         let first_feature_position =
             usize::from(spec.has_label()) + usize::from(spec.person_column.is_some());
         // A numeric label has bounds, like a feature.

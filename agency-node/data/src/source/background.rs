@@ -19,7 +19,8 @@ pub(super) struct Background<T> {
 }
 
 impl<T: Send + 'static> Background<T> {
-    /// Starts `read`, which should return when sending fails.
+    /// Starts `read` on a new thread. `read` must return once sending to the queue fails, which means that this value
+    /// was dropped.
     pub(super) fn spawn(
         read: impl FnOnce(&SyncSender<T>) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {

@@ -2,7 +2,8 @@
 //! and `f` may mean false or female.
 //!
 //! The format is declared, or inferred once at registration, and stored with the dataset. If it were inferred at every
-//! reading, one more record could change the value of all others, which would break the sensitivity bound.
+//! reading, one more record could change how the cells of all other records are parsed, which would break the
+//! sensitivity bound.
 
 use schemars::JsonSchema;
 use serde::Deserialize;

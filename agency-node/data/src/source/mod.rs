@@ -121,7 +121,7 @@ pub struct ReadOptions {
     /// The settings of the CSV dialect that the mapping declares or that were stored at registration. The others are
     /// detected from the file.
     pub csv: CsvDialect,
-    /// The encoding of text that is not UTF-8 and has no byte order mark.
+    /// The character encoding to assume for text that is not UTF-8 and has no byte order mark.
     pub encoding: Option<&'static encoding_rs::Encoding>,
     /// The time zone to which timestamps with a UTC offset are converted.
     pub zone: Zone,

@@ -16,7 +16,7 @@ pub enum Cell<'a> {
     Text(&'a [u8]),
     /// A whole number.
     Integer(i64),
-    /// Any other number, possibly not finite.
+    /// A floating-point number, possibly not finite.
     Real(f64),
 }
 
@@ -67,7 +67,7 @@ enum StoredCell {
     },
     Integer(i64),
     Real(f64),
-    /// A number that was stored as a 32-bit float.
+    /// A number that the data source stores as a 32-bit float.
     Single(f64),
     /// A value derived from an invalid date. It reads as NaN.
     InvalidDate,
@@ -189,7 +189,7 @@ impl Row {
         self.set(at, StoredCell::Real(value));
     }
 
-    /// Sets a number that was stored as a 32-bit float.
+    /// Sets a number that the data source stores as a 32-bit float.
     pub fn set_single(&mut self, at: usize, value: f64) {
         self.set(at, StoredCell::Single(value));
     }

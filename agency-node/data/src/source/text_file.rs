@@ -37,7 +37,7 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>,
         return Err(DataError::Unsupported(format.refusal(path, options.part.member.as_deref())));
     }
     // Without a header the first bytes are a record, which may happen to start like another format. The signature then
-    // counts only if there are also zero bytes, which indicate a binary file.
+    // counts only if the start of the file also contains NUL bytes, which indicate a binary file.
     let foreign = foreign_format(signature).filter(|_| has_header || start.contains(&0));
     match (format, foreign) {
         (Format::Xlsx, _) if start.starts_with(COMPOUND_FILE) => refusal(
@@ -75,11 +75,11 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>,
 }
 
 /// Returns the `[found.part]` mapping section that records an automatically selected worksheet or archive member, or an
-/// empty string if there is none. It is stored at registration, so that a later export with more sheets or members is
-/// still read from the same one.
+/// empty string if there is none. It is stored at registration, so that the same sheet or member is read if the file is
+/// later replaced by one that has more of them.
 ///
 /// # Errors
-/// If the file cannot be opened, or has several tables.
+/// If the file cannot be opened, or has several tables of which none can be selected automatically.
 pub fn detected_part(path: &Path, options: &ReadOptions) -> Result<String, DataError> {
     if !path.is_file() || options.format == Format::Parquet {
         return Ok(String::new());

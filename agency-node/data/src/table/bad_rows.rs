@@ -1,8 +1,8 @@
-//! Handling of unusable rows. Strict mode reports them as errors to the local operator. Tolerant mode, which a node
-//! uses when it runs a job, skips them.
+//! Handling of unusable rows. Strict mode reports them as errors to the user who runs the command. Tolerant mode, which
+//! a node uses when it runs a job, skips them.
 //!
 //! A node reports to the aggregator whether it accepts a job. If one invalid cell could change that answer, a job offer
-//! with a crafted specification would be an exact query about that cell at no privacy cost. Tolerant mode therefore
+//! with a crafted specification would be a noise-free query about that cell at no privacy cost. Tolerant mode therefore
 //! fails only if the header or the file as a whole is unusable. Whether a row is skipped or a cell is treated as
 //! missing depends on that row alone, so the sensitivity to one record is preserved.
 
@@ -67,7 +67,7 @@ impl RowProblem {
         defect.or_else(|| (!row.is_utf8()).then_some(Self::NotUtf8))
     }
 
-    /// Whether no cell of the row can be read.
+    /// Whether the row as a whole counts as unreadable, because it is malformed or has a cell that is not UTF-8.
     pub(crate) fn is_unreadable(self) -> bool {
         matches!(self, Self::Defect(_) | Self::NotUtf8)
     }
@@ -98,8 +98,8 @@ impl RowProblem {
     }
 }
 
-/// Counts of the data that tolerant reading skipped or altered. They depend on the records, so they are for the
-/// operator's log and must never leave the agency.
+/// Counts of the data that tolerant reading skipped or altered. They depend on the records, so they are for the node's
+/// service log and must never leave the agency.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Skipped {
     /// Number of rows skipped because the label is not one of the job's values.

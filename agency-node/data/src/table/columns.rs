@@ -41,7 +41,7 @@ struct NumericColumn {
     name: String,
     /// The column's position in a row.
     at: usize,
-    /// The index of its feature.
+    /// The index of the column's feature in the specification's `features`.
     feature: u32,
     scale: Scale,
 }
@@ -133,7 +133,7 @@ impl<'a> Columns<'a> {
         out.person.clear();
         if let Some(at) = self.person {
             // Reject a missing or possibly rounded identifier, because several people could share it and would then be
-            // bounded as one privacy unit.
+            // treated as one privacy unit.
             if !row.is_valid_identifier(at) {
                 return Err(RowProblem::MissingPersonId);
             }
@@ -173,7 +173,7 @@ impl<'a> Columns<'a> {
         out.categories.clear();
         out.unlisted.clear();
         for (category_feature_index, (at, listed)) in (0..).zip(&self.categories) {
-            // An empty cell is missing even where a specification lists the empty value.
+            // An empty cell is missing even where a specification lists the empty string as a category value.
             let text = row.cell(*at).text(&mut scratch);
             let index = if text.is_empty() { None } else { listed.find(text) };
             if index.is_none()

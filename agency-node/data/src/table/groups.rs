@@ -31,7 +31,8 @@ impl<'a> GroupColumns<'a> {
         Self(groups.iter().map(column).collect())
     }
 
-    /// Replaces `out` with the row's group index for each attribute. The index of "other" equals the number of groups.
+    /// Replaces `out` with the row's group index for each attribute. The index of "other" equals the number of groups
+    /// that the job defines for that attribute.
     pub(crate) fn fill(&self, row: &Row, out: &mut Vec<u8>) {
         out.clear();
         let mut scratch = Vec::new();

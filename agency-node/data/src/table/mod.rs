@@ -27,13 +27,14 @@ pub(crate) fn open(path: &Path) -> Result<File, DataError> {
 }
 
 /// Reads a table and calls `on_row` for each usable row, until the callback has accepted `limit` rows. The callback
-/// returns `false` to reject a row that exceeds the per-person limit. White space around cells and around the values
-/// that the specification lists (such as categories) is ignored.
+/// returns `false` to reject a row that exceeds the limit on rows per person. White space around cells and around the
+/// values that the specification lists (such as categories) is ignored.
 ///
-/// Rows beyond `limit` are not read, which is reported to the operator. Once a file has `limit` usable rows, inserting
-/// one record displaces another, so the rows that are read from two neighbouring files differ in two records, which
-/// exceeds the sensitivity that the noise is calibrated to. Registration rejects a file that exceeds `limit`, so a node
-/// encounters such a file only if the file has grown since registration.
+/// Rows beyond `limit` are not read, which is an error in strict mode and is otherwise noted in the returned `Skipped`.
+/// Once a file has `limit` usable rows, inserting one record displaces another, so the rows that are read from two
+/// neighbouring files differ in two records, which exceeds the sensitivity that the noise is calibrated to.
+/// Registration rejects a file that exceeds `limit`, so a node encounters such a file only if the file has grown since
+/// registration.
 pub(crate) fn read_table(
     table: &mut dyn Table,
     spec: &DataSpec,

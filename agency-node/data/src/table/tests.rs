@@ -77,7 +77,7 @@ fn each_table_defect_gives_a_specific_error() {
 }
 
 #[test]
-fn bytes_that_are_not_utf8_are_refused_where_they_are_read_and_ignored_elsewhere() {
+fn invalid_utf8_is_refused_only_in_columns_that_the_job_uses() {
     let mut seen = 0;
     let text = b"age,work,gain,income,note\n1,Private,0,>50K,\xff\n";
     read(&text[..], &spec(), |_| seen += 1).unwrap();

@@ -118,7 +118,7 @@ fn corrupt_archive_never_yields_different_rows() {
     ];
     for (name, intact_bytes) in files {
         assert_eq!(read(name, &intact_bytes, "").unwrap(), expected);
-        // Keep the first four bytes intact, because without its signature the file is not recognised as an archive.
+        // Keep the first four bytes intact, because without this magic number the file is not recognised as an archive.
         for at in 4..intact_bytes.len() {
             assert_refused(read(name, &intact_bytes[..at], ""), "truncated");
             let mut changed = intact_bytes.clone();
@@ -162,7 +162,7 @@ fn unsupported_file_error_names_the_format() {
     let entry = encrypted.windows(4).rposition(|bytes| bytes == b"PK\x01\x02").unwrap();
     // Set the encryption flag in the member's local header and in its directory entry.
     (encrypted[6], encrypted[entry + 8]) = (1, 1);
-    // The signature of an OLE compound file, which both `.xls` files and encrypted workbooks have.
+    // The magic number of an OLE compound file, which both `.xls` files and encrypted workbooks have.
     let compound = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1\0\0".to_vec();
     for (name, content, expected) in [
         ("t.zip", encrypted, "is encrypted: unpack it with its password"),
@@ -225,7 +225,7 @@ const LAYOUT: &str = "file.layout = [{ name = 'town', width = 5 }, { name = 'pay
                       { name = 'zip', start = 11, width = 5 }, { name = 'area', start = 11, end = 12 }]\n";
 
 #[test]
-fn fixed_width_fields_are_cut_by_characters() {
+fn fixed_width_positions_count_characters_not_bytes() {
     let text = "\u{feff}Köln 1250 01001\r\nPAR1 -005x99999 more\n\nUlm   1.5\n\x1a";
     let expected = "town,pay,zip,area|Köln,12.5,01001,01|PAR1,-0.05,99999,99|Ulm,1.5,,";
     assert_eq!(read("t.txt", text.as_bytes(), LAYOUT).unwrap(), expected);

@@ -15,7 +15,7 @@ use super::writers::{gzip, workbook, zip};
 pub struct FileFormat {
     /// Name of the file or folder.
     pub file: &'static str,
-    /// The mapping that this format requires.
+    /// The TOML text of the dataset mapping that this format requires, or an empty string if it needs none.
     pub mapping: &'static str,
     /// Writes all rows, replacing any existing file or folder.
     pub write: fn(&Path, &[Row]),
@@ -66,8 +66,8 @@ pub fn csv(rows: &[Row], separator: &str, quotes_all: bool) -> String {
     lines.map(|cells| cells.map(cell).join(separator) + "\n").collect()
 }
 
-/// Returns a workbook with a title row. If `prefix` is `'`, all cells are stored as text; otherwise plain numbers are
-/// stored as numbers.
+/// Returns a workbook with a title row above the row of column names. If `prefix` is `'`, all cells are stored as text;
+/// otherwise plain numbers are stored as numbers.
 fn worksheet(rows: &[Row], prefix: &str) -> Vec<u8> {
     let lines = [Row::NAMES].into_iter().chain(rows.iter().map(Row::cells));
     let lines = lines.map(|cells| cells.map(|cell| format!("{prefix}{cell}")).to_vec());

@@ -1,5 +1,5 @@
 //! Tests the sensitivity bound for typed columns, in which one row can change the type of the whole column. Each table
-//! is written before and after the change, as programs such as pandas would write it.
+//! is written before and after one row is added or removed, as programs such as pandas would write it.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -72,9 +72,9 @@ fn ports(rows: i64) -> Cells {
     Cells::Text((0..rows).map(|i| if i % 3 == 0 { "a" } else { "b" }.to_owned()).collect())
 }
 
-/// Returns the squared change of the sums between two states of a table, and asserts that every row is counted in the
-/// first state. The sums are in units of 1/4, so each row adds 4 to a count. `write(false)` writes the first state and
-/// `write(true)` the second.
+/// Returns the squared L2 distance between the query's sums for two states of a table, and asserts that every row is
+/// counted in the first state. The sums are in units of 1/4, so each row adds 4 to a count. `write(false)` writes the
+/// first state and `write(true)` the second.
 fn squared_change_of_sums(
     path: &Path,
     owner_mapping: &str,
@@ -353,7 +353,7 @@ fn file_without_a_column_leaves_the_folder_readable() {
     // Values at the bounds of `x` (0 and 8) and at their midpoint need no randomised rounding, so the row order does
     // not matter.
     let x = |rows: i64| Cells::Whole((0..rows).map(|row| row % 3 * 4).collect());
-    // The new file sorts before the others in one case, and after them in the other.
+    // The new file's name sorts before those of the others in one case, and after them in the other.
     for name in ["0.parquet", "9.parquet"] {
         let added_file = folder.path().join(name);
         let squared_distance = squared_change_of_sums(folder.path(), "", &query(), |is_changed| {

@@ -32,14 +32,14 @@ pub enum Event {
         /// SHA-256 of the policy file, hex.
         policy: String,
     },
-    /// A job was offered for the first time since the daemon started.
+    /// The aggregator offered a job that this node had not been offered since its daemon started.
     OfferSeen {
         /// The job.
         job: Job,
         /// Fingerprint of the key that signed the offer.
         aggregator_key: String,
     },
-    /// The offer waits for an approval.
+    /// An offered job waits for a data steward's approval.
     RequestOpened {
         /// The job's hash, hex.
         job: String,
@@ -101,7 +101,8 @@ pub enum Event {
         dataset: String,
         /// The attempt's Renyi DP cost at the budget account's Renyi order, or 0 in privacy mode `none`.
         rdp: f64,
-        /// The account's spent epsilon, including this attempt. Absent if the privacy loss is unbounded.
+        /// The epsilon that all jobs together have spent from the dataset's privacy budget, including this attempt.
+        /// Absent if the privacy loss is unbounded.
         epsilon_spent: Option<f64>,
     },
     /// A round was certified: a quorum of agencies signed its sum and the resulting state.
@@ -262,7 +263,7 @@ pub enum Event {
         /// The user who ran the command.
         by: String,
     },
-    /// A peer's key was pinned or unpinned.
+    /// Another agency's signing key was pinned or unpinned.
     Peer {
         /// `pinned` or `removed`.
         what: String,
@@ -291,7 +292,7 @@ pub enum Event {
     RecordGap {
         /// The latest head (entry count and last hash) that the log is known to have had before the entries were lost.
         lost: Head,
-        /// The reason that the operator gave.
+        /// The reason that the node's operator gave.
         reason: String,
         /// The user who ran the command.
         by: String,
@@ -335,7 +336,7 @@ pub struct Study {
     pub by: String,
     /// The dataset.
     pub dataset: String,
-    /// Maximum epsilon that the study's jobs may spend from the dataset's budget.
+    /// Maximum epsilon that the study's jobs together may spend from the dataset's budget.
     pub epsilon: f64,
     /// The study's last day.
     pub until: String,

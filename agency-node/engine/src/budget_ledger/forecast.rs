@@ -11,7 +11,7 @@ use super::grant::{DeltaCost, JobCost};
 use super::{BudgetAdvice, BudgetError, BudgetLedger, YearlySpending, unknown_dataset};
 
 impl BudgetLedger {
-    /// Checks that a reservation would succeed without making it, for a job that still needs approval.
+    /// Checks that a reservation would succeed, but reserves nothing. It is used for a job that still needs approval.
     ///
     /// # Errors
     /// As [`BudgetLedger::reserve`].
@@ -71,8 +71,8 @@ impl BudgetLedger {
         })
     }
 
-    /// Returns the yearly epsilon including a new job, or `None` if the account already has a reservation for the job,
-    /// whether open or closed.
+    /// Returns the account's epsilon over the 365 days up to `now`, including a new job, or `None` if the account
+    /// already has a reservation for the job, whether open or closed.
     pub fn yearly_epsilon_with_job(
         &self,
         dataset: &str,
@@ -86,8 +86,9 @@ impl BudgetLedger {
         Some(year.committed_with_job)
     }
 
-    /// Returns the epsilon that an account would have committed with one more job, which is unchanged if the job is
-    /// already open. Returns `None` if there is no account or the cost is invalid.
+    /// Returns the epsilon that an account would have committed (charged or reserved) in total with one more job. A job
+    /// that already has an open reservation is not counted again. Returns `None` if there is no account or the cost is
+    /// invalid.
     pub fn epsilon_after_job(&self, dataset: &str, job: &str, cost: &JobCost) -> Option<f64> {
         let account = self.account(dataset)?;
         if account.open.contains_key(job) {
@@ -97,8 +98,8 @@ impl BudgetLedger {
         }
     }
 
-    /// Returns the fraction of a dataset's total budget that a job may use, or `None` if there is no account or the
-    /// cost is invalid.
+    /// Returns the fraction of a dataset's total budget that a job would use at its maximum cost, or `None` if there is
+    /// no account or the cost is invalid.
     pub fn share_of_budget(&self, dataset: &str, cost: &JobCost) -> Option<f64> {
         Some(self.account(dataset)?.fraction_of_limit(cost)).filter(|share| share.is_finite())
     }
@@ -120,7 +121,8 @@ impl BudgetAccount {
         cost.grant(&self.limit).is_some_and(|grant| self.check_grant("", "", &grant).is_ok())
     }
 
-    /// Returns the epsilon that would be committed with one more job, or `None` if the cost is invalid.
+    /// Returns the epsilon of all the account's charges and reservations together with one more job, or `None` if the
+    /// cost is invalid.
     pub fn epsilon_with(&self, cost: &JobCost) -> Option<f64> {
         let additional = cost.grant(&self.limit)?.reserved();
         Some(self.limit.epsilon_at(&self.committed().plus(additional)))

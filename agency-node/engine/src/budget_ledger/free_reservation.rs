@@ -1,8 +1,9 @@
 //! Frees an unused reservation, so that another job can use the budget first. The ledger entry is called `Released`,
 //! but has nothing to do with releasing a noisy sum.
 //!
-//! Freeing a reservation is equivalent to closing a job without charges, except that the job may reserve again. The
-//! later reservation passes the same checks as any other, so the account's limit holds whichever job runs first.
+//! Freeing a reservation is equivalent to closing a job that has made no charges, except that the job may reserve
+//! again. The later reservation passes the same checks as any other, so the account's limit holds whichever job runs
+//! first.
 
 use tributary_ledger::Entry;
 use tributary_secagg::Identity;
@@ -23,7 +24,8 @@ impl BudgetLedger {
         open.next().is_some_and(|reservation| reservation.attempts.is_empty())
     }
 
-    /// Frees a job's reservation without ending the job. The entry must be durable before another job uses the budget.
+    /// Frees a job's reservation without ending the job. The returned ledger entry must be durable before another job
+    /// uses the budget.
     ///
     /// # Errors
     /// [`BudgetError::InUse`] if the job has charged an attempt, and [`BudgetError::NotReserved`] if it has no

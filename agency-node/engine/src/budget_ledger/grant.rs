@@ -22,8 +22,8 @@ use super::unit::ProtectedUnit;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PlanKind {
-    /// The number and noise of all releases are fixed. Each kind of release has one cost, and the job's privacy
-    /// statement may use the Renyi order that minimises epsilon.
+    /// The number and noise of all releases are fixed. All releases of one kind have the same Renyi curve, and the
+    /// job's privacy statement may use the Renyi order that minimises epsilon.
     Static,
     /// Later releases depend on earlier results. Their costs are summed at the Renyi order that the account fixed in
     /// advance (Feldman and Zrnic 2021). No other order may be chosen afterwards, even for the privacy statement.
@@ -53,7 +53,8 @@ pub struct PlannedReleases {
     pub count: u32,
     /// The number of attempts in `count` that are reserved for retries.
     pub spare: u32,
-    /// The parameters of the curve, used to suggest a noise multiplier with which the job would fit the budget.
+    /// The release parameters from which `curve` was computed, used to suggest a noise multiplier with which the job
+    /// would fit the budget.
     pub parameters: Option<ReleaseParameters>,
     /// The subset of privacy units that the releases use.
     pub part: Part,
@@ -95,7 +96,8 @@ pub struct GrantLine {
     /// Cost of one release at the account's Renyi order: exact for a static plan, and an upper bound for an adaptive
     /// one.
     pub each: f64,
-    /// Price in Gaussian differential privacy. Absent if the account has no Gaussian accounting.
+    /// The price from which the cost of a number of these releases is computed in Gaussian differential privacy. Absent
+    /// if the account or the releases do not support Gaussian accounting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gaussian: Option<Price>,
     /// The subset of privacy units that the releases use. For two disjoint subsets, the job is charged the larger of
@@ -241,7 +243,7 @@ impl Grant {
         }
     }
 
-    /// Returns the amount that the grant reserves.
+    /// Returns the privacy budget that the grant reserves for the whole job.
     pub(super) fn reserved(&self) -> Spent {
         Spent { rdp: self.rdp, gaussian: self.gaussian_cost(|_, line| line.releases) }
     }
@@ -258,7 +260,8 @@ impl Grant {
         Part::max_total_cost(&costs, |sum, cost| round_up(sum + cost))
     }
 
-    /// Returns whether all numbers are valid and, for a static plan, the total covers all releases.
+    /// Returns whether all numbers are valid and, for a static plan, `rdp` is at least the composed cost of all granted
+    /// releases.
     pub(super) fn is_valid(&self) -> bool {
         let valid = |v: f64| v.is_finite() && v > 0.0;
         let lines = self.lines.values();

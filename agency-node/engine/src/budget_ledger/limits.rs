@@ -28,8 +28,8 @@ pub struct BudgetLimit {
     #[serde(default)]
     pub unit: ProtectedUnit,
     /// Fraction of delta that is withheld from the conversion to epsilon. It covers the delta terms that do not come
-    /// from noise: the sampler's statistical distance, the probability that masking fails or that randomised rounding
-    /// exceeds the sensitivity bound, and the cryptographic advantage.
+    /// from noise: the noise sampler's statistical distance from the ideal distribution, the probability that masking
+    /// fails or that randomised rounding exceeds the sensitivity bound, and the cryptographic advantage.
     #[serde(default = "smallest_kept")]
     pub kept: f64,
 }
@@ -61,8 +61,8 @@ pub struct BudgetStatus {
     pub share: f64,
     /// Fraction of the withheld delta (see `BudgetLimit::kept`) that jobs have consumed, from 0 to 1.
     pub delta_share: f64,
-    /// Whether exact sums were released (mode `none`), in which case the epsilons in this status do not bound the
-    /// privacy loss.
+    /// Whether sums without noise were released (mode `none`), in which case the epsilons in this status do not bound
+    /// the privacy loss.
     pub unprotected: bool,
     /// Whether the budget is treated as fully spent because ledger entries were lost.
     pub written_off: bool,
@@ -119,8 +119,8 @@ impl BudgetLimit {
         self.terms().epsilon_at(spent)
     }
 
-    /// Returns the fraction of the withheld delta that the delta costs in `terms` consume. A result above 1 means that
-    /// these costs exceed the budget.
+    /// Returns the fraction of the withheld delta that the delta costs in the argument `terms` consume. A result above
+    /// 1 means that these costs exceed the withheld delta.
     pub fn delta_share(&self, terms: &DeltaCost) -> f64 {
         self.terms().delta_share(terms.additive, terms.distance)
     }

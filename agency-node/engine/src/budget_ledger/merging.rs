@@ -61,7 +61,7 @@ impl BudgetLedger {
         }
     }
 
-    /// Applies a `Joined` entry.
+    /// Applies a `Joined` ledger entry, which records a merge of two accounts.
     pub(super) fn apply_merge(
         &mut self,
         dataset: &str,
@@ -92,7 +92,8 @@ impl BudgetLedger {
         self
     }
 
-    /// Moves an account's contents into another account. Returns `None` if `from` does not exist.
+    /// Removes the account `from`, and moves its spending, jobs and datasets to the account `into`. Returns `None` if
+    /// `from` does not exist.
     fn move_account(&mut self, from: &str, into: &str) -> Option<&mut BudgetAccount> {
         let account = self.accounts.remove(from)?;
         for name in self.shared.values_mut().filter(|name| name.as_str() == from) {

@@ -9,8 +9,8 @@
 //! vector and marks it as sent, always in that order. Only the unused part of a reservation is ever refunded. Every
 //! kind of release (one invocation of the privacy mechanism) is charged.
 //!
-//! Several jobs may be open, and their releases may interleave. Each job reserves its maximum cost, and both accounting
-//! methods act as filters on each release, whichever job it belongs to.
+//! Several jobs may be open (accepted and not yet ended), and their releases may interleave. Each job reserves its
+//! maximum cost, and both accounting methods act as filters on each release, whichever job it belongs to.
 //!
 //! This module must not use files or databases. It produces the entries of a hash chain and is rebuilt from them.
 
@@ -174,7 +174,8 @@ impl BudgetLedger {
             .any(|reservation| reservation.is_round_charged(round))
     }
 
-    /// Returns whether this ledger records any release.
+    /// Returns whether any account has spent budget, was written off, or has accepted a job without differential
+    /// privacy.
     pub fn has_released(&self) -> bool {
         let released = |account: &BudgetAccount| {
             account.has_spent() || account.written_off || !account.unprotected.is_empty()
@@ -182,7 +183,7 @@ impl BudgetLedger {
         self.accounts.values().any(released)
     }
 
-    /// Opens an account. The entry must be durable before the dataset is used.
+    /// Creates a budget account for a dataset. The returned ledger entry must be durable before the dataset is used.
     ///
     /// # Errors
     /// Fails if the dataset already has an account.
@@ -205,8 +206,8 @@ impl BudgetLedger {
     /// (`DeltaCost::distance`), whose weight grows with epsilon.
     ///
     /// # Errors
-    /// If the dataset has neither its own nor a shared account, or `epsilon` is not below the current limit or leaves
-    /// nothing to spend.
+    /// If the dataset has neither its own nor a shared account, or `epsilon` is not below the current limit or is so
+    /// low that even an unused account could spend nothing.
     pub fn tighten(
         &mut self,
         dataset: &str,
@@ -266,9 +267,9 @@ impl BudgetLedger {
         self.open_job(BudgetEntry::Unprotected { dataset, job }, timestamp, identity)
     }
 
-    /// Charges one attempt. The entry must be durable before the first byte is sent. A job with a static plan is
-    /// charged the cost per release that its reservation fixed. A job with an adaptive plan is charged according to
-    /// `curve`, which is `None` for a release without noise.
+    /// Charges one attempt. The returned ledger entry must be durable before the first byte of the masked vector is
+    /// sent. A job with a static plan is charged the cost per release that its reservation fixed. A job with an
+    /// adaptive plan is charged according to `curve`, which is `None` for a release without noise.
     ///
     /// # Errors
     /// Fails if the job's reservation does not cover the attempt, or if the attempt (in mode `none`, its round) is

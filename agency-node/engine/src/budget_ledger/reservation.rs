@@ -15,10 +15,10 @@ use super::grant::{Grant, PlanKind, total_rdp};
 /// The budget reserved for one job.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Reservation {
-    /// The terms of the reservation. `None` in privacy mode `none`, where each round is uploaded once and has no
-    /// numeric cost.
+    /// The terms of the reservation. `None` in privacy mode `none`, where only one distinct vector may be uploaded per
+    /// round, and rounds have no numeric cost.
     pub grant: Option<Grant>,
-    /// Keys of the study and the project that the job names.
+    /// The identifiers under which the account totals the spending of the job's study and project.
     pub scope_keys: Vec<String>,
     /// Charged attempts, by round and attempt number.
     pub attempts: BTreeMap<(u32, u16), ChargedAttempt>,
@@ -47,7 +47,7 @@ impl Reservation {
         Self { grant, scope_keys: Vec::new(), attempts, used, adaptive_rdp: 0.0 }
     }
 
-    /// Returns whether some releases use only a subset of the privacy units.
+    /// Returns whether some releases are restricted to a fixed part of the privacy units, as in parallel composition.
     pub(super) fn uses_data_subsets(&self) -> bool {
         self.grant.iter().flat_map(|grant| grant.lines.values()).any(|line| !line.part.is_all())
     }
@@ -71,7 +71,7 @@ impl Reservation {
         Spent { rdp, gaussian: grant.gaussian_cost(|kind, _| self.used(*kind)) }
     }
 
-    /// Returns the cost, in Gaussian differential privacy, of one more release of the kind `next`.
+    /// Returns the cost, as mu squared in Gaussian differential privacy, of one more release of the kind `next`.
     pub(super) fn marginal_gaussian_cost(&self, next: Operation) -> f64 {
         let Some(grant) = &self.grant else { return 0.0 };
         let cost_with_release =

@@ -68,15 +68,15 @@ impl BudgetLedger {
 }
 
 impl BudgetAccount {
-    /// Adds a closed job's charges to its study or project.
+    /// Adds an ended job's charges to the total of the study or project with this `key`.
     pub(super) fn settle_study(&mut self, key: &str, spent: Spent) {
         let sum = self.studies.entry(key.to_owned()).or_default();
         *sum = sum.plus(spent);
     }
 
-    /// Returns an upper bound on what each study has committed since an earlier state of this account. The charges of
-    /// the jobs that are closed in `earlier` are always subtracted. The open reservations in `earlier` are subtracted
-    /// only if `reservations_counted` is set, which means that the caller has already counted them.
+    /// Returns an upper bound on what each study has spent or reserved since an earlier state of this account. The
+    /// charges of the jobs that are closed in `earlier` are always subtracted. The open reservations in `earlier` are
+    /// subtracted only if `reservations_counted` is set, which means that the caller has already counted them.
     pub(super) fn studies_since(
         &self,
         earlier: Option<&Self>,
@@ -105,7 +105,7 @@ impl BudgetAccount {
         if self.written_off { sum.max(self.full_budget()) } else { sum }
     }
 
-    /// Returns the charges of a study's closed jobs plus the reservations of its open jobs.
+    /// Returns the charges of a study's ended jobs plus the full reservations of its unfinished jobs.
     fn study_total(&self, study: &str) -> Spent {
         let settled = self.studies.get(study).copied().unwrap_or_default();
         let open = self.open.values().filter(|open| open.scope_keys.iter().any(|key| key == study));

@@ -1,5 +1,5 @@
-//! A budget account's spending over the last year. The yearly limit applies in addition to the account's permanent
-//! limit.
+//! The spending from one privacy budget (an account) over the last 365 days. The yearly limit applies in addition to
+//! the account's permanent limit, which covers all charges ever made.
 //!
 //! The account's privacy filter, which adds up costs and compares the sum with a limit, is also applied to the charges
 //! of the last 365 days plus all open reservations. Older charges count only towards the account's permanent limit. The
@@ -48,15 +48,16 @@ impl Charge {
 impl BudgetAccount {
     /// Returns the charges of the 365 days up to `now` plus all open reservations. If `now` is `None`, all charges
     /// count. Under Gaussian differential privacy, a job's whole cost counts if any of its charges falls in that
-    /// period. The job pays a fixed part of its cost (`Price::first`) with its first release, so counting only later
-    /// releases would understate the cost.
+    /// period. The job pays a fixed part of its cost (`Price::first`) with its first noisy sum, so counting only later
+    /// sums would understate the cost.
     pub(super) fn committed_in_last_year(&self, now: Option<OffsetDateTime>) -> Spent {
         self.spent_in_last_year(now, true)
     }
 
     /// Returns the fraction of the total budget that remains under both the permanent limit and the yearly epsilon
-    /// limit, rounded up to a thousandth. The first value counts only closed jobs; the second also counts the
-    /// reservations of open jobs. Neither changes with the rounds of a running job.
+    /// limit, rounded up to a thousandth. The first value subtracts only the costs of jobs that have ended; the second
+    /// also subtracts the reservations of accepted jobs that have not ended. Neither changes with the rounds of a
+    /// running job.
     pub fn remaining_shares(
         &self,
         yearly_epsilon_limit: f64,
@@ -64,7 +65,8 @@ impl BudgetAccount {
     ) -> (f64, f64) {
         let terms = self.limit.terms();
         let used_share = |spent: Spent| terms.share_of_remaining(&Spent::default(), &spent);
-        // The yearly limit as a fraction of the permanent one, under the more favourable accounting method.
+        // The yearly limit as a fraction of the permanent one, under whichever of Gaussian and Renyi accounting gives
+        // the larger fraction.
         let yearly_share = match terms.tightened(yearly_epsilon_limit) {
             Some(yearly_terms) => {
                 let gaussian = yearly_terms.gaussian.map_or(0.0, |limit| limit.mu_squared);
@@ -100,7 +102,7 @@ impl BudgetAccount {
         let gaussian = closed_job_costs.chain(open.map(|open| open.gaussian));
         let sum = |sum: f64, cost: f64| round_up(sum + cost);
         let sum = Spent { rdp: rdp.fold(0.0, sum), gaussian: gaussian.fold(0.0, sum) };
-        // A written-off account has lost ledger entries, whose charges may fall in this year.
+        // A written-off account has lost ledger entries, whose charges may fall in the last 365 days.
         if self.written_off { sum.max(self.full_budget()) } else { sum }
     }
 

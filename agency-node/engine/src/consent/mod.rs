@@ -2,7 +2,7 @@
 //!
 //! [`judge_job`] checks a job against this state and the policy when the job is offered, before every round and before
 //! every privacy budget charge. The caller supplies the decisions and the time, so this module uses no database or
-//! clock. An approval is trusted because a registered steward signed it, not because it is stored.
+//! clock. A stored approval is trusted only if it has the valid signature of a registered steward.
 
 mod approval_set;
 pub mod brief;
@@ -35,8 +35,8 @@ pub use statement::{Approval, SignedApproval};
 pub use studies::{StudyCase, StudyStatus, study_status};
 pub use validity::{ANY_VERSION, SHOW_HINT};
 
-/// Maximum number of pending job requests. The same limit applies separately to studies. It prevents an aggregator from
-/// filling the disk with offers.
+/// Maximum number of pending job requests. If the policy requires approval, the same limit applies separately to
+/// studies. It prevents an aggregator from filling the node's disk with requests.
 pub const MAX_WAITING: usize = 100;
 
 /// The name in a decision's `by` field when a study ends before its end date. No user account or steward can have this
@@ -58,7 +58,7 @@ pub struct Consent {
     pub refusals: BTreeMap<String, Decision>,
     /// Each steward's latest approval that has not been revoked, by job or study hash and steward name.
     pub approvals: BTreeMap<String, BTreeMap<String, SignedApproval>>,
-    /// The studies (data access requests) that the aggregator has offered, by hex hash.
+    /// The studies (data access requests) that the aggregator has sent to this node for a decision, by hex hash.
     pub studies: BTreeMap<String, Study>,
     /// Fingerprints of other agencies' signing keys, by agency.
     pub peers: BTreeMap<String, String>,
@@ -87,7 +87,7 @@ pub enum Decision {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         message: Option<String>,
     },
-    /// The approval was revoked.
+    /// The agency's consent was revoked, which cancels the approvals of all its stewards.
     Revoked {
         /// The person who decided.
         by: String,
@@ -256,7 +256,7 @@ pub struct RequestRow {
     pub job: String,
     /// Canonical manifest.
     pub manifest: String,
-    /// Time of the first offer, in RFC 3339 format.
+    /// The time at which the aggregator first offered the job to this node, in RFC 3339 format.
     pub first_seen: String,
     /// The job's outcome, or `None` while it waits or runs.
     pub outcome: Option<String>,

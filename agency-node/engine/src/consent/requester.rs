@@ -1,5 +1,5 @@
-//! The requester of a job or study, as reported by the aggregator. The requester is only shown to data stewards, and
-//! does not affect any automatic decision of the node.
+//! The requester of a job or study, as reported by the aggregator. The requester is shown to data stewards for
+//! information, and does not affect any automatic decision of the node.
 
 use serde::{Deserialize, Serialize};
 use tributary_job::spec::printable;

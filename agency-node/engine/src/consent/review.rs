@@ -21,7 +21,7 @@ pub(super) enum ReviewReason {
     ExactLabels,
     /// The job is an analysis without noise.
     ExactAnalysis,
-    /// The job is a regression with a term for each agency.
+    /// The job is a regression that estimates a separate effect for each agency.
     AgencyEffects,
     /// The job's feature bounds and category values were read from a data table, so epsilon does not cover them.
     TableBounds,
@@ -66,7 +66,8 @@ pub(super) fn find_review_reason(
         name: _,
         // Free text that affects no computation. It needs review only if it mentions agencies.
         description,
-        // Bounded by the pinned keys and the policy's minimum number of agencies in a sum.
+        // Bounded by the list of agencies whose public keys this node has pinned, and by the policy's minimum number of
+        // agencies in a sum.
         agencies,
         // Must be the study's dataset or one that the policy lists.
         dataset: _,
@@ -82,8 +83,8 @@ pub(super) fn find_review_reason(
         // The study or the policy must allow evaluation and fairness checks explicitly.
         evaluation: _,
         fairness: _,
-        // Queries must be allowed explicitly too. An analysis without noise, or with a term for each agency, needs
-        // review.
+        // Queries must be allowed explicitly too. An analysis without noise, or with a separate estimate for each
+        // agency, needs review.
         query,
         // Fairness repair only excludes records from training, based on a column listed in `data`.
         repair: _,

@@ -17,7 +17,7 @@ pub enum ContributionError {
     /// The plan's clip norm cannot be used.
     #[error(transparent)]
     ClipNorm(#[from] ClipNormError),
-    /// A private release was given no noise.
+    /// The caller passed no noise vector for a differentially private release.
     #[error("a differentially private release was given no noise")]
     MissingNoise,
     /// A differentially private release requests SCAFFOLD control variates.
@@ -46,7 +46,7 @@ pub enum ContributionError {
     /// The agency's personalised tensors are absent or have the wrong length.
     #[error("this agency's personalised tensors are missing or have the wrong length")]
     MissingPersonalTensors,
-    /// The trained model does not fit the job's layout.
+    /// The locally trained parameter vector does not have the length that the job's parameter layout requires.
     #[error("the trainer's model and the job's model have different numbers of parameters")]
     ModelLength,
     /// The trainer's gradient sums have different lengths.

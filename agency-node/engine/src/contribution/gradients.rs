@@ -28,8 +28,8 @@ pub(crate) fn clipped_gradients(
     sum_chunks(operation, data, trainer, state, chunk_units(persons, sample))
 }
 
-/// Like [`clipped_gradients`], but drops every row whose index in `data` is outside the range `stratum`. A privacy unit
-/// keeps its other rows.
+/// Like [`clipped_gradients`], but drops every row whose index in `data` is outside the range `stratum`. A privacy
+/// unit's rows inside that range still contribute.
 ///
 /// # Errors
 /// Returns errors of the trainer.
@@ -154,7 +154,7 @@ pub(super) fn chunk_units(persons: Option<&Persons>, sample: &[u32]) -> Vec<Unit
 }
 
 /// Returns the centred count for adaptive clipping: +1/2 for each unclipped unit and -1/2 for each clipped one. The
-/// result is exact.
+/// result has no floating-point rounding error.
 pub(super) fn centred_count(unclipped: usize, units: usize) -> f64 {
     unclipped as f64 - units as f64 / 2.0
 }

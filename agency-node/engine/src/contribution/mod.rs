@@ -81,7 +81,7 @@ pub(crate) struct AttemptContext<'a> {
 }
 
 impl<'a> From<(&'a OperationPlan, u32)> for AttemptContext<'a> {
-    /// Creates an attempt without a job, for rounds that do not compare groups.
+    /// Creates a context whose `job` field is `None`, for rounds that do not compare groups.
     fn from((operation, training_rounds_before): (&'a OperationPlan, u32)) -> Self {
         Self { operation, training_rounds_before, job: None, cached_rows: usize::MAX }
     }
@@ -133,7 +133,7 @@ pub(crate) struct MaskableVector {
     pub(crate) non_finite: usize,
     /// Row counts of the gradient computation; see [`NoisyVector::rows`].
     pub(crate) rows: ComputedRows,
-    /// The agency's next private state; see [`NoisyVector::client_state`].
+    /// The agency's next client state, which stays at the node; see [`NoisyVector::client_state`].
     pub(crate) client_state: Option<Vec<f32>>,
 }
 
@@ -178,9 +178,9 @@ pub(crate) fn compute_lanes<'a>(
     Ok(MaskableVector { lanes, non_finite, rows, client_state })
 }
 
-/// Computes the contribution and consumes the noise. Sampling and clipping apply to the plan's privacy units. If the
-/// unit is a person, the table needs a person column. An empty sample still gives zeros plus noise, which hides that
-/// the sample was empty. SCAFFOLD and personalised models need `client_state`.
+/// Computes the quantised contribution and adds `noise` to it, which cannot be used again. Sampling and clipping apply
+/// to the plan's privacy units. If the unit is a person, the table needs a person column. An empty sample still gives
+/// zeros plus noise, which hides that the sample was empty. SCAFFOLD and personalised models need `client_state`.
 ///
 /// # Errors
 /// Fails if the plan, state, table and noise are inconsistent, or if the trainer fails.
@@ -210,10 +210,10 @@ pub(crate) fn compute_vector(
     }
     let persons = unit_grouping(operation, data)?;
     // Truncating the table to the number of privacy units that the agency declared would let an added unit displace
-    // another, which doubles the sensitivity. A private sum therefore includes all units that a node may hold, and the
-    // plan's bound on the sum's floating-point error (`FLOAT_ERROR`) is valid for that many units. Beyond the declared
-    // count, clamping or lane overflow may cost accuracy but not privacy. Without noise, the sum is limited to the
-    // largest count that any agency declared, for which the lanes are sized.
+    // another, which doubles the sensitivity. A differentially private sum therefore includes all units that a node may
+    // hold, and the plan's bound on the sum's floating-point error (`FLOAT_ERROR`) is valid for that many units. Beyond
+    // the declared count, clamping or lane overflow may cost accuracy but not privacy. Without noise, the number of
+    // units in the sum is limited to the largest count that any agency declared, for which the lanes are sized.
     let max_units = match operation.release() {
         Some(_) => data.max_records(),
         None => operation.max_records.min(data.max_records()),
@@ -344,7 +344,7 @@ fn attribution_model(spec: &JobSpec) -> ExplainableModel<'_> {
 }
 
 /// Turns a sum over an agency's records into their mean, so that the agency counts as one privacy unit. The norm of the
-/// mean is at most the maximum norm of one record.
+/// mean is at most the maximum norm of one record's contribution.
 fn mean(mut sum: Vec<f64>, records: usize) -> Vec<f64> {
     let divisor = records.max(1) as f64;
     sum.iter_mut().for_each(|v| *v /= divisor);

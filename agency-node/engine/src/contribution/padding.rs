@@ -1,4 +1,4 @@
-//! Pads the computation of a sampled round to a fixed number of rows, to prevent a timing side channel.
+//! Pads the computation of a round that samples records to a fixed number of rows, to prevent a timing side channel.
 //!
 //! The trainer processes a cached row in a fraction of the time of an uncached row. The computation is therefore padded
 //! separately in two strata, the table's cached first rows and its other rows, so that the duration shows neither the
@@ -11,7 +11,7 @@ use tributary_job::spec::{MAX_RECORDS_PER_PERSON, TextSpec};
 use tributary_job::{JobSpec, OperationPlan};
 
 /// The padding bound, in standard deviations above the mean sample size. Under the normal approximation, one sample in
-/// three million exceeds it; small samples exceed it more often.
+/// three million exceeds it; the bound is exceeded more often if the mean sample size is small.
 const PADDING_STANDARD_DEVIATIONS: f64 = 5.0;
 
 /// The numbers of rows for which a round has computed gradients.
@@ -24,7 +24,8 @@ pub(crate) struct ComputedRows {
 }
 
 impl ComputedRows {
-    /// Counts rows of a table whose first `cached_rows` are cached.
+    /// Counts how many of the row indices `rows` are cached and uncached, if a table's first `cached_rows` rows are
+    /// cached.
     pub(super) fn count<'a>(rows: impl Iterator<Item = &'a u32>, cached_rows: usize) -> Self {
         let mut counts = Self::default();
         for row in rows {

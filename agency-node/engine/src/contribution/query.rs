@@ -29,11 +29,11 @@ impl Contribution for Query {
     }
 }
 
-/// Computes the vector of one attempt of a query from the table's sums, which are integer multiples of the release's
-/// quantisation step. Consumes the noise.
+/// Computes the vector of one attempt of a query from the sums over the agency's rows, which are given in units of the
+/// privacy mechanism's quantisation step. Consumes the noise.
 ///
 /// # Errors
-/// Fails if the number of sums differs from the plan, or if there is no noise.
+/// Fails if the number of sums differs from the plan, or if the plan has no noise or `noise` is `None`.
 pub(crate) fn query_vector(
     operation: &OperationPlan,
     sums: &[i64],

@@ -1,5 +1,5 @@
 //! The statistics round, which computes the count, sum and sum of squares of each feature that is to be standardised.
-//! For tree models, it counts records by column, range of values and outcome instead.
+//! For tree models, it counts records by column, range of values and outcome (label) instead.
 
 use tributary_dp::Unit;
 use tributary_job::{OperationPlan, Plan};

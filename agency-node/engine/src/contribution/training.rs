@@ -77,8 +77,8 @@ impl Contribution for Training {
         if operation.release().is_none() || operation.local.is_some() || uses_all_records {
             return 0;
         }
-        // A pretrained language model processes one record at a time, at high cost, so padding is not rounded up to
-        // microbatches.
+        // A pretrained language model processes one record at a time, at high cost, so the number of rows to which the
+        // sample is padded is not rounded up to whole microbatches.
         let row_multiple = if spec.model.tunes_language_model() { 1 } else { MICROBATCH };
         max_sampled_rows(spec, operation, table_rows as usize).next_multiple_of(row_multiple)
     }

@@ -18,13 +18,13 @@ use crate::contribution::{self, AttemptContext};
 /// Computes one node's unmasked vector for one round. The production code samples, clips, sums, scales, clamps and
 /// rounds the records' contributions, and adds the noise share.
 ///
-/// `noise` is the sampler of the operation's release, from `Release::sampler`. The round is treated as the first
-/// training round, so no learning-rate decay applies. The result has `vector_len` two's complement integers (lanes), of
-/// which only the lowest `lane_bits` bits are significant.
+/// `noise` is the noise sampler of the operation's privacy mechanism, from `Release::sampler`. The round is treated as
+/// the first training round, so no learning-rate decay applies. The result has `vector_len` two's complement integers
+/// (lanes), of which only the lowest `lane_bits` bits are significant.
 ///
 /// # Errors
-/// Fails if the model, the state and the operation are inconsistent, or if the operation is private and there is no
-/// sampler.
+/// Fails if the model, the state and the operation are inconsistent, or if the operation needs noise and `noise` is
+/// `None`.
 pub fn vector(
     operation: &OperationPlan,
     data: &Dataset,
@@ -84,8 +84,8 @@ pub fn answer_vector(
     contribution::query_vector(operation, sums, prepare_noise(operation, Some(noise), seed))
 }
 
-/// Like [`vector`], for the round of an analysis that follows `state`. `noise` may be `None` only if the plan has no
-/// noise.
+/// Like [`vector`], for the next round of an analysis whose current state is `state`. `noise` may be `None` only if the
+/// plan has no noise.
 ///
 /// # Errors
 /// Fails if the job is not an analysis.

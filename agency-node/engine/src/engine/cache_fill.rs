@@ -14,8 +14,8 @@ use tributary_training::Trainer;
 use crate::contribution::ContributionError;
 use crate::contribution::clipped_gradients;
 
-/// Rows per call to the trainer, enough to occupy several threads. If the cache fills up during a call, all rows of
-/// that call count as uncached.
+/// Maximum number of rows per call to the trainer, enough to occupy several threads. If the cache fills up during a
+/// call, all rows of that call count as uncached.
 const ROWS_PER_CALL: usize = 64;
 
 /// The progress of caching a table.

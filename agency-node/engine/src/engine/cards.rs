@@ -1,8 +1,8 @@
 //! Dataset cards, the public descriptions of datasets. The node's hello frame lists the cards' hashes, and the
 //! aggregator requests the cards that it lacks.
 //!
-//! The engine's caller supplies the published text. [`consent::columns`](crate::consent::columns) decides which columns
-//! a job may read.
+//! The engine's caller supplies the text of each published card. [`consent::columns`](crate::consent::columns) decides
+//! which columns a job may read.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ impl Engine {
         let is_registered = self.setup.datasets.contains_key(dataset.as_str());
         let Some(text) = self.cards.get(dataset.as_str()).filter(|_| is_registered) else {
             out.push(Output::Note(format!(
-                "the aggregator requested the card of {dataset}, which has none"
+                "the aggregator requested the card of {dataset}, but this node offers no card for that dataset"
             )));
             return;
         };

@@ -2,8 +2,8 @@
 //!
 //! Privacy amplification by sampling requires a secret sample. A node's training time would reveal the sample size to
 //! the aggregator, and thereby a little about whether each record was sampled. A round therefore computes as many
-//! gradients as the largest plausible sample needs, and discards the surplus. A pretrained model takes longer for a
-//! longer text, so the round's duration still varies with the lengths of the texts.
+//! gradients as the largest plausible sample needs, and discards the gradients that were computed only as padding. A
+//! pretrained model takes longer for a longer text, so the round's duration still varies with the lengths of the texts.
 
 use std::ops::Range;
 

@@ -9,8 +9,8 @@ use tributary_wire::session::{JobEnd, JobOutcome};
 use super::job::ActiveJob;
 
 impl ActiveJob {
-    /// Returns whether the job is reported as completed while this node lacks the final state, in which case the node
-    /// cannot verify the report.
+    /// Returns whether the aggregator reports the job as completed while this node lacks the final model state, in
+    /// which case the node cannot verify the report.
     pub(super) fn missed_final_rounds(&self, end: &JobEnd) -> bool {
         end.outcome == JobOutcome::Completed && self.plan().next(self.state()).is_some()
     }

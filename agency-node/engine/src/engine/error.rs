@@ -71,7 +71,7 @@ pub(super) enum RestoreError {
     Keys(#[from] Fault),
 }
 
-/// Why an offered study is ignored.
+/// Why the node ignores a study that the aggregator has sent it.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StudyOfferError {
     /// The aggregator's signature does not verify.
@@ -129,10 +129,10 @@ pub enum AgencyModelError {
     /// The stored personalised tensors cannot be decoded.
     #[error("this agency's personalised tensors are damaged")]
     TensorsDamaged,
-    /// The given tensors do not match the job's personalised tensors.
+    /// The caller's tensors do not match the layout of the job's personalised tensors.
     #[error("the tensors do not match the job's personalised tensors")]
     TensorsMismatch,
-    /// The model's description cannot be written.
+    /// The model's description cannot be serialised for the model file's metadata.
     #[error(transparent)]
     Description(#[from] DescriptionError),
     /// The model file cannot be written.

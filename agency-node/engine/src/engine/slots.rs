@@ -1,7 +1,7 @@
 //! The jobs in progress at a node: several training jobs and one query, each of which occupies a slot.
 //!
-//! Each job has its own keys, state, records and reservation. The engine handles one frame at a time, so attempts of
-//! different jobs may interleave or overlap. This module is independent of the policy.
+//! Each job has its own keys, model state, loaded data records and budget reservation. The engine handles one frame at
+//! a time, so attempts of different jobs may interleave or overlap. This module is independent of the policy.
 
 use super::ActiveJob;
 
@@ -10,7 +10,7 @@ use super::ActiveJob;
 pub(super) struct JobSlots {
     /// The training jobs, oldest first.
     pub(super) training: Vec<ActiveJob>,
-    /// The current query. Others may be [postponed](crate::engine::admission::postponed).
+    /// The current query. Other queries may be [postponed](crate::engine::admission::postponed).
     pub(super) query: Option<Box<ActiveJob>>,
     /// Hash of the training job for which the aggregator most recently sent a message.
     latest: Option<[u8; 32]>,
@@ -63,8 +63,8 @@ impl JobSlots {
         latest.or(self.training.last()).or(self.query.as_deref())
     }
 
-    /// Returns whether this job's upload can resume after a reconnection, which requires a field for its progress in
-    /// the hello frame. A query has such a field only if there is no training job.
+    /// Returns whether this job's upload can resume after a reconnection, which requires a field for the upload's
+    /// progress in the hello frame. A query has such a field only if there is no training job.
     pub(super) fn can_resume(&self, job: &ActiveJob) -> bool {
         !job.job.spec().is_query() || self.training.is_empty()
     }

@@ -37,7 +37,7 @@ pub(super) struct StudyReplies {
     answers: BTreeMap<[u8; 32], Option<StudyReply>>,
     /// The hour in which all replies were last rechecked, such as `2026-01-01T00`. It is empty after `invalidate`.
     last_full_check: String,
-    /// The time at which approved studies were last rechecked, in steps of ten seconds.
+    /// The time at which approved studies were last rechecked, truncated to a multiple of ten seconds.
     last_approved_check: String,
     /// Whether the aggregator has offered a study. Older aggregators offer none, and end the session if they receive a
     /// study reply.
@@ -60,7 +60,7 @@ impl StudyReplies {
 }
 
 impl Engine {
-    /// Stores and answers an offered study. An invalid offer, or one for other agencies, gets no reply.
+    /// Stores and answers an offered study. An invalid offer, or a study that names only other agencies, gets no reply.
     pub(super) fn handle_study_offer(
         &mut self,
         now: &Now,
@@ -270,7 +270,8 @@ impl Engine {
             {
                 reply(StudyAnswer::Waits, 0)
             }
-            // The approval remains valid while the dataset is unreadable. That problem is reported for each job.
+            // The approval remains valid while the dataset is unreadable. That problem is reported in the replies to
+            // the study's jobs instead.
             StudyStatus::Approved { until, .. } | StudyStatus::Unreadable { until, .. } => {
                 reply(StudyAnswer::Approved, until.unix_timestamp().max(1).unsigned_abs())
             }
@@ -303,8 +304,8 @@ impl Engine {
             && self.setup.policy.datasets.iter().any(|allowed| allowed == dataset)
     }
 
-    /// Returns whether there is room for another undecided study. One requester may use at most half of the limit, so
-    /// that other researchers can still submit studies.
+    /// Returns whether there is room for another undecided study. One requester may have at most half of the maximum
+    /// number of undecided studies, so that other researchers can still submit studies.
     fn can_store_study(&self, now: &Now, new_study: &Study) -> bool {
         let max_open = if self.setup.policy.approval.required {
             MAX_WAITING

@@ -71,11 +71,11 @@ impl UnmaskedJob {
     }
 
     /// Computes an agency's contribution to the round that follows `state`, whose hash the caller supplies.
-    /// `randomness` is a pair of generators: the first for sampling and rounding, and the second for the noise, if the
-    /// release has any.
+    /// `randomness` is a pair of generators: the first for sampling the records and for stochastic rounding, and the
+    /// second for the noise, if the release has any.
     ///
     /// # Errors
-    /// Returns errors of the sampler or the trainer.
+    /// Returns errors of the noise sampler or the trainer.
     pub fn compute_addend(
         &self,
         operation: &OperationPlan,

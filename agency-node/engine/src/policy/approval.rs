@@ -162,7 +162,8 @@ impl Approval {
 }
 
 impl Automatic {
-    /// Returns whether a job with these releases and rounds is approved automatically. `epsilon` is its planned
+    /// Returns whether a job with the operations in `releases` and this number of rounds is within the bounds for
+    /// automatic approval, apart from `max_epsilon_per_year`, which is not checked here. `epsilon` is its planned
     /// epsilon, or `None` in privacy mode `none`. A job in that mode is approved automatically only if `modes` lists
     /// `none`.
     pub fn covers(
@@ -173,8 +174,8 @@ impl Automatic {
     ) -> bool {
         let allowed = |kind: &Operation| match &self.operations {
             Some(operations) => operations.contains(kind),
-            // Queries and fairness rounds must be listed in `operations`, because the policy may have been written
-            // before Tributary supported them.
+            // Queries and fairness rounds are approved automatically only if `operations` lists them, because the
+            // policy may have been written before Tributary supported them.
             None => !kind.is_query() && !kind.compares_groups(),
         };
         releases.iter().all(allowed)

@@ -71,7 +71,8 @@ pub fn is_permitted(windows: &[Hours], at: OffsetDateTime) -> bool {
     windows.is_empty() || windows.iter().any(|window| window.contains(at))
 }
 
-/// Returns the next minute at which rounds may run, or `None` if there is none.
+/// Returns the first minute in which rounds may run, starting with the minute that contains `at`, or `None` if there is
+/// none.
 pub fn next_opening(windows: &[Hours], at: OffsetDateTime) -> Option<OffsetDateTime> {
     let minute = at.replace_second(0).and_then(|at| at.replace_nanosecond(0)).ok()?;
     let within_a_week = 0..=i64::from(MINUTES_PER_DAY) * 7 + 1;

@@ -1,8 +1,9 @@
 //! The agency's policy, which determines the jobs that may run at this node. It denies by default, and without a policy
 //! file nothing runs.
 //!
-//! The aggregator cannot weaken the policy, because every offer is checked before anything is loaded, reserved or sent.
-//! A refusal contains only a code from a fixed list and public numbers.
+//! The aggregator cannot weaken the policy, because the node checks every job that the aggregator offers before it
+//! loads data, reserves budget or sends a contribution. A refusal contains only a code from a fixed list and public
+//! numbers.
 
 mod approval;
 mod error;
@@ -207,7 +208,7 @@ fn default_max_parameters() -> u64 {
     100_000_000
 }
 
-/// The refusal of an offer as it is sent to the aggregator. It contains only public values.
+/// This node's refusal of an offered job, in the form that is sent to the aggregator. It contains only public values.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {text}")]
 pub struct Refusal {
@@ -237,8 +238,8 @@ impl Policy {
         self.max_threads.map_or(configured, |max| configured.min(max))
     }
 
-    /// Returns the memory in bytes that additional training threads may use for their sums, on top of the estimate of
-    /// [`resources::memory_mib`]. It is a quarter of the memory limit.
+    /// Returns the memory in bytes that additional training threads may use for their partial gradient sums, on top of
+    /// the estimate of [`resources::memory_mib`]. It is a quarter of the memory limit.
     pub fn extra_thread_bytes(&self) -> u64 {
         (self.max_memory_mib << 20) / 4
     }
@@ -286,8 +287,8 @@ impl Policy {
         Ok(policy)
     }
 
-    /// Returns warnings for the operator about settings that leave jobs waiting indefinitely, trust the aggregator's
-    /// roster, or let jobs run without approval.
+    /// Returns warnings for the node's administrator about settings that leave jobs waiting indefinitely, trust the
+    /// aggregator's roster, or let jobs run without approval.
     pub fn warnings(&self) -> Vec<&'static str> {
         let mut warnings = Vec::new();
         if self.roster == RosterTrust::Aggregator {
@@ -436,7 +437,7 @@ impl Policy {
         self.check_model_type(job)
     }
 
-    /// Checks a job against the limits on time, memory and disk.
+    /// Checks a job against the limits on model parameters, rounds, local epochs, query sums, memory and disk space.
     ///
     /// # Errors
     /// Returns a refusal for the first limit that the job exceeds.

@@ -320,7 +320,7 @@ fn custom_networks_are_checked_against_the_allow_list() {
 }
 
 #[test]
-fn round_time_is_estimated_from_network_operations() {
+fn round_time_is_estimated_from_the_models_tensor_operations() {
     let text = include_str!("../../../../proto/job/src/family/graph/samples/digits-cnn.toml");
     let digits = job(tributary_job::JobSpec::from_toml(text).unwrap());
     // The network has 3x3 convolutions with 32 filters on 784 pixels and 64 filters on 196 pixels, and a linear layer
@@ -329,7 +329,7 @@ fn round_time_is_estimated_from_network_operations() {
     let multiply_adds = 32 * 784 * 9 + 64 * 196 * 32 * 9 + 640;
     let expected = 3.0 * f64::from(multiply_adds) * 1000.0 / 4e9;
     let estimate = resources::seconds_per_round(&digits, 10_000).unwrap();
-    // Elementwise functions and pooling account for the remainder.
+    // Elementwise functions and pooling account for the amount by which the estimate exceeds `expected`.
     assert!((1.0..1.3).contains(&(estimate / expected)), "{estimate} {expected}");
     // The LSTM's time steps run sequentially, so the fixed overhead of each operation dominates the estimate.
     let text = include_str!("../../../../proto/job/src/family/graph/samples/text-lstm.toml");

@@ -30,7 +30,7 @@ pub const MIN_PASSPHRASE_BYTES: usize = 12;
 pub struct StewardKey {
     /// The steward's name.
     pub name: String,
-    /// The key.
+    /// The steward's signing key pair.
     pub identity: Identity,
 }
 
@@ -152,7 +152,7 @@ impl KeyFile {
 impl Fields {
     fn parse(text: &str, path: &str) -> Result<Self, KeyFileError> {
         let malformed = |problem: &str| malformed(path, problem);
-        // The parser's error message could quote a secret.
+        // Discard the parser's error message, because it could quote the private key.
         let fields: Self =
             toml::from_str(text).map_err(|_| malformed("the file cannot be parsed"))?;
         if fields.tributary_steward_key != VERSION {

@@ -32,8 +32,8 @@ pub enum Audit {
         /// The agency's public signing key in hex, for an auditor who has no data directory.
         #[arg(long, value_name = "HEX", requires = "file")]
         key: Option<String>,
-        /// Also check that the log contains this head, which was printed earlier. A head is the log's number of entries
-        /// and the hash of its last entry at that time.
+        /// Also check that the log contains this head, which an earlier run of this command printed. A head is the
+        /// log's number of entries and the hash of its last entry at that time.
         #[arg(long, value_name = "LENGTH:HASH")]
         head: Option<String>,
     },

@@ -1,4 +1,5 @@
-//! The `agency-node backup` commands, which copy the state while the daemon runs or restore a copy.
+//! The `agency-node backup` commands, which back up the node's database and configuration, even while the daemon runs,
+//! or restore such a backup.
 //!
 //! A backup does not record the privacy budget that was spent after it was made. A backup therefore omits the jobs'
 //! secure aggregation keys, and restoring it ends the jobs in progress. After a restore, the node releases no results
@@ -37,8 +38,8 @@ const RESTORE_END_REASONS: (&str, &str) =
 /// Back up the node's database and configuration, even while the daemon runs, or restore a backup.
 #[derive(Debug, Subcommand)]
 pub enum Backup {
-    /// Write the state, configuration, policy and CA certificates into one file, with checksums. The daemon may keep
-    /// running.
+    /// Write the node's database, configuration, policy and CA certificates into one file, with checksums. The daemon
+    /// may keep running.
     Create {
         #[command(flatten)]
         dir: DataDirArg,
@@ -52,7 +53,8 @@ pub enum Backup {
     },
     /// Restore a backup into a directory that has no database. The daemon must be stopped.
     ///
-    /// Jobs in progress end at this node, because the backup does not record what they sent afterwards.
+    /// Jobs in progress end at this node, because the backup does not record what the node sent for them after the
+    /// backup was made.
     Restore {
         /// The backup.
         file: PathBuf,
@@ -279,7 +281,8 @@ async fn reconcile_ledger(
             {
                 ledger::write_off(dir).await?;
             }
-            // The operator may still find the latest database, so write nothing that would conflict with it.
+            // The operator may yet locate an up-to-date copy of the database, so write nothing that would conflict with
+            // it.
             (Err(error @ StorageError::LedgerHead(LedgerHeadError::Behind { .. })), None) => {
                 return Ok(Some(error));
             }
@@ -337,8 +340,8 @@ async fn write_off_budgets(dir: &DataDir, storage: &Storage) -> anyhow::Result<(
     Ok(())
 }
 
-/// Denies the jobs that are open in the ledger, since they may have spent more than the ledger records. Their
-/// reservations remain permanently, and the jobs are not resumed.
+/// Denies the jobs that still hold a reservation in the ledger, since they may have spent more than the ledger records.
+/// Their reservations remain permanently, and the jobs are not resumed.
 async fn deny_open_jobs(storage: &Storage) -> anyhow::Result<()> {
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
     for job in ledger.accounts().values().flat_map(|account| account.open.keys()) {

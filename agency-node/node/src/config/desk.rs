@@ -52,7 +52,7 @@ impl DeskConfig {
         matching.next().filter(|_| matching.next().is_none()).map(|(name, _)| name.as_str())
     }
 
-    /// Validates the settings. An error message begins with the name of the invalid key.
+    /// Validates the settings. An error message begins with the name of the invalid setting.
     pub(super) fn check(&self) -> Result<(), String> {
         let tls_files = (self.certificate.is_some(), self.key.is_some());
         check_site(self.listen, tls_files, Some(&self.address))?;

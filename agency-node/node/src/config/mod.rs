@@ -176,7 +176,8 @@ fn default_heartbeat() -> u64 {
 }
 
 impl Config {
-    /// Returns a TOML table that sets the [`ENROLMENT_KEYS`] to `values`. All other settings have defaults.
+    /// Returns a TOML table that sets the [`ENROLMENT_KEYS`] to `values`. The table omits all other settings, so their
+    /// defaults apply.
     pub(crate) fn enrolled(values: [&str; 3]) -> toml::Table {
         ENROLMENT_KEYS
             .into_iter()

@@ -1,6 +1,6 @@
 //! Checks that a dataset's file, which may have been replaced since registration, still has the columns named in its
-//! mapping and card. The check reads only the header, or the first rows if there is no header, so it is cheap enough
-//! for every command and every page of the stewards' web interface. It is independent of jobs.
+//! mapping and card. The check reads only the header, or the first rows if there is no header, so it is cheap enough to
+//! run in every CLI command and for every page of the stewards' web interface. It is independent of jobs.
 
 use std::fs::File;
 use std::path::Path;

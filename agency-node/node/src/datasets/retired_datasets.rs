@@ -39,8 +39,8 @@ impl RetiredDatasets {
         self.changed = true;
     }
 
-    /// Records that the aggregator must be notified of another change, such as a new dataset card, a withdrawal or a
-    /// different number of training slots.
+    /// Records that the aggregator must be notified of a change that does not affect the sources, such as a new dataset
+    /// card, a withdrawal or a different number of training slots.
     pub fn mark_changed(&mut self) {
         self.changed = true;
     }

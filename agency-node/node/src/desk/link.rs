@@ -22,7 +22,7 @@ impl Link {
         Ok((Self(Mutex::new(Some(secret.clone()))), secret))
     }
 
-    /// Consumes the link if `secret` matches.
+    /// Returns whether `secret` matches, and if so makes the link unusable from now on.
     pub fn redeem(&self, secret: &str) -> bool {
         let mut stored = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let matches = stored.as_ref().is_some_and(|expected| {

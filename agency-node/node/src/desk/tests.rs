@@ -220,7 +220,7 @@ async fn every_page_answers_with_a_job_a_study_a_card_and_charges() {
         (job_path, "one round of statistics, then 3 rounds of training"),
         (job_path, "its key is not pinned here"),
         (study_path, "general research use"),
-        (study_path, "If the table grows, approve every version"),
+        (study_path, "If you expect the table to grow, approve every version"),
         ("/cards", "version 1, dated"),
         ("/cards/d", "a number"),
         ("/budget", "with reservations"),

@@ -24,7 +24,7 @@ use crate::stop::{ShutdownSignal, stop_requested};
 /// Interval for rechecking an unusable policy.
 const POLICY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The settings from which a node is opened.
+/// The settings from which [`Node::open`] builds the daemon's in-memory state.
 pub(super) struct NodeSettings<'a> {
     pub(super) dir: &'a DataDir,
     pub(super) config: &'a Config,
@@ -79,15 +79,15 @@ impl Node {
         outage: &mut Outage,
         metrics_and_stop: (&Metrics, &mut ShutdownSignal),
     ) -> anyhow::Result<Option<Self>> {
-        // Keep the database open so that commands can still read it, and free the datasets' memory for the reload.
+        // Keep the database open so that CLI commands can still read it, and free the datasets' memory for the reload.
         let Self { engine, storage, operator } = self;
         drop((engine, operator));
         Self::wait_and_reopen(settings, (Some(storage), error), outage, metrics_and_stop).await
     }
 
-    /// Reopens the node after a command has released its lock on the data directory. If the disk is unwritable or the
-    /// policy is unusable, it waits as [`Self::recover`] does instead of failing, because the daemon was not asked to
-    /// stop.
+    /// Reopens the node after a CLI command has released its lock on the data directory. If the disk is unwritable or
+    /// the policy is unusable, it waits as [`Self::recover`] does instead of failing, because the daemon was not asked
+    /// to stop.
     ///
     /// # Errors
     /// Returns any other failure to open the node.
@@ -239,8 +239,9 @@ async fn persist_outputs(outputs: Vec<Output>, storage: &Storage, now: &Now) -> 
     Ok(())
 }
 
-/// Writes the audit events of a start: the policy and any changed datasets. The dataset versions come from the engine,
-/// which caches them, so the first job need not read a large file twice.
+/// Writes the audit events of the daemon's startup: the policy file's hash, and each dataset whose version differs from
+/// the last one in the audit log. The dataset versions come from the engine, which caches them, so the first job need
+/// not read a large file twice.
 async fn audit_startup(
     dir: &DataDir,
     config: &Config,

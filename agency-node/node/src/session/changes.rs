@@ -1,13 +1,13 @@
-//! Pauses the daemon for a command that changes datasets or the budget ledger. The session, keys and running attempt
-//! are kept.
+//! Pauses the daemon for a CLI command that changes datasets or the budget ledger. The session, keys and running
+//! attempt are kept.
 
 use super::SessionResources;
 use crate::state::ledger_handover;
 use crate::stop::ShutdownSignal;
 
-/// Hands the ledger to the command, and then applies the command's changes to the engine. Returns `false` if the daemon
-/// is asked to stop before the command has finished. The daemon then lacks the ledger's lock and must write nothing
-/// more.
+/// Releases the budget ledger's lock until the command has finished, and then applies the command's changes to the
+/// engine. Returns `false` if the daemon is asked to stop before the command has finished. The daemon then lacks the
+/// ledger's lock and must write nothing more.
 ///
 /// # Errors
 /// Fails on storage errors, or if the stored ledger no longer starts with the entries that the engine had before the
@@ -18,7 +18,7 @@ pub async fn pause(
 ) -> anyhow::Result<bool> {
     let SessionResources { engine, storage, operator, gate, directory: (dir, lock), .. } =
         resources;
-    // Flush first, because the command appends after the last durable entry.
+    // Store the daemon's queued writes first, because the command appends after the last ledger entry in the database.
     gate.write_all(storage).await?;
     if !ledger_handover::pause(dir.path(), lock, stop).await {
         return Ok(false);

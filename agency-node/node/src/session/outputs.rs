@@ -1,8 +1,8 @@
 //! Processes the engine's outputs in order, persisting before sending.
 //!
-//! All writes that must precede a frame form one transaction, and writes that [may wait](Write::is_deferrable) join the
-//! next transaction. A round therefore takes two transactions: one for the updated key-epoch secret and the previous
-//! round's deferred writes, and one for the privacy budget charge.
+//! All database writes that must be durable before a frame is sent form one transaction, and writes that [may
+//! wait](Write::is_deferrable) join the next transaction. A round therefore takes two transactions: one for the updated
+//! key-epoch secret and the previous round's deferred writes, and one for the privacy budget charge.
 
 use tokio::sync::mpsc;
 use tributary_wire::session::{FromNode, Secagg};
@@ -30,7 +30,7 @@ pub(crate) async fn process_outputs(
         match output {
             Output::Send(frame) => {
                 // An aggregator that does not read may block this send for a long time, so flush the deferred writes
-                // first if the queue is full.
+                // first if the queue of outgoing frames is full.
                 match to_server.capacity() {
                     0 => gate.write_all(storage).await?,
                     _ => gate.write_due(storage).await?,
@@ -66,7 +66,7 @@ pub(crate) async fn process_outputs(
     Ok(ended)
 }
 
-/// Handles an output that is not sent.
+/// Handles an output that stays at the node: a state change, an audit event or a log message.
 fn handle_local_output(gate: &mut Gate, now: &Now, output: Output) {
     match output {
         Output::Persist(record) => {

@@ -12,7 +12,7 @@ use crate::engine::Now;
 /// How far the node's time must advance before it is written to the database again.
 const STORE_AFTER: Duration = Duration::seconds(30);
 
-/// The operator is warned if the system clock is more than this far behind the latest observed time.
+/// The node's administrator is warned if the system clock is more than this far behind the latest observed time.
 const WARNING_THRESHOLD: Duration = Duration::minutes(5);
 
 /// A clock that never goes backwards.
@@ -51,7 +51,7 @@ impl Clock {
         self.latest.format(&Rfc3339).ok()
     }
 
-    /// Returns a warning if the system clock is behind the latest observed time.
+    /// Returns a warning if the system clock is more than `WARNING_THRESHOLD` behind the latest observed time.
     pub fn warning(&self) -> Option<String> {
         self.warning_at(OffsetDateTime::now_utc())
     }

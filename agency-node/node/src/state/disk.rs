@@ -57,7 +57,7 @@ impl Outage {
     }
 
     /// Returns the disk's problem if it may have caused `error`. If `error` has another cause as well, that cause is
-    /// reported once the disk works again.
+    /// reported when the operation fails again on a writable disk.
     pub fn diagnose(&self, error: &anyhow::Error) -> Option<String> {
         // An upload without a budget charge is a software defect, and must not be retried as a disk outage.
         if error.is::<NotCharged>() {

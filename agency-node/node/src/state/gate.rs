@@ -1,4 +1,4 @@
-//! The write buffer between the engine and the network, and the last check before a masked vector is sent.
+//! The queue of the engine's pending database writes, and the last check before a masked vector is sent.
 //!
 //! The engine emits an attempt's privacy budget charge before its upload, and the session loop processes outputs in
 //! order. This gate relies on neither ordering: it passes an upload only if that attempt's charge is already durable.
@@ -71,8 +71,8 @@ impl Gate {
         self.unwritten.push(QueuedWrite::Audit(now.clone(), event));
     }
 
-    /// Flushes the queue if any write cannot be deferred. Call this before sending a frame and before receiving the
-    /// next.
+    /// Flushes the queue if it holds a write that cannot be deferred, or more than `MAX_DEFERRED_WRITES` writes. Call
+    /// this before sending a frame and before receiving the next.
     ///
     /// # Errors
     /// Fails if the writes cannot be stored.
@@ -82,7 +82,7 @@ impl Gate {
         if is_due { self.write_all(storage).await } else { Ok(()) }
     }
 
-    /// Writes everything, in one transaction.
+    /// Stores all queued writes, including deferrable ones, in one database transaction.
     ///
     /// # Errors
     /// Fails if the writes cannot be stored.

@@ -1,6 +1,6 @@
 //! The advisory lock that allows one writer per data directory and is released when its process exits.
 //!
-//! Two daemons on one directory would each keep a budget ledger in memory and see only half of the charges. A second
+//! Two daemons on one directory would each keep a budget ledger in memory and miss the other daemon's charges. A second
 //! lock controls writing the ledger, and a daemon lends that lock to commands. This module is independent of the
 //! directory's contents.
 
@@ -55,7 +55,8 @@ pub enum LockError {
 }
 
 impl DirLock {
-    /// Takes the lock for a command. It retries briefly, but does not wait for a holder to finish.
+    /// Takes both the directory lock and the ledger lock, and names `command` as their holder. It retries briefly, but
+    /// does not wait for a holder to finish.
     ///
     /// # Errors
     /// [`LockError::Held`] names the holder.
@@ -86,8 +87,8 @@ impl DirLock {
         Ok(lock_ledger(dir, 1)?.map(|ledger| Self { _directory: None, ledger: Some(ledger) }))
     }
 
-    /// Releases the ledger lock for a command. Nothing may be written to the ledger until [`Self::reclaim_ledger`]
-    /// succeeds.
+    /// Releases the ledger lock so that a command can take it. This process must not write to the ledger until
+    /// [`Self::reclaim_ledger`] succeeds.
     pub fn lend_ledger(&mut self) {
         self.ledger = None;
     }
@@ -107,8 +108,8 @@ fn lock_ledger(dir: &Path, tries: u32) -> Result<Option<Lock>, LockError> {
     Lock::acquire(&path, tries, &[]).map_err(|source| LockError::Io { path, source })
 }
 
-/// Returns whether any process holds the ledger lock. A daemon of an older release writes without this lock and cannot
-/// lend it.
+/// Returns whether any process holds the ledger lock. A daemon of an older software version writes without this lock
+/// and cannot lend it.
 ///
 /// # Errors
 /// Fails if the lock file cannot be accessed.

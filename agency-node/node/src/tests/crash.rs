@@ -1,5 +1,5 @@
-//! Crashes a simulated node at every write step and drops its unsynced data. The node must never have sent a vector
-//! whose privacy budget charge is missing from its disk.
+//! Crashes a simulated node at every write step (a stage of a disk write, such as the sync) and drops its unsynced
+//! data. The node must never have sent a vector whose privacy budget charge is missing from its disk.
 
 use std::collections::BTreeSet;
 
@@ -132,8 +132,9 @@ fn attempt_takes_two_transactions_and_defers_its_sent_marker() {
     }
 }
 
-/// Runs a query beside a training job, crashing at the given step, and returns the number of steps. Asserts that the
-/// query's charges remain, the rest of its reservation is freed, and the training job is unaffected.
+/// Runs a query beside a training job, crashing at the query's write step `crash_step`, and returns the number of write
+/// steps that the query performed. Asserts that the query's charges remain, the rest of its reservation is freed, and
+/// the training job is unaffected.
 fn query_with_crash(crash_step: Option<usize>) -> usize {
     let mut machine = Machine::new(None);
     machine.offer();
@@ -179,8 +180,8 @@ fn crashed_query_keeps_its_charges_and_frees_its_reservation() {
     }
 }
 
-/// Interleaves two training jobs, crashing at the given step, and returns the number of steps. Asserts that both jobs
-/// resume, each with its own charges.
+/// Interleaves two training jobs, crashing at the write step `crash_step` of their first attempts, and returns the
+/// number of write steps that those attempts performed. Asserts that both jobs resume, each with its own charges.
 fn two_jobs_with_crash(crash_step: Option<usize>) -> usize {
     let Machine { federation, disk } = Machine::new(None);
     let mut machine = Machine { federation: federation.with_two_training_slots(), disk };

@@ -18,7 +18,7 @@ use crate::state::gate::Gate;
 use crate::state::ledger_head::{LedgerHeadError, LedgerHeadFile, head_after};
 use crate::state::storage::{DurableStore, StorageError, Write};
 
-/// The durable state and the crash schedule.
+/// The contents of the simulated disk, and the point at which the machine is to crash.
 #[derive(Default)]
 pub(super) struct Disk {
     /// The state changes that were written and synced, in order.
@@ -54,7 +54,7 @@ impl Disk {
         persisted_ledger_entries(&self.durable)
     }
 
-    /// Runs the startup check on a ledger.
+    /// Checks a budget ledger against the head file, as the node does at startup.
     pub(super) fn check(&self, ledger: &[Entry]) -> Result<(), LedgerHeadError> {
         LedgerHeadFile::in_dir("anywhere".as_ref()).check(self.head.clone(), ledger, Some(0))
     }
@@ -139,7 +139,7 @@ impl Machine {
         Self { federation, disk }
     }
 
-    /// Restarts the process if it is down, and returns whether it was.
+    /// Restarts the simulated node if it has crashed, and returns whether it had crashed.
     pub(super) fn restart_if_crashed(&mut self) -> bool {
         let mut disk = self.disk.0.lock().unwrap();
         if !disk.is_down {
@@ -282,7 +282,7 @@ fn clone_change(change: &StateChange) -> StateChange {
         StateChange::RequestClosed { job, outcome } => {
             StateChange::RequestClosed { job: job.clone(), outcome: outcome.clone() }
         }
-        // A request is stored for a query even if the query needs no approval.
+        // An approval request is stored for a query even if the query needs no approval.
         StateChange::Requested { job, manifest, at } => {
             StateChange::Requested { job: job.clone(), manifest: manifest.clone(), at: at.clone() }
         }

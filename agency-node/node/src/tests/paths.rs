@@ -17,7 +17,7 @@ use crate::fixtures::{Federation, JOB, job_without_noise, now, persisted_ledger_
 use crate::session::process_outputs;
 use crate::state::gate::Gate;
 
-/// The sources of the engine and of the daemon without tests and fixtures.
+/// Returns the source code files of the engine and of the daemon, without tests and fixtures.
 fn sources() -> Vec<(PathBuf, String)> {
     let node = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut folders = vec![node.join("src"), node.join("../engine/src")];

@@ -1,4 +1,4 @@
-//! Loads a custom network's pretrained weights from the file that the job identifies by its hash.
+//! Loads a custom network's pretrained weights from the file whose hash the job specifies.
 
 use tch::Tensor;
 use tributary_data::Assets;

@@ -22,8 +22,9 @@ pub(super) fn needs_separate_passes(graph: &Graph) -> bool {
     parameters >= PARAMETERS_PER_ROW * u64::from(graph.microbatch) || has_mixed_uses(graph)
 }
 
-/// Whether a tensor is used both as a weight matrix or embedding table and elementwise. The two gradient
-/// representations cannot be added before the norm is taken.
+/// Whether a tensor is used both as a weight matrix or embedding table and elementwise. In a shared backward pass,
+/// these two uses give gradients in different representations, which cannot be added to obtain a record's gradient
+/// norm.
 fn has_mixed_uses(graph: &Graph) -> bool {
     let mut is_matrix_by_tensor = BTreeMap::new();
     graph.steps.iter().any(|step| {
@@ -35,7 +36,7 @@ fn has_mixed_uses(graph: &Graph) -> bool {
     })
 }
 
-/// Returns the tensors that a step uses as weight matrices or lookup tables.
+/// Returns the tensors that an operation of the network uses as weight matrices or lookup tables.
 fn weight_matrices(step: &Step) -> Vec<&str> {
     match step {
         Step::Linear(step) => vec![step.weight.as_str()],

@@ -1,7 +1,8 @@
 //! [`Trainer`](tributary_training::Trainer) for researchers' custom networks, which a job defines as a list of
 //! operations (steps) over a table's rows.
 //!
-//! A network is defined for one record, and no step can access another record, so per-record gradients are independent.
+//! A network is defined for one record, and no step can access another record, so a record's gradient does not depend
+//! on the other records of its batch.
 
 mod base;
 mod elementwise;

@@ -1,4 +1,4 @@
-//! The interpreter, which executes a custom network on a batch of records for private training.
+//! The interpreter, which executes a custom network on a batch of records for differentially private training.
 //!
 //! The network is a list of operations (steps). A value is an input or a step's result, and is identified by its index.
 //! Every value has its declared shape with a batch dimension `B` in front. No step can address that dimension, and
@@ -55,7 +55,7 @@ impl Interpreter {
     /// Builds the interpreter and adds the network's tensors to `parameters`, in their declared order.
     ///
     /// # Errors
-    /// Steps that do not fit together, duplicate tensor names, or a failure of libtorch.
+    /// Steps with incompatible shapes, duplicate tensor names, or a failure of libtorch.
     pub(super) fn new(parameters: &mut Parameters, graph: &Graph) -> Result<Self, PerSampleError> {
         let shapes = graph.shapes().map_err(|error| PerSampleError::Network(error.to_string()))?;
         let sizes = |shape: Vec<u64>| shape.into_iter().map(|size| size as i64).collect();
@@ -101,7 +101,7 @@ impl Interpreter {
     /// Returns the outputs `[B, outputs]`. `features` holds one tensor `[B, ..]` per input.
     ///
     /// # Errors
-    /// Inputs that do not fit, or a failure of libtorch.
+    /// Inputs whose number or shapes do not match the network, or a failure of libtorch.
     pub(super) fn forward(
         &self,
         tape: &mut Tape<'_>,
@@ -421,7 +421,7 @@ impl Pass<'_, '_, '_> {
         layers::recurrent(self.tape, &x, step.kind, step.backwards, &gates)
     }
 
-    /// Applies each record's dropout mask for the current step.
+    /// Applies each record's dropout mask for the network step that is being executed.
     fn apply_dropout(&self, x: &Tensor, rate: f64) -> Result<Tensor, PerSampleError> {
         if self.dropout.is_empty() {
             return Ok(x.shallow_clone());

@@ -67,8 +67,8 @@ impl RowReader {
         self.value_kinds.len()
     }
 
-    /// Returns one column per input, then dropout seeds if `salt` is given, then any target values. A row is marked as
-    /// bad if it has an invalid value or is already marked in `bad`.
+    /// Returns one array per network input, with that input's values for all rows, then dropout seeds if `salt` is
+    /// given, then any target values. A row is marked as bad if it has an invalid value or is already marked in `bad`.
     pub(super) fn read(&self, rows: Rows<'_>, mut bad: Vec<bool>, salt: Option<&Salt>) -> Inputs {
         let mut columns: Vec<Vec<f32>> =
             self.widths.iter().map(|width| Vec::with_capacity(rows.len() * width)).collect();
@@ -112,7 +112,7 @@ impl RowReader {
 }
 
 impl ValueKind {
-    /// Converts a stored value to a network input, or returns `None` if it is invalid.
+    /// Converts a value from its encoding in a row to a network input, or returns `None` if it is invalid.
     fn read(self, value: f32) -> Option<f32> {
         let (index, table_size) = match self {
             Self::Real => return value.is_finite().then_some(value),
@@ -130,7 +130,7 @@ impl ValueKind {
         is_valid_index.then_some(index)
     }
 
-    /// Maps a number in `[0, 1)` to a valid stored value.
+    /// Maps a number in `[0, 1)` to a valid value, encoded as in a row.
     fn synthetic_value(self, fraction: f64) -> f32 {
         let row = |table_size: u32| (fraction * f64::from(table_size)).floor();
         match self {
@@ -143,8 +143,8 @@ impl ValueKind {
     }
 }
 
-/// Returns the number of entries of the smallest embedding table. In a network for text, all embedding tables are
-/// indexed by tokens, so a valid token must be below this number.
+/// Returns the smallest number of rows of any embedding table. In a network for text, all embedding tables are indexed
+/// by tokens, so a valid token must be below this number.
 fn smallest_embedding_size(graph: &Graph) -> u32 {
     let tables = graph.steps.iter().filter_map(|step| match step {
         Step::Embedding(step) => Some(&step.weight),

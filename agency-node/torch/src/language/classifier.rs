@@ -1,9 +1,9 @@
 //! [`Trainer`] for text classification: an encoder with a classification head, or adapters and a head on a frozen base
 //! model.
 //!
-//! A base model is a file that the job names by its hash; it is read once, checked, and shared by all trainers of
-//! the process. The job's layout lists the parameters that are trained and aggregated: all of them, or the
-//! adapters (Hu et al. 2022, "LoRA") and the head.
+//! A base model is a file that the job names by its hash; it is read once, checked, and shared by all trainers of the
+//! process. The job's layout lists the parameters that are trained and aggregated: without a base model, all
+//! parameters; with one, only the adapters (Hu et al. 2022, "LoRA") and the head.
 
 use std::path::Path;
 

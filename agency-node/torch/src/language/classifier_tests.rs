@@ -130,7 +130,8 @@ fn adapters_learn_and_are_clipped_by_text_and_by_person() {
     let after = trainer.predict(&parameters, view()).unwrap();
     let correct = after.iter().zip(&labels).filter(|(p, y)| (**p > 0.5) == (**y > 0.5)).count();
     assert!(correct >= 10, "{after:?}");
-    // Compare clipped sums with individual gradients, per text and per person, early in training.
+    // At the parameters from early in training, compare the trainer's clipped sum with a sum of gradients that the test
+    // clips itself, per text and per person.
     let learned = std::mem::replace(&mut parameters, early_parameters);
     let clip = 0.05;
     let norm = |g: &[f64]| g.iter().map(|v| v * v).sum::<f64>().sqrt();
@@ -302,7 +303,7 @@ fn multiclass_head_skips_invalid_rows_and_predicts_probabilities() {
 }
 
 #[test]
-fn a_base_that_does_not_fit_is_refused_and_named() {
+fn invalid_or_missing_base_model_is_refused_with_the_reason() {
     type Change<'a> = &'a dyn Fn(&str, &mut Vec<usize>, &mut Vec<f32>) -> bool;
     let error_message = |change: Change<'_>| {
         let folder = tempfile::tempdir().unwrap();
@@ -340,7 +341,7 @@ fn a_base_that_does_not_fit_is_refused_and_named() {
 }
 
 #[test]
-fn an_encoder_without_a_base_is_trained_as_a_whole() {
+fn an_encoder_without_a_base_model_trains_all_its_parameters() {
     let model = family::Encoder {
         kind: EncoderKind::Bert,
         origin: None,
@@ -458,7 +459,7 @@ fn rust_and_libtorch_adapter_trainers_agree() {
             let again = single_threaded.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
             assert_eq!(again, found, "results must be bit-identical for any thread count");
         }
-        // A text's result is bit-identical regardless of its position and of the other rows in the batch.
+        // A text's clipped gradient is bit-identical regardless of its position and of the other rows in the batch.
         let clipped_sum =
             |rows: &[f32], labels: &[f32], units: &[u32], trainer: &mut dyn Trainer| {
                 let rows = Rows::new(rows, CONTEXT).unwrap();

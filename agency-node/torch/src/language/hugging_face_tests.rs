@@ -1,7 +1,8 @@
-//! Tests that PEFT loads exported adapters onto an exported base model and computes the same logits.
+//! Tests that PEFT loads exported adapters onto an exported base model and computes the same logits as Tributary's
+//! trainer.
 //!
-//! Needs a Python with torch, transformers and peft: `cargo xtask check-hf` sets one up and runs this. Otherwise the
-//! test prints a note and passes, unless `TRIBUTARY_REQUIRE_HF=1` is set.
+//! Needs a Python with torch, transformers and peft: `cargo xtask check-hf` sets one up and runs this. Without such a
+//! Python, each test prints a note and passes, unless `TRIBUTARY_REQUIRE_HF=1` is set.
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -174,7 +175,8 @@ fn released_adapter_logits_match_peft() {
             ClassifierTrainer::new(&model, CONTEXT, CLASSES, &Assets::new(&base)).unwrap();
         let logits = trainer.logits(&parameters, Rows::new(&texts, CONTEXT).unwrap()).unwrap();
         let comparison = compare_with_peft(&python, folder.path(), &logits);
-        // For each class, the head has 24 weights and one bias. All other parameters belong to the adapters.
+        // For each class, the classification head has 24 weights and one bias. All other parameters belong to the
+        // adapters.
         let head = CLASSES * (24 + 1);
         assert_eq!(comparison["adapters"].as_u64().unwrap(), (parameters.len() - head) as u64);
     }

@@ -142,8 +142,8 @@ fn window_gradient_is_independent_of_other_windows_and_changes_with_the_paramete
                 assert!(error < 1e-12 * norm(&alone.sum), "position {position}: {error}");
             }
         }
-        // In the next round the parameters differ, so the same window gets another mask and a substantially different
-        // gradient.
+        // In the next round the parameters differ, so the same window gets other masked positions and a substantially
+        // different gradient.
         let mut perturbed = parameters.clone();
         perturbed[0] = f32::from_bits(perturbed[0].to_bits() + 1);
         let (a, b) = (Salt::from_parameters(&parameters), Salt::from_parameters(&perturbed));

@@ -29,8 +29,8 @@ const LENGTH_MULTIPLE: i64 = 16;
 pub type PretrainedTrainer = UnitTrainer<Decoders<PretrainedDecoder>>;
 
 impl PretrainedTrainer {
-    /// Creates a trainer for windows of `inputs` tokens, the last of which is only a target. `outputs` is the
-    /// vocabulary size.
+    /// Creates a trainer for windows of `inputs` tokens, whose last token is predicted but is not an input to the
+    /// model. `outputs` is the vocabulary size.
     ///
     /// # Errors
     /// Fails if the base model is missing from `assets` or does not match the job, or if libtorch fails.
@@ -82,7 +82,8 @@ fn find_weights_file(
     assets.find("base model", &file.sha256).map_err(|error| error.to_string())
 }
 
-/// Checks that the base model's `config.json` matches the job, because tensor shapes do not reveal the number of heads.
+/// Checks that the base model's `config.json` matches the job, because tensor shapes do not reveal the number of
+/// attention heads.
 fn check_config(resolved: &Resolved, assets: &Assets) -> Result<(), String> {
     let Some(config) = resolved.config() else {
         return Err("the job does not specify a config.json".into());
@@ -92,8 +93,9 @@ fn check_config(resolved: &Resolved, assets: &Assets) -> Result<(), String> {
     check_decoder_config(&path, &resolved.network)
 }
 
-/// Reads all parameters from a checkpoint. Weights used only in matrix products are kept in the data type in which
-/// those products are computed. Some checkpoints omit the common prefix of the tensor names.
+/// Reads all of the base model's parameters from its weight files (a checkpoint). Weights used only in matrix products
+/// are kept in the data type in which those products are computed. Some checkpoints omit the common prefix of the
+/// tensor names.
 fn read_base(
     paths: &[PathBuf],
     parameters: &mut Parameters,
@@ -162,7 +164,8 @@ impl CausalNetwork for PretrainedDecoder {
             return Ok((self.logits(tape, tokens)?, targets.shallow_clone()));
         }
         let target_positions = targets.f_select(0, 0)?.f_ge(0)?.f_nonzero()?.f_flatten(0, -1)?;
-        // A text without targets has zero loss, but still needs one position.
+        // A text without targets has zero loss, but logits are still computed at one token position, so that the
+        // tensors are not empty.
         let last_target = if target_positions.numel() == 0 {
             0
         } else {

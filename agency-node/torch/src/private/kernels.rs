@@ -136,7 +136,7 @@ pub(crate) fn add_weighted(matrices: &[Tile], weights: &[f64], sum: &mut [f64], 
     );
 }
 
-/// Adds `weight * values` in f64.
+/// Adds `weight * values` to `sum`, element by element, in f64.
 pub(crate) fn add_row(values: &[f32], weight: f64, sum: &mut [f64]) {
     dispatch_simd(
         #[inline(always)]
@@ -242,7 +242,7 @@ fn outer_product_tile<T: Real, const R: usize, const C: usize>(
     sums
 }
 
-/// Adds the part of a tile that lies within the matrix; `sum` begins with the tile's first row.
+/// Adds the part of a tile that lies within the matrix; `sum` is the matrix from the row in which the tile starts.
 #[inline(always)]
 fn add_tile<const C: usize>(tile: &[[f64; C]], sum: &mut [f64], columns: usize, column: usize) {
     for (row, tile) in sum.chunks_exact_mut(columns.max(1)).zip(tile) {

@@ -8,7 +8,8 @@
 //! # Guarantees
 //! * A privacy unit is one row of the batch, or consecutive rows whose gradients are summed before the norm is taken.
 //! * The gradients of all uses of a parameter (tied embeddings) are summed before the norm is taken.
-//! * Frozen parameters need no gradient work, and layers below the first trainable one are not recorded.
+//! * Frozen parameters need no gradient work, and layers that run before the first trainable one are not recorded on
+//!   the tape.
 //! * A computed norm is an upper bound on the norm of the values that are added to the sum.
 //! * A unit with a non-finite value contributes exact zeros.
 //! * Sums within a unit use f32 and depend on that unit alone.
@@ -16,7 +17,7 @@
 //! * Memory depends on the microbatch size and not on the batch size; a few units' gradients are held at a time.
 //!
 //! There is no batch normalisation, because it mixes records. Dropout seeds arrive with the rows, so this module draws
-//! no random numbers. It must not depend on noise, privacy budgets, files or peers.
+//! no random numbers. This module must not depend on code that handles noise, privacy budgets, files or peers.
 
 mod by_tensor;
 mod contribution;

@@ -31,8 +31,8 @@ pub struct EmbeddingClassifier {
     linear: [Linear; 3],
 }
 
-/// A decoder of pre-norm blocks with tied embeddings. Its inputs are token indices and target indices, each `[B, T]`
-/// for `B` texts of `T` tokens.
+/// A decoder of pre-norm blocks with tied embeddings. Its inputs are the IDs of the input tokens and the IDs of the
+/// tokens to predict, each `[B, T]` for `B` texts of `T` tokens.
 #[derive(Debug)]
 pub struct Decoder {
     /// The token embedding, which is tied to the output layer.
@@ -80,8 +80,8 @@ pub fn mlp(parameters: &mut Parameters, widths: &[i64]) -> Result<Mlp, PerSample
     Ok(Mlp(widths.windows(2).enumerate().map(layer).collect::<Result<_, _>>()?))
 }
 
-/// Builds an embedding classifier with a vocabulary of `tokens`, embeddings of size `width` and a feed-forward width of
-/// `hidden`. The benchmark uses 10000, 128 and 512, with ten classes.
+/// Builds an embedding classifier with a vocabulary of size `tokens`, embeddings of size `width` and a feed-forward
+/// width of `hidden`. The benchmark uses 10000, 128 and 512, with ten classes.
 ///
 /// # Errors
 /// Duplicate parameter names, or a failure of libtorch.

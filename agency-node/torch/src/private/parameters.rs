@@ -72,7 +72,7 @@ impl Parameters {
     /// Adds a trainable parameter.
     ///
     /// # Errors
-    /// A duplicate name, a size that is not positive, or a failure of libtorch.
+    /// A duplicate name, an entry of `shape` that is not positive, or a failure of libtorch.
     pub fn add(
         &mut self,
         name: &str,
@@ -230,7 +230,7 @@ impl Parameters {
         self.entries.get(id.0).map(|entry| &entry.value).ok_or_else(unknown_parameter)
     }
 
-    /// Whether a parameter is trained; false for an ID that is out of range.
+    /// Whether a parameter is trainable (not frozen); false for an ID that is out of range.
     pub fn is_trainable(&self, id: ParameterId) -> bool {
         self.entries.get(id.0).is_some_and(|entry| entry.trainable)
     }

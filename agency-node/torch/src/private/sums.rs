@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::{ParameterId, Parameters};
 
-/// A flat gradient sum, with the index range of each parameter.
+/// A flat gradient sum, with the index range of each trainable parameter tensor.
 #[derive(Debug)]
 pub(crate) struct Sums {
     values: Vec<f64>,

@@ -27,8 +27,8 @@ pub(super) fn match_finite_differences(config: &SuiteConfig<'_>) {
     }
 }
 
-/// Compares the clipped sum of a batch that spans two microbatches with that of a naive per-record loop. About half of
-/// the records are clipped.
+/// Compares the clipped sum of a batch that spans two microbatches with that of a naive per-record loop. The gradients
+/// of about half of the records exceed the clip norm.
 pub(super) fn clipped_sum_is_the_sum_of_clipped_gradients(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random_records(300, 2.0, 2);

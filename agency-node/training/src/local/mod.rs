@@ -15,7 +15,7 @@ use crate::trainer::{Trainer, TrainerError};
 use steps::{ShuffledBatches, gather};
 use tributary_data::dataset::Dataset;
 
-/// Maximum number of rows whose features are held in memory at once.
+/// Maximum number of rows whose features are copied into the trainer's input buffer at once.
 const MAX_ROWS_IN_MEMORY: usize = MICROBATCH;
 
 /// Hyperparameters of local training.
@@ -126,7 +126,7 @@ pub fn train_corrected(
         shuffle(&mut order, &mut rng);
         for step in order.chunks(batch).take(steps_left.unwrap_or(usize::MAX)) {
             let mut total = vec![0.0; parameters.len()];
-            // A large batch is never in memory as a whole.
+            // A large batch is copied into the input buffer in parts.
             for group in step.chunks(MAX_ROWS_IN_MEMORY) {
                 gather(sources, norm, group, (&mut rows, &mut inputs, &mut labels));
                 let batch = Batch::new(Rows::new(&inputs, inputs.len() / group.len())?, &labels)?;

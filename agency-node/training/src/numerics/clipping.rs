@@ -74,7 +74,7 @@ pub enum Weighting {
 }
 
 impl Weighting {
-    /// The weight of a record with this squared gradient norm, `None` if that is not finite.
+    /// The factor that scales a record's gradient with this squared norm, or `None` if that norm is not finite.
     pub fn factor(self, squared_norm: f64) -> Option<f64> {
         match self {
             Self::Clip(norm) => norm.factor(squared_norm),
@@ -82,7 +82,8 @@ impl Weighting {
         }
     }
 
-    /// The weight of a unit of several records, as [`ClipNorm::factor_of_sum`].
+    /// The factor that scales the summed gradient of a privacy unit with several records, as
+    /// [`ClipNorm::factor_of_sum`].
     pub fn factor_of_sum(self, squared_sum: f64, squared_norms: &[f64]) -> Option<f64> {
         match self {
             Self::Clip(norm) => norm.factor_of_sum(squared_sum, squared_norms),
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn cancelling_gradients_are_clipped_by_their_individual_norms() {
+    fn assumed_norm_of_cancelling_gradients_is_a_fraction_of_their_summed_norms() {
         let clip = ClipNorm::new(1.0).unwrap();
         // A one-record unit uses only that record's norm, without `SUM_SLACK`.
         assert_eq!(clip.factor_of_sum(f64::NAN, &[0.5]), Some(1.0));

@@ -40,7 +40,7 @@ pub fn float_error(max_records: usize) -> f64 {
 /// A, the sum of the records' gradient norms. That error remains bounded because the factor also keeps
 /// `f A <= C / MIN_NORM_FRACTION`. Hence, with m units, `gamma_k * m * C / MIN_NORM_FRACTION` bounds the error of one
 /// sum, and `eta = 2 m gamma_k / MIN_NORM_FRACTION`. Units are packed into microbatches in order, as many as fit, so
-/// any two neighbouring microbatches hold more than [`MICROBATCH`] records together. A caller that splits its records
+/// any two consecutive microbatches hold more than [`MICROBATCH`] records together. A caller that splits its records
 /// into groups of several microbatches also fills each group with as many units as fit. Therefore
 /// `k = MICROBATCH + 2 ceil(records / MICROBATCH) + 64` roundings suffice.
 ///
@@ -64,9 +64,9 @@ pub fn unit_float_error(max_units: usize, max_records: usize) -> f64 {
 /// terms may cancel, and their norms add up to at most `C / MIN_NORM_FRACTION` (see [`unit_float_error`]). They cancel
 /// within one microbatch, however, and later additions involve only sums of whole units, each of norm at most C. Such a
 /// unit therefore adds an error of at most `gamma_(MICROBATCH / MIN_NORM_FRACTION + K) C`
-/// (`j gamma_k + gamma_l <= gamma_(j k + l)`: Higham, lemma 3.3), which is at most half as much per record, because the
-/// unit has at least two records. Hence `eta = 2 records gamma_k`, where k is the larger of `GROUP + K` and
-/// `(MICROBATCH / MIN_NORM_FRACTION + K) / 2`.
+/// (`j gamma_k + gamma_l <= gamma_(j k + l)`: Higham, lemma 3.3), and each of its records accounts for at most half of
+/// that error, because the unit has at least two records. Hence `eta = 2 records gamma_k`, where k is the larger of
+/// `GROUP + K` and `(MICROBATCH / MIN_NORM_FRACTION + K) / 2`.
 ///
 /// The bound grows as the squared record count divided by [`SUM_GROUP_ROWS`], rather than by [`MICROBATCH`]. It is
 /// 1.9e-6 at a million records, and 2.1e-4 at 50 * 2^20.

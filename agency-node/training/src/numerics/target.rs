@@ -3,9 +3,10 @@
 //!
 //! Labels come from [`Dataset::training_targets`](tributary_data::Dataset::training_targets): 1 or 0, a class index, or
 //! a number or count in the units of [`LabelScale`](tributary_job::LabelScale), in which a model output of 0 predicts
-//! the mean label. The losses of all targets that are not [bounded](Target::bounded) have a common scale: an error of
-//! one standard deviation has gradient 1/4, and the curvature is at most 1/4 (as for the logistic loss) except for
-//! counts and survival events. Clip norms and learning rates therefore mean the same for every label type.
+//! the mean label. The losses of all objectives that are not [bounded](Target::bounded) have a common scale: a
+//! prediction error of one standard deviation of the label has gradient 1/4, and the curvature is at most 1/4 (as for
+//! the logistic loss) except for counts and survival events. Clip norms and learning rates therefore mean the same for
+//! every label type.
 //!
 //! Each record's results depend on that record alone. This module is independent of models and datasets.
 
@@ -14,7 +15,7 @@ use tributary_job::spec::{DataSpec, LabelValues};
 
 use crate::numerics::softmax;
 
-/// The residual, in standard deviations, that has a gradient of 1, unless the target is [bounded](Target::bounded).
+/// The residual, in standard deviations, that has a gradient of 1, unless the objective is [bounded](Target::bounded).
 const RESIDUAL_SCALE: f32 = 4.0;
 
 /// The residual at which a bounded gradient saturates at 1. It is smaller than `RESIDUAL_SCALE`, so that gradients are
@@ -153,7 +154,7 @@ impl Target {
         self.apply_class_weight(outputs, *observed);
     }
 
-    /// The weight of a record with this label, at most 1.
+    /// The class weight of a record with this label, at most 1.
     #[must_use]
     pub fn weight(&self, label: f32) -> f32 {
         self.weights.get(label as usize).copied().unwrap_or(1.0)
@@ -311,7 +312,7 @@ mod tests {
     const OUTPUTS: [[f32; 3]; 4] = [[0.0; 3], [0.4, -1.2, 0.9], [-2.0, 1.5, 0.1], [1.1, 0.3, -3.0]];
 
     #[test]
-    fn a_normalised_gradient_is_unbiased_and_reaches_its_bound() {
+    fn normalised_gradient_has_mean_zero_under_the_predicted_probabilities_and_maximum_norm_one() {
         for (outputs, classes) in OUTPUTS.iter().flat_map(|row| [(&row[..1], 2), (&row[..], 3)]) {
             let (target, mut probabilities) = (Target::classes(outputs.len()), outputs.to_vec());
             target.convert_to_predictions(&mut probabilities);

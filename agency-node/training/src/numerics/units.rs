@@ -15,7 +15,7 @@ pub struct Weights {
     pub rows: Vec<Option<f64>>,
     /// Number of units with a non-finite gradient.
     pub non_finite: usize,
-    /// Number of units that were not clipped.
+    /// Number of units whose gradient is finite and was not clipped.
     pub unclipped: usize,
 }
 
@@ -52,7 +52,7 @@ mod tests {
     use crate::numerics::clipping::ClipNorm;
 
     #[test]
-    fn unit_shares_one_weight_and_is_dropped_whole_if_not_finite() {
+    fn rows_of_a_unit_share_one_weight_and_are_all_dropped_if_one_norm_is_not_finite() {
         let (values, labels) = ([0.0; 6], [0.0; 6]);
         let rows = Rows::new(&values, 1).unwrap();
         // The six records form four privacy units, of one, two, two and one records.
@@ -69,7 +69,7 @@ mod tests {
         assert_eq!(
             requested_units,
             std::slice::from_ref(&(1..3)),
-            "the summed norm is needed only for finite multi-row units"
+            "the norm of the summed gradient is needed only for finite multi-row units"
         );
         assert_eq!(found.non_finite, 1);
         assert_eq!(found.rows[0], Some(1.0));

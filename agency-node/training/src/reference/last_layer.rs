@@ -1,5 +1,5 @@
-//! The inputs of a binary model's last layer. The logit is linear in them, which lets influence functions estimate how
-//! training records affect the logit.
+//! The inputs of a binary classifier's last layer. The logit is linear in them, which lets influence functions estimate
+//! how training records affect the logit.
 //!
 //! This is a pure function of layout, parameters and features. It is not part of [`Trainer`](crate::Trainer), because
 //! only fully connected networks support it. Its probabilities are bit-identical to those of the reference trainer's
@@ -31,7 +31,7 @@ impl LastLayer {
     }
 }
 
-/// Runs a binary network on `features`, and returns its last layer's inputs and its predictions.
+/// Runs a network for binary classification on `features`, and returns its last layer's inputs and its predictions.
 ///
 /// # Errors
 /// If the parameters or features have the wrong length, there are too many records, or the network has several logits.
@@ -76,7 +76,7 @@ mod tests {
 
     /// Covers several microbatches, and hidden layers wider than one 16-column matrix tile (panel).
     #[test]
-    fn a_prediction_is_the_sigmoid_of_the_weighted_inputs() {
+    fn a_prediction_is_the_sigmoid_of_the_last_layer_applied_to_its_inputs() {
         let values: Vec<f32> = (0..3 * 600).map(|i| (i as f32 * 0.7).sin() * 3.0).collect();
         let features = Rows::new(&values, 3).unwrap();
         for hidden in [&[][..], &[5], &[19, 33]] {

@@ -162,7 +162,7 @@ impl ReferenceTrainer {
     }
 }
 
-/// Adds the weighted gradients of microbatches, in their order, with one thread per scratch buffer.
+/// Adds the weighted gradients in `passes` to `sums`, in microbatch order, with one thread per scratch buffer.
 fn accumulate_passes(passes: &[Pass], scratches: &mut [Vec<Column>], sums: &mut [LayerSum]) {
     let threads = scratches.len();
     let mut thread_inputs: Vec<_> =

@@ -92,7 +92,8 @@ fn dots<S: Simd>(
     first: usize,
     other: Option<usize>,
 ) -> [f64; ROW_BLOCK] {
-    // Each row uses only as many of these registers as this instruction set needs for `PARTS` values.
+    // Each row uses only as many of its SIMD vectors in `sums` as the instruction set `S` needs to hold `PARTS` f64
+    // values.
     let mut sums = [[simd.splat_f64s(0.0); PARTS]; ROW_BLOCK];
     for panel_index in 0..values.panel_count() {
         let panel = values.panel(panel_index);

@@ -44,7 +44,7 @@ pub(super) struct LayerPass {
     pub(super) inputs: Panels<f32>,
     /// Gradient of each record's loss with respect to the layer's output, `[rows, outputs]`.
     pub(super) gradients: Panels<f32>,
-    /// `gradients` times each record's weight.
+    /// `gradients` times each record's clip factor.
     pub(super) weighted: Panels<f64>,
     /// The bias gradient: `weighted` summed over the records.
     pub(super) bias: Vec<Lanes<f64>>,
@@ -98,7 +98,7 @@ impl Pass {
         }
     }
 
-    /// Computes the unweighted gradients with respect to each layer's outputs.
+    /// Computes each record's gradients, before clipping, with respect to each layer's outputs.
     pub(super) fn gradients(&mut self, network: &Network, rows: Rows<'_>, labels: &[f32]) {
         self.forward(network, rows);
         self.backward(network, labels);
@@ -121,7 +121,7 @@ impl Pass {
         self.backward(network, labels);
     }
 
-    /// Computes the gradients of a microbatch and multiplies them by the records' weights.
+    /// Computes the gradients of a microbatch and multiplies them by the records' clip factors.
     pub(super) fn compute_weighted_gradients(
         &mut self,
         network: &Network,

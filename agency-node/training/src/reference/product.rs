@@ -49,7 +49,7 @@ pub(super) fn add_product(left: &Panels<f32>, right: &Panels<f32>, out: &mut Pan
     });
 }
 
-/// Applies only the epilogue of [`product`] to the first `rows` rows.
+/// Applies `epilogue` to the first `rows` rows of `out`, without computing a product.
 pub(super) fn finish_rows(epilogue: Epilogue<'_>, rows: usize, out: &mut Panels<f32>) {
     struct Finish<'a>(Epilogue<'a>, usize, &'a mut Panels<f32>);
     impl WithSimd for Finish<'_> {

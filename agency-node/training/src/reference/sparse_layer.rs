@@ -1,8 +1,8 @@
 //! The first layer during gradient descent on mostly zero inputs, such as one-hot categories and image margins.
 //!
-//! Each input has one row of weights. If the input is zero, its weights are neither read nor updated. All other
-//! products are added in the order of the dense kernels, so results are bit-identical to the dense results as long as
-//! all values are finite.
+//! Each input feature has one row of weights. If a feature is zero in a record, that record neither reads nor updates
+//! the row. All other products are added in the order of the dense kernels, so results are bit-identical to the dense
+//! results as long as all values are finite.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use pulp::{Arch, Simd, WithSimd};

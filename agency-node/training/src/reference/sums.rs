@@ -12,14 +12,14 @@ use super::panels::{LANES, Lanes, Panels};
 use crate::batch::MICROBATCH;
 use crate::numerics::mlp::LinearShape;
 
-/// Number of adjacent inputs in a strip, which fills one 512-bit register or two 256-bit registers.
+/// Number of a layer's adjacent input features in a strip, which fills one 512-bit register or two 256-bit registers.
 pub(super) const WIDTH: usize = 8;
 /// Number of strips that are processed together, chosen with `ROWS` to fit the L1 cache.
 const CHUNK: usize = 4;
 /// Number of microbatch rows (records) that are processed together.
 const ROWS: usize = 64;
 
-/// The f64 values of `WIDTH` adjacent inputs.
+/// One f64 value for each of `WIDTH` adjacent input features.
 #[derive(Debug, Clone, Copy)]
 #[repr(align(64))]
 pub(super) struct Strip([f64; WIDTH]);
@@ -214,7 +214,8 @@ pub(super) fn store_wide<S: Simd>(
     }
 }
 
-/// Accumulates the products of one strip with `OUTPUTS` outputs, starting at `first_output`, and returns `OUTPUTS`.
+/// Accumulates the products of one input strip with the weighted gradients of `OUTPUTS` outputs, starting at
+/// `first_output`, and returns `OUTPUTS`.
 #[inline(always)]
 fn tile<S: Simd, const OUTPUTS: usize, const PARTS: usize>(
     simd: S,

@@ -34,7 +34,7 @@ pub struct AdapterRequest {
     pub alphabet: Option<Alphabet>,
     /// The shape of the dataset's images.
     pub image: Option<ImageShape>,
-    /// The image format that the base model expects.
+    /// The image size and normalisation that the base model expects.
     pub pixels: Option<Pixels>,
     /// Whether each transformer block's activations are recomputed in the backward pass to save memory.
     pub checkpointing: bool,

@@ -1,6 +1,6 @@
 //! The requests and responses of the trainer protocol.
 //!
-//! Each call is self-contained, so any process can answer it, and it can be retried.
+//! Each call is self-contained, so any trainer process can answer it, and it can be retried.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -15,8 +15,8 @@ use crate::cache::CacheStatus;
 use crate::compute::Compute;
 use crate::trainer::TrainerError;
 
-/// The protocol version, which changes with every incompatible change. The caller and the trainer program are installed
-/// together, and a version mismatch is an error.
+/// The version of the trainer protocol, which changes with every incompatible change. The caller and the trainer
+/// program are installed together, and a version mismatch is an error.
 pub(super) const VERSION: u32 = 4;
 
 /// The first frame that a trainer process receives.

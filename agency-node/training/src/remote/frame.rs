@@ -1,4 +1,4 @@
-//! Framing of the trainer protocol: a length, a short JSON header, then numeric arrays.
+//! Framing of the trainer protocol: the header's length in bytes, a short JSON header, then numeric arrays.
 //!
 //! Both ends run on one machine, so the byte order is native. The header gives the array lengths. This module is
 //! independent of the message types.

@@ -1,6 +1,6 @@
 //! A first-in, first-out semaphore for threads that wait for a trainer process.
 //!
-//! With a plain lock, a thread that calls again immediately could overtake waiting threads.
+//! With a plain lock, a thread that releases the lock and immediately requests it again could overtake waiting threads.
 
 use std::sync::{Condvar, Mutex, PoisonError};
 
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn returning_thread_does_not_overtake_waiting_threads() {
+    fn thread_that_enters_again_does_not_overtake_waiting_threads() {
         let (queue, order) = (&Queue::default(), &Mutex::new(Vec::new()));
         let enter_and_record = |caller: u64| {
             let _permit = queue.enter(2);

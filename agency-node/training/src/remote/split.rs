@@ -7,7 +7,8 @@
 use crate::batch::{Batch, Rows};
 use crate::trainer::{ClippedSum, TokenLosses, Trainer, TrainerError};
 
-/// Several trainers of one model. Gradient sums are distributed, and the first trainer handles all other calls.
+/// Several trainers of one model. Each computes a part of every gradient sum, and the first trainer handles all other
+/// calls.
 #[derive(Debug)]
 pub struct SplitTrainer<T> {
     first: T,

@@ -1,8 +1,8 @@
 //! An agency's contribution to an evaluation round.
 //!
-//! The contribution depends on the model. A classifier has counts per prediction bin and its loss. A language model has
-//! counts of incorrect and correct tokens and its loss. A model that predicts values of its own input row has squared
-//! errors. A regression model has its prediction errors.
+//! The contribution's contents depend on the kind of model. A classifier has counts per prediction bin and its loss. A
+//! language model has counts of incorrect and correct tokens and its loss. A model that predicts values of its own
+//! input row has squared errors. A regression model has its prediction errors.
 //!
 //! The result is sensitive and leaves an agency only through the privacy mechanism. The caller adds the noise.
 
@@ -86,7 +86,7 @@ pub fn contribution(
 }
 
 /// A fast, bit-identical [`clipped_sum`] for a classifier whose units are single records. A record's vector has up to
-/// 2,001 values, but only its bin count and its loss are nonzero, and only those two are visited.
+/// 2,001 values, but only the count of the record's own bin and the loss are nonzero, and only those two are visited.
 fn sum_of_single_records(
     rows: &[u32],
     dataset: &Dataset,
@@ -122,8 +122,8 @@ pub(crate) fn clipped_sum<A: Fn(usize, &mut [f64])>(
     let clip = ClipNorm::new(RECORD_NORM)?;
     let (mut total, mut unit_vector) = (vec![0.0; length], vec![0.0; length]);
     for group in units.chunks(UNITS_PER_GROUP) {
-        // Sum each group separately before adding it to the total, as the bound on the sum's floating-point error
-        // (`FLOAT_ERROR`) assumes.
+        // Sum each group of `UNITS_PER_GROUP` privacy units separately before adding it to the total, as the bound on
+        // the sum's floating-point error (`FLOAT_ERROR`) assumes.
         let (add, mut record_indices, mut sum) =
             (evaluate_group(&group.concat())?, 0.., vec![0.0; length]);
         for unit in group {
@@ -169,7 +169,8 @@ fn window_contribution(window: &TokenLosses, full_window_tokens: usize) -> [f64;
     [tokens - correct, correct, loss].map(|v| v / full_window_tokens)
 }
 
-/// Adds one record's bin count and loss to `out`. `row` holds the record's predicted probabilities.
+/// Adds 1 to the count of the record's bin in `out`, and adds the record's scaled loss to the last value of `out`.
+/// `row` holds the record's predicted probabilities.
 fn add_record(row: &[f32], label: f32, bins: (Bins, usize), out: &mut [f64]) {
     let Some((coordinate, loss)) = coordinate_and_loss(row, label, bins) else { return };
     if let Some(count) = out.get_mut(coordinate) {
@@ -373,8 +374,8 @@ mod tests {
     }
 
     /// A model that predicts values of its own row reuses the language models' format: its predicted values count as
-    /// incorrect tokens, with their squared error as the loss. An error of 2 over four values adds `2 / 4 / LOSS_CAP` =
-    /// 0.0625.
+    /// incorrect tokens, with their squared error as the loss. A total squared error of 2 over four values adds
+    /// `2 / 4 / LOSS_CAP` = 0.0625.
     #[test]
     fn numeric_record_adds_a_count_and_its_mean_squared_error() {
         let contribution_of =

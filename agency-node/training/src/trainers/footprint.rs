@@ -10,7 +10,8 @@ use crate::compute::{Compute, Precision};
 /// Fixed memory overhead for Python and its libraries, or for a CUDA context and its workspaces.
 const RUNTIME_BYTES: f64 = (1u64 << 30) as f64;
 
-/// Activation size in bytes above which gradient checkpointing recomputes transformer blocks in the backward pass.
+/// If one record's activations in all transformer blocks together exceed this many bytes, gradient checkpointing is on
+/// by default.
 const MAX_SAVED_ACTIVATION_BYTES: f64 = (4u64 << 30) as f64;
 
 /// Bytes per weight with 4-bit NF4 quantisation: half a byte, plus one f32 scale per 64 weights.
@@ -104,8 +105,8 @@ impl Footprint {
         let attention_score_bytes = 4.0 * heads * positions * positions;
         let saved_score_bytes =
             if sizes.dense_attention { 2.0 * attention_score_bytes } else { 0.0 };
-        // Per position, a block is estimated to save 14 f32 vectors of the model width and 4 of the feed-forward
-        // width.
+        // Per position, a block is estimated to store 14 f32 vectors of the model width and 4 of the feed-forward width
+        // for the backward pass.
         let block_activation_bytes =
             4.0 * positions * (14.0 * width + 4.0 * hidden) + saved_score_bytes;
         let checkpointing = compute

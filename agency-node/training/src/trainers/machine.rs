@@ -15,8 +15,8 @@ use crate::compute::{Compute, Precision, has_cuda};
 /// memory, because the libtorch trainer first allocates the base model in 32-bit floats and stores all activations.
 const LARGE_BASE_MODEL_PARAMETERS: u64 = 2_000_000_000;
 
-/// Main memory of one transformers trainer process whose model is on a GPU: Python, CUDA's libraries, and tensors in
-/// transfer.
+/// Main memory of one transformers trainer process whose model is on a GPU: Python, CUDA's libraries, and tensors that
+/// are being copied to or from the GPU.
 const HOST_BYTES_PER_GPU: u64 = 4 << 30;
 
 /// A machine's settings for training. They are not part of any job.
@@ -87,7 +87,8 @@ impl Machine {
             self.processes.map_or_else(|| if on_gpu { gpu_count() } else { 1 }, NonZeroUsize::get)
                 as u64;
         Memory {
-            // `frozen` holds the whole memory of the trainer processes, including activations.
+            // No memory is counted per microbatch, because `frozen` is set to the whole main memory of the trainer
+            // processes, including any activations.
             microbatch: Some(0),
             frozen: bytes_per_process.saturating_mul(processes),
             ..family_memory

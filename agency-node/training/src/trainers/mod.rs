@@ -112,7 +112,8 @@ pub fn trainer_name(model: &ModelSpec) -> &'static str {
 /// [`transformers::open`] instead.
 ///
 /// # Errors
-/// The model does not fit the data, or cannot be trained here. The message gives the remedy.
+/// The model is incompatible with the data specification, or cannot be trained with this machine's trainers. The
+/// message gives the remedy.
 pub fn make_trainer(
     kind: TrainerKind,
     (model, data): (&ModelSpec, &DataSpec),
@@ -205,7 +206,7 @@ mod tests {
         let bytes = bytes_per_thread(&ModelSpec::Cnn(model), 36, 1);
         assert_eq!(bytes, (4 * 10 + 17) * 12 + 4 * (16 * (16 + 16) + 6 * 4 * 16));
         let eight = NonZeroUsize::new(8).unwrap();
-        // `sums` is the memory limit, in bytes, for the threads after the first.
+        // `sums` is the memory limit, in bytes, that all threads except the first share.
         let threads = |sums| {
             let compute = Compute { threads: eight, sums, ..Compute::default() };
             compute.threads_within_memory(bytes).get()

@@ -126,7 +126,8 @@ pub fn open(
     network: &Network,
 ) -> Result<(SplitTrainer<RemoteTrainer>, TrainerStatus), String> {
     // Without adapted layers, the frozen base model's outputs are cached. Use one process, so that the node can fill
-    // the cache in table order, which keeps a round's duration from revealing which records were sampled.
+    // the cache in the order of the dataset's records, which keeps a round's duration from revealing which records were
+    // sampled.
     let has_cache = network.adapters.as_ref().is_some_and(|request| request.maps.is_empty());
     let processes = if has_cache { Some(NonZeroUsize::MIN) } else { processes };
     let threads_per_process =

@@ -11,13 +11,13 @@ use crate::numerics::softmax;
 use crate::selected_units::SelectedUnits;
 use crate::survival::times::SurvivalTimes;
 
-/// Sums clipped counts over privacy units. The result starts with one count per outcome. The counts of each column
-/// follow: a numeric column has one count per group of adjacent bins and one for missing values, and a categorical
-/// column has one count per combination of bin and outcome. Last come the count, sum and sum of squares of a numeric
-/// label, or, for a survival label, the number of records last observed at each interval boundary (a record between two
-/// boundaries is split between them) and the number of events in each interval.
+/// Clips the L2 norm of each privacy unit's vector of counts, and sums these vectors. The result starts with one count
+/// per outcome. The counts of each column follow: a numeric column has one count per group of adjacent bins and one for
+/// missing values, and a categorical column has one count per combination of bin and outcome. Last come the count, sum
+/// and sum of squares of a numeric label, or, for a survival label, the number of records last observed at each
+/// interval boundary (a record between two boundaries is split between them) and the number of events in each interval.
 ///
-/// In classification, the outcomes are the classes. A record with a numeric or survival label divides its weight
+/// In classification, the outcomes are the classes. A record with a numeric or survival label divides its count of 1
 /// between a low and a high outcome. Records without a valid label are skipped.
 pub(super) fn sum_counts(
     trees: &Trees,

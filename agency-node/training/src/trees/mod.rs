@@ -1,8 +1,8 @@
 //! [`Trainer`] for boosted trees, in plain Rust.
 //!
-//! A round sums the records' gradients on each side of candidate splits that all parties share. Sums are in fixed
-//! point, so they do not depend on record order or thread count, and adding up the rounded contributions causes no
-//! further rounding error. The trainer must not depend on data sources, noise or peers.
+//! A round sums the records' gradients on each side of candidate splits, which are the same at all parties. Sums are in
+//! fixed point, so they do not depend on record order or thread count, and adding up the rounded contributions causes
+//! no further rounding error. The trainer must not depend on data sources, noise or peers.
 
 mod binned;
 mod counts;
@@ -185,7 +185,7 @@ impl Trainer for TreesTrainer {
         true
     }
 
-    /// Each record's outputs are cached, so a round evaluates only the newly added trees.
+    /// The model's raw outputs for each record are cached, so a round evaluates only the newly added trees.
     fn table_sum(
         &mut self,
         parameters: &[f32],

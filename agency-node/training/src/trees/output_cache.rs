@@ -35,7 +35,8 @@ enum Key {
 pub(super) struct CachedRecords {
     key: Key,
     pub(super) binned_table: BinnedTable,
-    /// The parameters of the trees that `outputs` includes. `intercepts` holds the initial scores.
+    /// The parameters of the trees whose leaf values have been added to `outputs`. `intercepts` holds the outputs
+    /// before the first tree.
     trees: Vec<f32>,
     intercepts: Vec<f32>,
     /// Raw outputs, `[records, outputs]`.

@@ -39,7 +39,7 @@ impl<'a> ForestProbe<'a> {
     /// Computes the leaf of each given row of a table in every tree.
     ///
     /// # Errors
-    /// The number of parameters does not match `spec`.
+    /// The length of `parameters` does not match `spec`.
     pub fn new(
         (spec, data): (&'a Trees, &DataSpec),
         parameters: &'a [f32],
@@ -81,7 +81,8 @@ impl<'a> ForestProbe<'a> {
         to_f32(&self.outputs)
     }
 
-    /// Returns the raw outputs when row `i` takes its value in `column` from row `sources[i]`.
+    /// Returns the raw outputs when row `i` takes its value in `column` from row `sources[i]`. Both indices refer to
+    /// the sampled rows, not to the table.
     ///
     /// # Panics
     /// If the column or a source row does not exist.

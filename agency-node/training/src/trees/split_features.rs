@@ -1,4 +1,5 @@
-//! Features in which a forest's predictions are approximately linear; see [`Trees::attribution_splits`].
+//! Derives one indicator feature per split, so that a forest's output is approximately a linear function of these
+//! features; see [`Trees::attribution_splits`].
 
 use tributary_job::family::Trees;
 use tributary_job::family::trees::{Forest, Split};
@@ -36,7 +37,7 @@ pub(crate) fn last_splits(
     Ok(LastLayer { inputs, width, probabilities })
 }
 
-/// Returns up to `count` splits of the most recent trees.
+/// Returns up to `count` splits in total, starting with the tree that was added last.
 fn recent_splits(forest: &Forest<'_>, count: usize) -> Vec<Split> {
     let trees = (0..forest.tree_count()).rev();
     trees.flat_map(|tree_index| forest.tree(tree_index).0).take(count).collect()

@@ -196,7 +196,7 @@ fn survival_job() -> String {
 }
 
 /// Converts the labels of [`rows`] to survival labels: 1 becomes an event time, and 0 a censoring time, which is
-/// negative.
+/// encoded with a negative sign.
 fn to_survival_labels(labels: &[f32]) -> Vec<f32> {
     let to_time = |(index, label): (usize, &f32)| {
         if *label > 0.5 {
@@ -209,7 +209,7 @@ fn to_survival_labels(labels: &[f32]) -> Vec<f32> {
 }
 
 #[test]
-fn record_statistics_stay_within_the_planned_clip_norm() {
+fn one_records_contribution_to_the_statistics_round_is_within_the_planned_clip_norm() {
     for text in [JOB.to_owned(), survival_job(), regression_job()] {
         let job = job(&text);
         let spec = &job.spec().data;
@@ -242,7 +242,7 @@ fn regression_job() -> String {
 }
 
 #[test]
-fn training_improves_on_the_baseline_hazard() {
+fn trained_survival_trees_predict_better_than_the_baseline_hazard_alone() {
     let text = survival_job().replace("noise_multiplier = 3.0", "noise_multiplier = 0.01");
     let text = text.replace("rounds = 6", "rounds = 60");
     for text in [text.clone(), without_noise(&text)] {

@@ -101,7 +101,8 @@ fn split_restored_branches(
     }
     lines.extend(stored_log.into_iter().flat_map(|stored_log| stored_log.lines.iter().cloned()));
     let branches = Branches::split(&lines, &key)?;
-    // The stored log must equal the current branch. Otherwise something other than a restore has truncated it.
+    // The stored log must consist of exactly the entries that no restore has dropped. Otherwise something other than a
+    // restore has truncated it.
     stored_log
         .is_none_or(|stored_log| stored_log.lines == branches.current)
         .then_some((key, branches))

@@ -197,8 +197,8 @@ enum MissingPrerequisite {
     Certificate,
     /// The member's newest valid certificate is from the old authority.
     NewCertificate,
-    /// The member received the new authority together with a certificate that this authority issued, but has not yet
-    /// confirmed that it trusts that authority.
+    /// The member received the new authority's CA certificate together with a client certificate that this authority
+    /// issued, but has not yet confirmed that it trusts that authority.
     Confirmation,
     /// The member has not confirmed that it trusts the new authority. Nor did it receive that authority with a renewed
     /// certificate, because the member's certificates come from the agency's own authority.

@@ -1,4 +1,5 @@
-//! A user's identity folder, which is created with a token from the central team or with a code approved at the portal.
+//! A user's identity folder. To create it, the user presents a token from the central team, or approves a one-time code
+//! at the portal.
 
 use std::path::Path;
 
@@ -72,8 +73,9 @@ pub async fn connect(folder: &Path, aggregator: String, token: &str) -> anyhow::
     Ok(())
 }
 
-/// Enrols a user with a code that is entered at the portal. The folder may hold an earlier portal identity for the same
-/// aggregator. `authorities` is a file of certificate authorities to trust for the portal in addition to the system's.
+/// Enrols a user with a code that is entered at the portal. If the folder holds an earlier portal identity for the same
+/// aggregator, that identity is replaced. `authorities` is a file of certificate authorities to trust for the portal in
+/// addition to the system's.
 ///
 /// # Errors
 /// If the folder holds an identity from a token or for a different aggregator key, the code is not approved, or the

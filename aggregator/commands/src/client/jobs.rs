@@ -26,7 +26,7 @@ impl Client {
         let (mut resolved_spec, mut notes) = (spec.clone(), Vec::new());
         if spec.open.any() {
             // An older aggregator cannot choose defaults for the settings that the job file omits (`spec.open`), so the
-            // client chooses values for it here.
+            // client chooses their values here, in case the aggregator is such a version.
             notes.extend(older_software::limit_to_older_aggregator(&mut resolved_spec));
             let search = CatalogueSearch::Words(Text::clipped(&spec.dataset));
             let offered = self.catalogue(search).await?.into_iter().map(|offer| {
@@ -56,7 +56,7 @@ impl Client {
             self.cancel(submission.job.as_str()).await?;
             bail!(
                 "the aggregator cannot continue from the model of {parent_job}: its software is older than this client. \
-                 Job {} was cancelled; ask the central team for an update",
+                 Job {} was cancelled; ask the central team to update the aggregator",
                 submission.job.as_str()
             );
         }

@@ -34,7 +34,7 @@ impl Client {
         Ok(reply.into_inner().try_into()?)
     }
 
-    /// Revokes a member or a certificate.
+    /// Revokes a member of the federation (an agency or user) or a client certificate.
     ///
     /// # Errors
     /// If the call fails.

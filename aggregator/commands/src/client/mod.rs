@@ -58,8 +58,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to the service that runs on a data directory or, if none is running, opens the database in this
-    /// process.
+    /// Connects to the running aggregator service that uses this data directory or, if none is running, opens the
+    /// database in this process.
     ///
     /// # Errors
     /// If the service is unreachable and the data directory cannot be opened.
@@ -204,7 +204,7 @@ fn explain_unsupported(missing_feature: &'static str) -> impl FnOnce(Status) -> 
     }
 }
 
-/// Reads a token from a file, or from standard input for `-`.
+/// Reads an enrolment token or an invitation from a file, or from standard input for `-`.
 ///
 /// # Errors
 /// If it cannot be read.

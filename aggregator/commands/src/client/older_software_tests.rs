@@ -81,7 +81,7 @@ impl Aggregator {
 }
 
 #[tokio::test]
-async fn defaults_follow_the_oldest_agency_that_has_connected() {
+async fn defaults_follow_the_lowest_manifest_version_that_an_agency_has_reported() {
     let mut aggregator = Aggregator::new().await;
     let jobs = [
         (job_with_defaults(TREES, PRIVATE), "less accurate, and does not recalibrate"),
@@ -115,7 +115,8 @@ async fn evaluations_use_the_whole_budget_only_if_every_agency_accounts_for_them
     let noise = |spec: &JobSpec| spec.evaluation.unwrap().noise_multiplier;
     aggregator.store.put_manifest_version("north", 11).await.unwrap();
     let (queued, notes) = aggregator.submit(&job, None).await;
-    // Evaluations now get a tenth of the privacy budget, which needs about three times as much noise.
+    // With version 11, evaluations get a tenth of the job's privacy budget, which needs about three times as much
+    // noise.
     assert!(noise(&queued) > 2.9 * noise(&job), "{queued:?}");
     assert!(notes.contains("north") && notes.contains("share the budget with training"), "{notes}");
 
@@ -128,7 +129,7 @@ async fn evaluations_use_the_whole_budget_only_if_every_agency_accounts_for_them
 }
 
 #[test]
-fn defaults_are_kept_if_method_is_explicit_or_older_agency_is_absent() {
+fn defaults_are_kept_if_method_is_explicit_or_agency_with_older_software_is_not_in_the_job() {
     let with_explicit_method =
         job_with_defaults(&format!("{TREES}\nmethod = \"centred\""), PRIVATE);
     for (job, older_agency) in
@@ -144,7 +145,7 @@ fn defaults_are_kept_if_method_is_explicit_or_older_agency_is_absent() {
 }
 
 #[test]
-fn a_note_about_many_older_agencies_fits_the_protocol() {
+fn note_about_many_agencies_with_older_software_fits_the_text_length_limit() {
     let mut job = job_with_defaults(TREES, PRIVATE);
     job.agencies = (0..100).map(|i| format!("agency-{i}")).collect();
     let versions = job.agencies.iter().map(|name| (name.clone(), 12)).collect();

@@ -1,8 +1,8 @@
 //! The client side of `aggregator connect --portal`, which shows a code and waits until the user approves it at the
 //! portal.
 //!
-//! The portal's certificate is verified as in a browser. The token that the portal returns identifies the aggregator's
-//! certificate authority.
+//! The portal's certificate is verified as in a browser. The enrolment token that the portal returns contains the
+//! fingerprint of the aggregator's certificate authority.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

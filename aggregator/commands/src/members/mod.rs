@@ -1,4 +1,4 @@
-//! Commands that enrol agencies, give people roles, and sign them in.
+//! Commands that enrol agencies, give users roles, and sign users in.
 
 pub(crate) mod invite;
 pub(crate) mod node;

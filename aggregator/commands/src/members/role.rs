@@ -1,5 +1,5 @@
-//! The `aggregator role` and `aggregator connect` commands, for users who have a role but need no account on the
-//! aggregator's machine.
+//! The `aggregator role` and `aggregator connect` commands, for users who have a role but need no operating system
+//! account on the aggregator's machine.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -9,7 +9,7 @@ use tributary_process::println_hint;
 
 use crate::target::TargetArgs;
 
-/// Export models, alone or as signed releases.
+/// Export models, as unsigned files or as signed releases.
 #[derive(Debug, Subcommand)]
 pub enum Model {
     /// Export a job's model as safetensors, with its model card and the files that other software needs to load it.
@@ -73,7 +73,7 @@ async fn export(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()
 fn check_output_path(file: &Path) -> anyhow::Result<()> {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
     let folder_exists = folder.is_none_or(Path::is_dir);
-    ensure!(folder_exists, "{}: there is no such folder; create it first", file.display());
+    ensure!(folder_exists, "{}: there is no such folder; create this file's parent folder first", file.display());
     ensure!(!file.is_dir(), "{} is a folder: specify a file path", file.display());
     Ok(())
 }

@@ -19,7 +19,7 @@ use crate::target::TargetArgs;
 /// The template that `--new` prints.
 const EXAMPLE: &str = include_str!("../../../../deploy/config/study.toml");
 
-/// The template's end date, which is replaced by a date half a year ahead.
+/// The template's end date, which is replaced by a date half a year from today.
 const TEMPLATE_END_DATE: &str = "2027-06-30";
 
 /// Ask agencies for access to a dataset, and track their decisions.
@@ -41,7 +41,8 @@ pub enum StudyCommand {
         #[arg(long)]
         project: Option<String>,
     },
-    /// Show a study (a data access request) with each agency's decision. Without STUDY, show all open studies.
+    /// Show a study (a data access request) with each agency's decision. Without STUDY, show all studies that have not
+    /// ended.
     Status {
         /// The study's hash, or a prefix of it.
         study: Option<String>,

@@ -1,5 +1,5 @@
 //! Local access to the control service through a Unix socket in the data directory. If no service listens on the
-//! socket, a command starts the control service in its own process.
+//! socket, a CLI command runs the control service inside the command's process.
 //!
 //! Only root and the service's account may connect. Both can read the aggregator's private keys anyway, so they may
 //! call every API method. This module only provides the connection, and must contain no code for a specific API method.
@@ -21,7 +21,7 @@ const PIPE_BYTES: usize = 1 << 20;
 /// Starts a control service in this process and connects to it.
 ///
 /// # Errors
-/// If the state cannot be opened.
+/// If the aggregator's database or the files in its data directory cannot be opened.
 pub async fn connect_in_process(dir: &DataDir) -> anyhow::Result<Channel> {
     let control = ControlService::standalone(dir).await?;
     let (client_end, server_end) = tokio::io::duplex(PIPE_BYTES);

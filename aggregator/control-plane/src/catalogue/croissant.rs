@@ -1,7 +1,7 @@
 //! Describes a dataset as JSON-LD in Croissant 1.1, the metadata format for machine learning datasets.
 //!
 //! The URL that the description gives for the data file (`node://...`) cannot be opened, because the records stay at
-//! the agency. The dataset is therefore marked as live, which needs no content hash.
+//! the agency. The dataset is therefore marked as live (`isLiveDataset`), for which Croissant requires no content hash.
 
 use serde_json::{Map, Value, json};
 use tributary_job::catalogue::{ColumnCard, DatasetCard};
@@ -75,7 +75,7 @@ pub fn dataset(entry: &Entry, card: &DatasetCard) -> Value {
             "name": "table",
             "description": table_description,
             "contentUrl": address,
-            // Jobs see a table, regardless of the agency's storage format.
+            // The format is always given as CSV, because jobs see a table regardless of the agency's storage format.
             "encodingFormat": "text/csv",
         }]),
     );

@@ -36,7 +36,8 @@ pub fn dataset(entry: &Entry, card: &DatasetCard, service: &str) -> Value {
         "hasEmail": format!("mailto:{}", card.contact.email),
     });
     let identifier = json!({"@type": "Identifier", "notation": name, "schemaAgency": agency});
-    // This sentence gives the version number and the date of the dataset card. Its wording is fixed.
+    // This sentence gives the version number and the date of the dataset card. The sentence is part of the exported
+    // JSON, so its wording must not change.
     let version = format!("The description is number {} of {}.", facts.version, facts.date);
     let mut out = json!({
         "@type": "Dataset",

@@ -67,7 +67,8 @@ pub async fn find(view: &View, criteria: &CatalogueSearch) -> Result<Vec<Entry>,
     }
 }
 
-/// Returns all visible datasets. This verifies every card's signature, so call it at most once per portal request.
+/// Returns all datasets that project isolation does not hide from the viewer. This verifies every card's signature, so
+/// call it at most once per portal request.
 ///
 /// # Errors
 /// If the store cannot be read.
@@ -112,7 +113,7 @@ fn entry(offered: OfferedDataset, is_disconnected: bool, limits: &VisibleLimits)
 }
 
 impl Entry {
-    /// Verifies and parses an entry's card. `card` is `None` if it is invalid.
+    /// Verifies and parses an entry's card. The result's `card` is `None` if the card is absent or invalid.
     pub fn from_report(report: CatalogueEntry) -> Self {
         let (agency, dataset) = (report.agency.as_str(), report.dataset.as_str());
         let key = VerifyingKey(report.signing_key);

@@ -115,7 +115,8 @@ fn listing_and_card_show_agencies_terms_and_columns() {
 
 #[test]
 fn a_reader_sees_own_studies_beside_the_datasets() {
-    // The fixture's study has a third agency, which refused. Its approvals expire in 2096, and the study ends in 2999.
+    // The fixture's study has a third agency, which refused. The other two agencies' approvals expire in 2096, and the
+    // study ends in 2999.
     let (entry, own_studies) = (entry("cdc", "flights", Some(CARD)), [approved(&["cdc", "va"])]);
     let access = |own_studies: &[StudyStatus]| text::describe_access(&entry, own_studies);
     assert!(

@@ -1,4 +1,4 @@
-//! The `[portal]` section: the portal's listener, certificate and public address.
+//! The `[portal]` section: the portal's listening address, certificate and public URL.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

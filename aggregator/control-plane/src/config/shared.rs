@@ -1,8 +1,8 @@
 //! The settings that all processes of a cluster must share.
 //!
 //! Any process may handle any job, portal request or notification, so differing settings would make the outcome depend
-//! on the process. A setting is shared unless it is listed in `PER_MACHINE`. Processes compare digests, because some
-//! values are secret.
+//! on the process. A setting must have the same value in all processes unless it is listed in `PER_MACHINE` or its name
+//! ends in `_file`. Processes compare digests of the values, because some values are secret.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

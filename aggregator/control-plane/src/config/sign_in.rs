@@ -9,7 +9,8 @@ pub use tributary_daemon::sign_in::SignOutMethod;
 use tributary_daemon::sign_in::{ProviderSettings, is_email_key, list_or_words, matches_user};
 use tributary_transport::Role;
 
-/// Maximum certificate lifetime: one week, because the provider cannot revoke these certificates.
+/// Maximum lifetime of a client certificate that a user obtains through single sign-on: one week, because the provider
+/// cannot revoke these certificates.
 const MAX_CERTIFICATE_HOURS: u32 = 168;
 
 /// Sign-in by the organisation's OpenID Connect provider; needs `[portal]`. Paths are relative to the data directory.
@@ -154,7 +155,7 @@ impl SignInConfig {
         self.people.keys().any(|key| is_email_key(key))
     }
 
-    /// Whether `people` gives this role to an email address.
+    /// Whether `people` gives this role to at least one user whom it names by email address.
     pub(crate) fn grants_by_email(&self, role: Role) -> bool {
         self.people.iter().any(|(key, granted)| is_email_key(key) && granted == role.as_str())
     }

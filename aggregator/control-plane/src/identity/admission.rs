@@ -1,8 +1,9 @@
-//! Issues enrolment tokens, revokes members, and ends a revoked user's work. Local and remote calls share this code,
-//! and are authorised before they reach it.
+//! Issues enrolment tokens, revokes members, and ends a revoked user's jobs and studies. Local and remote calls share
+//! this code, and are authorised before they reach it.
 //!
-//! A name identifies one user from enrolment until revocation, including renewed certificates and further tokens. After
-//! a revocation another user may take the name, but does not inherit the earlier jobs and studies.
+//! A name identifies one user from enrolment until revocation. Renewed certificates and further tokens for that name
+//! belong to the same user. After a revocation another user may take the name, but does not inherit the earlier jobs
+//! and studies.
 
 use std::time::{Duration, SystemTime};
 
@@ -66,7 +67,7 @@ pub async fn issue_token(
     Ok(token)
 }
 
-/// Returns warnings for a token's issuer if the member's name is in use or was used before.
+/// Returns warnings for the operator who issues a token, if the member's name is in use or was used before.
 ///
 /// # Errors
 /// If the store cannot be read.

@@ -1,9 +1,10 @@
 //! The federation's certificate authorities in the data directory: normally one, and two during a rotation.
 //!
 //! A rotation has two steps. [`rotate`] creates the new authority, which issues members' certificates from then on.
-//! Both authorities are trusted, and every member receives the new one over its authenticated connection. The service
-//! still presents a certificate from the old authority, which all members trust. [`retire`] then removes the old
-//! authority. Each step changes the files atomically, so a crash leaves the state either before or after the step.
+//! Both authorities are trusted, and every member receives the new authority's certificate over the member's
+//! authenticated connection. The service still presents a certificate from the old authority, which all members trust.
+//! [`retire`] then removes the old authority. Each step changes the files atomically, so a crash leaves the state
+//! either before or after the step.
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -41,7 +42,7 @@ impl Authorities {
     /// Loads the authorities, after finishing a change that a crash interrupted.
     ///
     /// # Errors
-    /// If files are missing, readable by others or malformed.
+    /// If a file is missing or malformed, or if a key file is readable by other users.
     pub fn load(dir: &DataDir) -> anyhow::Result<Self> {
         let (current, _) = CURRENT.load(dir)?.context("the certificate authority is missing")?;
         // An interrupted retirement can leave a copy of the current authority in the successor's files, with or
@@ -206,12 +207,13 @@ mod tests {
         // Simulate a crash after one of the two new files was written. The old authority must stay in use.
         std::fs::write(path("ca.pem.new"), next.certificate_pem()).unwrap();
         assert_eq!(Authorities::load(&dir).unwrap().serving().fingerprint(), first);
-        // Simulate a crash after the switch, before the `ca-next` files were removed.
+        // Simulate a crash after the new authority was written to the `ca` files, but before the `ca-next` files were
+        // removed.
         CURRENT.save(&dir, &next, &key).unwrap();
         let after_retirement = Authorities::load(&dir).unwrap();
         assert_eq!(after_retirement.serving().fingerprint(), second);
         assert!(after_retirement.next().is_none());
-        // Simulate a crash between the removal of the key and the removal of the certificate.
+        // Simulate a crash between the removal of `ca-next-key.pem` and the removal of `ca-next.pem`.
         std::fs::remove_file(path("ca-next-key.pem")).unwrap();
         assert!(Authorities::load(&dir).unwrap().next().is_none());
         assert!(retire(&dir).is_err());

@@ -16,8 +16,8 @@ use crate::data_dir::DataDir;
 /// The version of the document's format.
 const VERSION: u32 = 1;
 
-/// The files in the order of writing, each with whether it is secret and whether it is required. `ca-key.pem` is last,
-/// because its presence marks a directory as complete.
+/// The key files in the order in which [`KeyBundle::install`] writes them, each with whether it is secret and whether
+/// it is required. `ca-key.pem` is last, because its presence marks a directory as complete.
 const FILES: [(&str, bool, bool); 6] = [
     ("signing-key.hex", true, true),
     ("release-key.pem", true, true),
@@ -102,7 +102,7 @@ impl KeyBundle {
     /// Serialises the bundle as JSON.
     ///
     /// # Errors
-    /// If it cannot be written as JSON.
+    /// If serialisation fails.
     pub fn to_json(&self) -> anyhow::Result<Zeroizing<String>> {
         Ok(Zeroizing::new(serde_json::to_string_pretty(self)? + "\n"))
     }

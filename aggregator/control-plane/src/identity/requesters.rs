@@ -1,5 +1,5 @@
-//! The requester details that data stewards see: the member's name, and descriptions from the sign-in provider and from
-//! operators.
+//! The requester details that data stewards see: the user's `role/name`, and contact details from the sign-in provider
+//! and from operators.
 
 use tributary_store::access::details::{OPERATOR, PersonDetails};
 use tributary_store::{Store, StoreError};

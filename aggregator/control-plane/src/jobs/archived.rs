@@ -28,7 +28,7 @@ impl ArchiveSummary {
     /// The summary of a job; `None` unless it is archived.
     ///
     /// # Errors
-    /// If the stored text is damaged.
+    /// If the summary's JSON in the database cannot be parsed.
     pub fn from_job(job: &Job) -> Result<Option<Self>, StoreError> {
         let summary = job.archive.as_deref().map(serde_json::from_str).transpose();
         summary.map_err(|_| StoreError::Corrupt("job.archive"))

@@ -30,7 +30,7 @@ pub const STATES: [(&str, &[JobState]); 6] = [
 /// Criteria for selecting jobs. An empty field matches every job.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct JobFilter {
-    /// Words that must all occur in the job's name, identifier, dataset, purpose or submitter.
+    /// Search words. Each must occur in at least one of the job's name, identifier, dataset, purpose and submitter.
     pub words: String,
     /// The job's dataset.
     pub dataset: String,
@@ -57,7 +57,7 @@ struct FilterFields<'a> {
 pub struct JobMatches {
     /// The jobs on this page, newest first.
     pub jobs: Vec<JobStatus>,
-    /// The number of matching jobs.
+    /// The number of matching jobs on all pages.
     pub matching: usize,
     /// The total number of jobs, whether or not they match the filter. Retired jobs count only if the filter includes
     /// them.
@@ -72,7 +72,7 @@ impl JobFilter {
             .all(|text| text.trim().is_empty())
     }
 
-    /// Whether a job's status matches the filter.
+    /// Whether the job that a [`JobStatus`] describes matches the filter.
     pub fn matches(&self, job: &JobStatus) -> bool {
         let JobStatus { id, name, dataset, purpose, submitter, .. } = job;
         let texts = [id, name, dataset, purpose, submitter].map(String::as_str);
@@ -105,7 +105,8 @@ impl JobFilter {
     }
 }
 
-/// Returns summaries of all visible jobs, newest first, after filling in missing topics.
+/// Returns summaries of all jobs that are visible through `view`, including retired ones, newest first, after filling
+/// in missing topics.
 ///
 /// # Errors
 /// From the store.
@@ -185,7 +186,7 @@ pub async fn with_statuses(
         .collect())
 }
 
-/// Formats a job for `job list`: its date, state, topic and, unless it is done, the reason for its state.
+/// Formats a job for `job list`: its submission time, state, topic and, unless it is done, the reason for its state.
 pub fn format_entry(job: &JobStatus) -> String {
     // The first 16 characters of the RFC 3339 timestamp are the date, hour and minute.
     let minute = job.submitted_at.get(..16).unwrap_or_default().replace('T', " ");
@@ -231,7 +232,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_job_is_found_by_dataset_state_person_and_words() {
+    async fn a_job_is_found_by_dataset_state_submitter_and_words() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let mut spec = JobSpec::from_toml(TOY).unwrap();

@@ -64,7 +64,7 @@ pub fn choose_defaults(
         )
     });
     let choice_note = spec.resolve_defaults(&declared_records);
-    // Report the assumed record counts only if a chosen default depended on them.
+    // Report the assumed record counts only together with a note on the chosen defaults.
     let choice_note =
         choice_note.map(|choice_note| [assumption_note, Some(format!("note: {choice_note}"))]);
     choice_note.into_iter().flatten().flatten().collect()

@@ -23,7 +23,7 @@ impl ResourceEstimate {
     /// Estimates a job's memory and disk use with `uploads` concurrent uploads.
     ///
     /// During a round, memory contains the packed sum, plus the encoded model state while an agency fetches it. The
-    /// peak is usually at a restart, when both the encoded and the decoded state are in memory.
+    /// peak is usually at a restart of the aggregator, when both the encoded and the decoded state are in memory.
     pub fn from_plan(plan: &Plan, training: &TrainingSpec, uploads: NonZeroUsize) -> Self {
         // `Plan::state_bytes` returns the minimum and the maximum size. The estimate uses the maximum.
         let (main_operation, state_bytes) = (plan.main(), plan.state_bytes(training).1 as u64);
@@ -94,7 +94,7 @@ mod tests {
         let (default_optimiser, adam) =
             (bytes_per_parameter("", 4), bytes_per_parameter("optimiser = \"adam\"", 4));
         let text = format!(
-            "| memory at a restart | {} bytes ({} in total with Adam",
+            "| memory when the service restarts | {} bytes ({} in total with Adam",
             default_optimiser.0, adam.0
         );
         assert!(guide.contains(&text), "{text}");

@@ -17,7 +17,7 @@ use crate::query::{ProgressMessages, WaitOutcome};
 /// An arbitrary text that replaces any status message.
 const REWORDED: &str = "Ganz andere Worte";
 
-/// Applies one commit to a new job, and returns its status as read back from the store.
+/// Stores one batch of changes for a new job, and returns the job's status as read back from the store.
 async fn status_after_commit(commit: Commit) -> JobStatus {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
@@ -26,7 +26,7 @@ async fn status_after_commit(commit: Commit) -> JobStatus {
     JobStatus::from_job(&StoredJob::new(store.job("a").await.unwrap().unwrap()))
 }
 
-/// Returns a status as parsed by a client that lacks the `unknown` fields.
+/// Returns a status as parsed by a client that does not know the JSON fields named in `unknown`.
 fn read_without(status: &JobStatus, unknown: &[&str]) -> JobStatus {
     let mut wire_json = status.to_wire().unwrap();
     wire_json.as_object_mut().unwrap().retain(|name, _| !unknown.contains(&name.as_str()));

@@ -69,14 +69,14 @@ pub struct JobStatus {
     pub round: u32,
     /// Total number of planned rounds, or 0 before the job has a manifest.
     pub rounds: u32,
-    /// The attempt number of the current round, which increases when the round is retried.
+    /// The attempt number of the current round, which starts at 0 and increases when the round is retried.
     pub attempt: u16,
     /// A human-readable description of the current protocol step.
     pub step: String,
     /// The agencies that have deferred the job, for example until a steward approves it.
     #[serde(default)]
     pub deferrals: Vec<AgencyRefusal>,
-    /// Whether the job is stalled because the aggregator cannot read or write its state.
+    /// Whether the job is stalled because the aggregator cannot read or write the job's stored data.
     #[serde(default)]
     pub stalled: bool,
     /// Agencies that the current step is waiting for.
@@ -91,7 +91,7 @@ pub struct JobStatus {
     #[serde(default)]
     pub asked: Vec<String>,
     /// The jobs ahead of a waiting job, running jobs first. The list includes jobs that are waiting for a disconnected
-    /// agency, although they do not block this job.
+    /// agency, although those jobs do not block this job.
     #[serde(default)]
     pub before: Vec<String>,
     /// Whether the job is on hold.
@@ -109,8 +109,8 @@ pub struct JobStatus {
     /// The job whose model this job continues.
     #[serde(default)]
     pub from_job: Option<String>,
-    /// The fairness results; see [`Fairness`]. Present only for a finished job that compares groups, and never in
-    /// lists.
+    /// The fairness results; see [`Fairness`]. Present only for a finished job that compares groups, and never when the
+    /// status is part of a job list.
     // The value is untyped JSON, so that additions by newer software cannot make the whole status unreadable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fairness: Option<Value>,
@@ -175,8 +175,8 @@ impl JobStatus {
         status.with_reason_of_state()
     }
 
-    /// Keeps only the reason code that applies to the job's state. If older software stored no code, it is parsed from
-    /// the `reason` text.
+    /// Keeps only the reason code that applies to the job's state. If older software stored no code, the code is
+    /// inferred from the `reason` text.
     fn with_reason_of_state(self) -> Self {
         let (wait_reason, end_reason) = match self.state {
             JobState::Waiting => {
@@ -248,7 +248,8 @@ impl JobStatus {
         }
     }
 
-    /// Marks the job as stalled by the aggregator, and clears the stale lists of agencies that it was waiting for.
+    /// Marks the job as stalled because the aggregator's storage is unavailable, and clears the stale lists of agencies
+    /// that it was waiting for.
     pub fn mark_stalled(&mut self, why: &str) {
         // Keep the pause reason of a damaged job, because that job will not resume when the store recovers.
         if self.pause_reason == Some(PauseReason::Damaged) {

@@ -74,7 +74,8 @@ impl Deref for StoredJob {
     }
 }
 
-/// Like [`StoredJob::topic`], from the file's text. The rest of the row is read only if that text is damaged.
+/// Like [`StoredJob::topic`], from `text`, the job file that is stored in the job's row. The rest of the row is read
+/// only if that text is damaged.
 pub(super) async fn read_topic(store: &Store, id: &str, text: &str) -> Result<Topic, StoreError> {
     match JobSpec::from_toml(text) {
         Ok(spec) => Ok(topic(&spec)),
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_researcher_gets_no_results_of_a_job_whose_study_is_unknown() {
+    async fn another_researcher_gets_no_results_of_a_damaged_job() {
         let (_dir, store) = store().await;
         let check = async |id, member: &str| {
             let job = job_names::find_by_id(&View::unrestricted(&store), id).await.unwrap();
@@ -148,7 +149,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_manifest_replaces_a_damaged_file() {
+    async fn specification_is_read_from_the_manifest_if_the_job_file_is_damaged() {
         let (_dir, store) = store().await;
         let before = queue::statuses(&View::unrestricted(&store)).await.unwrap();
         assert_eq!(before[1].purpose, UNKNOWN_PURPOSE);

@@ -1,4 +1,4 @@
-//! Tests that each event is logged once, across processes and restarts.
+//! Tests that each event is appended to the audit log exactly once, across processes and restarts.
 
 use std::time::Instant;
 
@@ -27,7 +27,7 @@ impl Fixture {
         Self { folder, store, service, entries_read: 0 }
     }
 
-    /// Creates a watcher without history, as after a restart.
+    /// Creates a watcher with no in-memory record of earlier polls, as after a restart.
     fn new_watcher(&self) -> EventWatcher {
         let config = Config::parse("listen = \"127.0.0.1:7443\"\nhosts = [\"here\"]\n").unwrap();
         EventWatcher::new(

@@ -37,7 +37,7 @@ pub(super) struct EventWatcher {
     service: Actor,
     /// The current conditions by deduplication key, each with the event and the time of its first observation.
     observed_conditions: BTreeMap<String, (AuditEvent, Instant)>,
-    /// The number of certified rounds of each open job at the last check.
+    /// The number of certified rounds of each unfinished job that is not on hold, at the last check.
     rounds: BTreeMap<String, u32>,
 }
 
@@ -72,7 +72,7 @@ impl EventWatcher {
         }
     }
 
-    /// Logs job ends, study decisions and dataset withdrawals.
+    /// Appends to the audit log the job ends, study decisions and dataset withdrawals that it still lacks.
     pub(super) async fn log_events(&self) -> Result<(), StoreError> {
         let mut events = Vec::new();
         for JobStateRow { id, state, reason, reason_code, .. } in
@@ -100,8 +100,8 @@ impl EventWatcher {
         Ok(())
     }
 
-    /// Logs waiting jobs, disconnected or reconnected agencies, and expiring certificates. `unix` is `now` in Unix
-    /// seconds.
+    /// Appends audit events for waiting jobs, disconnected or reconnected agencies, and expiring certificates. `unix`
+    /// is `now` in Unix seconds.
     pub(super) async fn log_conditions(
         &mut self,
         now: Instant,
@@ -118,8 +118,8 @@ impl EventWatcher {
             }
         }
         current_conditions.extend(self.waiting_jobs().await?);
-        // Start from all conditions that are logged as active. The loop removes those that still hold, which leaves the
-        // ended ones.
+        // Start from all conditions that the store records as active. The loop removes those that still hold from this
+        // set, which leaves the ended ones.
         let mut ended_conditions = self.store.active_conditions().await?;
         let (mut observed_conditions, mut due_events) = (BTreeMap::new(), Vec::new());
         for event in current_conditions {
@@ -129,7 +129,7 @@ impl EventWatcher {
             }
             let (first_event, since) =
                 self.observed_conditions.remove(&subject).unwrap_or_else(|| (event.clone(), now));
-            // Log a job's current wait reason, but an agency's original disconnection time.
+            // Log a job's current wait reason, but for an agency the time at which it was first seen disconnected.
             let (delay_seconds, to_log) = match event {
                 AuditEvent::JobWaits { .. } => (self.config.notices.waits_seconds, event),
                 AuditEvent::AgencyAway { .. } => {

@@ -1,5 +1,5 @@
-//! Creates user notifications from job completions and from agencies' decisions on studies, with the same wording as
-//! the status commands.
+//! Creates user notifications from ended jobs (done, failed or cancelled) and from agencies' decisions on studies, with
+//! the same wording as the status commands.
 
 use tributary_store::notifications::{Event, Notification};
 use tributary_store::{JobState, Store, StoreError};

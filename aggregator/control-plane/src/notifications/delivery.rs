@@ -19,14 +19,15 @@ use crate::unix_now;
 /// message.
 const MIN_MAIL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The pause after the mail server was unavailable or deferred a message.
+/// How long one user's mail is paused after the mail server was unavailable or deferred a message to that user.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
-/// Seconds after which a notification that could not be mailed is no longer retried. It stays in the user's list of
-/// notifications.
+/// The age in seconds at which a notification that could not be mailed is no longer retried. It stays in the user's
+/// list of notifications.
 const GIVE_UP_SECONDS: i64 = 3 * SECONDS_PER_DAY;
 
-/// Number of random bytes in a confirmation code. Guessing is infeasible, so failed attempts need no rate limit.
+/// Number of random bytes in a confirmation code. Guessing is infeasible, so entries of a wrong code need no rate
+/// limit.
 const CODE_BYTES: usize = 10;
 
 /// Sends the mail that is due.

@@ -60,14 +60,15 @@ pub struct MailStatus {
     pub pending_address: Option<String>,
 }
 
-/// Returns the inbox of a member, or of `local` (the aggregator's own machine). `has_mailer` states whether a mail
-/// server is configured.
+/// Returns the inbox of the user `member`, which is `local` for commands that are run on the aggregator's own machine.
+/// `has_mailer` states whether a mail server is configured.
 ///
 /// # Errors
 /// From the store.
 pub async fn inbox(store: &Store, has_mailer: bool, member: &str) -> Result<Inbox, StoreError> {
     let item = |Notification { at, kind, subject, agency, text, .. }| {
-        // Only notifications about studies have an agency, so an empty agency name means that the subject is a job.
+        // Only notifications about studies have an agency, so an empty agency name means that `subject` is a job's
+        // identifier.
         let (job, study) =
             if agency.is_empty() { (Some(subject), None) } else { (None, Some(subject)) };
         Item { at: format_utc(at), kind, job, study, text }

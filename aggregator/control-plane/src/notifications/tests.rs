@@ -67,7 +67,8 @@ impl Fixture {
         Self { _dir: dir, store, config: Config::parse(&settings).unwrap(), mailbox }
     }
 
-    /// Runs one pass of notification collection and of mail delivery, and returns the new messages.
+    /// Runs one pass of notification collection and of mail delivery, and returns the emails that the mock server has
+    /// newly received.
     async fn deliver_mail(&self) -> Vec<String> {
         collector::collect(&self.store, &self.config).await.unwrap();
         let sender = Sender { program: "test", name: "here".into() };
@@ -135,7 +136,7 @@ async fn mail_goes_only_to_a_confirmed_address_and_not_after_opting_out() {
         .unwrap();
     fixture.fail_job("third", ADA, None, "no luck").await;
     assert_eq!(fixture.deliver_mail().await, [""; 0]);
-    // Ada's inbox lists all three failures, including the two that were not mailed.
+    // Ada's notification list at the aggregator has all three failures, including the two that were not mailed.
     assert_eq!(
         (fixture.inbox_texts(ADA).await.len(), fixture.inbox_texts(EVE).await.len()),
         (3, 0)

@@ -1,4 +1,5 @@
-//! Tests of project isolation: the work of removed members, and the agencies that receive a study.
+//! Tests of project isolation: what happens to the jobs and studies of users who are removed from a project, and which
+//! agencies receive a study.
 
 use tributary_store::access::accounts::ProviderClaims;
 use tributary_store::{JobState, NewCertificate, Offer, Store};
@@ -135,7 +136,7 @@ async fn a_study_ends_with_its_project_at_the_latest() {
 }
 
 #[tokio::test]
-async fn study_status_shows_no_offer_once_a_project_hides_the_dataset() {
+async fn study_status_shows_no_agency_with_the_dataset_once_a_project_hides_it() {
     let (_dir, store) = store_with_flights().await;
     let study = request_study(&store, "", EVE).await.unwrap().hash.to_string();
     create(&store, "cardio", "hide_datasets = true").await.unwrap();

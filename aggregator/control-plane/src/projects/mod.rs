@@ -1,4 +1,5 @@
-//! Projects: groups of users who work on the datasets of participating agencies, and whose work is hidden from others.
+//! Projects: groups of users who work on the datasets of participating agencies, and whose work is hidden from
+//! non-members.
 //!
 //! Agencies join by approving a charter (the project's terms) for each dataset. A charter is handled like a study (a
 //! data access request). [`crate::view`] decides visibility; this module returns the projects in a view.
@@ -21,7 +22,7 @@ pub use change::change;
 pub use check::{check_job, check_study, hidden_from};
 pub use status::{ProjectStatus, choose_project, find_by_name};
 
-/// Returns all visible projects, sorted by name, with the agencies' decisions.
+/// Returns all visible projects, sorted by name, with the agencies' decisions on each project's charters.
 ///
 /// # Errors
 /// Fails if the store cannot be read.

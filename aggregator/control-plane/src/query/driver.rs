@@ -1,7 +1,7 @@
 //! Takes a query from its parsed text to a job: [`prepare_query`], then [`submit_or_reuse`]. `aggregator query` and the
 //! portal both go through these functions, each with its own [`QueryBackend`].
 //!
-//! Waiting is left to the caller, because the command polls, whereas the portal relies on page reloads.
+//! Waiting is left to the caller, because `aggregator query` polls, whereas the portal relies on page reloads.
 //! [`WaitOutcome`](super::WaitOutcome) reports to both callers how a job has ended, and
 //! [`VerifiedAnswer`](super::VerifiedAnswer) verifies the answer.
 
@@ -79,7 +79,7 @@ pub struct QueryRequest<'a> {
     pub project: Option<&'a str>,
 }
 
-/// Whether an earlier job with the same query is used. A new job costs the agencies privacy budget again.
+/// Whether an earlier job with the same query may be reused. A new job costs the agencies privacy budget again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reuse {
     /// Reuse a finished, waiting or running job.
@@ -180,8 +180,8 @@ pub async fn next_step<B: QueryBackend>(
     Ok(NextStep::Submit(Box::new(spec)))
 }
 
-/// Returns the job that answers a prepared query: an earlier one if that is allowed, or else a new one for the
-/// connected agencies.
+/// Returns the job that answers a prepared query: an earlier one if it exists and `reuse` allows it, or else a new one
+/// for the connected agencies.
 ///
 /// # Errors
 /// As [`next_step`].

@@ -124,7 +124,7 @@ fn mixed_measurement_units_cause_a_warning() {
     let units =
         "delay has inconsistent units: according to the agencies' cards it is s at hp; min at ";
     assert!(message.starts_with(units) && message.contains("with a column mapping"), "{message}");
-    // Unread columns and agencies outside the query cause no warning.
+    // A different unit causes no warning if the query does not read that column or does not include that agency.
     let count = job_for_connected(&prepare("SELECT COUNT(*) FROM flights", &entries).unwrap());
     assert!(mixed_units(&count, &entries).is_empty());
     job.agencies.retain(|agency| agency != "hp");
@@ -168,7 +168,7 @@ fn spellings_of_a_category_value_are_merged() {
     assert_eq!(query.columns["stage"], Column::Number { min: 1.0, max: 3.0 });
 }
 
-/// One card's value list never excludes another agency from the query, or merges two codes that another card
+/// One card's value list never excludes another agency from the query, and never merges two codes that another card
 /// distinguishes, such as `01001` and `1001`.
 #[test]
 fn one_cards_value_list_does_not_alter_the_others() {
@@ -323,14 +323,14 @@ fn noise_multiplier_is_derived_from_the_target_accuracy() {
         narrow_width <= default_width / 2.0 && narrow_width > 0.48 * default_width,
         "{narrow_width} {default_width}"
     );
-    assert!(multiplier.to_string().len() <= 4, "{multiplier} must be rounded to three digits");
+    assert!(multiplier.to_string().len() <= 4, "{multiplier} must be rounded to three significant digits");
     let error =
         PreparedQuery::new(None, None, &parsed, &entries, None, Noise::CountAccuracy(0.001))
             .unwrap_err();
     assert!(error.to_string().contains("--within 0.001"), "{error}");
 }
 
-/// Returns the status of the query's job at the connected agencies, except those in `without`.
+/// Returns the status of a job that sends the query to all connected agencies except those in `without`.
 fn job_status(
     prepared: &PreparedQuery,
     without: &[&str],

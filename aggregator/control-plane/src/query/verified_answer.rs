@@ -1,5 +1,5 @@
-//! A query's answer, computed from its evidence (the job's signed records). The answer is trusted only because of the
-//! round certificate, in which a quorum of nodes signed the result.
+//! A query's answer, computed from its evidence (the job's manifest, signed log and sums). The answer is trusted only
+//! because of the round certificate, in which a quorum of nodes signed the result.
 //!
 //! This module reads evidence files, and must not depend on how the files were obtained or on which code calls it.
 
@@ -107,12 +107,12 @@ impl VerifiedAnswer {
         Ok(Cost::from_plan(self.replay.job.plan())?)
     }
 
-    /// The day of the answer, by the aggregator's clock.
+    /// The date of the job log's last entry, by the aggregator's clock.
     pub fn day(&self) -> &str {
         self.replay.job_log.last_entry_at.split('T').next().unwrap_or_default()
     }
 
-    /// The number of agencies in the sum.
+    /// The number of agencies in the last round's sum.
     pub fn survivor_count(&self) -> usize {
         self.replay.job_log.rounds.last().map_or(0, |round| round.entry.survivors.len())
     }
@@ -122,8 +122,8 @@ impl VerifiedAnswer {
         self.replay.job_log.aborts.len()
     }
 
-    /// Describes how many agencies contributed and which dropped out. `all` is the number of agencies that have the
-    /// table, and defaults to the number queried.
+    /// Describes how many agencies contributed to the last round's sum, and which of the queried agencies did not.
+    /// `all` is the number of agencies that have the table, and defaults to the number queried.
     pub fn describe_agencies(&self, all: Option<usize>) -> String {
         let queried = &self.spec().agencies;
         let survivors =

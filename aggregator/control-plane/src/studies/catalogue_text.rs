@@ -45,8 +45,8 @@ pub fn no_results_message(words: &str) -> &'static str {
     }
 }
 
-/// Describes the user's access to a dataset, given their open studies. Returns `None` if they have no study and need
-/// none.
+/// Describes the user's access to a dataset, given their studies that have not ended. Returns `None` if they have no
+/// study and need none.
 pub fn describe_access(entry: &Entry, user_studies: &[StudyStatus]) -> Option<String> {
     if let Some((study, decision)) = best_study(entry, user_studies) {
         return Some(format!("study {}: {}", study.short_hash(), decision.describe()));
@@ -66,7 +66,7 @@ pub fn best_study<'a>(
         Some((study, study.agencies.iter().find(|decision| decision.agency == agency)?))
     });
     let mut decisions: Vec<_> = decisions.collect();
-    // Prefer an approved study, and otherwise the newest one.
+    // Prefer a study that this agency has approved, and otherwise the newest one.
     decisions.sort_by_key(|(_, decision)| decision.standing != ApprovalState::Approved);
     decisions.into_iter().next()
 }

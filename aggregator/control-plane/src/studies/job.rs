@@ -1,4 +1,4 @@
-//! Checks jobs against their study before any agency is asked. Agencies repeat these checks.
+//! Checks jobs against their study before any agency is asked to accept them. Agencies repeat these checks.
 
 use std::collections::BTreeMap;
 
@@ -122,8 +122,8 @@ async fn refusals(
     Ok(group_by_key(reasons).into_iter().map(line).collect())
 }
 
-/// Returns why an agency with this card refuses every job of a study; `None` if it has approved the study or may yet do
-/// so.
+/// Returns why an agency with this dataset card refuses every job of a study; `None` if it has approved the study or
+/// may yet do so.
 pub fn refusal_at(
     status: &StudyStatus,
     agency: &str,
@@ -144,8 +144,8 @@ pub fn refusal_at(
         .then(|| format!("study {short_hash} is {}", answer.describe()))
 }
 
-/// Returns notes on columns that the study's approval does not cover, for which data stewards must approve the job
-/// itself.
+/// Returns notes on columns that the study's approval does not cover. A job that reads such a column needs its own
+/// approval from the data stewards.
 async fn uncovered_column_notes(
     view: &View,
     spec: &JobSpec,

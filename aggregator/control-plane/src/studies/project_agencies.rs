@@ -1,5 +1,5 @@
-//! The agencies that have joined each project, according to their stored decisions. Only they receive the project's
-//! studies.
+//! The agencies that have joined each project, that is, whose unexpired approval of its charter is in the aggregator's
+//! store. Only these agencies receive the project's studies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +36,7 @@ impl ProjectAgencies {
         Ok(Self(all))
     }
 
-    /// Whether a study is withheld from an agency until it joins the project.
+    /// Whether a study is withheld from an agency because the agency has not joined the study's project.
     pub(super) fn withholds(&self, study: &Study, agency: &str) -> bool {
         key(study).and_then(|key| self.0.get(&key)).is_some_and(|joined| !joined.contains(agency))
     }

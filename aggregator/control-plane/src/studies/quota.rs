@@ -12,7 +12,8 @@ use tributary_value::calendar::SECONDS_PER_DAY;
 use super::is_over;
 use crate::error::OperationError;
 
-/// Maximum number of open studies per user. Every agency receives all of them in every session.
+/// Maximum number of open (neither closed nor expired) studies per user. Every agency receives all of them in every
+/// session.
 pub(super) const MAX_OPEN_STUDIES: usize = 100;
 
 /// Maximum number of studies that a user may submit within 24 hours. It is also the number of closed studies that are
@@ -44,8 +45,8 @@ pub(super) async fn check(store: &Store, submitter: &str, at: i64) -> Result<(),
     )))
 }
 
-/// Deletes a user's oldest closed studies beyond the limit, unless a job refers to them. No new job can refer to a
-/// closed study.
+/// Deletes those closed studies of a user that no job refers to, except the `MAX_STUDIES_PER_DAY` most recently closed
+/// of them. No new job can refer to a closed study.
 pub(super) async fn prune_closed(store: &Store, submitter: &str) -> Result<(), OperationError> {
     let mut closed = store.studies().await?;
     closed.retain(|study| study.submitter == submitter && study.ended_at.is_some());

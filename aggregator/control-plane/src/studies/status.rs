@@ -24,7 +24,7 @@ pub struct StudyStatus {
     pub hash: String,
     /// The request, with its author and date.
     pub study: Study,
-    /// The requester's role and name, or `local` for the aggregator's own machine.
+    /// The requester's role and name, or `local` for a request that was made directly on the aggregator's machine.
     pub submitter: String,
     /// Whether the study has passed its end date or was ended early.
     pub is_over: bool,
@@ -44,7 +44,7 @@ pub struct AgencyDecision {
     pub standing: ApprovalState,
     /// The expiry of the agency's approval, in Unix seconds.
     pub until: Option<i64>,
-    /// The time at which the agency replied to the study, in Unix seconds; `None` if it has not replied.
+    /// The time of the agency's latest stored reply to the study, in Unix seconds; `None` if it has not replied.
     pub since: Option<i64>,
     /// The message for the requester that the data steward attached to a refusal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -57,7 +57,8 @@ pub struct AgencyDecision {
 pub enum ApprovalState {
     /// The agency has not answered and is not connected.
     Away,
-    /// The agency is connected but has not answered: it was just asked, or its software does not support studies.
+    /// The agency is connected but has not answered: it was sent the study only moments ago, or its software does not
+    /// support studies.
     Unanswered,
     /// The agency's data steward has not decided yet.
     Waits,
@@ -81,7 +82,7 @@ pub enum ApprovalState {
 pub const OUTDATED: &str = "outdated";
 
 impl ApprovalState {
-    /// Parses a stored answer. Returns `None` for an unknown value.
+    /// Parses an agency's stored reply to a study. Returns `None` for an unknown value.
     pub(super) fn from_answer(word: &str) -> Option<Self> {
         if word == OUTDATED {
             return Some(Self::Outdated);

@@ -62,7 +62,7 @@ pub struct Coordinator {
     attempt_policy: AttemptPolicy,
     /// The agencies whose vectors are in the sum of the newest round that this process certified.
     survivors_last: Vec<String>,
-    /// Head of the job log after the newest certified round, or the job's end.
+    /// Head of the job log after the newest certified round or, if the job has ended, after its final entry.
     checkpoint: Option<Head>,
     /// Set when the service is shutting down, so that no further attempt begins.
     draining: bool,
@@ -75,7 +75,7 @@ pub struct Coordinator {
 }
 
 enum Stage {
-    /// Every agency must connect and accept by the deadline.
+    /// Every agency must connect and accept the job by the deadline.
     Offering { deadline: u64 },
     /// Every agency takes part in the key agreement.
     Keying {
@@ -130,7 +130,7 @@ pub enum CoordinatorError {
     /// The aggregator's signing key does not match the manifest.
     #[error(transparent)]
     Identity(#[from] Fault),
-    /// The stored data is inconsistent.
+    /// The job's persisted snapshot, model state or round certificate is malformed or does not match the others.
     #[error(
         "cannot use the stored state of the job: {0}; restore a backup or submit the job again"
     )]
@@ -142,7 +142,8 @@ impl Coordinator {
     /// manifest as the first entry of the job log.
     ///
     /// # Errors
-    /// If the model is missing, or the identity is not the manifest's aggregator.
+    /// If the job needs a starting model and `start` is not that model, or the identity is not the manifest's
+    /// aggregator.
     pub fn begin(
         job: Job,
         start: Option<StartModel>,
@@ -194,7 +195,7 @@ impl Coordinator {
     /// both encoded. `start`, the model that the job started from, is needed only until a round is certified.
     ///
     /// # Errors
-    /// If the stored parts do not belong together.
+    /// If the snapshot, the model state and the certificate do not match each other or the job.
     pub fn restore(
         job: Job,
         start: Option<StartModel>,

@@ -2,7 +2,7 @@
 //! continues with the next chunk when the agency reconnects.
 //!
 //! Of a round's phases, only uploads are resumed: they are the longest part of a round, their privacy cost is already
-//! charged, and their bytes are identical on every transmission. This module must stay independent of a chunk's
+//! charged, and a node that resends a chunk sends the same bytes. This module must stay independent of a chunk's
 //! contents.
 
 use tributary_secagg::{NodeIndex, ServerPhase};
@@ -14,7 +14,8 @@ use crate::event::{Effect, Now, Resume};
 const RECONNECT_DIVISOR: u64 = 3;
 
 impl Coordinator {
-    /// Handles a lost session. During its upload a node is paused instead of leaving the attempt.
+    /// Handles a lost session. A node whose upload is still awaited in the upload phase stays in the attempt as paused,
+    /// until its deadline for reconnecting.
     pub(super) fn on_session_lost(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
         let until = now.millis + self.timeouts.step / RECONNECT_DIVISOR;
         if let Stage::Running(attempt) = &mut self.stage
@@ -50,7 +51,7 @@ impl Coordinator {
         }
         let chunk = attempt.round.upload_progress(node);
         let outputs = attempt.round.resume_upload(node);
-        // A resumed upload gets the same time as a new one.
+        // Restart the upload phase's timeout, as after any other upload progress.
         attempt.extend_upload_deadline(now, self.timeouts);
         let text = match chunk {
             Some(chunk) => {

@@ -86,7 +86,8 @@ impl Coordinator {
             Stage::Waiting { .. } if has_enough_agencies() => PauseReason::NextAttempt,
             Stage::Waiting { .. } => {
                 let agencies = self.members_where(has_yet_to_accept);
-                // After a restart, connected agencies need a moment to answer the offer again.
+                // After a restart of the aggregator or a node, connected agencies need a moment to accept the job
+                // again.
                 let awaits_reply = |m: &Member| m.connected && m.deferral.is_none();
                 let all_await_reply =
                     self.members.iter().all(|m| !has_yet_to_accept(m) || awaits_reply(m));
@@ -99,8 +100,9 @@ impl Coordinator {
         })
     }
 
-    /// Returns the rank that this job's offers carry; a lower rank has priority. A job whose key agreement was
-    /// interrupted gets the first rank. Returns `None` if the job is a query or is past the offer stage.
+    /// Returns the rank that the aggregator sends to the nodes when it offers them this job; a lower rank has priority.
+    /// A job whose key agreement was interrupted gets `FIRST_RANK`, the highest priority. Returns `None` if the job is
+    /// a query or is past the offer stage.
     pub fn offer_rank(&self, queue_rank: u64) -> Option<u64> {
         let is_ranked = self.is_offered() && !self.job.spec().is_query();
         is_ranked.then_some(if self.epoch > 0 { FIRST_RANK } else { queue_rank })

@@ -98,7 +98,7 @@ pub struct Node {
     next_state: Option<ModelState>,
     certificate: Option<ResultQc>,
     pub online: bool,
-    /// Whether the node refuses the job's offer.
+    /// Whether the node refuses the job when the coordinator offers it.
     pub refuses: bool,
     /// Whether the node ignores all protocol frames.
     pub mute: bool,
@@ -173,7 +173,7 @@ impl Federation {
         Self::create(job, version, None)
     }
 
-    /// Creates a job, with a new seed and new keys, that continues the current model of `from`.
+    /// Creates a job, with a new training seed and new signing keys, that continues the current model of `from`.
     pub fn continuing(from: &Self) -> Self {
         let job = JOB.replace("rounds = 3", "rounds = 3\nseed = 9");
         Self::create(&job, MANIFEST_VERSION, Some(from))
@@ -294,7 +294,7 @@ impl Federation {
         (0..self.nodes.len()).for_each(|i| self.connect(i));
     }
 
-    /// Sets the number of concurrent uploads.
+    /// Sets the coordinator's limit on concurrent uploads.
     pub fn set_uploads(&mut self, uploads: usize) {
         let uploads = uploads.try_into().unwrap();
         self.coordinator.set_capacity(Capacity {
@@ -338,7 +338,7 @@ impl Federation {
         self.queue.clear();
     }
 
-    /// Handles at most `limit` events; returns how many there were.
+    /// Handles at most `limit` events; returns how many it handled.
     pub fn run(&mut self, limit: usize) -> usize {
         for done in 0..limit {
             let Some(event) = self.queue.pop_front() else { return done };

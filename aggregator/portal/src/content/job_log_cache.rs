@@ -32,7 +32,8 @@ pub struct VerifiedLog {
     pub spent: Vec<f64>,
     /// The digest of the verified lines, computed by [`extend_digest`].
     digest: [u8; 32],
-    /// The number of lines that the last access verified.
+    /// The number of lines that the latest call of [`JobLogCache::with_log`] parsed and verified, excluding those that
+    /// it only hashed again.
     new_lines: usize,
 }
 
@@ -45,7 +46,7 @@ fn extend_digest(previous: [u8; 32], lines: &[String]) -> [u8; 32] {
 }
 
 impl VerifiedLog {
-    /// Whether the stored log still starts with the verified lines.
+    /// Whether the job log in `store` still starts with the verified lines.
     async fn is_unchanged(&self, store: &Store, id: &str) -> anyhow::Result<bool> {
         let (length, mut digest) = (self.reader.log().head.length, [0; 32]);
         for first in (0..length).step_by(BATCH_LINES as usize) {
@@ -107,7 +108,7 @@ mod tests {
     use crate::content::job_metrics::tests::{add_queued_job, add_started_job};
 
     #[tokio::test]
-    async fn a_line_is_verified_once_and_a_later_change_is_still_seen() {
+    async fn a_line_is_verified_once_and_later_tampering_is_still_detected() {
         let dir = tempfile::tempdir().unwrap();
         let full_store = Store::open(&dir.path().join("whole.db")).await.unwrap();
         add_started_job(&full_store, "runs", JobState::Training).await;

@@ -31,15 +31,16 @@ pub struct Overview {
     pub running: JobMatches,
     /// The waiting jobs.
     pub waiting: JobMatches,
-    /// The number of other users' open jobs that are not listed.
+    /// The number of other users' waiting or running jobs that are not listed.
     pub other_open_jobs: usize,
-    /// The newest finished jobs, each with a short title if it is a query.
+    /// The most recently submitted jobs that are done or have failed, each with a short title if it is a query.
     pub finished: Vec<(JobStatus, Option<String>)>,
     /// Studies, the newest first.
     pub studies: Vec<StudyStatus>,
-    /// The open projects of which the user is a member. Operators get all open projects.
+    /// The projects that have not ended and of which the user is a member. Operators get all projects that have not
+    /// ended.
     pub projects: Vec<ProjectStatus>,
-    /// Datasets on offer.
+    /// The datasets in the catalogue.
     pub datasets: Vec<Entry>,
     /// For operators: agencies that are not revoked, and whether each is connected.
     pub agencies: Option<Vec<(AgencyReport, bool)>>,

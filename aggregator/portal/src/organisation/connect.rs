@@ -1,8 +1,9 @@
 //! The `/connect` page, where a user enters the device code that `aggregator connect` displays, reviews the request and
 //! approves it, and the two endpoints that `aggregator connect` calls.
 //!
-//! Approval requires a recent sign-in at the single sign-on provider. Otherwise a certificate could create a sign-in
-//! link, the link a session, and the session another certificate, indefinitely.
+//! Approval requires a recent sign-in at the single sign-on provider. Otherwise a user could extend their access
+//! indefinitely, by using a client certificate to create a sign-in link, the link to start a portal session, and the
+//! session to approve another certificate.
 
 use std::sync::Arc;
 
@@ -174,8 +175,8 @@ fn require_recent_sign_in(visitor: &Visitor, seconds: u64) -> Result<(&Member, &
     if recent_session.is_some() {
         return visitor.require_member();
     }
-    // Sign in again with the session's role, because the user may have chosen a role other than their most privileged
-    // one.
+    // The link for signing in again requests the current session's role, because the user may have chosen a role other
+    // than their most privileged one.
     let current_role = visitor.session.as_ref().filter(|session| session.user.is_single_sign_on);
     let current_role = current_role.and_then(|session| role(&session.user.member));
     let main = html! {

@@ -16,7 +16,7 @@ pub use tributary_daemon::sign_in::{BACK_CHANNEL_LOGOUT, SIGN_IN_PATH};
 use tributary_daemon::web::Cookie;
 use tributary_transport::{Fingerprint, Role};
 
-/// Where a browser goes after signing out.
+/// The page to which a browser goes after signing out of the portal, and which ends the user's session at the provider.
 const SIGN_OUT: &str = "/sign-out";
 
 /// The state of the sign-in pages.
@@ -62,8 +62,8 @@ pub fn routes(organisation: Option<Arc<Organisation>>) -> Router {
         .layer(Extension(organisation))
 }
 
-/// Renders a link that signs in, optionally in a given role, and returns to `next`. It is not a form because the
-/// portal's content security policy does not let forms redirect to another site.
+/// Renders a link that signs the user in, optionally in a given role, and returns to `next`. A form cannot be used,
+/// because the portal's content security policy does not let forms redirect to another site.
 pub fn sign_in_link(next: &str, role: Option<Role>) -> Markup {
     html! { p { strong { a href=(sign_in_url(next, role)) { "Sign in with your organisation" } } } }
 }

@@ -25,7 +25,7 @@ use crate::request::visitor::Visitor;
 /// Maximum number of columns listed for a dataset.
 const MAX_LISTED_COLUMNS: usize = 16;
 
-/// Maximum number of agencies in a table that is expanded by default.
+/// The HTML table of a dataset's agencies is initially collapsed if it has more rows than this.
 const MAX_EXPANDED_AGENCIES: usize = 8;
 
 /// The search parameters.
@@ -38,7 +38,7 @@ pub struct Search {
 /// Renders the datasets that match all search words, best match first, or all datasets for an empty search.
 ///
 /// # Errors
-/// Fails if there are too many words, or the store fails.
+/// Fails if there are too many search words, or the store fails.
 pub async fn page(
     visitor: Visitor,
     Query(search): Query<Search>,

@@ -1,4 +1,5 @@
-//! The home page: items that need attention, open jobs and recent changes. Anonymous visitors get sign-in instructions.
+//! The home page: items that need attention, waiting and running jobs, and recent changes. Anonymous visitors get
+//! sign-in instructions.
 
 use std::collections::BTreeSet;
 
@@ -60,7 +61,7 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
     Ok(PageContent::new("Overview", main))
 }
 
-/// Returns the URL of the full list of jobs in this state.
+/// Returns the URL of the untruncated list of jobs in this state. For a researcher, it lists only their own jobs.
 fn job_list_url(overview: &Overview, state: &str) -> String {
     let by = overview.owner.as_ref().map(|member| format!("&by={member}"));
     format!("/jobs?state={state}{}", by.unwrap_or_default())

@@ -10,7 +10,7 @@ pub enum Audience {
     Everybody,
     /// Users who may make this gRPC call, so that a page shows no more than the API would.
     CallersOf(&'static str),
-    /// Users who may search the catalogue, or all visitors if it is public.
+    /// Users who may search the catalogue, or all visitors if the catalogue is public.
     Catalogue,
 }
 
@@ -107,7 +107,7 @@ pub const PAGES: &[Rule] = &[
     unlisted("/jobs/{job}", Audience::CallersOf(STATUS)),
     unlisted("/jobs/{job}/cancel", Audience::CallersOf(CANCEL)),
     // The model page shows the model card, whose content is available to any user who may see jobs. Downloading the
-    // release or the model's files needs a separate permission.
+    // signed release or the model's files needs a separate permission.
     unlisted("/models/{job}", Audience::CallersOf(STATUS)),
     unlisted("/models/{job}/release.tar", Audience::CallersOf(RELEASE)),
     unlisted("/models/{job}/{*file}", Audience::CallersOf(MODEL)),
@@ -117,7 +117,7 @@ pub const PAGES: &[Rule] = &[
         "Notifications",
         "See what has happened to your studies and jobs, and choose the email address for notifications.",
     ),
-    // No gRPC call lists users, so this page requires the permission to revoke members.
+    // No gRPC call lists users, so the page `/operations`, which lists them, requires the permission to revoke members.
     section(
         "/operations",
         Audience::CallersOf(REVOKE),

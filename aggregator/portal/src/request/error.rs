@@ -13,7 +13,7 @@ pub struct FieldError {
     pub field: &'static str,
     /// The problem and its remedy. May have several lines.
     pub problem: String,
-    /// The line and column of the error in the input, counted from 1.
+    /// The line and column of the error in the field's text, counted from 1.
     pub position: Option<(u64, u64)>,
 }
 

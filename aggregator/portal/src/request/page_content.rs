@@ -33,7 +33,8 @@ pub fn download(media_type: &'static str, name: &str, content: Body) -> Response
     (headers, content).into_response()
 }
 
-/// Returns a streamed download. `bytes` is sent as its length, so that clients detect truncation.
+/// Returns a streamed download. `bytes` is the download's total size and is sent as `Content-Length`, so that clients
+/// detect truncation.
 pub fn download_stream(
     name: &str,
     bytes: u64,

@@ -57,7 +57,8 @@ impl SessionUser {
 pub enum SignInMethod {
     /// With a one-time sign-in link.
     Link,
-    /// Through the identity provider, whose authentication is valid for this many seconds.
+    /// Through the identity provider, with the session's lifetime in seconds, which is then capped at
+    /// `MAX_SESSION_SECONDS`.
     Provider(i64),
 }
 

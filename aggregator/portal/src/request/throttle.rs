@@ -9,7 +9,8 @@ use super::page_content::ErrorPage;
 /// Limits the number of pages computed at once.
 static PERMITS: Semaphore = Semaphore::const_new(2);
 
-/// Runs `work` once a permit is free. It runs to completion and holds the permit even if the request is cancelled.
+/// Runs `work` once a permit is free. Once started, `work` runs to completion and holds the permit even if the HTTP
+/// request is cancelled.
 ///
 /// # Errors
 /// If the work panics.

@@ -1,5 +1,5 @@
-//! The visitor of a page, with their identity, view and permissions. The access control middleware passes one to every
-//! handler.
+//! The visitor of a page, with their identity, view of the store and permissions. The access control middleware passes
+//! a [`Visitor`] to every handler.
 
 use std::sync::Arc;
 
@@ -50,8 +50,8 @@ impl Visitor {
         Ok((&session.user.member, &session.form_token))
     }
 
-    /// Whether the visitor is this submitter. Commands on the aggregator's own machine submit as `local`, and the
-    /// member `operator/local` owns whatever those commands submit.
+    /// Whether the visitor owns the jobs and studies that were submitted under the name `submitter`. Commands on the
+    /// aggregator's own machine submit as `local`, and the member `operator/local` owns whatever those commands submit.
     pub fn owns(&self, submitter: &str) -> bool {
         let name = self.member().map(Member::to_string).unwrap_or_default();
         name == submitter || (submitter == LOCAL && name.strip_prefix("operator/") == Some(LOCAL))

@@ -1,4 +1,4 @@
-//! Tests of answer charts and their SVG downloads.
+//! Tests of the charts of a query's answer, and of downloading them as SVG.
 
 use super::*;
 

@@ -40,7 +40,8 @@ pub(super) async fn offer(store: &Store, agency: &str, card: (Vec<u8>, [u8; 64])
     assert!(store.put_card(agency, "flights", &hash, &card).await.unwrap());
 }
 
-/// Enrols five more agencies whose `flights` datasets have the same columns, and marks them and `nih` as connected.
+/// Enrols five more agencies whose `flights` datasets have the same columns as that of `nih`, and marks them and `nih`
+/// as connected.
 pub(super) async fn enrol_other_agencies(store: &Store) {
     for (agency, i) in OTHER_AGENCIES.into_iter().zip(2_u8..) {
         store.put_token(&[i; 32], agency, 100).await.unwrap();
@@ -106,7 +107,8 @@ pub(super) async fn store_answer_for_sql(
     id
 }
 
-/// Builds the commit of a job's single round, signed by its agencies.
+/// Builds the batch of store changes that completes a one-round job, with a round certificate signed by a quorum of
+/// `members`.
 fn certified_commit(job: &Planned, members: &[Identity], aggregator: &Identity) -> Commit {
     let (state, operation) = (job.initial_state(), job.plan().operation(0).unwrap());
     let everybody = NodeSet::full(members.len() as u16);

@@ -39,9 +39,9 @@ struct Site {
     actor: Actor,
     /// The aggregator's signing key.
     key: Arc<Identity>,
-    /// The job of an answered query by `researcher/bob`.
+    /// The job identifier of an answered query that was submitted by `researcher/bob`.
     answered_query: String,
-    /// A study of `researcher/ada`.
+    /// The hash of a study that `researcher/ada` requested.
     study: String,
     /// The semaphore that limits concurrent downloads of signed releases.
     releases: Arc<Semaphore>,

@@ -1,4 +1,5 @@
-//! Tests project isolation on every page and gRPC call, for a member, a non-member, an operator and an auditor.
+//! Tests project isolation on every page and gRPC call, for a member of a project, a researcher outside it, an operator
+//! and an auditor.
 
 use std::path::Path;
 
@@ -139,7 +140,7 @@ async fn home_page_lists_a_project_until_its_agencies_join() {
 }
 
 #[tokio::test]
-async fn members_queries_and_studies_default_to_their_project() {
+async fn a_project_members_queries_and_studies_default_to_that_project() {
     let (site, _) = site_with_project().await;
     let ada = site.sign_in(ADA).await;
     let query_url = pages::queries::ask::form_url(fixture::SQL);
@@ -159,8 +160,8 @@ async fn members_queries_and_studies_default_to_their_project() {
     );
 }
 
-/// Makes the gRPC call `name` as the member `who` for this job and study, and returns the result as text. Returns
-/// `None` for calls unrelated to projects.
+/// Makes the gRPC call `name` as the user `who` for this job and study, and returns the result as text. Returns `None`
+/// for calls unrelated to projects.
 async fn call(
     service: &ControlService,
     (name, who): (&str, &str),

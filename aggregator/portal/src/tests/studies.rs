@@ -10,7 +10,7 @@ const FORM: &str = "title=Delays+by+day&purpose=Find+out%0D%0Amore.&dataset=flig
                     &disease=&commercial=no&ethics=&operations=query&epsilon=0.5&until=2999-01-01";
 
 #[tokio::test]
-async fn a_study_goes_from_the_form_to_the_agencies() {
+async fn a_study_requested_through_the_form_is_stored_and_listed() {
     let site = Site::start("").await;
     let bob = site.sign_in("researcher/bob").await;
     let dataset = site.get("/catalogue/nih/flights", &bob).await;

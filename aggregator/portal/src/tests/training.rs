@@ -93,7 +93,7 @@ async fn the_form_shows_the_cost_and_submits_that_job_once() {
         "{review}"
     );
     assert!(!review.contains("<script"), "{review}");
-    assert_eq!(site.job_count().await, before, "a review must not create a job");
+    assert_eq!(site.job_count().await, before, "opening the review page must not create a job");
 
     let (first, second) =
         tokio::join!(site.press_submit(&ada, &review), site.press_submit(&ada, &review));
@@ -168,7 +168,7 @@ async fn a_job_stays_within_its_project_and_study() {
 }
 
 #[tokio::test]
-async fn a_refusal_that_arises_after_the_review_keeps_the_job_file() {
+async fn a_refusal_after_the_review_page_shows_the_job_file_again() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;
     let choices = format!("{CHOICES}&epsilon=1");
@@ -208,7 +208,7 @@ async fn utf16_file_with_crlf_gives_the_same_job() {
 async fn invalid_file_shows_the_error_and_queues_nothing() {
     let site = Site::start("").await;
     let (ada, before) = (site.sign_in("researcher/ada").await, site.job_count().await);
-    // A scenario names its job by a path, which must not be followed.
+    // A scenario names its job file by a path. The portal must not read that file from the server's disk.
     let folder = tempfile::tempdir().unwrap();
     let on_server = folder.path().join("job.toml");
     let scenario = format!("job = '{}'\n", on_server.display());
@@ -230,7 +230,7 @@ async fn invalid_file_shows_the_error_and_queues_nothing() {
 }
 
 #[tokio::test]
-async fn a_submission_needs_the_role_and_the_token_of_its_session() {
+async fn a_submission_needs_a_permitted_role_and_the_csrf_token_of_its_session() {
     let site = Site::start("").await;
     let (ada, auditor) = (site.sign_in("researcher/ada").await, site.sign_in("auditor/joe").await);
     let (token, before) = (site.token(&auditor).await, site.job_count().await);

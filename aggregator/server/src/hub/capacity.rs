@@ -1,7 +1,7 @@
 //! Admission control: checks the capacity for another job at its agencies and on this machine.
 //!
 //! Jobs are counted in queue order, so that a later job cannot take the node slot or machine capacity for which an
-//! earlier job waits. This module is independent of the store and sessions.
+//! earlier job waits. This module uses neither the state database nor the nodes' sessions.
 
 use std::collections::HashMap;
 use std::num::{NonZeroU64, NonZeroUsize};
@@ -17,8 +17,8 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Creates the limits from the `[capacity]` settings. The defaults are 16 jobs and three quarters of the machine's
-    /// memory.
+    /// Creates the limits from the `[capacity]` settings. The defaults are 16 concurrent training jobs and three
+    /// quarters of the machine's memory.
     pub fn new(jobs: Option<NonZeroUsize>, memory_mib: Option<NonZeroU64>) -> Self {
         let default_memory =
             || crate::machine_memory::machine_memory().map_or(u64::MAX, |bytes| bytes / 4 * 3);

@@ -1,4 +1,5 @@
-//! Stores the datasets and dataset cards that each session advertises, for the catalogue.
+//! Stores the dataset names, declared record counts and dataset cards that each connected node advertises, for the
+//! catalogue.
 //!
 //! A failed write stops no job. The write is retried on the next tick of the hub's periodic timer.
 
@@ -14,13 +15,14 @@ use tributary_wire::{DatasetName, Text};
 use super::Hub;
 use crate::runner::messages::Command;
 
-/// Maximum sessions stored per tick. Hundreds may open after a restart, and rounds wait while they are stored.
+/// Maximum number of sessions whose dataset lists are stored per tick. Hundreds of sessions may open after the
+/// aggregator restarts, and rounds wait while the lists are written.
 const MAX_SESSIONS_PER_TICK: usize = 16;
 
 // Every valid dataset card fits in a frame.
 const _: () = assert!(MAX_CARD_BYTES <= tributary_wire::limits::MAX_CARD_BYTES);
 
-/// The identifier of each agency's last stored session.
+/// For each agency, the identifier of the last session whose dataset list was stored.
 #[derive(Debug, Default)]
 pub(super) struct RecordedSessions(HashMap<String, u64>);
 
@@ -36,8 +38,8 @@ impl Hub {
         });
         let new_sessions: Vec<(String, u64, u32, Vec<Offer>)> = new_sessions.collect();
         for (agency, id, version, offers) in new_sessions {
-            // Store the newest manifest version that the node supports first, so that a job that finds the dataset also
-            // finds the version.
+            // Before storing the dataset list, store the newest manifest version that the node supports, so that a job
+            // that finds the dataset also finds the version.
             let recorded = match self.store.put_manifest_version(&agency, version).await {
                 Ok(()) => self.store.put_offers(&agency, &offers).await,
                 Err(error) => Err(error),
@@ -58,8 +60,8 @@ impl Hub {
     fn request_cards(&self, agency: &str, datasets: Vec<String>) {
         let Some(session) = self.sessions.get(agency) else { return };
         for dataset in datasets.into_iter().filter_map(|name| DatasetName::new(name).ok()) {
-            // If the session's frame queue is full, drop the request. The next job frame that does not fit closes the
-            // session.
+            // If the session's frame queue is full, drop the request. The session is closed when a job's frame next
+            // finds the queue full.
             let _ = session.frames.try_send(ToNode::CardRequest { dataset });
         }
     }

@@ -1,7 +1,7 @@
 //! Announces studies that ended early because the requester closed them or lost access. Otherwise a data steward might
 //! treat such a study as open. Only agencies that have received the study are notified, once per session.
 //!
-//! The announcement waits until all jobs that use the study have ended.
+//! The announcement waits until no running or waiting job names the study.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -22,7 +22,7 @@ pub(super) struct StudyDelivery {
     pub(super) offered_to: HashSet<String>,
     /// The reason why the study ended, if it has.
     pub(super) ended: Option<Text>,
-    /// The session in which each agency was notified of the end.
+    /// For each agency, the id of the latest session in which it was notified that the study has ended.
     notified_sessions: HashMap<String, u64>,
 }
 

@@ -21,8 +21,8 @@ impl QueryOrder {
         self.last_start.insert(submitter.to_owned(), self.started_count);
     }
 
-    /// Sorts queries so that the least recently served submitter comes first. Queries prioritised by an operator stay
-    /// first, and jobs that are not queries keep their positions.
+    /// Sorts queries so that submitters with no started query come first, followed by those whose latest query started
+    /// longest ago. Queries prioritised by an operator stay first, and jobs that are not queries keep their positions.
     pub(super) fn sort(&self, queue: &mut [QueuedJob], is_query: impl Fn(&QueuedJob) -> bool) {
         let mut queries: Vec<QueuedJob> =
             queue.iter().filter(|job| is_query(job)).cloned().collect();

@@ -38,7 +38,7 @@ impl Hub {
         queue.retain(|job| !running_ids.contains(job.id.as_str()) && is_owned(&job.id));
         self.store_failure_causes(&queue).await?;
         queue.retain(|job| !self.is_set_aside(&job.id));
-        // Started jobs resume first, regardless of queue order.
+        // Jobs that have already started resume before any waiting job starts, regardless of queue order.
         for job in queue.iter().filter(|job| job.state == JobState::Training) {
             let resumed = self.resume_job(job).await;
             self.isolate_failure(&job.id, resumed)?;
@@ -152,7 +152,7 @@ impl Hub {
             match self.job_writer(&id).commit(&id, commit).await {
                 Ok(()) => self.waiting.entry(id).and_modify(|job| job.stored_reason = Some(wait)),
                 Err(error @ StoreError::NotOwner(_)) => return Err(error.into()),
-                // The error is specific to this job's commit, so fail this job and continue with the others.
+                // The error is specific to this job's database write, so fail this job and continue with the others.
                 Err(error) if error.failure_cause() == FailureCause::Operation => {
                     self.fail_job(&id, error.to_string()).await?;
                     continue;

@@ -143,8 +143,8 @@ mod tests {
             unix_seconds,
             signature: key.sign(&withdrawal_digest("nih", dataset, unix_seconds).0),
         };
-        // The second hello frame repeats the withdrawal of `flights` with a later time, which is ignored. The
-        // withdrawal of `trains` is signed with the wrong key.
+        // The second hello frame repeats the withdrawal of `flights` with a later time, and the time stored first is
+        // kept. The withdrawal of `trains` is signed with the wrong key.
         for seconds in [5, 6] {
             let withdrawals =
                 vec![reported("flights", seconds, &key), reported("trains", 5, &other)];

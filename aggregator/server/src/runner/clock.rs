@@ -1,5 +1,5 @@
 //! A job's clock. It pauses while the aggregator is stalled, for example by a full disk, so that the stall does not
-//! make agencies time out.
+//! count against the deadlines that the aggregator sets for agencies.
 
 use std::time::{Duration, Instant};
 
@@ -34,7 +34,7 @@ impl Clock {
         self.advance(MAX_IDLE_TIME);
     }
 
-    /// Marks the end of a wait for the store, which is not counted.
+    /// Marks the end of a wait for the store. That wait does not advance the clock.
     pub(super) fn end_store_wait(&mut self) {
         self.advance(Duration::ZERO);
     }

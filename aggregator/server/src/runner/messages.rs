@@ -47,7 +47,8 @@ pub(crate) struct Link {
     /// The session's outgoing frame queue. The sender is weak, so that the session ends when the hub drops its own,
     /// strong sender.
     pub(crate) frames: mpsc::WeakSender<ToNode>,
-    /// Offers of the job's project and study. An agency that lacks them would refuse the job permanently.
+    /// The messages that ask the agency to approve the job's project and study. They are sent before the job is
+    /// offered, because an agency that has not received them would refuse the job permanently.
     pub(crate) study_offers: Vec<ToNode>,
 }
 
@@ -71,9 +72,10 @@ pub(crate) enum Command {
     Tick {
         is_open: bool,
     },
-    /// Repeats the offer to busy nodes, which do not report when they are free. `is_behind` means that the job waits
-    /// for another job at one of its agencies. While `is_behind` is true, a busy node does not make the job time out,
-    /// because the node may lack the memory or privacy budget to hold both jobs at once.
+    /// Offers the job again to the nodes that replied `Busy`, because nodes do not report when they become free.
+    /// `is_behind` means that the job waits for another job at one of its agencies. While `is_behind` is true, a busy
+    /// node does not make the job time out, because the node may lack the memory or privacy budget to hold both jobs at
+    /// once.
     RetryBusy {
         is_behind: bool,
     },
@@ -109,7 +111,7 @@ pub(crate) struct View {
     /// Estimated peak memory in bytes, set together with the hash.
     pub(crate) memory: Option<u64>,
     pub(crate) readiness: TurnReadiness,
-    /// Whether the job is still in the offer phase, before key agreement.
+    /// Whether the job is still waiting for its agencies to accept it, before key agreement.
     pub(crate) is_offered: bool,
     pub(crate) in_attempt: bool,
     /// Duration of the job's latest attempt, in milliseconds.
@@ -145,7 +147,7 @@ pub(crate) enum Report {
 /// How a task ends.
 #[derive(Debug)]
 pub(crate) enum Exit {
-    /// The job has ended, and these sessions were notified.
+    /// The job has ended, and the nodes of the sessions with these identifiers were told so.
     Ended(HashSet<u64>),
     /// The job will continue in another process.
     Stopped,

@@ -1,5 +1,5 @@
-//! Explains refusals of a training job in its status. Agencies send only a code and possibly a steward's message.
-//! [`tributary_control_plane::query`] does the same for queries.
+//! Explains, in a training job's status, why an agency refused the job. Agencies send only a code and possibly a
+//! steward's message. [`tributary_control_plane::query`] does the same for queries.
 
 use tributary_control_plane::query::OUTSIDE_PROJECT;
 use tributary_control_plane::studies::{self, is_over};

@@ -1,10 +1,10 @@
 //! Source statements, in which agencies declare their dataset when they accept a job.
 //!
-//! Statements are added to the job's next database transaction, which commits before the next round. The statement of
-//! every agency that contributes to a round is therefore stored without delaying a round. An invalid statement is
-//! dropped with a warning. Without a valid statement, an agency's acceptance counts only if the manifest's version is
-//! older than `Version::WITH_STUDY`. From that version on a job may name a study, and verifying a job that names a
-//! study requires a statement from every participant.
+//! Source statements are stored in the job's next database transaction, which commits before the next round. The
+//! statement of every agency that contributes to a round is therefore stored without delaying a round. An invalid
+//! statement is dropped with a warning. Without a valid statement, an agency's acceptance counts only if the manifest's
+//! version is older than `Version::WITH_STUDY`. From that version on a job may name a study, and verifying a job that
+//! names a study requires a statement from every participant.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ struct LatestStatement {
     source: SignedSource,
     /// Hash of the referenced dataset card, if the card has not arrived.
     awaited_card: Option<String>,
-    /// Number of statements that the agency has made.
+    /// Number of source statements recorded for the agency in this job.
     statement_count: u32,
 }
 
@@ -73,8 +73,8 @@ impl Runner {
 }
 
 impl Sources {
-    /// Queues a statement for storage again, now with the dataset card that it references. The card must be copied
-    /// because a later version will replace it in the catalogue.
+    /// Queues a statement for storage again, now with the dataset card that it references. The card is stored with the
+    /// statement because the catalogue keeps only an agency's newest version of the card.
     pub(super) fn add_card(&mut self, agency: &str, card: &str) {
         let hash = card_digest(card.as_bytes()).to_string();
         let latest = self.latest.as_mut().and_then(|latest| latest.get_mut(agency));

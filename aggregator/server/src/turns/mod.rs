@@ -9,11 +9,12 @@ use std::collections::{HashMap, HashSet};
 
 use tributary_coordinator::{Timeouts, TurnReadiness};
 
-/// Time after which an unfinished query yields to training, as a multiple of the timeout of one protocol step.
+/// Time for which an unfinished query may hold the turn before it yields to a training job, as a multiple of the
+/// timeout of one protocol step.
 const MAX_QUERY_STEPS: u64 = 4;
 
-/// A query that still awaits an agency's reply yields to the next query after holding the turn for
-/// `timeouts.step / SILENT_AGENCY_DIVISOR`.
+/// A query that still awaits an agency's reply to the offer of its manifest yields to the next query after holding the
+/// turn for `timeouts.step / SILENT_AGENCY_DIVISOR`.
 const SILENT_AGENCY_DIVISOR: u64 = 4;
 
 /// Returns the maximum time for which queries pause training, apart from finishing a running attempt.
@@ -126,7 +127,7 @@ impl Turns {
                 continue;
             }
             let blockers = other_jobs(&turn_holders);
-            // Reserve the agencies against later jobs; otherwise this job could starve.
+            // Reserve the agencies against jobs of lower priority; otherwise this job could starve.
             for agency in scheduled.agencies {
                 turn_holders.entry(agency).or_insert(i);
             }
@@ -196,7 +197,7 @@ fn should_yield(
     let Some(readiness) = job.readiness else { return false };
     match (job.is_query, readiness) {
         (_, TurnReadiness::Blocked) => true,
-        // Nodes are loading this job's dataset, and would be late for another job's key agreement.
+        // Nodes are loading the dataset of `job`, and would be late for the key agreement of `next_job`.
         (false, TurnReadiness::AwaitingReplies) if job.is_offered && !next_job.is_query => {
             held_for >= timeouts.train
         }

@@ -9,7 +9,8 @@ use tributary_analyses::{
 
 use crate::{ColumnInfo, ColumnKind, Outcome, Request, Schema};
 
-/// A row: `time`, `event`, `arm` (a, b), `stage` (I, II, III) and `weight`. A category is stored as its index.
+/// A row: `time`, `event`, `arm` (a, b), `stage` (I, II, III) and `weight`. `arm` and `stage` hold the zero-based index
+/// of their value in these lists.
 pub(crate) type Row = [f64; 5];
 
 pub(crate) fn schema(is_exact: bool) -> Schema {

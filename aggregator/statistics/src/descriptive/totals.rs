@@ -18,7 +18,7 @@ pub(super) struct Cell {
     pub(super) squared_weight_sum: f64,
 }
 
-/// All cells, with their noise.
+/// All cells, with the standard deviation of their noise.
 #[derive(Debug, Clone)]
 pub(super) struct Totals {
     pub(super) cells: Vec<Cell>,
@@ -29,8 +29,8 @@ pub(super) struct Totals {
 }
 
 impl Totals {
-    /// Decodes the sum, which holds the cells, then any sums with squared weights, and last the count of unusable
-    /// units.
+    /// Decodes the sum, which holds the cells, then any sums with squared weights, and last the count of privacy units
+    /// without a usable record.
     pub(super) fn decode(encoding: &Encoding, sums: &[PublishedSum]) -> Result<Self> {
         let [PublishedSum { values, noise }] = sums else {
             bail!("expected the sum of one round, but found {}", sums.len())

@@ -61,7 +61,7 @@ impl Canvas {
         self.styled_text(r#" class="strong" font-weight="600""#, position, anchor, text);
     }
 
-    /// Draws a heading that reads upwards, centred on its position.
+    /// Draws a heading that is rotated to read from bottom to top, centred on its position.
     pub(super) fn vertical_heading(&mut self, (x, y): (f64, f64), text: &str) {
         let style =
             format!(r#" class="strong" font-weight="600" transform="rotate(-90 {x:.1} {y:.1})""#);

@@ -30,7 +30,7 @@ pub struct Forest {
 /// One row of a forest plot.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ForestRow {
-    /// The term's name.
+    /// The name of the regression term.
     pub label: String,
     /// The estimate, and the lower and upper end of its 95 % interval.
     pub interval: Option<[f64; 3]>,
@@ -114,8 +114,8 @@ pub fn forest(plot: &Forest) -> Figure {
     canvas.finish((width, bottom + 56.0), &plot.title, description)
 }
 
-/// Returns round values on the axis, in order of preference. For ratios, `range` holds the natural logarithms of the
-/// axis ends, but the returned values are ratios.
+/// Returns round numbers within the axis range as candidate ticks, in order of preference. For ratios, `range` holds
+/// the natural logarithms of the axis ends, but the returned values are ratios.
 fn candidate_ticks(range: (f64, f64), is_ratio: bool) -> Vec<f64> {
     let (low, high) = if is_ratio { (range.0.exp(), range.1.exp()) } else { range };
     // The value that means no effect comes first: 1 for ratios, and 0 otherwise.
@@ -135,7 +135,7 @@ fn candidate_ticks(range: (f64, f64), is_ratio: bool) -> Vec<f64> {
 }
 
 fn format_tick(tick: f64) -> String {
-    // Rounding to 12 digits removes floating-point error such as 0.30000000000000004.
+    // Rounding to 12 significant digits removes floating-point error such as 0.30000000000000004.
     let tick: f64 = format!("{tick:.11e}").parse().unwrap_or(tick);
     if tick == 0.0 || (1e-4..1e7).contains(&tick.abs()) {
         tick.to_string()
@@ -147,7 +147,8 @@ fn format_tick(tick: f64) -> String {
 /// Formats an estimate and its interval, with enough decimals to show two significant digits of the interval's width.
 fn format_row(row: &ForestRow) -> String {
     let Some([estimate, low, high]) = row.interval else { return shorten_label(&row.note) };
-    // Cap the width, so that a very large upper end does not round a small estimate to zero.
+    // Cap the interval width that determines the number of decimals, so that a very large upper end does not round a
+    // small estimate to zero.
     let resolution = (high - low).min(10.0 * estimate.abs().max(low.abs()));
     let decimals =
         (1.0 - resolution.log10().floor()).max(if estimate.abs() < 100.0 { 2.0 } else { 0.0 });

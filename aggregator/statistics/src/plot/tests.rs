@@ -21,7 +21,8 @@ fn coordinates(svg: &str, marker: &str) -> Vec<f64> {
 #[test]
 fn reciprocal_ratios_lie_equally_far_from_one() {
     let svg = ratio_plot_svg(vec![row("age", Some([1.0, 0.25, 4.0])), row("rare", None)]);
-    // The interval is the line of width 2, as `[x1, y1, x2, y2]`. The reference line at 1 is the dashed one.
+    // The confidence interval is the line with stroke width 2, as `[x1, y1, x2, y2]`. The reference line at 1 is the
+    // dashed one.
     let (interval, reference_x) =
         (coordinates(&svg, "stroke-width=\"2\""), coordinates(&svg, "\"4 3\"")[0]);
     assert!(

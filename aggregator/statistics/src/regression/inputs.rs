@@ -125,8 +125,8 @@ pub(super) fn resolve_quantity(expression: &Expression, schema: &Schema) -> Resu
     }
 }
 
-/// Resolves the outcome. For a category with two values, the value that means "yes" is coded as 1. If neither means
-/// "yes", the alphabetically later value is coded as 1, as in R. If `is_binary` is set, and a numeric column has
+/// Resolves the outcome. For a categorical column with two values, the value that means "yes" is coded as 1. If neither
+/// means "yes", the alphabetically later value is coded as 1, as in R. If `is_binary` is set, and a numeric column has
 /// exactly two values and a bound outside 0 to 1, the larger value is coded as 1.
 pub(super) fn resolve_outcome(
     expression: &Expression,
@@ -226,7 +226,7 @@ fn apply_category_options(
     Ok(input)
 }
 
-/// Returns the known values of a numeric column, or else the whole numbers within its bounds.
+/// Returns the values that the schema lists for a numeric column, or else the whole numbers within its bounds.
 fn numeric_levels(quantity: &Quantity, schema: &Schema) -> Result<Vec<String>> {
     let label = quantity.label();
     let values = match column_kind(schema, &quantity.column)? {

@@ -15,7 +15,8 @@ type Effect = Vec<usize>;
 /// The right side of a formula.
 pub(super) struct RightSide {
     pub inputs: Vec<Input>,
-    /// The columns of the design matrix other than the intercept. Each column is the product of its factors.
+    /// The columns of the design matrix other than the intercept. Each column is the product of its [`Factor`]s, each
+    /// of which is a numeric input or the indicator of one level of a categorical input.
     pub terms: Vec<Vec<Factor>>,
     pub intercept: bool,
     /// The exposure in the term `offset(log(exposure))`, if the formula has one.
@@ -71,7 +72,8 @@ pub(super) fn expand(
     Ok(RightSide { inputs, terms, intercept, exposure })
 }
 
-/// Stops an expansion that is far beyond the limit on terms. The exact limit is checked on the finished model.
+/// Stops an expansion that is far beyond the limit on terms. The limit itself is checked once the formula is fully
+/// expanded.
 fn check_count(count: usize) -> Result<()> {
     ensure!(
         count <= 10 * MAX_EXACT_TERMS,

@@ -52,7 +52,8 @@ fn run(options: &[&str], rows: &[Row], noise: f64) -> Result<Report> {
     Outcome { analysis, context, sums }.report()
 }
 
-/// Returns a 2x2 table in which 30 of 100 rows in arm a have the event, and 60 of 100 in arm b.
+/// Returns the 200 rows of a 2x2 contingency table in which 30 of 100 rows in arm a have the event, and 60 of 100 in
+/// arm b.
 fn two_by_two() -> Vec<Row> {
     let row = |index: u32| {
         [
@@ -141,7 +142,7 @@ fn a_two_by_two_table_gives_the_odds_ratio_with_woolfs_standard_error() {
 }
 
 #[test]
-fn an_empty_level_is_an_error_without_noise_and_withheld_with_noise() {
+fn level_that_no_row_has_is_an_error_without_noise_and_withheld_with_noise() {
     // No row of `two_by_two` has stage III, whose term has the index 3.
     let options = ["event ~ arm + stage", "--family=logistic"];
     let error = run(&options, &two_by_two(), 0.0).unwrap_err().to_string();

@@ -31,8 +31,8 @@ const INITIAL_SPREAD: f64 = 0.7;
 /// rate.
 const SMOOTHING: f32 = 0.1;
 
-/// Columns with fewer bins are not smoothed: their neighbouring bins are far apart, or stand for numeric codes rather
-/// than quantities.
+/// Columns with fewer bins than this are not smoothed: their neighbouring bins are far apart, or stand for numeric
+/// codes rather than quantities.
 const MIN_SMOOTHED_BINS: usize = 12;
 
 /// One number for each class. Classes are the innermost dimension, so that all loops are vectorised.
@@ -40,7 +40,7 @@ type PerClass = [f32; CLASSES];
 
 /// The fitted distribution.
 pub(super) struct Mixture {
-    /// For each column and bin, the probability in each class.
+    /// For each column and bin, the probability of that bin given each latent class.
     probabilities: Vec<Vec<PerClass>>,
 }
 
@@ -97,8 +97,8 @@ impl Mixture {
         self.probabilities[column].iter().map(move |bin| f64::from(bin[class]))
     }
 
-    /// Sets the probabilities to the softmax within each column and class. Logits stay small enough for `exp`, because they
-    /// start below 1 and the steps are few and short.
+    /// Sets the probabilities to the softmax within each column and class. Logits stay small enough for `exp`, because
+    /// they start below 1 and the optimiser takes few steps, each of which changes a logit only slightly.
     fn set_logits(&mut self, logits: &[Vec<PerClass>]) {
         for (column, logits) in self.probabilities.iter_mut().zip(logits) {
             let mut totals = [0.0; CLASSES];

@@ -18,8 +18,8 @@ const LOCAL_WARNING: &str = "The bounds and the lists of values were taken from 
 
 const EXACT_WARNING: &str = "The counts have no noise, so the synthetic rows and the measurement have no privacy protection.";
 
-/// Minimum ratio of the number of rows to the standard deviation of a count's noise. Below it, the relations between
-/// columns are mostly noise.
+/// A warning is given if the ratio of the number of real rows to the standard deviation of a count's noise is below
+/// this value, because the relations between columns are then mostly noise.
 const MIN_ROWS_TO_NOISE: f64 = 100.0;
 
 /// The README of the output folder, which may hold several tables.
@@ -49,11 +49,11 @@ pub(super) struct WrittenFile {
 pub(super) struct WrittenOutput {
     pub(super) out: PathBuf,
     pub(super) files: Vec<WrittenFile>,
-    /// The path of the measurement, unless the rows come from the dataset cards.
+    /// The path of the measurement, or `None` if the synthetic rows were generated from the dataset cards alone.
     pub(super) measurement_path: Option<PathBuf>,
     pub(super) row_seed: u64,
     pub(super) fit_seconds: f64,
-    /// Whether the size limit has reduced the default number of rows.
+    /// Whether no row count was requested and the limit on the output's size allowed fewer rows than the default count.
     pub(super) is_truncated: bool,
 }
 

@@ -13,10 +13,12 @@ use super::sample::{Sampler, Value};
 /// Maximum total number of rows over all agencies.
 pub(super) const MAX_ROWS: u32 = 10_000_000;
 
-/// Maximum number of cells (rows times columns), because each agency's file is built in memory.
+/// Maximum number of cells (rows times columns) over all agencies. The limit exists because each agency's file is built
+/// in memory.
 const MAX_CELLS: usize = 200_000_000;
 
-/// Returns the number of rows to write: the requested number, or else the default number clamped to the size limits.
+/// Returns the total number of rows to write over all agencies: the requested number, or else the default number
+/// clamped to the size limits.
 pub(super) fn row_count(
     requested: Option<u32>,
     default_rows: f64,

@@ -30,7 +30,7 @@ pub(super) struct Sampler<'a> {
 
 struct ColumnSampler<'a> {
     column: &'a BinnedColumn,
-    /// The irrational step of the sequence.
+    /// The irrational increment between consecutive terms of this column's Kronecker sequence.
     step: f64,
     /// For each class, the sequence's start and the distribution of the bins.
     classes: Vec<(f64, Discrete)>,

@@ -49,7 +49,8 @@ pub struct ProviderClaims<'a> {
     pub roles: &'a [&'a str],
     /// The role in which the user is signing in, if any.
     pub sign_in_role: Option<&'a str>,
-    /// Candidate names for a new account. The first that was never used in any role is chosen.
+    /// Candidate names for a new account. The first name that no account, enrolled user or enrolment token has in any
+    /// role is chosen.
     pub names: &'a [String],
 }
 
@@ -92,7 +93,8 @@ impl Store {
         Ok(Some(AccountStatus { name, is_revoked, ended_members: ended }))
     }
 
-    /// Backfills the roles that an account's groups grant, if none are stored. Older versions stored only the groups.
+    /// Backfills the roles that an account's groups grant, if none are stored. Older software versions stored only the
+    /// groups.
     pub async fn fill_group_roles(&self, account: &str, roles: &[&str]) -> Result<(), StoreError> {
         let update = "UPDATE account SET group_roles = $1 WHERE name = $2 AND group_roles = ''";
         query(update).bind(roles.join(" ")).bind(account).execute(&self.pool).await.map(drop)
@@ -176,7 +178,8 @@ impl Store {
         select.fetch_all(&self.pool).await
     }
 
-    /// Readmits a revoked account and returns whether it was revoked. Earlier credentials stay invalid.
+    /// Readmits a revoked account and returns whether it was revoked. Certificates, sessions and sign-in links from
+    /// before the revocation stay invalid.
     pub async fn readmit_account(&self, member: &str, now: i64) -> Result<bool, StoreError> {
         if !self.has_account(member).await? {
             return Ok(false);

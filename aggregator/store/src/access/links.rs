@@ -7,8 +7,8 @@ use crate::model::StoreError;
 use crate::sql::{query, query_as};
 
 impl Store {
-    /// Registers a user who has no certificate, so that the user can later be revoked. A revoked user is readmitted.
-    /// Active users are unchanged.
+    /// Registers a user who has no certificate, so that the user can later be revoked. A revoked user is readmitted. A
+    /// user who is registered and not revoked is unchanged.
     pub async fn admit_person(&self, member: &str, now: i64) -> Result<(), StoreError> {
         let insert = "INSERT INTO person (member, enrolled_at) VALUES ($1, $2)
              ON CONFLICT (member) DO UPDATE SET enrolled_at = excluded.enrolled_at, revoked_at = NULL
@@ -17,7 +17,7 @@ impl Store {
         Ok(())
     }
 
-    /// Stores a member's link, and deletes links that have expired at `now`.
+    /// Stores a member's sign-in link, and deletes all members' links that have expired by `now`.
     pub async fn put_link(
         &self,
         secret_hash: &[u8; 32],

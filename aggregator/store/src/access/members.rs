@@ -8,8 +8,8 @@ use crate::model::{Agency, CertificateRefusal, NewCertificate, StoreError, Token
 use crate::sql::{Transaction, array, map_rows, query, query_as};
 
 impl Store {
-    /// Stores a one-time token for a member by the hash of its secret. The `agency` column holds the name of any
-    /// member, including users.
+    /// Stores a member's one-time enrolment token, keyed by the hash of the token's secret. The `agency` column holds
+    /// the name of any member, including users.
     pub async fn put_token(
         &self,
         secret_hash: &[u8; 32],
@@ -124,7 +124,7 @@ impl Store {
         Ok(renewed)
     }
 
-    /// Returns all agencies, ordered by name.
+    /// Returns all agencies, including revoked ones, ordered by name.
     pub async fn agencies(&self) -> Result<Vec<Agency>, StoreError> {
         let rows =
             query("SELECT name, signing_key, enrolled_at, revoked_at FROM agency ORDER BY name")
@@ -137,8 +137,8 @@ impl Store {
     }
 
     /// Revokes a member, together with all of that member's certificates and unused tokens. Returns `None` if neither
-    /// the member nor such a token exists. A user's submissions lose their owner: see
-    /// [`crate::access::revoked_members`]. Unfinished jobs end only if `end_jobs` is
+    /// the member nor such a token exists. A user's jobs and studies are reassigned to a name that no member can have:
+    /// see [`crate::access::revoked_members`]. The member's unfinished jobs end only if `end_jobs` is
     /// `Some((reason_text, reason_code))`.
     pub async fn revoke(
         &self,

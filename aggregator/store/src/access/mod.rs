@@ -1,4 +1,4 @@
-//! Authentication data: members, certificates, accounts and portal sessions.
+//! Authentication data: members, certificates, single sign-on accounts and portal sessions.
 
 pub mod accounts;
 pub mod codes;

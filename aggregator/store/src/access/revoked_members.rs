@@ -1,7 +1,7 @@
 //! The jobs and studies of revoked members. These jobs and studies are reassigned to a name that no member can have, so
 //! that a later holder of the original name does not own them.
 //!
-//! Jobs and studies are opaque to this module.
+//! This module does not parse job specifications or the texts of studies.
 
 use time::OffsetDateTime;
 
@@ -11,7 +11,7 @@ use crate::sql::{Transaction, array, map_rows, query};
 /// The suffix after the name of a revoked member in stored rows. It is part of the stored format: never reword it.
 const REVOKED_SUFFIX: &str = " (revoked ";
 
-/// The jobs and studies that were open when a member was revoked.
+/// The jobs and studies of a member that had not ended when the member was revoked.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OrphanedWork {
     /// The unfinished jobs and their states, oldest first.
@@ -28,7 +28,8 @@ pub(crate) async fn detach_member(
     end_jobs: Option<(&str, &str)>,
     now: i64,
 ) -> Result<OrphanedWork, StoreError> {
-    // Lock the job rows to block concurrent commits of job steps, which take no other lock on PostgreSQL.
+    // Lock the job rows to block concurrent transactions that store these jobs' progress (`Store::commit`), which take
+    // no other lock on PostgreSQL.
     let lock =
         "UPDATE job SET state = state WHERE submitter = $1 AND state IN ('waiting', 'training')";
     query(lock).bind(member).execute(&mut *tx).await?;
@@ -119,7 +120,7 @@ mod tests {
         let expected = [("researcher/ada", None), (revoked_name, Some(90_000))];
         assert_eq!(studies.collect::<Vec<_>>(), expected);
 
-        // Copying the state to PostgreSQL and back preserves it.
+        // Copying the database to PostgreSQL and back preserves its jobs, studies and persons.
         let Some(postgres) = tributary_launcher::Postgres::shared().unwrap() else { return };
         let (server, round_trip) = (database(&postgres), dir.path().join("back.db"));
         store.copy_to(&Destination::Server(server.clone()), None, &KEY).await.unwrap();

@@ -35,9 +35,9 @@ pub(crate) async fn suite(store: &Store) {
     large_values_are_readable_in_parts(store).await;
     audit_log_appends_in_sequence(store).await;
     the_last_manifest_version_of_an_agency_is_kept(store).await;
-    catalogue_reflects_the_latest_offers(store).await;
-    studies_keep_the_newest_answer_of_each_agency(store).await;
-    lineage_is_ordered_and_links_are_single_use(store).await;
+    catalogue_lists_the_datasets_last_advertised(store).await;
+    studies_keep_the_newest_decision_of_each_agency(store).await;
+    lineage_is_ordered_and_sign_in_links_are_single_use(store).await;
     only_the_first_waiver_of_a_job_is_stored(store).await;
     revoked_members::reused_name_inherits_no_jobs_or_studies(store).await;
 }
@@ -116,7 +116,7 @@ async fn revoking_a_certificate_revokes_its_renewals(store: &Store) {
     keys.sort_unstable();
     assert_eq!(keys, [[0x11; 32], [0x22; 32], [0x24; 32]]);
     assert_eq!(renew("nasa", 0x25, 0x24).await, Err(CertificateRefusal::Revoked));
-    // Another member's certificate with the same serial number is not an ancestor.
+    // The revocation of certificate 22 of `nasa` does not block another member's renewal from the same serial number.
     assert_eq!(renew("nih", 0x26, 0x22).await, Ok(()));
     // A member may have 16 valid certificates. Two of those of `nasa` are still valid (21 and 23), so 14 more reach the
     // limit.
@@ -230,13 +230,13 @@ async fn job_commits_are_atomic(store: &Store) {
     assert_eq!(store.state("a").await.unwrap(), Some(state(2, 6, 7)));
     assert_eq!(store.sums("a").await.unwrap(), [(1, vec![1, 2])]);
     assert_eq!(store.job("a").await.unwrap().unwrap().manifest.as_deref(), Some("{}"));
-    // A reason's code stays until the reason is replaced.
+    // A job keeps its `reason_code` until a commit sets `state`, which includes the reason's text.
     let code = async || store.job("a").await.unwrap().unwrap().reason_code;
     assert_eq!(code().await.as_deref(), Some("begun"));
     let without_code = Commit { state: step.state.clone(), ..Commit::default() };
     store.commit("a", &without_code).await.unwrap();
     assert_eq!(code().await, None);
-    // A final state never changes.
+    // Once a job has ended, its `JobState` and reason never change.
     let set_state = |state, why: &str| Commit {
         state: Some((state, why.into())),
         reason_code: Some(why.into()),
@@ -311,7 +311,7 @@ async fn the_last_manifest_version_of_an_agency_is_kept(store: &Store) {
 }
 
 #[allow(clippy::unwrap_used)]
-async fn catalogue_reflects_the_latest_offers(store: &Store) {
+async fn catalogue_lists_the_datasets_last_advertised(store: &Store) {
     let offer = |dataset: &str, records, card: Option<u8>| Offer {
         dataset: dataset.to_owned(),
         records,
@@ -375,7 +375,7 @@ async fn catalogue_reflects_the_latest_offers(store: &Store) {
 }
 
 #[allow(clippy::unwrap_used)]
-async fn studies_keep_the_newest_answer_of_each_agency(store: &Store) {
+async fn studies_keep_the_newest_decision_of_each_agency(store: &Store) {
     let study = |number: u8| StoredStudy {
         hash: [number; 32],
         text: format!("study {number}"),
@@ -427,7 +427,7 @@ async fn studies_keep_the_newest_answer_of_each_agency(store: &Store) {
 }
 
 #[allow(clippy::unwrap_used)]
-async fn lineage_is_ordered_and_links_are_single_use(store: &Store) {
+async fn lineage_is_ordered_and_sign_in_links_are_single_use(store: &Store) {
     store.submit("origin-1", "toy", "spec", "local", 1, None).await.unwrap();
     let source = |text: &str| StoredSource { agency: "nih".to_owned(), text: text.to_owned() };
     for text in ["a", "a", "b", "a"] {

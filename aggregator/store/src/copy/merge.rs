@@ -11,8 +11,8 @@ use crate::model::StoreError;
 use crate::sql::{Pool, Transaction, query, query_as, query_scalar, sqlite};
 
 impl BackupIndex {
-    /// Applies the incremental backup that this index describes to the database `base`. `changes` is that backup's
-    /// database. After an error `base` is unusable, so it has to be a scratch copy.
+    /// Applies the incremental backup that this index describes to the database `base`. `changes` is the incremental
+    /// backup's database file. After an error `base` is unusable, so it has to be a scratch copy.
     ///
     /// # Errors
     /// If a file cannot be read or written, or the result does not match the index.

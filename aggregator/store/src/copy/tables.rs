@@ -22,7 +22,7 @@ const PIECE_TABLES: [&str; 3] = ["piece", "object", "lost_object"];
 /// Columns that hold the first piece of a large value. Those values are copied separately.
 const FIRST_PIECES: [(&str, &str); 2] = [("published_sum", "lanes"), ("state", "bytes")];
 
-/// Tables whose insertion order matters.
+/// Tables whose rows must keep their insertion order (`rowid`) in a copy.
 const ROWID_ORDERED_TABLES: [&str; 2] = ["job", "study"];
 
 /// A table's definition. The table and column names come from the schema, never from external input.
@@ -31,7 +31,7 @@ pub(super) struct Table {
     pub(super) name: String,
     /// Each column's name and typed NULL, with key columns first.
     pub(super) columns: Vec<(String, Value)>,
-    /// Number of key columns.
+    /// Number of leading columns that form the key by which rows are read in order: the primary key, or `rowid`.
     key_column_count: usize,
     /// The column that holds a large value's first piece. It is inserted empty, because large values are copied
     /// separately.
@@ -46,7 +46,7 @@ pub(super) struct Filter {
     pub(super) values: Vec<Value>,
 }
 
-/// Returns the tables to copy, without their large values, in foreign-key order.
+/// Returns the tables to copy, without their large values, with each table after those that its foreign keys reference.
 pub(super) async fn without_pieces() -> Result<Vec<Table>, StoreError> {
     from_schema(false).await
 }
@@ -82,8 +82,8 @@ async fn from_schema(with_pieces: bool) -> Result<Vec<Table>, StoreError> {
 }
 
 impl Table {
-    /// Creates a table from each column's name, type and 1-based position in the primary key (0 for a column outside
-    /// the key).
+    /// Creates a table's definition from each column's name, type and 1-based position in the primary key (0 for a
+    /// column outside the key).
     fn new(
         name: String,
         column_info: Vec<(String, String, i64)>,

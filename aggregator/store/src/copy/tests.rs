@@ -9,7 +9,8 @@ use crate::sql::Value;
 use crate::testing::{KEY, database};
 use crate::{CertifiedState, Commit, StoredSource, conformance};
 
-/// Returns an SQLite store with the conformance suite's data, a large value, and more rows than one batch.
+/// Returns an SQLite store with the conformance suite's data, a large value, and more rows than a copy transfers in one
+/// batch.
 pub(super) async fn populated_store(folder: &Path) -> Store {
     let store = Store::open(&folder.join("first.db")).await.unwrap();
     conformance::suite(&Store { piece_size: 7, ..store.clone() }).await;
@@ -107,7 +108,7 @@ async fn copy_to_postgres_with_objects_and_back_preserves_the_state() {
     let connect = async || Store::connect(&server, dir.path(), &KEY).await.unwrap();
     let second = connect().await.with_objects(objects).await.unwrap();
     assert_eq!(second.list_jobs().await.unwrap(), first.list_jobs().await.unwrap());
-    // Row numbers continue after those that were copied.
+    // Automatically assigned row numbers in the copy must continue after the highest copied number.
     for store in [&first, &second] {
         store.submit("later", "toy", "spec", "local", 1, None).await.unwrap();
         let sources = vec![StoredSource { agency: "nih".into(), text: "later".into() }];

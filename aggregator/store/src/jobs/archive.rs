@@ -1,5 +1,5 @@
-//! Archives a finished job by removing its job log, round sums and model. The job's row stays, with a summary that is
-//! opaque to the store.
+//! Archives a finished (done or failed) job by removing its job log, round sums and model. The job's row stays, with a
+//! summary that is opaque to the store.
 
 use crate::Store;
 use crate::model::StoreError;
@@ -50,7 +50,7 @@ impl Store {
     /// an interrupted restoration. Returns false if the job is not archived.
     pub async fn begin_unarchive(&self, job: &str) -> Result<bool, StoreError> {
         let mut tx = self.pool.begin_with_row_locks().await?;
-        // The update locks the job's row. `term` is the fencing token of the job's owner.
+        // The update locks the job's row. `term` is the fencing token of the aggregator process that runs the job.
         let lock = query("UPDATE job SET term = term + 1 WHERE id = $1 AND archive IS NOT NULL");
         if lock.bind(job).execute(&mut tx).await?.rows_affected() == 0 {
             return Ok(false);

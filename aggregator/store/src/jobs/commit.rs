@@ -1,4 +1,4 @@
-//! Commits all changes of one job step in one transaction.
+//! Writes a `Commit`, which is a batch of changes to one job, in one transaction.
 //!
 //! On PostgreSQL, a commit waits only for other writers of the same job.
 
@@ -12,13 +12,13 @@ use crate::values::parts::LargeValue;
 use crate::values::piecewise::{self, PiecewiseValue};
 
 impl Store {
-    /// Commits one job step atomically. A step whose job log entries are already stored succeeds without effect, so
-    /// callers can retry after [`StoreError::CommitUnconfirmed`].
+    /// Commits a batch of changes to one job atomically. A batch whose job log entries are already stored succeeds
+    /// without effect, so callers can retry after [`StoreError::CommitUnconfirmed`].
     pub async fn commit(&self, job: &str, commit: &Commit) -> Result<(), StoreError> {
         self.commit_piecewise(job, commit).await
     }
 
-    /// Commits a step whose published sum and model state are read piece by piece.
+    /// Like [`Self::commit`], but reads the published sum and the model state from `commit` piece by piece.
     pub async fn commit_piecewise(
         &self,
         job: &str,
@@ -122,7 +122,7 @@ async fn update_job(
         None => (None, None),
     };
     let updated = query(
-        // A job never leaves the states `done` and `failed`, so a step in flight cannot overwrite a cancellation.
+        // A job never leaves the states `done` and `failed`, so a concurrent commit cannot overwrite a cancellation.
         "UPDATE job SET
              reason = CASE WHEN state IN ('done', 'failed') THEN reason
                            ELSE coalesce($2, reason) END,

@@ -1,4 +1,4 @@
-//! Job rows: submission and state.
+//! Rows of the `job` table: submitting jobs, and reading them with their lifecycle state.
 
 mod archive;
 pub(crate) mod commit;

@@ -46,8 +46,8 @@ pub struct StoredWaiver {
 }
 
 impl Store {
-    /// Returns a job's source statements in order, without an agency's consecutive duplicates. They are stored through
-    /// [`Commit::sources`](crate::Commit::sources).
+    /// Returns a job's source statements, oldest first. A statement that repeats its agency's previous one is omitted.
+    /// Statements are stored through [`Commit::sources`](crate::Commit::sources).
     pub async fn sources(&self, job: &str) -> Result<Vec<StoredSource>, StoreError> {
         let select = "SELECT agency, text FROM source WHERE job = $1 ORDER BY sequence";
         let rows = query(select).bind(job).fetch_all(&self.pool).await?;
@@ -124,7 +124,7 @@ impl Store {
     }
 }
 
-/// Builds the SQL that inserts a source statement, unless it repeats the agency's last one.
+/// Builds the SQL that inserts a source statement, unless it repeats the agency's latest statement for this job.
 pub(crate) fn insert(job: &str, source: &StoredSource) -> Query {
     let insert = "INSERT INTO source (job, agency, text) SELECT $1, $2, $3
          WHERE $3 IS DISTINCT FROM (SELECT text FROM source WHERE job = $1 AND agency = $2

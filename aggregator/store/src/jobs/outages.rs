@@ -1,5 +1,5 @@
-//! Storage outages. Each aggregator process records its own outage in the database, so that all processes and commands
-//! give the same reason for a stalled job.
+//! Storage outages. Each aggregator process records its own outage in the database, so that all processes and CLI
+//! commands give the same reason for a stalled job.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -76,7 +76,7 @@ impl Store {
         self.execute_without_write_lock(upsert.bind(&outage.problem).bind(millis)).await.map(drop)
     }
 
-    /// Withdraws a process's outage report, and deletes expired reports.
+    /// Withdraws a process's outage report, and deletes the expired reports of all processes.
     pub async fn end_outage(&self, process: &str) -> Result<(), StoreError> {
         let clock = self.pool.clock();
         let delete = format!("DELETE FROM outage WHERE process = $1 OR until <= {clock}");
@@ -140,8 +140,8 @@ impl Store {
         let written = tokio::time::timeout(PROBE_TIMEOUT, write).await;
         let problem = written.unwrap_or_else(timed_out).err();
         if problem.is_none() {
-            // A failed deletion is harmless: rounds need only writes, and the periodic cleanup removes unreferenced
-            // objects.
+            // A failed deletion is harmless: storing a round does not depend on deletions, and the periodic cleanup
+            // removes unreferenced objects.
             let _ = tokio::time::timeout(PROBE_TIMEOUT, objects.delete(&name)).await;
         }
         problem

@@ -40,7 +40,7 @@ pub struct ListedJob {
     pub state: JobState,
     /// Whether the job is retired, which hides it from default lists.
     pub retired: bool,
-    /// The dataset and purpose; empty until they are stored.
+    /// The dataset and purpose; empty until [`Store::put_topics`] has stored them.
     pub topic: Topic,
     /// The project that it belongs to.
     pub project: Option<String>,

@@ -27,10 +27,10 @@ pub enum PendingEvent {
     ConditionStart(String),
     /// The named condition has ended.
     ConditionEnd(String),
-    /// This member loses a role at this time, in Unix seconds. Marking the event as logged also ends the member's
-    /// certificates and sessions.
+    /// This member loses a role at this time, in Unix seconds. Marking the event as logged also revokes the member's
+    /// certificates and ends their portal sessions.
     RoleEnd(String, i64),
-    /// This study ends at this time. Marking the event as logged also closes the study, if it is open.
+    /// This study ends at this time. Marking the event as logged also closes the study, unless it is already closed.
     StudyEnd([u8; 32], i64),
 }
 
@@ -99,7 +99,8 @@ impl Store {
         tx.commit().await
     }
 
-    /// Returns a batch of finished jobs whose end is not logged, oldest first. This is cheap enough to poll.
+    /// Returns a batch of finished jobs whose end is not yet in the audit log, in order of submission. This is cheap
+    /// enough to poll.
     pub async fn unlogged_job_ends(&self) -> Result<Vec<JobStateRow>, StoreError> {
         let select = "SELECT id, state, reason, reason_code, progress FROM job
              WHERE end_noted = 0 AND state IN ('done', 'failed') ORDER BY submitted_at, id LIMIT $1";

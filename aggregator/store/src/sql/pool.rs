@@ -2,7 +2,8 @@
 //!
 //! SQLite has one writer at a time. On PostgreSQL a *write lock* gives the same guarantee across processes:
 //! [`Pool::begin`] takes it, as does every statement outside a transaction other than `SELECT`. Read-then-write
-//! transactions are therefore equally safe on both. Only [`Pool::begin_with_row_locks`] bypasses the lock.
+//! transactions are therefore equally safe on both. Only [`Pool::begin_with_row_locks`] allows writes without the write
+//! lock.
 
 use std::sync::Arc;
 
@@ -32,14 +33,15 @@ pub(crate) enum QueryTarget<'a> {
 }
 
 impl Pool {
-    /// Begins a transaction that takes the write lock immediately, so that it cannot fail on the lock midway.
+    /// Begins a transaction that takes the write lock immediately, so that none of its later statements can fail to
+    /// acquire that lock.
     pub(crate) fn begin(&self) -> DbFuture<'_, Transaction> {
         self.begin_as(TransactionMode::WriteLock)
     }
 
     /// Begins a write transaction that uses only row locks on PostgreSQL. It must start with an `UPDATE` of the row
     /// that guards its changes, such as a job's row when the transaction stores that job's progress. That row stays
-    /// locked until the transaction ends, which takes many seconds for a large model.
+    /// locked until the transaction ends, which takes many seconds if the transaction stores a large model.
     pub(crate) fn begin_with_row_locks(&self) -> DbFuture<'_, Transaction> {
         self.begin_as(TransactionMode::RowLocks)
     }

@@ -1,5 +1,5 @@
-//! Checks before a migration: which federation owns the state, whether `aggregator store copy` has marked it as moved,
-//! and which processes serve it.
+//! Checks before a schema migration: which federation owns the state (the database's contents), whether
+//! `aggregator store copy` has marked it as moved, and which processes serve it.
 //!
 //! These checks run on any schema version, so migrations must not change the columns read here.
 
@@ -74,7 +74,8 @@ impl Store {
         }
     }
 
-    /// Clears the moved mark, closes the store, and returns the destination that the mark recorded.
+    /// Clears the mark which says that the state has moved to another database, closes the store, and returns the
+    /// destination that the mark recorded.
     pub(super) async fn unmark_moved(
         self,
         expected: ExpectedFederation<'_>,

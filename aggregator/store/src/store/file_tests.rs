@@ -55,7 +55,7 @@ async fn full_disk_error_names_the_folder_and_is_temporary() {
     }
     size_limited.commit("j", &Commit::default()).await.unwrap();
     store.commit("j", &sum(1 << 20)).await.unwrap();
-    // A duplicate round is an error of that job only, not a store outage.
+    // Storing a second sum for the same round is an error of that job only, not a store outage.
     let duplicate_error = store.commit("j", &sum(1)).await.unwrap_err();
     assert_eq!(duplicate_error.failure_cause(), FailureCause::Operation);
 }
@@ -97,7 +97,7 @@ async fn snapshot_is_consistent_during_concurrent_writes() {
     }
 }
 
-/// Populates a database with the schema of version 0.1.0, and opens it with this version.
+/// Populates a database with the schema of version 0.1.0, and opens it with the current code.
 #[tokio::test]
 async fn migration_from_the_first_schema_preserves_all_data() {
     let dir = tempfile::tempdir().unwrap();

@@ -38,7 +38,7 @@ impl Store {
     /// Opens an SQLite file, creating it if necessary, and brings its schema up to date.
     ///
     /// # Errors
-    /// If the file cannot be opened, its schema is newer than this software, its state has moved, or it needs a
+    /// If the file cannot be opened, its schema is newer than this software, it has a moved mark, or it needs a
     /// migration while an older version of the aggregator is using it.
     pub async fn open(path: &Path) -> Result<Self, StoreError> {
         let migrated =
@@ -54,8 +54,8 @@ impl Store {
     ///
     /// # Errors
     /// If the server is unreachable or refuses the connection, the database holds no state or that of another
-    /// federation, the state has moved, or the database needs a migration while an older version of the aggregator is
-    /// using it. In all these cases, the database is left unchanged.
+    /// federation, the database has a moved mark, or the database needs a migration while an older version of the
+    /// aggregator is using it. In all these cases, the database is left unchanged.
     pub async fn connect(
         server: &Server,
         folder: &Path,
@@ -86,7 +86,7 @@ impl Store {
         Ok(store)
     }
 
-    /// Checks whether [`Store::connect`] would find a state, without changing anything.
+    /// Checks whether [`Store::connect`] would find this federation's data in the database, without changing anything.
     ///
     /// # Errors
     /// As [`Store::connect`].
@@ -117,7 +117,7 @@ impl Store {
         checked
     }
 
-    /// Clears the moved mark of an SQLite state, and returns the destination that it had moved to.
+    /// Clears the moved mark of an SQLite database, and returns the destination of the copy, which the mark recorded.
     ///
     /// # Errors
     /// Returns any database error.
@@ -125,7 +125,8 @@ impl Store {
         Self::open_unchecked(path).await?.unmark_moved(ExpectedFederation::Any).await
     }
 
-    /// Clears the moved mark of a PostgreSQL state, and returns the destination that it had moved to.
+    /// Clears the moved mark of a PostgreSQL database, and returns the destination of the copy, which the mark
+    /// recorded.
     ///
     /// # Errors
     /// If the server is unreachable or refuses the connection, or the database holds no state of this federation.
@@ -175,13 +176,14 @@ impl Store {
             .map_or_else(Some, |is_read_only| is_read_only.then_some(read_only))
     }
 
-    /// Returns why the database rejects writes, in words that any member may see because they contain no paths or
-    /// addresses. The database is tested directly, because a process that cannot write to it also cannot report an
+    /// Returns why the database rejects writes, in words that any agency or user may see because they contain no paths
+    /// or addresses. The database is tested directly, because a process that cannot write to it also cannot report an
     /// [`Outage`](crate::Outage).
     pub(crate) async fn write_obstacle(&self) -> Option<String> {
         let disk = if self.is_shared() { None } else { disk::find_write_problem(&self.folder) };
         let disk = disk.map(|problem| problem.cause);
-        // Ignore a permission error, because a command may run as a user who lacks the service's write permissions.
+        // Ignore a permission error, because a CLI command may run as an operating system user who lacks the service's
+        // write permissions.
         if let Some(cause) = disk.filter(|cause| *cause != DiskCause::Denied) {
             return Some(cause.to_string());
         }

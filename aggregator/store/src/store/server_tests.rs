@@ -60,7 +60,7 @@ async fn concurrent_processes_share_one_audit_log_and_redeem_a_token_once() {
 }
 
 #[tokio::test]
-async fn commit_ignores_other_jobs_locks_and_a_frozen_process_loses_its_locks() {
+async fn commit_does_not_wait_for_other_jobs_locks_and_a_frozen_process_loses_its_locks() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
     let stores = open_stores(&postgres, 2).await;
     let (frozen, other) = (&stores[0], &stores[1]);
@@ -73,7 +73,8 @@ async fn commit_ignores_other_jobs_locks_and_a_frozen_process_loses_its_locks() 
         .await
         .unwrap();
     other.commit("b", &log_commit(0, "goes on")).await.unwrap();
-    // `open_transaction` still works, which shows that the commit for job `b` did not wait for it to time out.
+    // `open_transaction` still works, which shows that the commit for job `b` did not wait for `open_transaction` to
+    // time out.
     let select_timeout = "SELECT current_setting('idle_in_transaction_session_timeout')";
     assert_eq!(
         query_scalar::<String>(select_timeout).fetch_one(&mut open_transaction).await.unwrap(),

@@ -56,7 +56,7 @@ impl Store {
     }
 
     /// Returns the 0-based part `number` of a value, or `None` after the last. A part has at most a few megabytes, or
-    /// up to 1 GB if an early version of the aggregator wrote the value whole.
+    /// up to 1 GB if an early version of the aggregator stored the whole value as a single piece.
     pub async fn part(
         &self,
         job: &str,
@@ -88,8 +88,8 @@ impl Store {
         self.read_whole(self.pool.begin_reading().await?, job, LargeValue::Sum(round)).await
     }
 
-    /// Returns all published sums by round, loading them into memory. For large models, read one [`Store::sum`] or
-    /// [`Store::part`] at a time instead.
+    /// Returns all of a job's published sums with their round numbers, loading them into memory. For large models, read
+    /// one [`Store::sum`] or [`Store::part`] at a time instead.
     pub async fn sums(&self, job: &str) -> Result<Vec<(u32, Vec<u8>)>, StoreError> {
         let mut sums = Vec::new();
         for round in self.summed_rounds(job).await? {
@@ -112,7 +112,7 @@ impl Store {
         Ok(bytes.map(|bytes| CertifiedState { round, bytes, certificate }))
     }
 
-    /// Reads a whole value, holding at most one additional piece in memory.
+    /// Reads a whole value, holding at most one part in memory besides the result.
     async fn read_whole(
         &self,
         mut tx: Transaction,

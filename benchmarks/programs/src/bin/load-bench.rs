@@ -2,7 +2,8 @@
 //!
 //! Enrols agencies with one-time tokens, connects every one with a certificate of its own, keeps the sessions open with
 //! heartbeats for a while, and reads the aggregator's memory and processor time. Prints one JSON object on standard
-//! output. The programs are taken from the directory in the environment variable `TRIBUTARY_TEST_BINARIES`.
+//! output. If the environment variable `TRIBUTARY_TEST_BINARIES` is set, the aggregator's executable is taken from the
+//! directory that it names.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -25,7 +26,7 @@ use tributary_wire::PROTOCOL_VERSION;
 use tributary_wire::session::FromNode;
 use tributary_wire::v1::NodeFrame;
 
-/// Maximum number of connections that are opened concurrently.
+/// Maximum number of connection attempts in progress at once.
 const MAX_CONCURRENT_CONNECTS: usize = 32;
 /// Heartbeat interval, equal to a node's default.
 const HEARTBEAT: Duration = Duration::from_secs(15);
@@ -147,7 +148,7 @@ async fn open_session(
     }))
 }
 
-/// Memory and processor time of a process, from `/proc`.
+/// Total memory and processor time of the aggregator processes, from `/proc`.
 struct Usage {
     rss_bytes: u64,
     peak_rss_bytes: u64,

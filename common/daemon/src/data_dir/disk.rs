@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use tributary_process::shell::quoted;
 
-/// Size of the test file, in bytes. A database cannot continue with less free space.
+/// Size of the test file, in bytes. A disk with less free space counts as full, because a database could not keep
+/// writing to it.
 const PROBE_BYTES: usize = 1 << 20;
 
 /// A problem that prevents this process from writing to a directory.

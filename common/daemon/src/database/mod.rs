@@ -1,5 +1,5 @@
 //! SQLite helpers shared by the daemons: schema migrations, large values and consistent copies. The helpers require
-//! only one table in a daemon's schema: `piece`, which holds the overflow of large values.
+//! only one table in a daemon's schema: `piece`, which holds all but the first piece of each large value.
 
 pub mod pieces;
 
@@ -10,7 +10,7 @@ use sqlx::sqlite::SqlitePool;
 use sqlx::{Row as _, SqlSafeStr as _};
 
 /// Builds a migrator that upgrades a database from any earlier version. Each step has a number, a name and SQL
-/// statements. A released step must never change.
+/// statements. A step that has shipped in a software release must never change.
 ///
 /// Steps are listed explicitly because sqlx's macro would require a second build of sqlx, with TLS and SQLite.
 pub fn migrator(steps: &[(i64, &'static str, &'static str)]) -> Migrator {

@@ -79,7 +79,7 @@ fn adaptive_card(text: &str) -> Value {
     })
 }
 
-/// Replaces the characters that chat tools would interpret as a mention or a named link.
+/// Replaces the characters that chat tools would interpret as an @-mention or as a link whose text hides its URL.
 fn without_markup(text: &str) -> String {
     text.replace('<', "\u{2039}")
         .replace('>', "\u{203a}")

@@ -59,7 +59,7 @@ pub fn check(targets: &[Target]) -> Vec<String> {
     targets.iter().filter_map(warning).collect()
 }
 
-/// Prints the events that each target receives and the number pending.
+/// Prints the kinds of event that each target receives, and the number of events not yet delivered to it.
 ///
 /// # Errors
 /// If the audit log cannot be read.
@@ -103,8 +103,8 @@ async fn count_pending<S: Source>(
     }
 }
 
-/// Sends a test notification to the named target, or to all, and prints the results. The targets' positions in the
-/// audit log do not change.
+/// Sends a test notification to the named target, or to all, and prints the results. The targets' cursors, which record
+/// how much of the audit log has been delivered, do not change.
 ///
 /// # Errors
 /// If the target does not exist or a delivery fails.

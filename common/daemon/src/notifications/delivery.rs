@@ -22,7 +22,8 @@ pub(super) struct Failure {
 /// Decides what happens to the notifications of a failed call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FailureKind {
-    /// The target is unavailable or the settings are wrong. The call is repeated, not before `retry_after`.
+    /// The target is unavailable or the settings are wrong. The call is repeated later, and `retry_after` is the delay
+    /// that the target asked for, or zero.
     Temporary { retry_after: Duration },
     /// The target refuses this content. The notifications are dropped.
     Refused,
@@ -49,7 +50,7 @@ impl Failure {
     }
 }
 
-/// An unclassified failure is temporary, so that it loses no notification.
+/// An unclassified failure is treated as temporary, so that no notification is dropped.
 impl From<String> for Failure {
     fn from(problem: String) -> Self {
         Self { kind: FailureKind::Temporary { retry_after: Duration::ZERO }, problem }

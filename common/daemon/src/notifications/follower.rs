@@ -41,7 +41,7 @@ pub trait Source: Clone + Send + Sync + 'static {
     /// Returns the number of entries.
     fn length(&self) -> impl Future<Output = anyhow::Result<u64>> + Send;
 
-    /// Returns up to `limit` entries in order, starting at `first`.
+    /// Returns up to `limit` entries in order, as JSON lines, starting at the zero-based entry number `first`.
     fn lines(
         &self,
         first: u64,
@@ -128,7 +128,8 @@ struct DeliveryTask<S> {
     cursor: u64,
     /// The cursor that was last stored durably.
     saved_cursor: u64,
-    /// Entries after the cursor that the target has already accepted as probes. They are not sent again.
+    /// Sequence numbers of the entries after the cursor that the target has already accepted as probes. `read_pending`
+    /// skips these entries.
     probed: BTreeSet<u64>,
 }
 
@@ -229,7 +230,7 @@ impl<S: Source> DeliveryTask<S> {
         Ok((pending, next, true))
     }
 
-    /// Makes one call, then logs and counts any partial refusals.
+    /// Makes one call. If the target refuses only part of it, logs the warnings and counts the dropped notifications.
     async fn deliver(&self, call: &[Notification]) -> Result<(), Failure> {
         let (result, report) = self.target.deliver(call, &self.sender).await;
         for warning in report.warnings {
@@ -343,8 +344,8 @@ impl<S: Source> DeliveryTask<S> {
         self.cursor = next;
         self.probed.retain(|sequence| *sequence >= next);
         self.metrics.set_pending(length.saturating_sub(next));
-        // If entries were only skipped, save the cursor once per `BATCH` entries: rescanning them after a restart is
-        // cheaper than a disk write per poll.
+        // If the entries read needed no call to the target, save the cursor once per `BATCH` entries: rescanning them
+        // after a restart is cheaper than a disk write per poll.
         if was_called || next.saturating_sub(self.saved_cursor) >= u64::from(BATCH) {
             let saved = self.source.save_cursor(&self.target.cursor_name(), Some(next)).await;
             match saved {

@@ -19,7 +19,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// A server's host and port.
 #[derive(Debug, Clone)]
 pub(super) struct Server {
-    /// A name or an address, without brackets.
+    /// A host name or an IP address. An IPv6 address has no brackets.
     pub(super) host: String,
     pub(super) port: u16,
 }

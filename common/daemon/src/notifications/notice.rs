@@ -33,7 +33,7 @@ pub struct EventSummary {
 /// A notification of one audit event.
 #[derive(Debug, Clone)]
 pub(super) struct Notification {
-    /// The entry's hash, which is stable across retries.
+    /// The audit log entry's hash, which is the same in every delivery attempt.
     pub(super) id: String,
     /// The event's timestamp, in RFC 3339 format.
     pub(super) at: String,
@@ -85,7 +85,7 @@ pub(super) fn entry_range(notices: &[Notification]) -> String {
 }
 
 /// Whether to warn that a certificate will expire: it is in both its last week and the last quarter of its lifetime.
-/// Renewal normally happens when a third remains.
+/// Renewal normally happens when a third of the lifetime remains.
 pub fn expires_soon(begins: SystemTime, ends: SystemTime, now: SystemTime) -> bool {
     const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
     let life = ends.duration_since(begins).unwrap_or_default();

@@ -43,8 +43,8 @@ pub(super) fn build_request(
     }] })
 }
 
-/// Whether two notifications may share a request. A collector refuses a request as a whole, often because one record is
-/// too old, so a request holds only records whose timestamps have the same date and hour.
+/// Whether two notifications may share a request. A collector may refuse a whole request because one log record in it
+/// is too old, so a request holds only records whose timestamps have the same date and hour.
 pub(super) fn can_share_request(first: &Notification, second: &Notification) -> bool {
     let hour = .."YYYY-MM-DDThh".len();
     first.at.get(hour) == second.at.get(hour)

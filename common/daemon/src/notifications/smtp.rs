@@ -10,8 +10,8 @@ use lettre::transport::smtp::extension::{Extension, MailBodyParameter, MailParam
 
 use super::delivery::{Failure, FailureKind};
 
-/// Replies about authentication (RFC 4954, section 6). Although they are 5xx codes, they count as temporary, because
-/// corrected settings resolve them.
+/// Replies about authentication (RFC 4954, section 6). Although they are 5xx codes, they count as temporary, because a
+/// retry can succeed once the sender's authentication settings are corrected.
 const AUTHENTICATION_CODES: [u16; 4] = [530, 534, 535, 538];
 
 /// The enhanced status code for "too many recipients". It counts as temporary, because older servers send it with a
@@ -30,7 +30,7 @@ pub(super) enum RecipientOutcome {
     Delivered,
     /// Refused permanently, with the server's reply.
     Refused(String),
-    /// To be tried again, with the server's reply.
+    /// Refused temporarily, so delivery is retried. Contains the server's reply.
     Deferred(String),
 }
 

@@ -17,9 +17,10 @@ use super::{Refusal, Secret};
 /// Maximum number of concurrent calls to the identity provider per `CallLimiter`. Each call occupies a thread.
 const MAX_CONCURRENT_CALLS: usize = 4;
 
-/// How long a failed call keeps its permit. Waiting calls are served in order and limited by the site's 128
-/// connections, so a flood of failing calls causes 8 calls per second (`MAX_CONCURRENT_CALLS` every 0.5 s) and delays a
-/// legitimate user by 128 / 8 = 16 seconds plus the provider's response time.
+/// How long a failed call keeps its permit. Waiting calls are served in order of arrival, and their number is bounded
+/// by the web server's limit of 128 connections, so a flood of failing calls causes 8 calls per second
+/// (`MAX_CONCURRENT_CALLS` every 0.5 s) and delays a legitimate user by 128 / 8 = 16 seconds plus the provider's
+/// response time.
 const FAILURE_DELAY: Duration = Duration::from_millis(500);
 
 /// Maximum number of entries in `RedeemedSignIns`. Replaying the callback of an evicted entry achieves no more than
@@ -34,7 +35,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 /// have their own limiter.
 pub(super) struct CallLimiter(Arc<Semaphore>);
 
-/// Hashes of the most recent sign-ins that returned with an authorization code.
+/// Hashes of the browser secrets of the most recent sign-ins whose callback carried an authorization code.
 #[derive(Default)]
 pub(super) struct RedeemedSignIns(Mutex<VecDeque<[u8; 32]>>);
 
@@ -114,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_one_refusal_is_counted_and_hides_no_other() {
+    fn flood_of_one_kind_of_refusal_is_counted_and_other_kinds_are_still_logged() {
         let (throttle, now) = (RefusalLogThrottle::default(), Instant::now());
         let lines =
             (0..100).filter_map(|_| throttle.admit_line(&Refusal::TooManyGroups, now)).count();

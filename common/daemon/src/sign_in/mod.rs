@@ -69,8 +69,8 @@ pub struct CallbackParams {
 }
 
 impl RelyingParty {
-    /// Reads the configured files, relative to `folder`, without contacting the provider. `site` is the site's URL
-    /// without a trailing slash.
+    /// Reads the configured files, relative to `folder`, without contacting the provider. `site` is the URL of the
+    /// portal or desk, without a trailing slash.
     ///
     /// # Errors
     /// If a configured file cannot be used. The message names it.
@@ -82,8 +82,8 @@ impl RelyingParty {
         Ok(Self { provider, begin_limiter, finish_limiter, logout_limiter, redeemed, log_throttle })
     }
 
-    /// Checks that the provider responds, matches the configured issuer, has keys, and accepts the client. This call
-    /// blocks.
+    /// Checks that the provider responds, matches the configured issuer, publishes signing keys, and accepts this
+    /// daemon's OAuth client credentials. This call blocks.
     ///
     /// # Errors
     /// If a check fails. The message is written for the operator.
@@ -94,9 +94,9 @@ impl RelyingParty {
             .map_err(|refusal| refusal.operator_message())
     }
 
-    /// Returns the authorization URL. State, nonce and PKCE verifier are derived from `browser`, a secret that only the
-    /// browser holds. If `has_signed_out`, the browser's last user signed out, so the provider must authenticate the
-    /// user again.
+    /// Returns the authorization URL. The OAuth `state` parameter, the nonce and the PKCE verifier are derived from
+    /// `browser`, a secret that only the browser holds. If `has_signed_out`, the browser's last user signed out, so the
+    /// provider must authenticate the user again.
     ///
     /// # Errors
     /// If the provider is unavailable.

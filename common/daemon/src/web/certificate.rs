@@ -62,7 +62,8 @@ impl ReloadingCertificate {
         Ok(Self { certificate, key, newest })
     }
 
-    /// Returns the newest valid certificate and key. The old pair stays in use while the files are being replaced.
+    /// Returns the certificate and key that were last loaded successfully. The old pair stays in use while the files
+    /// are being replaced.
     fn newest(&self, now: Instant) -> Arc<CertifiedKey> {
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         if now.saturating_duration_since(newest.checked_at) < RELOAD_INTERVAL {

@@ -1,4 +1,5 @@
-//! A stream with a write timeout, so that a browser that stops reading does not keep its connection slot.
+//! A stream with a write timeout, so that a browser that stops reading does not keep occupying one of the server's
+//! limited number of connections.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

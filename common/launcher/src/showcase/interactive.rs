@@ -10,8 +10,8 @@ use super::{Showcase, UNDECIDED_AGENCY};
 use crate::interrupt::{self, Interrupted};
 
 /// Starts the demo federation, prints the sign-in links and opens the researcher's portal in a browser. On an
-/// interrupt, stops the processes and removes their files. The arguments are those of [`Showcase::launch`]. The Ctrl-C
-/// handler must be installed.
+/// interrupt, stops the processes and removes their files. The arguments are those of [`Showcase::launch`]. The caller
+/// must already have installed the Ctrl-C handler.
 ///
 /// # Errors
 /// If the federation cannot be started, or a process exits unexpectedly. The logs are then kept.

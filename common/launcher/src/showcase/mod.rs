@@ -1,5 +1,6 @@
 //! A small interactive demo federation: five agencies with dataset cards, an answered query, a model, and a study that
-//! awaits one data steward's decision. The demos finish with it, and the web pages are tested against it.
+//! awaits one data steward's decision. The demos can start this federation as their last step, and the web pages are
+//! tested against it.
 //!
 //! `agency.rs` defines the cards and policies, and `interactive.rs` the interactive session. The job and other input files
 //! are in `simulations/scenarios/demo/portal`.
@@ -31,7 +32,7 @@ const STUDY: &str = include_str!("../../../../simulations/scenarios/demo/portal/
 /// The query that is answered during setup.
 const QUERY: &str = "SELECT origin, AVG(late), COUNT(*) FROM flights GROUP BY origin";
 
-/// Time limit for dataset cards to reach the aggregator, and for requests to reach the nodes.
+/// Time limit for dataset cards to reach the aggregator, and for approval requests to reach the nodes.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The federation. Dropping it kills every process and leaves the files.
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_folder_itself_is_emptied() {
+    fn recreating_a_folder_keeps_the_files_of_its_parent() {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().join("a/b");
         fs::create_dir_all(&root).unwrap();

@@ -16,7 +16,7 @@ const MIN_DOT_SPACING: f64 = 9.0;
 /// Maximum number of unplotted marks that are listed below the chart.
 const MAX_LISTED_OMISSIONS: usize = 3;
 
-/// Length of a line's sample in the legend.
+/// Length of the line segment that shows a series' style in the legend.
 const LEGEND_SAMPLE_LENGTH: f64 = 26.0;
 
 /// Maximum width of a reference line's label.
@@ -85,7 +85,7 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
     }
 }
 
-/// Draws the legend: a sample of each series' line, followed by its name.
+/// Draws the legend: a short segment in each series' line style, followed by the series' name.
 fn draw_legend(canvas: &mut Canvas, panel: &[Vec<Point<'_>>]) {
     // Starting at the right edge makes the first entry begin a new row.
     let mut left = canvas.width;
@@ -162,7 +162,8 @@ fn draw_panel(
             }
         }
     }
-    // Leave a gap, because a wide first label extends under the lowest tick label.
+    // Leave a gap, because a wide first label on the horizontal axis extends under the lowest label of the vertical
+    // axis.
     canvas.top = bottom + 4.0;
     let widest = x_positions.iter().map(|(_, name)| width(name)).fold(0.0, f64::max);
     // Allow 1.5 label widths per label, because labels at the edges shift inwards by up to half their width.

@@ -1,7 +1,7 @@
 //! Charts of one metric by group, with intervals: bars, or lines if the groups lie on an ordered axis.
 //!
-//! A page contains a wide and a narrow version, and its stylesheet shows one of them, so that text is not scaled.
-//! Labels may be untrusted.
+//! A web page contains a wide and a narrow version of each chart, and the page's stylesheet shows one of them, so that
+//! text is not scaled. Labels may be untrusted.
 
 mod bars;
 mod lines;
@@ -218,7 +218,7 @@ impl Canvas {
         }
     }
 
-    /// Draws axis labels from left to right, skipping any that would overlap the previous one.
+    /// Draws the horizontal axis's tick labels from left to right, skipping any that would overlap the previous one.
     fn axis<'a>(&mut self, labels: impl Iterator<Item = (f64, &'a str)>) {
         let mut next_free_x = f64::MIN;
         for (at, text) in labels {

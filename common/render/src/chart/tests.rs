@@ -112,7 +112,7 @@ fn a_line_breaks_where_a_group_is_missing() {
 }
 
 #[test]
-fn bars_start_at_the_origin_and_become_dots_with_a_range() {
+fn bars_start_at_the_origin_and_become_dots_if_the_value_range_is_restricted() {
     let marks =
         || [Mark::new("a", 0.7, 1), Mark { is_highlighted: true, ..Mark::new("b", 0.4, 1) }];
     let svg = Chart { origin: 0.5, ..chart(marks()) }.to_svg_file(&[]);
@@ -198,7 +198,7 @@ fn hostile_labels_and_extreme_values_stay_inside_the_chart() {
 }
 
 #[test]
-fn pages_and_files_have_a_style_for_every_class() {
+fn web_pages_and_svg_files_have_a_css_rule_for_every_class() {
     for class in ["bar", "bound", "reach", "zero", "grid", "line", "band", "whisker", "c0", "c5"] {
         let rule = format!(".{class} {{");
         assert!(PICTURE_STYLE.contains(&rule) && crate::STYLE.contains(&rule), "{class}");

@@ -39,7 +39,7 @@ const WEEKDAYS: [&[&str]; 7] = [
     &["sunday", "sonntag", "sondag", "dimanche", "domingo", "domenica", "zondag"],
 ];
 
-/// Whether `letters` is a case-insensitive prefix of `name` with at least `min_length` bytes.
+/// Whether `letters` has at least `min_length` bytes and is a case-insensitive prefix of `name`.
 fn has_prefix(name: &str, letters: &str, min_length: usize) -> bool {
     let start = name.as_bytes().get(..letters.len());
     letters.len() >= min_length

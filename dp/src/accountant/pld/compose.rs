@@ -16,7 +16,7 @@ type Uses = [(LossMechanism, u32)];
 
 /// Relative error of epsilon that the grid is chosen for.
 const GRID_ERROR: f64 = 1e-3;
-/// Share of delta allowed for all truncated tails.
+/// Fraction of delta allowed for the truncated tails of all releases combined.
 const TRUNCATION_DELTA_SHARE: f64 = 1e-7;
 /// Number of points in the coarse grid that is used to find the saddle point.
 const COARSE_GRID_POINTS: f64 = 4096.0;
@@ -126,7 +126,7 @@ impl Composition {
         for index in (first..first + size as i64).rev() {
             let next_loss = (index + 1) as f64 * step;
             let slot = usize::try_from((index + 1).rem_euclid(size as i64)).ok()?;
-            // The slot above the window wraps around to the window's lowest point, so its mass is ignored.
+            // The grid point just above the window wraps around to the window's lowest point, so its mass is ignored.
             let mass = if index + 1 == first + size as i64 { 0.0 } else { sum[slot].max(0.0) };
             // Undo the tilt.
             let mass = mass * (k - theta * next_loss).exp();

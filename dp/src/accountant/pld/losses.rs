@@ -12,8 +12,8 @@ const QUADRATURE_NODES: [(f64, f64); 3] = [
     (0.887_298_334_620_741_7, 5.0 / 18.0),
 ];
 
-/// Range of the finite losses of a release, if outputs of probability at most `tail` on each side
-/// are left out.
+/// Range of the finite losses of a release, if the two tails of the output distribution, each with a total probability
+/// of at most `tail`, are left out.
 pub(super) fn loss_range(mechanism: &LossMechanism, direction: Direction, tail: f64) -> (f64, f64) {
     match *mechanism {
         LossMechanism::Laplace { scale } => (-1.0 / scale, 1.0 / scale),
@@ -35,9 +35,9 @@ pub(super) fn loss_range(mechanism: &LossMechanism, direction: Direction, tail: 
     }
 }
 
-/// Puts the loss of one release on a grid of the given step. Outputs of probability at most `tail` on each side are cut
-/// off: the high-loss tail counts as infinite loss and, for a continuous output, the low-loss tail counts as the lowest
-/// loss on the grid.
+/// Puts the loss of one release on a grid with the spacing `step`. The two tails of the output distribution, each with
+/// a total probability of at most `tail`, are cut off: the high-loss tail counts as infinite loss and, for a continuous
+/// output, the low-loss tail counts as the lowest loss on the grid.
 pub(super) fn discretise(
     mechanism: &LossMechanism,
     direction: Direction,

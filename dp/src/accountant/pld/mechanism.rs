@@ -5,8 +5,8 @@ use crate::error::{DpError, check_range};
 
 /// Maximum number of privacy units in a `SampledGroup`.
 const MAX_GROUP: u16 = 1024;
-/// Maximum sigma of a discrete Gaussian, whose atoms are enumerated. Above it, the continuous Gaussian gives the same
-/// result.
+/// Maximum sigma of a discrete Gaussian, whose atoms are enumerated. A larger sigma is rejected; the caller can use the
+/// continuous Gaussian instead, which then gives the same result.
 const MAX_DISCRETE_SIGMA: f64 = 1e5;
 
 /// One release of a mechanism. Sensitivities are 1 unless stated.
@@ -76,7 +76,7 @@ impl LossMechanism {
         }
     }
 
-    /// Whether both directions have the same loss.
+    /// Whether adding and removing a privacy unit have the same privacy loss distribution.
     pub(super) fn is_symmetric(&self) -> bool {
         !matches!(self, Self::SampledGaussian { .. } | Self::SampledGroup { .. })
     }

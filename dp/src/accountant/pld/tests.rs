@@ -56,7 +56,7 @@ fn compositions_of_different_mechanisms() {
         pld_epsilon(&gaussians, 1e-5).unwrap(),
         pld_epsilon(&[(Gaussian { noise_multiplier: 1.0 }, 1)], 1e-5).unwrap()
     );
-    // Splitting identical steps into two groups does not change epsilon.
+    // Listing 100 identical releases as two entries of 60 and 40 does not change epsilon.
     let split_epsilon =
         pld_epsilon(&[(sampled(0.1, 1.5), 60), (sampled(0.1, 1.5), 40)], 1e-6).unwrap();
     let unsplit_epsilon = pld_epsilon(&[(sampled(0.1, 1.5), 100)], 1e-6).unwrap();

@@ -1,5 +1,6 @@
 //! Derives the mechanism of one private release. The sensitivity is never an input: it is computed from the clip norm,
-//! the scale and the rounding. A deserialised release is derived again and compared.
+//! the scale and the rounding. A deserialised release is derived again from its parameters, and the result must equal
+//! its stated fields.
 //!
 //! In the formulas, C is the clip norm, d the dimension, n the cohort size, z the noise multiplier, S a node's sum, and
 //! r the ratio of the adaptive clipping count's sensitivity to the gradient's. A lane is one element of the securely
@@ -61,7 +62,7 @@ pub struct Release {
     /// h = `min_survivors` - colluders: the assumed number of honest survivors, regardless of how many actually
     /// survive.
     pub honest_survivors: u16,
-    /// Bound L of a node's coordinate before noise, in integer units.
+    /// Bound L on the magnitude of each coordinate of a node's sum before noise, in integer units.
     pub clamp: i64,
     /// Per-coordinate bound on the log-ratio of the probabilities under a sum of h noise shares and under a single
     /// discrete Gaussian.
@@ -85,10 +86,11 @@ impl Release {
     /// `kappa = sqrt(2 ln(2d / 1e-6))`. In the first case nothing is ever clamped; in the second, a value is clamped
     /// only if the contributions of `L / (s C)` privacy units point along one coordinate. A clamp below both would
     /// trade accuracy for bandwidth, by an amount that depends on the data, and is not used. Lanes are therefore narrow
-    /// where `max_units_per_node` is a node's true maximum, and 32 bits wide where it is a generous cap. In compact
-    /// encoding the most that a batch can reach is taken to be `kappa s C (1 + eta) m / sqrt(block)`, where `block` is
-    /// the rotation's block size and m bounds the size of a Poisson sample. This bounds a coordinate of the rotated sum
-    /// except with probability 1e-6. If each coordinate belongs to a single node, L replaces `n L`.
+    /// where `max_units_per_node` is the most privacy units that a node really has, and 32 bits wide where it is far
+    /// larger than that. In compact encoding the most that a batch can reach is taken to be
+    /// `kappa s C (1 + eta) m / sqrt(block)`, where `block` is the rotation's block size and m bounds the size of a
+    /// Poisson sample. This bounds a coordinate of the rotated sum except with probability 1e-6. If each coordinate
+    /// belongs to a single node, L replaces `n L`.
     ///
     /// Privacy depends on neither clamp nor lane width, and the accountant reads neither. The clamp is 1-Lipschitz and
     /// comes before the noise, so the sensitivity holds with any clamp; the reduction modulo 2^b comes after the noise
@@ -106,8 +108,8 @@ impl Release {
         let default_release = Self::derive_at_resolution(resolution, parameters)?;
         match parameters.room {
             Some(room) if !default_release.has_room_for(room) => {
-                // At a coarser scale, the noise occupies no more of a lane, so the clamp is at least that of the
-                // default release. Two integer units are reserved for rounding.
+                // At a coarser scale, the noise is no larger in integer units than at the default scale, so the default
+                // release's clamp still fits into a lane. Two integer units are reserved for rounding.
                 let required_clamp = default_release.scale * room * (1.0 + ROOM_ROUNDING);
                 Self::derive_at_resolution(
                     resolution * (default_release.clamp as f64 - 2.0) / required_clamp,
@@ -296,7 +298,8 @@ impl TryFrom<Stated> for Release {
 }
 
 /// Returns the largest value that a coordinate of a node's sum can reach before noise, in integer units, allowing for
-/// at least the required `room`. `max_unit_norm` is the largest contribution of a clipped unit.
+/// at least the required `room`. `max_unit_norm` is the largest L2 norm of one privacy unit's clipped contribution, in
+/// integer units.
 fn max_coordinate(p: &ReleaseParameters, max_unit_norm: f64, count_scale: Option<f64>) -> f64 {
     let room = p.room.map_or(0.0, |room| room / p.clip_norm);
     let units = room.max(p.max_units_per_node as f64);

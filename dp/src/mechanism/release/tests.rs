@@ -1,4 +1,5 @@
-//! Tests of `Release::derive`: formulas, invalid parameters, and the sensitivity against real neighbouring sums.
+//! Tests of `Release::derive`: formulas, invalid parameters, and that the sensitivity bounds the distance between sums
+//! computed from neighbouring batches.
 
 use proptest::prelude::*;
 use rand_core::RngCore;
@@ -197,7 +198,8 @@ proptest! {
 }
 
 /// Tests how the sensitivity is split between the gradient and the count that adaptive clipping uses: the count has the
-/// requested noise, and their joint cost matches the noise multiplier.
+/// requested noise, and both together have the privacy cost of a release without the count at the same noise
+/// multiplier.
 #[test]
 fn adaptive_clipping_count_shares_the_sensitivity() {
     let plain = Release::derive(&parameters()).unwrap();
@@ -282,7 +284,8 @@ fn compact_encoding_trades_bytes_for_noise() {
     }
 }
 
-/// Checks the guide's claim that for large tables, compact encoding saves almost nothing and adds noise.
+/// Checks the claim in `docs/researchers/jobs.md` that for large tables, compact encoding saves almost no bits and adds
+/// noise.
 #[test]
 fn compact_encoding_does_not_benefit_large_tables() {
     let derive = |units: u64| {

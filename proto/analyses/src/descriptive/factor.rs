@@ -74,8 +74,8 @@ pub(super) struct GroupReader<'a> {
 impl<'a> GroupReader<'a> {
     pub(super) fn new(factors: &'a [Factor], context: &Context) -> Result<Self, AnalysisError> {
         // `MAX_GROUPS` does not limit the number of factors, because a factor with one level adds no groups. That
-        // number needs its own limit: `group` stops at the first factor that a row does not match, so a long list would
-        // make the running time depend on the data.
+        // number needs its own limit: `group` stops at the first factor for which a row's cell is missing or not
+        // listed, so a long list would make the running time depend on the data.
         if factors.len() > MAX_FACTORS {
             return Err(AnalysisError(format!(
                 "too many grouping columns: group by at most {MAX_FACTORS} columns"

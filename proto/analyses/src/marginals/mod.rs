@@ -33,8 +33,7 @@ use crate::{AnalysisError, Context, Method, PublishedSum, RoundProgram, Shape, V
 /// Maximum number of columns of one measurement. The noise in each count grows in proportion to the number of columns.
 pub const MAX_COLUMNS: usize = 40;
 
-/// Maximum number of distinct numbers that a column may list. It equals a dataset card's limit on the values of a
-/// column.
+/// Maximum length of `MarginalColumn::values`. It equals a dataset card's limit on the values of a column.
 const MAX_LISTED_NUMBERS: usize = 1000;
 
 /// Maximum number of values of a categorical column. Dataset cards have the same limit.
@@ -58,7 +57,8 @@ pub struct Marginals {
 pub struct MarginalColumn {
     /// The column's name.
     pub name: String,
-    /// Whether the values are known to be integers. Otherwise the first round counts their decimal places.
+    /// Whether the values are known to be integers. Otherwise the first round counts the values by their number of
+    /// decimal places.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_whole: bool,
     /// The distinct values of a numeric column, in ascending order, if they are known.

@@ -3,7 +3,7 @@
 
 use super::CountTable;
 
-/// The total number of triples is at most this factor times the number of columns.
+/// The number of chosen triples is at most this factor times the number of columns.
 pub(super) const TRIPLES_PER_COLUMN: usize = 2;
 
 /// Maximum number of cells in the table of one triple.

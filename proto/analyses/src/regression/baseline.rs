@@ -37,8 +37,8 @@ struct Bin {
 }
 
 impl Baseline {
-    /// Chooses intervals with equal event counts. The number of intervals grows with the ratio of the total event count
-    /// to `noise`, the standard deviation of the noise in each histogram count.
+    /// Chooses intervals with approximately equal noisy event counts. The number of intervals grows with the ratio of
+    /// the total event count to `noise`, the standard deviation of the noise in each histogram count.
     pub fn new(grid: TimeGrid, mut histogram: Vec<TimeBin>, noise: f64) -> Self {
         // Trust only the bins between the first and last count above four noise standard deviations. Every bin keeps a
         // small positive event count, so that no hazard is zero.
@@ -81,9 +81,9 @@ impl Baseline {
         Self { grid, bins, widths, events }
     }
 
-    /// Returns the interval in which a record ends, and the record's exposure there: the cumulative hazard from the
-    /// interval's start to the record's end. A tied event is exposed to half of its bin's hazard, which approximates
-    /// Efron's method.
+    /// Returns the interval that contains a record's event or censoring time, and the record's exposure there: the
+    /// cumulative hazard from the interval's start to that time. An event at its bin's mean event time, as when all of
+    /// the bin's events are tied, is exposed to half of its bin's hazard, which approximates Efron's method.
     #[inline]
     pub fn locate(&self, observation: Observation) -> (usize, f64) {
         let (index, position) = self.grid.locate(observation.duration);

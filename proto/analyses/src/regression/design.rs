@@ -1,5 +1,5 @@
-//! The design matrix of a model: checks the model against the job's `Context` (its columns and agencies, and whether it
-//! adds noise), and encodes one row at a time.
+//! The design matrix of a model: checks the model against the job's `Context` (its columns and agencies, and whether
+//! the job adds noise), and encodes one row at a time.
 
 use super::reader::Reader;
 use super::spec::{Factor, Family, Quantity, Regression};
@@ -26,7 +26,7 @@ pub(super) struct Design {
     pub terms: Vec<Vec<Factor>>,
     pub names: Vec<String>,
     pub outcome: Reader,
-    /// The exposure of a Poisson model, or the time of a Cox model.
+    /// The exposure of a Poisson model, or the follow-up time of a Cox model.
     pub duration: Option<Reader>,
     pub weight: Option<Reader>,
     /// Whether an intercept or a baseline hazard absorbs the terms' means.
@@ -159,7 +159,7 @@ impl Design {
         (is_valid && weight > 0.0).then_some(Observation { outcome, duration, weight })
     }
 
-    /// Writes the standardised terms of the row with these inputs.
+    /// Computes a row's standardised terms from its `inputs`, and writes them to `terms`.
     #[inline]
     pub fn encode(&self, inputs: &[f64], standardisation: &Standardisation, terms: &mut [f64]) {
         let scales = standardisation.centres.iter().zip(&standardisation.factors);
@@ -183,8 +183,9 @@ impl Design {
         intercept.into_iter().chain(self.names.iter().cloned()).collect()
     }
 
-    /// Returns the matrix that maps `size` fitted parameters (terms, then baseline) to coefficients in the columns'
-    /// original units. The rows are in the order of `result_names`, and any further rows are zero.
+    /// Returns the matrix that maps `size` fitted parameters (the terms' coefficients, then the intercept or the
+    /// baseline hazard) to coefficients in the columns' original units. The rows are in the order of `result_names`,
+    /// and any further rows are zero.
     pub fn to_original_units(&self, standardisation: &Standardisation, size: usize) -> Matrix {
         let (term_count, first_term_row) = (self.terms.len(), usize::from(self.has_intercept()));
         let mut map = Matrix::diagonal(size, 0.0);

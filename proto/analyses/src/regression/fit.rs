@@ -3,7 +3,7 @@
 use super::design::Design;
 use crate::linear_algebra::Matrix;
 
-/// Estimates with their covariance, which covers sampling error and noise.
+/// Estimates with their covariance, which includes both sampling error and privacy noise.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Fit {
     /// The terms, beginning with the intercept if there is one.
@@ -12,7 +12,8 @@ pub struct Fit {
     pub covariance: Matrix,
     /// How much data the model used.
     pub counts: Counts,
-    /// Whether the confidence intervals were widened markedly to allow for outliers that the noise may hide.
+    /// Whether the clip norm was raised by more than `LONG_TAIL_FACTOR`, which widens the confidence intervals, to
+    /// allow for outliers that the noise may hide.
     pub has_long_tail: bool,
 }
 
@@ -30,7 +31,7 @@ pub struct Estimate {
 /// Why a term has no trustworthy estimate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Withheld {
-    /// Noise makes up more than a quarter of the term's Fisher information.
+    /// The standard deviation of the noise in the term's Fisher information may exceed a quarter of that information.
     NoiseDominates,
     /// The estimate was still moving in the last rounds.
     NotConverged,
@@ -57,7 +58,7 @@ pub struct Precision {
     pub name: String,
     /// The standard error without noise.
     pub sampling_error: f64,
-    /// The standard deviation that the noise adds.
+    /// The standard deviation of the estimate that is due to the privacy noise alone.
     pub noise_error: f64,
 }
 

@@ -60,8 +60,8 @@ pub(super) enum Bounds {
     /// The score's norm is clipped to `score`, and the information's trace to `trace`. `dispersion` is the current
     /// estimate of the dispersion, to which [`DISPERSION_CLIP`] is relative.
     Clipped { score: f64, trace: f64, dispersion: f64 },
-    /// Nothing is clipped. A unit whose trace exceeds `max_trace` contributes only to the overflow count, so that the
-    /// sum stays in range.
+    /// Nothing is clipped. A unit whose information matrix has a trace above `max_trace` contributes only to the
+    /// overflow count, so that the sum stays in range.
     Exact { max_trace: f64, loss_factor: f64 },
 }
 
@@ -73,7 +73,7 @@ pub(super) struct Point {
     pub parameters: Vec<f64>,
     /// `W`, lower triangular.
     pub whitening: Matrix,
-    /// The reciprocal of the mean weight.
+    /// The reciprocal of the mean of the rows' observation weights.
     pub weight_factor: f64,
     /// A constant in the linear predictor that initialises models without an intercept. The first Newton step absorbs
     /// it into the coefficients, and later rounds use an offset of 0.
@@ -128,7 +128,8 @@ impl Scorer {
         self.design.inputs.len() + 2 * self.size() + self.hazards.len()
     }
 
-    /// Adds the unit's score to `score`, and `factor` times its information to `information`, which may be empty.
+    /// Adds the unit's score to `score`, and `factor` times its information to `information`. Pass an empty
+    /// `information` to skip that matrix.
     #[inline]
     fn add_unit(
         &self,

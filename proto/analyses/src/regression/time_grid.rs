@@ -88,7 +88,8 @@ impl TimeGrid {
 
     /// Splits bins with many records and merges those with few, so that each has about `1 / target` of the events and
     /// of the records. The result has at most `3 * target + 1` bins. A bin with more than the target share is never
-    /// merged with a neighbour, so two times that each have that many ties stay in separate bins.
+    /// merged with a neighbour, so two distinct follow-up times whose tied records each exceed that share stay in
+    /// separate bins.
     pub fn refine(&self, histogram: &[TimeBin], target: usize) -> Self {
         let events = histogram.iter().map(|bin| bin.events.max(0.0)).sum::<f64>().max(1.0);
         let records =

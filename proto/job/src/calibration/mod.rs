@@ -1,15 +1,15 @@
 //! Recalibration: the last training rounds of a private job fit a scale and a shift of the model's scores.
 //!
 //! Gradient clipping shortens the gradients of the rare class more than those of the common class, so a trained model
-//! underestimates the rare class. Noise and short training make the model overconfident or underconfident. The
-//! correction is `scale * score + shift[output]`: Platt scaling (Platt 1999, "Probabilistic outputs for support vector
-//! machines"), and with several classes temperature scaling with a bias per class.
+//! underestimates the probability of the rare class. Noise and short training make the model overconfident or
+//! underconfident. The correction is `scale * score + shift[output]`: Platt scaling (Platt 1999, "Probabilistic outputs
+//! for support vector machines"), and with several classes temperature scaling with a bias per class.
 //!
 //! The privacy accountant, the budget ledger and the protocol treat a calibration round as a training round: it has the
 //! same sampling rate, clip norm, vector length and noise. Only each record's contribution differs ([`Statistic`]). The
-//! parameters stay fixed until the last round folds the correction into the output layer, so a released model needs no
-//! extra step. An empty round (one whose attempt failed, so that it has no sum) leaves the correction unchanged. This
-//! module does not access records.
+//! parameters stay fixed until the last round folds the correction into the output layer, so a released model's scores
+//! need no post-processing. An empty round (one whose attempt failed, so that it has no sum) leaves the correction
+//! unchanged. This module does not access records.
 
 mod fit;
 mod output_layer;
@@ -35,8 +35,8 @@ pub const SLOPE_WEIGHT: f64 = 0.9;
 /// norm below 1.
 pub const DERIVATIVE_WEIGHT: f64 = 0.43;
 
-/// Factor applied to the derivative before it is clamped to between 0 and 1. The unscaled derivative is below 0.3 for
-/// nearly all records.
+/// Factor applied to the derivative before it is clamped to between 0 and 1. Before this factor is applied, the
+/// derivative is below 0.3 for nearly all records.
 pub const DERIVATIVE_GAIN: f64 = 3.0;
 
 /// Residuals of a continuous target are divided by this many standard deviations and then clipped to a magnitude of 1.
@@ -142,8 +142,8 @@ impl Calibration {
     /// Returns the statistic for a training round, assuming no empty rounds.
     ///
     /// Scale and shift are correlated, so they are fitted in alternate rounds (Gauss-Seidel). The shift comes first
-    /// because its initial error may be large, and gets all rounds of the second half because the mean prediction
-    /// matters most.
+    /// because its initial error may be large, and is fitted throughout the second half of the calibration rounds
+    /// because the mean prediction matters most.
     pub(crate) fn scheduled_statistic(&self, training_round: u32) -> Option<Statistic> {
         Some(match training_round.checked_sub(self.first_round)? {
             0 => Statistic::Totals,
@@ -174,7 +174,8 @@ impl Calibration {
         self.store_or_apply(&fit, training_round, state);
     }
 
-    /// Skips an empty training round.
+    /// Handles an empty training round, which leaves the fit unchanged. If it is the last calibration round, any fit so
+    /// far is folded into the model.
     pub(crate) fn skip(&self, training_round: u32, state: &mut ModelState) {
         if self.has_totals(training_round, state) {
             self.store_or_apply(&self.fit(training_round, state), training_round, state);

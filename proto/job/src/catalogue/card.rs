@@ -88,7 +88,7 @@ pub struct RegistrationFacts {
     pub records: u64,
     /// The privacy unit of the dataset's budget.
     pub unit: String,
-    /// Version of the dataset card, starting at 1.
+    /// The revision number of this dataset's card, starting at 1.
     pub version: u32,
     /// Date of this version, `YYYY-MM-DD`.
     pub date: String,

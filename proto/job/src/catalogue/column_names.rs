@@ -21,7 +21,7 @@ pub(super) struct ColumnNames {
 #[derive(Debug, Default)]
 struct Suffixes {
     smallest: u32,
-    /// Number of consecutive suffixes starting at 0.
+    /// The largest `n` for which all suffixes in `0..n` occur.
     consecutive_count: u32,
 }
 

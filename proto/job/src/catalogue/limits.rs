@@ -1,8 +1,8 @@
 //! The limits that an agency chooses to publish for a dataset, and the check of a job against them.
 //!
-//! The limits are advice for researchers. A node never reads them back: it checks every offer against its own policy
-//! and budget ledger. The limits therefore carry no signature, and unknown fields and values from newer software are
-//! ignored.
+//! The limits are advice for researchers. A node never reads them back: it checks every job that the aggregator offers
+//! against its own policy and budget ledger. The limits therefore carry no signature, and unknown fields and values
+//! from newer software are ignored.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ pub struct Limits {
     pub min_survivors: u16,
     /// Minimum number of colluding agencies that a job must tolerate.
     pub min_colluders: u16,
-    /// Minimum fraction of colluding agencies that a job must tolerate.
+    /// Minimum fraction of a job's agencies whose collusion the job must tolerate.
     pub min_corrupt_fraction: f64,
     /// Maximum number of secure aggregation rounds of a job.
     pub max_rounds: u32,
@@ -76,7 +76,7 @@ pub struct Budget {
 /// epsilons, the shares of jobs are additive.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Remaining {
-    /// The share that remains after finished jobs.
+    /// The share that remains after deducting the spending of finished jobs.
     pub share: f64,
     /// The share that remains after also deducting the reservations of running jobs.
     pub unreserved_share: f64,

@@ -1,7 +1,8 @@
 //! Dataset cards, which agencies publish in the catalogue, and studies, which request access to a dataset.
 //!
 //! A person writes the card, and the node adds the dataset's registration details. Nothing on a card is derived from
-//! records: bounds and categories are public knowledge, as in a job. This module does no I/O.
+//! the contents of the dataset's records: bounds and categories are public knowledge, as in a job. This module does no
+//! I/O.
 
 mod card;
 mod card_text;

@@ -1,8 +1,8 @@
 //! A study: a data access request that states the researcher, dataset, purpose and end date. It is approved once for
 //! many jobs.
 //!
-//! A researcher writes the study, and the aggregator adds the requester and date. Jobs and approvals refer to it by
-//! hash. [`super::fit`] checks a study against a dataset's terms of use.
+//! A researcher writes the study, and the aggregator adds the requester and submission date. Jobs and approvals refer
+//! to it by hash. [`super::fit`] checks a study against a dataset's terms of use.
 //!
 //! A request to join a project is sent to agencies as a special `Study`, called a *charter*. A project has one charter
 //! per dataset. By approving a charter, an agency joins the project with that dataset.

@@ -32,7 +32,7 @@ pub enum Topic {
     Identifier,
     /// A column that may be derived from the target.
     Leak,
-    /// The limits of the privacy guarantee.
+    /// What the privacy guarantee does not cover, such as bounds taken from the table.
     Privacy,
 }
 
@@ -85,7 +85,7 @@ impl Decision {
 pub struct Question {
     /// The question, with the facts that the user needs.
     pub text: String,
-    /// The option that answers it in advance.
+    /// The command-line option with which the user can answer the question in advance.
     pub flag: &'static str,
     /// The possible answers, as values of that option.
     pub choices: Vec<String>,

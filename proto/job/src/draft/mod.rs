@@ -80,7 +80,7 @@ impl fmt::Display for EpsilonTarget {
 pub struct Draft {
     /// The draft's source, for the comment on the first line.
     pub origin: String,
-    /// The dataset, which also names the job.
+    /// The dataset's name, which is also used as the job's name.
     pub dataset: String,
     /// The agencies.
     pub agencies: Vec<String>,
@@ -92,7 +92,7 @@ pub struct Draft {
     pub features: Vec<FeatureSpec>,
     /// The source of the features' numeric bounds and category values.
     pub bounds_from: BoundsFrom,
-    /// Columns that are not read, with the reason.
+    /// The columns that the job does not use, each with the reason.
     pub left_out: Vec<(String, String)>,
     /// The person identifier column, if the privacy unit is a person.
     pub person: Option<String>,
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_to_an_event_has_its_duration_and_intervals() {
+    fn time_to_event_draft_sets_the_duration_column_and_the_time_intervals() {
         let event = draft().target.with_duration("days, in all", vec![7.0, 30.5]).unwrap();
         for family in ["trees", "cox"] {
             let draft = Draft { target: event.clone(), family: family.into(), ..draft() };

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use super::{Decision, Topic, list_to_toml, quoted};
 
-/// Pairs of positive and negative values.
+/// Pairs of label values: the one for the positive class, then the one for the negative class.
 const YES_NO_PAIRS: [(&str, &str); 17] = [
     ("yes", "no"),
     ("true", "false"),
@@ -134,7 +134,8 @@ impl Target {
 
     /// Reports the kind of target and its positive class, event or exposure.
     ///
-    /// `other_kind` is the value of `--kind` that the user is most likely to want instead, if the column allows one.
+    /// `other_kind` is the value of `--kind` that the user is most likely to want instead, or `None` if no other kind
+    /// suits the column.
     #[must_use]
     pub fn decisions(&self, column: &str, other_kind: Option<&str>) -> Vec<Decision> {
         let decision = |topic, text: String| Decision::new(topic, column, text);

@@ -51,7 +51,7 @@ impl Texts {
 pub struct TuningDraft {
     /// The comment on the job file's first line, which says how the draft was generated.
     pub origin: String,
-    /// The dataset, which also names the job.
+    /// The dataset's name, which is also used as the job's name.
     pub dataset: String,
     /// The agencies.
     pub agencies: Vec<String>,

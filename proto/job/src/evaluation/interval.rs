@@ -30,7 +30,7 @@ pub struct Interval {
 pub struct SumProperties {
     /// The binning scheme.
     pub bins: Bins,
-    /// Standard deviation of the noise in each value, in records.
+    /// Standard deviation of the privacy noise in each element of the sum, in records.
     pub sigma: f64,
     /// Maximum weight of one privacy unit, in records: 1 unless the unit is a person with several records. A unit's
     /// records are not independent, so all sampling variances are multiplied by this weight, which is the worst case
@@ -167,8 +167,8 @@ mod tests {
 
     #[test]
     fn intervals_match_the_closed_form_formulas() {
-        // The sum has four bins with 100 negatives, four bins with 50 positives, and the total loss divided by
-        // `LOSS_CAP` (8). The variance of its AUC must match Hanley and McNeil's formula.
+        // The sum has four bins with 100 negatives in total, four bins with 50 positives in total, and the total loss
+        // divided by `LOSS_CAP` (8). The variance of its AUC must match Hanley and McNeil's formula.
         let mut sum = [60.0, 20.0, 12.0, 8.0, 5.0, 10.0, 10.0, 25.0, 9.0];
         let source = SumProperties { bins: Bins::Probability, sigma: 0.0, weight: 1.0 };
         let actual = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap();
@@ -277,8 +277,8 @@ mod tests {
             missed[0] += i32::from(accuracy.low > truth.0 || accuracy.high < truth.0);
             missed[1] += i32::from(auc.low > truth.1 || auc.high < truth.1);
         }
-        // The limit is 5 % plus three binomial standard deviations. The AUC's interval also covers the unknown order
-        // within the four bins.
+        // The limit of 71 intervals that miss the true value is 5 % of the trials plus three binomial standard
+        // deviations. The AUC's interval also covers the unknown order within the four bins.
         assert!(missed.iter().all(|m| *m <= 71), "{missed:?} of {trials}");
         assert!(missed[0] >= 5, "the intervals are far too wide; misses: {missed:?}");
     }

@@ -2,7 +2,7 @@
 //!
 //! Only the noisy sum over all agencies is revealed. Each record adds its loss to the last coordinate, and:
 //!
-//! - for a classifier, 1 to a bin of predicted probability;
+//! - for a classifier, 1 to the count of the bin that contains its predicted probability;
 //! - for a language model, the fractions of the context window that were predicted wrongly and correctly;
 //! - for a custom network with numeric targets (`model.target`, used instead of a label), 1 to the record count (the
 //!   loss is the mean squared error);
@@ -45,8 +45,8 @@ pub const LOSS_CAP: f64 = 8.0;
 /// last coordinate.
 pub const RECORD_NORM: f64 = std::f64::consts::SQRT_2;
 
-/// Length of a language model's evaluation vector: wrong tokens, correct tokens and loss. Networks with numeric targets
-/// use the same length for the record count, 0 and the loss.
+/// Length of a language model's evaluation vector: wrong tokens, correct tokens and loss. For networks with numeric
+/// targets, the three coordinates are the record count, a constant 0 and the loss.
 pub const TOKENS_LEN: usize = 3;
 
 /// Length of the evaluation vector for numeric and count labels: see [`Bins::Regression`].
@@ -160,7 +160,7 @@ impl EvaluationSpec {
         Bins::from_spec(spec, version).count(self.bins, private) as usize * 2 + 1
     }
 
-    /// Validates all settings. Field names in errors are relative to this section.
+    /// Validates all settings. Field names in errors omit the prefix `evaluation.`.
     pub(crate) fn validate(&self, kind: EvaluationKind) -> Result<(), SpecError> {
         let problem = match kind {
             EvaluationKind::Numbers => {

@@ -25,7 +25,8 @@ pub struct Quality {
     /// `squared error / (2 * variance)`, and for a count label the mean of `deviance / (2 * max(1, variance / mean))`,
     /// where `variance` and `mean` are those of the label.
     pub log_loss: f64,
-    /// Area under the ROC curve, computed from the bins. Present only for a binary model.
+    /// Area under the ROC curve, computed from the noisy histogram of predicted probabilities. Present only for a
+    /// binary model.
     pub auc: Option<f64>,
     /// The AUC's 95 % interval, covering sampling error, noise and binning.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,8 +1,8 @@
 //! Evaluation of regression and count models: each record's contribution, and the metrics derived from the sum.
 //!
-//! A record's weight of 1 is split over four counts, so that the mean absolute error and the mean baseline loss can
-//! both be recovered while the counts' L2 norm stays at most 1. With the absolute error `a` and the baseline loss `b`,
-//! both scaled to `[0, 1]`, the counts are `(1-a)(1-b)`, `(1-a) b`, `a (1-b)` and `a b`.
+//! A record's weight of 1 is split over four counts (elements of the summed vector), so that the mean absolute error
+//! and the mean baseline loss can both be recovered while the counts' L2 norm stays at most 1. With the absolute error
+//! `a` and the baseline loss `b`, both scaled to `[0, 1]`, the counts are `(1-a)(1-b)`, `(1-a) b`, `a (1-b)` and `a b`.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ const MAX_ABSOLUTE_ERROR: f64 = 4.0;
 
 /// Returns one record's contribution. `absolute` is the absolute error in standard deviations of the label, `loss` the
 /// model's loss, and `baseline_loss` the loss of predicting the mean. Both losses are already divided by twice the
-/// label's variance or, for counts, by twice the overdispersion factor.
+/// label's variance or, for a count label, by twice the overdispersion factor.
 #[must_use]
 pub fn regression_contribution(
     absolute: f64,
@@ -37,9 +37,9 @@ pub fn regression_contribution(
 pub struct RegressionMetrics {
     /// Mean absolute error in standard deviations of the label, capped at 4 per record.
     pub absolute: Interval,
-    /// R squared for numbers, or explained deviance for counts; it is negative if predicting the mean is better, and is
-    /// clamped at -1. Absent if the baseline loss's confidence interval includes 0, and in a noisy evaluation of a
-    /// count model with exposures, where the mean rate is unknown.
+    /// R squared for a numeric label, or explained deviance for a count label; it is negative if predicting the mean is
+    /// better, and values below -1 are reported as -1. Absent if the baseline loss's confidence interval includes 0,
+    /// and in a noisy evaluation of a count model with exposures, where the mean rate is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub explained: Option<Interval>,
 }

@@ -63,8 +63,8 @@ pub struct SelectionRules {
     pub min_improvement: Option<f64>,
     /// Which model is released: the last one, or the one with the best evaluation.
     pub keep: Keep,
-    /// The binning scheme. Only whether the bins are those of a binary classifier is serialised; the manifest version
-    /// determines the rest.
+    /// The binning scheme. It is serialised as one flag, which states whether the bins are those of a binary
+    /// classifier; the job and its manifest version determine the exact scheme.
     #[serde(rename = "binary", serialize_with = "as_binary")]
     pub bins: Bins,
     /// Fixed-point scale: the integer value that represents one record in a sum.
@@ -251,8 +251,8 @@ mod tests {
         let evaluate = |correct_counts: &[i64]| {
             rules.evaluate(&correct_counts.iter().map(|r| sum(*r)).collect::<Vec<_>>())
         };
-        // Each step gains 0.006 in accuracy and progress requires more than 0.01, so every second evaluation counts as
-        // progress over the last one that did.
+        // Each evaluation gains 0.006 in accuracy and progress requires more than 0.01, so every second evaluation
+        // counts as progress over the last one that did.
         let slow = evaluate(&[700, 706, 712, 718, 724, 730]);
         assert_eq!(slow, StoppingState { best: Some(5), stale: 1, stops: false });
         let flat = evaluate(&[700, 705, 703]);
@@ -260,7 +260,7 @@ mod tests {
         // The first evaluation counts as progress. Without evaluations there is no best one.
         assert_eq!(evaluate(&[500]), StoppingState { best: Some(0), stale: 0, stops: false });
         assert_eq!(evaluate(&[]), StoppingState::default());
-        // Ties go to the first evaluation.
+        // Of equally good evaluations, the earliest is the best.
         assert_eq!(evaluate(&[700, 700]).best, Some(0));
     }
 

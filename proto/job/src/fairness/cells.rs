@@ -41,14 +41,16 @@ impl Cells {
         self.groups.iter().sum::<usize>() * COORDINATES_PER_GROUP
     }
 
-    /// Returns the L2 sensitivity: per column, a record adds one count and one probability.
+    /// Returns the L2 sensitivity: for each group column, a record adds 1 to one count, and at most 1 to one sum of
+    /// probabilities.
     #[must_use]
     pub fn norm(&self) -> f64 {
         (2.0 * self.groups.len() as f64).sqrt()
     }
 
     /// Adds one record. `groups` has a byte for each group column: the index of the record's group. The index of
-    /// "other" is the number of groups that the job lists for the column. A probability outside of [0, 1] adds nothing.
+    /// "other" is the number of groups that the job lists for the column. A record whose probability is outside of [0,
+    /// 1] is skipped entirely.
     pub fn add(&self, groups: &[u8], label: bool, probability: f64, out: &mut [f64]) {
         if !(0.0..=1.0).contains(&probability) {
             return;

@@ -15,9 +15,9 @@ use crate::spec::JobSpec;
 /// How training clips the records of a job.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Clipping {
-    /// The final clip norm of training, which all parties have in their state.
+    /// The clip norm at the end of training, which all parties derive from the plan and the model state.
     pub(super) norm: f64,
-    /// Number of features.
+    /// Number of feature columns, before one-hot encoding.
     pub(super) features: usize,
 }
 
@@ -35,7 +35,8 @@ impl Clipping {
     }
 
     /// Returns the bound on a record's influence score, as a multiple of the root mean square score. Each feature adds
-    /// about 1 to a record's squared norm: a standardised number adds 1 on average, and a one-hot category exactly 1.
+    /// about 1 to the squared norm of a record's inputs: a standardised number adds 1 on average, and a one-hot
+    /// category exactly 1.
     pub(super) fn max_score(&self) -> f64 {
         let typical_norm = (1.0 + self.features as f64).sqrt();
         MAX_SCORE.min(CLIPPED_SCORE_FACTOR * self.norm / typical_norm)
@@ -63,7 +64,7 @@ mod tests {
     #[test]
     fn clip_factor_scales_only_gradients_above_the_clip_norm() {
         let clipping = Clipping { norm: 1.0, features: 6 };
-        // Gradients of lengths 2, 2, 0.5 and 0.
+        // The gradients have the norms 2, 2, 0.5 and 0.
         for (error, length, expected) in
             [(0.8, 2.5, 0.5), (-0.8, 2.5, 0.5), (0.2, 2.5, 1.0), (0.0, 2.5, 1.0)]
         {

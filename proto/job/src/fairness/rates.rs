@@ -1,6 +1,6 @@
 //! Computes one group's metric from its counts, with sampling and noise variances.
 //!
-//! Verdicts must be identical at all parties, so only `+ - * / sqrt` are used, in a fixed order.
+//! The fairness gate's verdicts must be identical at all parties, so only `+ - * / sqrt` are used, in a fixed order.
 
 use super::cells::Counts;
 use super::constants::MIN_SIGNAL_TO_NOISE;
@@ -29,7 +29,8 @@ pub(super) struct Rate {
     pub(super) noise: f64,
 }
 
-/// The actual and the required record count, for a metric whose record count is too small to distinguish from noise.
+/// The noisy record count and the minimum that is required, for a metric whose record count is too small to distinguish
+/// from noise.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct TooFewRecords {
     pub(super) records: f64,
@@ -97,9 +98,9 @@ impl Rate {
         Ok(Self { value, sampling, noise: relative_sigma * relative_sigma * squared_derivatives })
     }
 
-    /// Computes the mean predicted probability minus the share of positives. The sampling variance uses worst-case
-    /// residuals: 1 for a misclassified record, `threshold` for a true negative, and `1 - threshold` for a true
-    /// positive.
+    /// Computes the mean predicted probability minus the share of records with a positive label. The sampling variance
+    /// uses worst-case residuals: 1 for a misclassified record, `threshold` for a true negative, and `1 - threshold`
+    /// for a true positive.
     fn calibration(counts: &Counts, parameters: &RateParameters) -> Result<Self, TooFewRecords> {
         let records = counts.total();
         // The record count is the sum of the confusion matrix's four noisy coordinates.
@@ -116,7 +117,7 @@ impl Rate {
         let sampling =
             (mean_squared_residual - value * value).max(0.0) * parameters.weight / records;
         // Times `records`, the metric's derivative has the magnitude 1 for the sum of predictions, `1 + value` for each
-        // of the two counts of positive records, and `|value|` for each of the two counts of negative records.
+        // of the two counts of records with a positive label, and `|value|` for each of the two with a negative label.
         let positive_derivative = 1.0 + value;
         let squared_derivatives =
             1.0 + 2.0 * positive_derivative * positive_derivative + 2.0 * value * value;

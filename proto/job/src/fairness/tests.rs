@@ -1,4 +1,4 @@
-//! Tests of a job with a fairness gate: its rounds, its state and when it ends.
+//! Tests of a job with a fairness gate: its rounds, the fairness sums in its model state, and when the job ends.
 
 use super::*;
 use crate::operation::Operation;
@@ -80,8 +80,8 @@ fn run(job: &Job, sums: &[Vec<i64>]) -> ModelState {
 fn fairness_rounds_come_last_in_every_schedule() {
     let once = text(ATTRIBUTION);
     let periodic = once.replace("[evaluation]\n", "[evaluation]\nevery = 4\nkeep = \"best\"\n");
-    // The earlier rounds are one statistics round, which a continued job omits, ten training rounds, and one evaluation
-    // (`once`) or three (`periodic`).
+    // The earlier rounds are one statistics round, which a job omits if it continues another job's model, ten training
+    // rounds, and one evaluation (`once`) or three (`periodic`).
     for (text, is_continuation, earlier_rounds) in
         [(&once, false, 12), (&once, true, 11), (&periodic, false, 14), (&periodic, true, 13)]
     {
@@ -126,8 +126,8 @@ fn fairness_attempts_are_planned_and_the_gate_limit_is_hashed() {
     assert_ne!(hash(&job), hash(&other));
 }
 
-/// Each agency has its own coordinates in the attribution round, so its clamp need not leave headroom for other
-/// agencies' values.
+/// Each agency has its own coordinates in the attribution round, so the bound to which its integer values are clamped
+/// need not leave headroom for other agencies' values.
 #[test]
 fn attribution_counts_are_not_clamped_with_many_agencies() {
     let mut spec = JobSpec::from_toml(&text(ATTRIBUTION)).unwrap();

@@ -63,7 +63,8 @@ pub enum ModelSpec {
 pub const LIBTORCH_FAMILIES: [&str; 5] =
     ["decoder", "encoder-pairs", "encoder-whole", "graph", "pretrained"];
 
-/// Policy names of the families that use the libtorch trainer only on a CUDA device.
+/// The families that use the libtorch trainer on a CUDA device and a pure Rust trainer otherwise, as node policies name
+/// them.
 pub const CUDA_FAMILIES: [&str; 2] = ["cnn", "encoder"];
 
 /// The trainer that a family uses.
@@ -87,10 +88,11 @@ pub enum TrainedBy<'a> {
     NoTrainer,
 }
 
-/// A node's memory use for training, in bytes, excluding the table and the round's vectors.
+/// A node's memory use for training, in bytes, excluding the loaded dataset and the round's vectors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Memory {
-    /// Activations of one microbatch per thread; `None` if the reference trainer supplies the estimate.
+    /// Activations of one microbatch, which one thread processes; `None` if the reference trainer supplies the
+    /// estimate.
     pub microbatch: Option<u64>,
     /// Frozen parameters.
     pub frozen: u64,
@@ -144,7 +146,7 @@ pub trait Family {
         self.name()
     }
 
-    /// Checks every bound that does not depend on the data.
+    /// Checks every limit on the model's settings that does not depend on the job's data section.
     ///
     /// # Errors
     /// If a setting is invalid. The error names the field and its requirement.
@@ -220,7 +222,7 @@ pub trait Family {
     /// Describes the model for a data steward.
     fn describe(&self, outputs: usize) -> String;
 
-    /// Describes the model for the given data, whose label may be numeric.
+    /// Describes the model for the job's data section, whose label may be numeric.
     fn describe_for(&self, data: &DataSpec) -> String {
         self.describe(data.output_width())
     }
@@ -299,7 +301,7 @@ impl ModelSpec {
     #[must_use]
     pub fn standardised_count(&self, data: &DataSpec) -> usize {
         match self.family().forest() {
-            // Trees standardise only a numeric label.
+            // Trees standardise no features, and the label only if it is numeric.
             Some(_) => data.label.standardised().count(),
             None => data.numeric_count(),
         }

@@ -180,7 +180,8 @@ mod tests {
         // The first layer has 9 * 5 weights, each within `1 / sqrt(9)` of 0.
         assert!(a[..45].iter().all(|v| v.abs() <= 1.0 / 3.0));
     }
-    /// All parties must start from identical bits. The expected first values come from a Python implementation.
+    /// All parties must start from identical bits. The expected first values come from a Python implementation of the
+    /// same initialisers.
     #[test]
     fn custom_initialisers_have_the_expected_values_and_moments() {
         let mut layout = ParameterLayout::empty();

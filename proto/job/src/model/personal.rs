@@ -106,7 +106,8 @@ impl Serialize for Personal {
     }
 }
 
-/// Whether an entry is a tensor's name, its layer's name, or a `*` pattern that matches its whole name.
+/// Whether an entry of `training.personal` selects the tensor `name`: the entry is that name, the name of a layer that
+/// contains the tensor, or a `*` pattern that matches the tensor's whole name.
 fn matches_entry(entry: &str, name: &str) -> bool {
     let Some((first, others)) = entry.split_once('*') else {
         let rest = name.strip_prefix(entry);
@@ -144,7 +145,7 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     let keep = spec.evaluation.and_then(|evaluation| evaluation.keep);
     require(keep != Some(Keep::Best), "evaluation.keep", problem)?;
     let (inputs, outputs) = (spec.data.input_width(), spec.data.output_width());
-    // The plan rejects an oversized model, so do not lay it out here.
+    // Planning rejects an oversized model later, so do not build such a model's parameter layout here.
     if spec.model.parameters(inputs, outputs).is_none_or(|total| total > MAX_PARAMETERS) {
         return Ok(());
     }

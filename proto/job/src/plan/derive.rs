@@ -16,7 +16,8 @@ use crate::version::Version;
 
 impl Plan {
     /// Derives the plan that the newest manifest version would give a job that has no manifest yet. `declared` holds
-    /// the agencies' record counts in the job's order, and `is_continuation` whether it continues another job's model.
+    /// the declared record counts in the order of `spec.agencies`, and `is_continuation` states whether the job
+    /// continues to train another job's model.
     ///
     /// # Errors
     /// When the specification is out of bounds or its settings and record counts are inconsistent; the message names
@@ -81,8 +82,8 @@ impl Plan {
         };
         // Each attempt advances a node's key chains by one step, and a key epoch allows only `MAX_STEPS_AHEAD` steps.
         let schedule = Schedule::from_spec(spec, is_continuation);
-        // This is an upper bound. In a training job, which has no query rounds, the first term allows for the
-        // statistics round. `schedule.checks` is the number of fairness rounds.
+        // `non_training_rounds` is an upper bound. In a training job, which has no query rounds, the first term allows
+        // for the statistics round. `schedule.checks` is the number of fairness rounds.
         let non_training_rounds = u64::from(schedule.queries.max(1))
             + u64::from(schedule.evaluations.max(1))
             + u64::from(schedule.checks);
@@ -172,12 +173,12 @@ fn check_size(spec: &JobSpec) -> Result<(), PlanError> {
 fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, PlanError> {
     let n = u16::try_from(n).map_err(|_| PlanError::Size("too many agencies".into()))?;
     let spec: &SecureAggregationSpec = &job.secure_aggregation;
-    // A corrupt fraction of 1/n assumes one colluding agency.
+    // A corrupt fraction of 1/n means that one agency may collude with the aggregator.
     let min_corrupt_fraction =
         if version.expects_a_colluder() { 1.0 / f64::from(n.max(1)) } else { 0.0 };
     let corrupt = spec.corrupt_fraction.max(min_corrupt_fraction);
     let needs_all = match job.privacy.mode {
-        // An analysis combines the sums of its rounds, so they must all be over the same records.
+        // An analysis combines the sums of its rounds, so every sum must include the same agencies' records.
         _ if job.analysis().is_some() => true,
         // The central-DP baseline needs every agency's share of the noise.
         PrivacyMode::Central => true,

@@ -44,7 +44,7 @@ pub struct OperationPlan {
     /// With SCAFFOLD, the number K of local steps that every agency takes in a round; otherwise absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_steps: Option<u32>,
-    /// The personalised tensors, in rounds that use the model; absent if all are shared.
+    /// The personalised tensors, in rounds that use the model; absent if the agencies share all of the model's tensors.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub personal: Option<Personal>,
     /// For operations other than training and queries, the upper bound on one agency's total in a coordinate, in real
@@ -58,8 +58,8 @@ pub struct OperationPlan {
     /// The manifest version, which the job's hash covers.
     #[serde(skip)]
     pub version: Version,
-    /// Number of attempts that may be charged over the whole job, including spare attempts. It is derived from values
-    /// that the job's hash covers.
+    /// Number of this operation's attempts that may be charged over the whole job, including spare attempts. It is
+    /// derived from values that the job's hash covers.
     #[serde(skip)]
     pub attempts: u32,
 }
@@ -95,9 +95,9 @@ impl OperationPlan {
         self.mechanism.encoding().scale
     }
 
-    /// With adaptive clipping, returns the fixed-point scale of the last coordinate, which counts unclipped privacy
-    /// units. A round's clip norm is then `clip_norm` times the state's clip factor, and its scale is `scale` divided
-    /// by that factor.
+    /// With adaptive clipping, returns the fixed-point scale of the last coordinate, which counts the privacy units
+    /// whose contributions are within the clip norm. A round's clip norm is then `clip_norm` times the state's clip
+    /// factor, and its scale is `scale` divided by that factor.
     #[must_use]
     pub fn count_scale(&self) -> Option<f64> {
         self.mechanism.encoding().count_scale

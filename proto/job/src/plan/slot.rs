@@ -1,5 +1,6 @@
 //! Job slots. A slot is a node's or the aggregator's capacity to run one job at a time. Training takes hours and a
-//! query seconds, so they have separate slots, and a query is answered between two training attempts.
+//! query seconds, so they have separate slots, and a query is answered between two consecutive attempts (executions of
+//! a round) of a training job.
 
 use crate::spec::JobSpec;
 

@@ -9,7 +9,7 @@ use crate::spec::{SpecError, printable, require};
 /// Maximum number of secure aggregation rounds in an analysis.
 const MAX_ROUNDS: u32 = 64;
 
-/// Maximum number of sums in one round of an analysis. An agency's policy usually allows fewer.
+/// Maximum length of the vector of sums in one round of an analysis. An agency's policy usually allows fewer.
 const MAX_SUMS: usize = 1 << 20;
 
 impl QuerySpec {

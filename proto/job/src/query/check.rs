@@ -17,7 +17,7 @@ pub const MAX_GROUPS: usize = 4;
 /// Maximum number of output columns.
 pub const MAX_OUTPUTS: usize = 64;
 
-/// Maximum number of listed values of a column or key.
+/// Maximum number of values that a query may list for one column or grouping key.
 pub const MAX_VALUES: usize = 1000;
 
 /// Maximum nesting depth of conditions and formulas.
@@ -157,7 +157,7 @@ impl QuerySpec {
 
 impl Column {
     fn validate(&self, name: &str) -> Result<(), SpecError> {
-        // Check the name first, so that messages never repeat an invalid one.
+        // Check the name first, so that error messages never quote an invalid name.
         check_name("columns", name)?;
         let field = format!("columns.{name}");
         let mut errors = ErrorCollector::default();

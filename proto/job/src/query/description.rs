@@ -16,8 +16,8 @@ use crate::version::Version;
 const MAX_SHOWN_VALUES: usize = 12;
 
 impl QuerySpec {
-    /// Describes the query or analysis for these agencies. The last line states what leaves an agency. Analyses
-    /// are newer than release 0.3.0, so they have only the standard wording.
+    /// Describes the query or analysis for these agencies. The last line states what leaves an agency. Analyses did not
+    /// exist in Tributary 0.3.0, so they have only the standard wording.
     pub fn describe(&self, agencies: &[String], wording: Wording) -> Vec<String> {
         self.describe_analysis(agencies).unwrap_or_else(|| self.describe_query(wording))
     }

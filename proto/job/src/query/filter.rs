@@ -128,7 +128,7 @@ impl Filter {
         }
     }
 
-    /// Number of conditions, this one included.
+    /// Returns the number of subconditions at all depths, plus one for this condition.
     pub(super) fn size(&self) -> usize {
         1 + self.parts().iter().map(Self::size).sum::<usize>()
     }
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn three_values_combine_as_in_sql() {
+    fn true_false_and_unknown_combine_as_in_sql() {
         let values = [SqlBool::No, SqlBool::Unknown, SqlBool::Yes];
         let and = |a, b| SqlBool::all([a, b].into_iter());
         let or = |a, b| SqlBool::any([a, b].into_iter());

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::Column;
 
 /// The partition of rows into cells by one column. The cells are public and independent of the data: one for each
-/// listed value, one for all other values, and one for missing values. Bands have no "other" cell: outliers go to the
-/// nearest band, and a band wholly outside the column's bounds is not shown as a group.
+/// listed value, one for all other values, and one for missing values. Bands have no "other" cell: a number outside all
+/// bands goes to the nearest band, and a band wholly outside the column's bounds is not shown as a group.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Key {
@@ -45,10 +45,10 @@ pub enum Key {
 pub enum Label {
     /// A value of a text column, or a formatted date.
     Text(String),
-    /// A value of a column that lists `false` and `true`.
+    /// A value of a text column whose listed values are `false` and `true`.
     #[serde(rename = "truth")]
     Boolean(bool),
-    /// A number, or the beginning of a band.
+    /// A listed number, or `k * times` for band k.
     Number(f64),
     /// The column's value is missing: SQL's NULL.
     Missing,

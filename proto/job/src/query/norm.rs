@@ -7,9 +7,9 @@
 //! the largest total over tables that one row can reach at once (`overlap.rs`).
 //!
 //! **A person** may have arbitrary rows. Each table independently takes up to `records` of the person's rows, at worst
-//! all in one cell, which gives `records` times a row's norm. Exclusive conditions do not help, because different rows
-//! can reach different tables. In a person count (a table that counts distinct persons), each person adds 1 to at most
-//! `records` cells, and to no more cells than exist.
+//! all in one cell, which gives `records` times a row's norm. Mutually exclusive conditions do not lower this bound,
+//! because different rows can reach different tables. In a person count (a table that counts distinct persons), each
+//! person adds 1 to at most `records` cells, and to no more cells than exist.
 //!
 //! If the query also has sums over rows, person counts are scaled up before the noise is added. Otherwise the noise
 //! that hides a person's many rows would swamp a count that the person changes by only 1.
@@ -20,7 +20,7 @@
 use super::{Person, QuerySpec, Tally, overlap};
 use crate::version::Version;
 
-/// Maximum weight of a person in a person count.
+/// Maximum factor (the person weight) by which a person count is scaled up before the noise is added.
 const MAX_PERSON_WEIGHT: u32 = 1 << 10;
 
 impl Tally {
@@ -174,7 +174,8 @@ mod tests {
         assert_eq!(norms(by_port(), 3, &[mean, persons]), [2 * 9 + 3; 2]);
     }
 
-    /// With 16 rows per person, an unweighted person count would carry the noise of 16 rows.
+    /// With 16 rows per person, an unweighted person count would get noise that is calibrated to a sensitivity of
+    /// about 16.
     #[test]
     fn person_counts_are_scaled_up_if_the_query_also_sums_rows() {
         let persons = Tally { persons: true, ..rows() };

@@ -2,9 +2,9 @@
 //! bound over their conditions. A row *reaches* a table if it satisfies the table's condition.
 //!
 //! The search fixes one column at a time to a class of values (`partial_evaluation.rs`) and treats the remaining
-//! columns as unconstrained. Every step therefore gives an upper bound, and the result is exact if [`SEARCH_BUDGET`]
-//! suffices. Every combination of the columns' values is assumed possible, which can only overestimate what a row
-//! reaches.
+//! columns as unconstrained. Every partly fixed row therefore gives an upper bound, and the result is exact if
+//! [`SEARCH_BUDGET`] suffices. Every combination of the columns' values is assumed possible, which can only
+//! overestimate what a row reaches.
 //!
 //! All parties must get the same result, so the search order and the search budget are part of the definition of
 //! manifest version 10, and must not change.
@@ -63,7 +63,8 @@ struct Search {
     tables: Vec<(Condition, u64)>,
     /// The value classes of each column.
     value_classes: Vec<Vec<usize>>,
-    /// Total number of conditions, which is the search budget that one call of `bound` uses.
+    /// One more than the total number of conditions, including nested ones. Each call of `bound` for a value class uses
+    /// this much of the search budget.
     size: usize,
     /// The value class of each column, or `None` if the column is not fixed yet.
     row: Vec<Option<usize>>,
@@ -83,7 +84,7 @@ impl Search {
         reachable.fold(0, |sum, (_, weight)| sum.saturating_add(*weight))
     }
 
-    /// Returns the bound for each value class of a column, largest first; `None` if the budget is exhausted.
+    /// Returns the bound for each value class of a column, largest first; `None` if the search budget is exhausted.
     fn bounds(&mut self, column: usize) -> Option<Vec<(u64, usize)>> {
         let classes = self.value_classes.get(column)?.clone();
         self.remaining_budget =
@@ -123,7 +124,7 @@ impl Search {
             let bounds = self.bounds(*column)?;
             Some((*column, unfixed, bounds))
         });
-        // The row is complete, or the budget is exhausted.
+        // The search goes no deeper if all columns are fixed or the search budget is exhausted.
         let Some((column, unfixed, bounds)) = next else {
             self.max_weight = bound;
             return;

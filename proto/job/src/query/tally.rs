@@ -38,7 +38,7 @@ pub struct Tally {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Moments {
-    /// One column, or two in ascending order.
+    /// The name of one column, or the names of two in sorted order.
     pub columns: Vec<String>,
     /// Products that are summed, each as the powers of the columns, with numbers scaled to [-1, 1]: `[1, 0]` is the
     /// first column, `[2, 0]` its square, `[1, 1]` the product of both, and `[0, 0]` counts the rows.
@@ -69,7 +69,7 @@ pub struct Layout {
     pub width: usize,
 }
 
-/// A table's position within a group.
+/// The position of a table's sums within each group's part of the vector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TableLayout {
     /// Offset of the table's first sum.

@@ -32,7 +32,7 @@ pub enum TimeUnit {
     Week,
     /// A month.
     Month,
-    /// Three months.
+    /// A calendar quarter, which starts in January, April, July or October.
     Quarter,
     /// A year.
     Year,
@@ -100,7 +100,8 @@ impl TimePart {
         }
     }
 
-    /// Returns the minimum and maximum value for timestamps from `first` to `last`.
+    /// Returns bounds on this part's value for timestamps from `first` to `last`. For a field other than the year, they
+    /// are the field's whole range, such as 1 to 12.
     #[must_use]
     pub fn bounds(self, first: Moment, last: Moment) -> (i64, i64) {
         match self {

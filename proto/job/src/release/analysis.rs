@@ -19,7 +19,7 @@ use crate::version::Version;
 /// Number of lanes that one value occupies in an analysis without noise.
 const LIMBS: usize = 6;
 
-/// Bits of a value in one lane. The sum over 2,000 agencies then fits into 31 bits.
+/// Number of a value's bits that each of its lanes holds. The sum over 2,000 agencies then fits into 31 bits.
 const LIMB_BITS: u32 = 19;
 
 /// The fixed-point representation of 1, with 60 fractional bits. The other 54 bits of the six limbs hold the integer
@@ -48,7 +48,7 @@ impl JobSpec {
     /// but does not affect the result.
     ///
     /// # Errors
-    /// If the job has no plan, or the epsilon cannot be met.
+    /// If no plan can be derived for the job, or the epsilon cannot be met.
     pub fn noise_for_epsilon(&self, declared: &[u64], epsilon: f64) -> Result<f64, PlanError> {
         let plan = Plan::expected(self, declared, false)?;
         let main = plan.main();

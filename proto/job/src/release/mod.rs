@@ -26,7 +26,8 @@ use outline::PlanResult;
 
 /// The behaviour of an operation.
 trait OperationKind {
-    /// Plans the vector length, sensitivity, noise and number of releases; `None` if the job lacks this operation.
+    /// Plans the vector length, sensitivity, noise and number of releases (noisy sums); `None` if the job lacks this
+    /// operation.
     fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult>;
 
     /// Applies a round's sum to `next`, which starts as a copy of the previous state.
@@ -41,7 +42,7 @@ pub(crate) enum StateAccess {
     /// Access to only the outline, which is the state without these vectors. As an exception, an evaluation may copy
     /// the current parameters as those of the best model so far.
     Outline,
-    /// Element-wise access, in which each coordinate depends only on the same coordinate of the sum: see
+    /// Element-wise access, in which the update of each coordinate reads no other coordinate of these vectors: see
     /// [`training::step`].
     Coordinates,
     /// Arbitrary access to the whole state.

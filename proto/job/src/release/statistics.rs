@@ -1,5 +1,5 @@
-//! The statistics round, which sums the count, values and squares of each standardised feature to derive the
-//! normalisation. `u` denotes a feature value scaled to `[-1, 1]` by its public bounds.
+//! The statistics round, which sums the count, values and squares of each feature that is to be standardised, to derive
+//! the normalisation. `u` denotes a feature value scaled to `[-1, 1]` by its public bounds.
 
 use tributary_dp::Unit;
 use tributary_secagg::Lanes;
@@ -81,7 +81,7 @@ impl OperationPlan {
         let values: Vec<f64> = values.iter().map(|v| *v as f64 / self.scale()).collect();
         let below_noise =
             Normalisation::features_below_noise(&values, self.statistics_noise(survivors));
-        // The label follows the features and gets its own warning.
+        // In the sum, a standardised label comes after the features. It gets its own warning.
         let (total, standardised_label_count) =
             (spec.data.numeric_count(), spec.data.label.standardised().count());
         let features = total.saturating_sub(standardised_label_count);

@@ -74,7 +74,8 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
     let base_parameters = job.adapt_to_cohort(base_parameters);
     let mut parameters = ReleaseParameters {
         sampling_rate: privacy.sampling_rate,
-        // The default standard deviation of the count's noise is a twentieth of the expected batch size.
+        // Adaptive clipping adds a noisy count to the sum. The default standard deviation of that count's noise is a
+        // twentieth of the expected batch size.
         count_noise: privacy.adaptive_clip.map(|rule| rule.count_noise.unwrap_or(job.batch / 20.0)),
         compact: privacy.compact,
         // `room` is the magnitude that one coordinate must hold without clamping. In a round that calibrates the
@@ -110,7 +111,7 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
 }
 
 /// Advances the round count for an [empty](crate::AttemptKind::Empty) round. The model is unchanged, unless this is the
-/// last calibration round.
+/// last of the rounds that calibrate the model's predictions.
 pub(crate) fn skip(plan: &Plan, state: &mut ModelState) {
     if let Some(calibration) = plan.calibration() {
         calibration.skip(plan.schedule.training_rounds_in(state.completed), state);

@@ -157,7 +157,7 @@ mod tests {
         assert_eq!(JobSpec::from_toml(&with_clip_norm).unwrap().privacy.clip_norm, 3.0);
         let nan = bare.replace("\"record\"", "\"none\"\nclip_norm = nan");
         assert!(JobSpec::from_toml(&nan).is_err());
-        // A private job must specify its privacy target and its delta.
+        // A private job must specify its epsilon (or noise multiplier) and its delta.
         let error = JobSpec::from_toml(&bare).unwrap_err().to_string();
         for field in ["privacy.delta", "epsilon"] {
             assert!(error.contains(field), "{field}: {error}");

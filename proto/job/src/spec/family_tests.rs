@@ -17,7 +17,7 @@ fn error_after_replacing(text: &str, from: &str, to: &str) -> String {
 }
 
 #[test]
-fn defaults_are_not_written() {
+fn default_model_settings_are_omitted_from_canonical_json() {
     let job = JobSpec::from_toml(DIGITS).unwrap();
     let json = canonical_json(&job.model).unwrap();
     assert_eq!(
@@ -40,7 +40,8 @@ const MISSPELLINGS: [(&str, &str, &str); 6] = [
     (NETWORK, "steps", "step"),
 ];
 
-/// For a job file, the error suggests the intended setting. A manifest only has to reject the unknown one.
+/// For a job file, the error suggests the intended setting. For the JSON of a manifest, the test requires only that an
+/// unknown setting is rejected.
 #[test]
 fn every_family_rejects_unknown_settings() {
     for (text, setting, misspelling) in MISSPELLINGS {
@@ -60,7 +61,7 @@ fn every_family_rejects_unknown_settings() {
     }
 }
 
-/// A network name from other software is not treated as a misspelled family.
+/// A name that other software uses for a model type, such as `rnn`, is not treated as a misspelled family.
 #[test]
 fn unknown_family_error_lists_all_families() {
     let words =

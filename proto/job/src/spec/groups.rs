@@ -30,7 +30,7 @@ pub struct GroupSpec {
 }
 
 impl GroupSpec {
-    /// Returns the number of groups excluding "other", which is also the index of "other".
+    /// Returns the number of groups excluding "other". That number is also the index of the group "other".
     #[must_use]
     pub fn count(&self) -> usize {
         if self.edges.is_empty() { self.values.len() } else { self.edges.len() + 1 }

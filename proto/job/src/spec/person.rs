@@ -1,7 +1,7 @@
 //! Checks that a job does not read the person identifier column under another spelling.
 //!
 //! Column names are case-insensitive, so a feature "Person_ID" with `person_column = "person_id"` would put identifiers
-//! into the model. Only new jobs are checked, so that existing jobs stay readable.
+//! into the model. Only new jobs are checked, so that the manifests of existing jobs can still be loaded.
 
 use super::{ColumnRead, JobSpec, SpecError};
 

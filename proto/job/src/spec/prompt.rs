@@ -61,7 +61,8 @@ impl TextSpec {
         self.prompt.is_some()
     }
 
-    /// Whether `end` names the token that separates whole texts.
+    /// Whether the job sets `end` without a prompt or conversation, so that `end` is the token that separates one text
+    /// from the next.
     pub fn has_own_separator(&self) -> bool {
         self.end.is_some() && self.prompt.is_none() && self.conversation.is_none()
     }

@@ -1,7 +1,7 @@
 //! The single authoritative list of the columns that a job reads.
 //!
-//! All access checks use this list. Specifications are destructured exhaustively below, so a new field causes a compile
-//! error here.
+//! All checks of which columns a job may read use this list. Specifications are destructured exhaustively below, so a
+//! new field causes a compile error here.
 
 use std::borrow::Cow;
 use std::fmt;

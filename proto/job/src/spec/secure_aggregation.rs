@@ -11,7 +11,7 @@ use crate::version::Version;
 /// Maximum number of attempts per round.
 pub const MAX_ATTEMPTS: u16 = 16;
 
-/// The lowest survivor threshold; derived thresholds are never below it.
+/// The smallest number of agencies whose sum may be unmasked; no derived survivor threshold is below it.
 const MIN_SURVIVORS: u16 = 3;
 
 /// A dropout fraction that the sparse pairwise masking graph tolerates for any number of agencies.

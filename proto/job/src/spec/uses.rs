@@ -13,7 +13,8 @@ use crate::family::graph::Target;
 pub struct FeatureUse<'a> {
     /// The feature.
     pub feature: &'a FeatureSpec,
-    /// The indices of this part within the feature's encoded values. For a block, these are column numbers.
+    /// The indices of this part within the feature's encoded values. For a block, these are the numbers in the columns'
+    /// names, such as 5 for `s5`.
     pub numbers: Range<usize>,
     /// Whether these values are targets rather than inputs.
     pub is_target: bool,

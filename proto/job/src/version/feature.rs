@@ -1,4 +1,5 @@
-//! Job features that need a minimum manifest version, with the messages for older versions.
+//! Capabilities of jobs, such as queries, that need a minimum manifest version, with the messages that are shown if an
+//! agency's software is too old for them.
 
 use crate::spec::JobSpec;
 

@@ -1,4 +1,4 @@
-//! The job features that need manifest version 13. Each is an entry of [`ALL`].
+//! The job features (capabilities, not input columns) that need manifest version 13. Each is an entry of [`ALL`].
 
 use crate::spec::{BoundsFrom, ModelSpec, TextSpec};
 

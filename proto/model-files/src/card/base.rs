@@ -13,7 +13,7 @@ pub struct Base {
     pub name: String,
     /// Its commit on the hub.
     pub revision: Option<String>,
-    /// Its licence, as its own card states it.
+    /// Its licence, as the base model's own model card states it.
     pub licence: Option<String>,
     /// The prompt template used in training, with placeholders in braces: column names, or `{user}` for the user's
     /// message in a conversation.

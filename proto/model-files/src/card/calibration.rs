@@ -1,7 +1,7 @@
 //! Calibration in words, tables and a chart, for model cards and for the reports of simulations.
 //!
-//! Verifying a card compares its Markdown with the text that this module generates, so a change of wording invalidates
-//! stored cards.
+//! Verifying a card compares its Markdown with the text that this module generates, so after a change of wording,
+//! existing model cards fail verification.
 
 use serde::{Deserialize, Serialize};
 use tributary_job::evaluation::{
@@ -13,7 +13,7 @@ use tributary_render::{Section, Table, Text};
 
 const TITLE: &str = "Calibration";
 
-/// Maximum number of biased classes that a warning names.
+/// Maximum number of miscalibrated classes that a warning names.
 const MAX_NAMED_CLASSES: usize = 3;
 
 /// The calibration of a classifier or regression model, as stored in its card.
@@ -193,7 +193,8 @@ fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
 }
 
 /// Formats a probability as a percentage with at least two significant digits, and any other value with at least four.
-/// Very small values get fewer, because decimal places are limited to 4 for percentages and 9 for other values.
+/// Very small values get fewer significant digits, because decimal places are limited to 4 for percentages and 9 for
+/// other values.
 fn format_value(kind: PredictionKind, value: f64) -> String {
     let decimals = |value: f64, digits: i32| {
         if value.is_normal() {

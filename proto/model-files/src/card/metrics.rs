@@ -28,7 +28,7 @@ pub struct Quality {
     pub records: f64,
     /// Standard deviation of the noise in each count, in units of records.
     pub noise: f64,
-    /// Number of evaluations that could influence model selection.
+    /// Number of evaluations that the job planned, including any that did not run.
     pub readings: u32,
     /// The metrics.
     pub figures: Vec<Figure>,
@@ -201,7 +201,7 @@ fn perplexity(nats: &Interval) -> Interval {
     Interval { value: nats.value.exp(), low: nats.low.exp(), high: nats.high.exp() }
 }
 
-/// Whether evaluations influenced model selection or early stopping.
+/// Whether the job plans several evaluations and uses them to select the best model or to stop early.
 fn influences_selection(rules: &SelectionRules, choice: &ModelSelection) -> bool {
     choice.planned_evaluations > 1 && (rules.keep == Keep::Best || rules.patience.is_some())
 }

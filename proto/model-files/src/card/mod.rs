@@ -122,11 +122,11 @@ pub struct Training {
     pub rounds_planned: u32,
     /// Number of certified rounds of all kinds, including statistics and evaluation rounds.
     pub secure_rounds: u32,
-    /// Whether the evaluations ended the job before its last round.
+    /// Whether early stopping, based on the evaluation results, ended the job before its last planned round.
     pub stopped_early: bool,
     /// A description of how the released parameters were selected.
     pub choice: String,
-    /// Hex hash of the job whose model this one continues; absent if training started from scratch.
+    /// Hex hash of the earlier job from whose model this job started training; absent if training started from scratch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_job: Option<String>,
 }
@@ -149,7 +149,7 @@ pub struct Privacy {
     /// Numbers of releases (invocations of the privacy mechanism) reserved for statistics, training and evaluation, in
     /// that order.
     pub releases: [u32; 3],
-    /// Releases reserved for fairness comparisons; omitted if zero.
+    /// Number of releases (invocations of the privacy mechanism) reserved for fairness comparisons; omitted if zero.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub comparisons: u32,
     /// A caveat on epsilon, present if the job's bounds and categories were read from a table, because epsilon does not
@@ -170,7 +170,7 @@ pub struct Silos {
     pub agencies: u32,
     /// Total declared records.
     pub declared_records: u64,
-    /// Each agency with its declared records; empty unless `card.name_agencies` is set.
+    /// Each agency's name and declared record count; empty unless `card.name_agencies` is set.
     pub named: Vec<(String, u64)>,
     /// Minimum number of agencies in an unmasked sum; 0 for a simulation without masking or noise, whose evidence does
     /// not record the minimum.
@@ -185,7 +185,7 @@ pub struct Origin {
     pub terms: InheritedTerms,
     /// Handling markings that the agencies put on the datasets, such as `CUI//SP-PRVCY`.
     pub markings: Vec<String>,
-    /// Dates on which a dataset was withdrawn, as `YYYY-MM-DD`.
+    /// The distinct dates on which any of the model's datasets were withdrawn, as `YYYY-MM-DD`.
     pub withdrawn: Vec<String>,
 }
 

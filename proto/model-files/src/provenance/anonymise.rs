@@ -1,7 +1,7 @@
 //! Merges datasets into one anonymous entry when a job forbids naming its agencies.
 //!
-//! Dataset cards, versions and timestamps are removed too, because the catalogue or other releases link them to agency
-//! names. The latest withdrawal date is kept.
+//! Dataset cards, dataset versions and timestamps are removed too, because the catalogue or other signed releases link
+//! them to agency names. The latest withdrawal date is kept.
 
 use std::collections::BTreeSet;
 use std::slice::from_ref;
@@ -29,8 +29,9 @@ pub struct MergedDatasets {
 }
 
 impl Lineage {
-    /// Converts the lineage for a release, which may be made public. Agencies are anonymised unless their job sets
-    /// `card.name_agencies`, which they approved with the job. Users with a role at the aggregator still see the names.
+    /// Converts the lineage to the form that goes into a signed release, which may be made public. Agencies are
+    /// anonymised unless their job sets `card.name_agencies`, which they approved with the job. Users with a role at
+    /// the aggregator still see the names.
     #[must_use]
     pub fn into_released(mut self) -> Self {
         self.earlier = self.earlier.into_iter().map(Self::into_released).collect();
@@ -84,7 +85,7 @@ impl DatasetUse {
         permissions.iter().chain(modifiers).map(String::as_str).collect()
     }
 
-    /// Returns the terms that the model inherits from this entry.
+    /// Returns the terms of use that the model inherits from this entry.
     pub(super) fn terms(&self) -> Vec<Terms> {
         let card = self.card.iter().map(|card| card.terms.clone());
         card.chain(self.together.iter().flat_map(|merged| split_terms(&merged.terms))).collect()

@@ -107,7 +107,7 @@ fn model_card(card: &ModelCard, datasets: &[String]) -> Value {
         !assessments.is_empty(),
     );
     // CycloneDX allows one confidence interval per metric. Use the one that holds simultaneously for all evaluations,
-    // which remains valid after model selection.
+    // which remains valid if the released model was chosen by comparing those evaluations.
     let figures = quality.iter().flat_map(|quality| &quality.figures);
     let figures = figures.map(|figure| metric(&figure.name, &figure.among_all));
     let by_group = card.fairness.as_ref().map(group_metrics).unwrap_or_default();
@@ -138,7 +138,7 @@ fn metric(name: &str, interval: &Interval) -> Value {
     json!({"type": name, "value": value, "confidenceInterval": interval})
 }
 
-/// Returns the metrics of every group.
+/// Returns the model's metrics for each group of people in the fairness check.
 fn group_metrics(fairness: &Fairness) -> Vec<Value> {
     let columns = fairness.checked.iter().flat_map(|checked| &checked.figures);
     let groups = columns.flat_map(|column_figures| {

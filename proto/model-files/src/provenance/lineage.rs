@@ -56,7 +56,8 @@ pub struct DatasetUse {
     pub dataset: String,
     /// The dataset's rounded, public record count.
     pub declared_records: u64,
-    /// Number of the model's rounds in which the agency was a survivor. If 0, the dataset is not in the model.
+    /// Number of the rounds counted in [`Lineage::rounds`] in which the agency was a survivor. If 0, the dataset
+    /// contributed nothing to the model in this job.
     pub rounds: u32,
     /// The agency's identifiers of the dataset versions used in these rounds.
     pub versions: Vec<String>,
@@ -169,8 +170,8 @@ impl Lineage {
         Ok(lineage)
     }
 
-    /// Returns the number of certified rounds that contributed to the released parameters. Later evaluation rounds, and
-    /// rounds after the best model, do not count.
+    /// Returns the number of certified rounds that contributed to the released parameters. Rounds after the training
+    /// round that produced these parameters do not count.
     #[must_use]
     pub fn contributing_rounds(job: &Job, state: &ModelState) -> u32 {
         let sums = state.evaluations.as_ref().map_or(&[][..], |evaluations| &evaluations.sums[..]);

@@ -1,8 +1,8 @@
 //! Signed releases: a model file with its provenance in standard formats.
 //!
 //! All documents are derived deterministically from the [`Lineage`], the model card, the model's hash and a timestamp,
-//! so a verifier can regenerate and compare them. The caller supplies the signer; this module handles no private keys
-//! or paths.
+//! so a verifier can regenerate and compare them. The caller supplies the signer; this module handles neither private
+//! keys nor file system paths.
 
 mod anonymise;
 mod bom;
@@ -48,8 +48,9 @@ pub const SIGNED_KEY: &str = "release-key.json";
 pub const SIGNATURE: &str = "model.sig";
 
 /// Version of the generated documents, including the Markdown card and the companion files for other libraries.
-/// Increase it whenever the same card, lineage and model would give different documents. Documents of other versions
-/// are not compared word for word; they only have to name the same model, job and datasets.
+/// Increase it whenever the same card, lineage and model would give different documents. Verification does not compare
+/// documents of other versions word for word with regenerated ones; they only have to name the same model, job and
+/// datasets.
 const DOCUMENTS_VERSION: &str = "2";
 
 /// The files that a signed release adds to a plain export, which already has the model and its card.
@@ -113,10 +114,10 @@ pub enum ProvenanceError {
     Signer(String),
 }
 
-/// Returns all files of a release, with the signature last: the files of `model export` (the card is regenerated with
-/// the lineage), optionally [`SIGNED_KEY`], and the provenance documents. `at` is an RFC 3339 timestamp. The output is
-/// deterministic except for signatures. Agencies are named only if their job permits it; see
-/// [`Lineage::into_released`].
+/// Returns all files of a release, with the signature last: the files of `model export` (the model card is regenerated
+/// to include information from the lineage), optionally [`SIGNED_KEY`], and the provenance documents. `at` is an RFC
+/// 3339 timestamp. The output is deterministic except for signatures. Agencies are named only if their job permits it;
+/// see [`Lineage::into_released`].
 ///
 /// # Errors
 /// If there is no model among the files, or signing fails.

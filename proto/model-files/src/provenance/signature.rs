@@ -1,5 +1,5 @@
-//! The signature over a whole release in the OpenSSF Model Signing format: a statement with the hash of every file, in
-//! a Sigstore bundle that can be verified offline, without a transparency log.
+//! The signature over a model's whole release directory, in the OpenSSF Model Signing format: an in-toto statement with
+//! the hash of every file, in a Sigstore bundle that can be verified offline, without a transparency log.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Renders a lineage for terminals and web pages.
 //!
-//! Dataset cards and lineage files are untrusted. Their text cannot break a line, control the terminal or pose as two
-//! list items.
+//! Dataset cards and lineage files are untrusted. Their text is sanitised here so that it cannot insert a line break,
+//! control the terminal or pose as two list items.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -18,7 +18,7 @@ use super::lineage::{DatasetUse, Lineage};
 const MAX_NAMED_AGENCIES: usize = 5;
 
 impl Lineage {
-    /// Returns one section of datasets for this job and for each predecessor.
+    /// Returns one section of datasets per job: first this job, and then each earlier job whose model it continues.
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {
         let section = |(index, (job, predecessors)): (usize, (&Self, &[Self]))| {
@@ -146,7 +146,7 @@ impl DatasetUse {
             None if self.together.is_some() => {
                 "withheld: the job does not permit naming agencies".to_owned()
             }
-            // The node ran an older version, or its source statement was omitted.
+            // The node ran software that predates source statements, or its source statement was omitted.
             None => "not reported".to_owned(),
         };
         if let Some(day) = self.until.as_deref().map(|until| until.get(..10).unwrap_or(until)) {

@@ -2,8 +2,8 @@
 //! readers.
 //!
 //! Each oblivious tree (one split per level) is expanded into an ordinary tree. The exported model takes the job's
-//! feature columns, with numeric values in their original units. Categories are stored by name in the job's order, so
-//! data frames need no recoding.
+//! feature columns, with numeric values in their original units. Categories are stored by name, in the order in which
+//! the job lists them, so data frames need no recoding.
 
 mod categories;
 mod column;
@@ -156,7 +156,8 @@ fn enclosing_objects(
     // A time-to-event model is exported as a Poisson model of an event count of 0 or 1.
     let is_event = data.label.duration.is_some();
     let is_count = is_event || matches!(data.label.values, LabelValues::Count { .. });
-    // `base_score` is the prediction that corresponds to a margin of 0 under each objective.
+    // `base_score` is the prediction that corresponds to a raw model output (XGBoost's "margin") of 0 under each
+    // objective.
     let (objective, class_count, base_score) = match data.label.values {
         LabelValues::Number { .. } => (simple_objective("reg:squarederror"), 0, "0E0"),
         _ if is_count => {

@@ -53,8 +53,8 @@ struct Node {
 struct SplitCondition {
     column: usize,
     threshold: f32,
-    /// For a categorical split, the range of the tree's code list that goes right. All nodes of a level share this
-    /// range.
+    /// For a categorical split, the range within `Structure::categories` that holds the category codes that go right.
+    /// All nodes of a level share this range.
     codes: Range<usize>,
     missing_goes_left: bool,
 }
@@ -158,7 +158,8 @@ impl Level {
         } else {
             let [left, right] = [false, true]
                 .map(|side| context.categories.codes(column, |value| split.right[value] == side));
-            // Store the shorter category list, unless it is empty, which XGBoost rejects.
+            // Store the shorter of the two branches' category lists. If that list is empty, which XGBoost rejects,
+            // store the other.
             is_swapped = right.is_empty() || (!left.is_empty() && left.len() < right.len());
             let start = codes.len();
             codes.extend(if is_swapped { left } else { right });

@@ -12,8 +12,8 @@ use super::schedule::{RoundKeys, Schedule};
 #[target_feature(enable = "aes")]
 pub(super) fn expand(key: &[u8; 32]) -> Schedule {
     Schedule::expand(key, |word| {
-        // All four columns hold the same word, so `ShiftRows` has no effect, and the last round under a zero key
-        // reduces to the S-box.
+        // All four columns of the AES state hold the same word, so `ShiftRows` has no effect, and the last round under
+        // a zero key reduces to the S-box.
         let columns = _mm_set1_epi32(word.cast_signed());
         _mm_cvtsi128_si32(_mm_aesenclast_si128(columns, _mm_setzero_si128())).cast_unsigned()
     })

@@ -45,7 +45,7 @@ impl Schedule {
         schedule
     }
 
-    /// The round keys, for a kernel.
+    /// The AES round keys, for use by a mask kernel.
     pub(super) fn keys(&self) -> &RoundKeys {
         &self.0
     }

@@ -21,8 +21,8 @@ use super::{aesni, vaes, vaes512};
 /// An expanded key, ready for its kernel.
 pub(super) struct Stream(Engine);
 
-/// A kernel with its expanded key. Only [`Stream::new`] constructs a hardware variant, after detecting its
-/// instructions.
+/// A kernel with its expanded key. Only [`Stream::new`] constructs a hardware variant, after detecting that the CPU has
+/// the instructions that the variant needs.
 enum Engine {
     #[cfg(target_arch = "x86_64")]
     VaesAvx512(Schedule),
@@ -90,7 +90,7 @@ impl Stream {
         self.apply_partial_group::<L, MINUS>(group_index + groups.len() as u64, 0, tail);
     }
 
-    /// Applies a partial group: `bytes` corresponds to group `group_index`, starting at byte `offset`.
+    /// Applies a partial group: `bytes[0]` corresponds to byte `offset` of the stream's group number `group_index`.
     fn apply_partial_group<L: Lane, const MINUS: bool>(
         &self,
         group_index: u64,

@@ -8,8 +8,8 @@ use std::thread;
 use super::stream::Stream;
 use super::{Kernel, Lane, MaskKey, Sign, kernel};
 
-/// Tile size in bytes. All masks are applied to one tile before the next. A tile fits any L2 cache, with room for the
-/// AES round keys.
+/// Tile size in bytes. All masks are applied to one tile before any is applied to the next tile. A tile fits any L2
+/// cache, with room for the AES round keys.
 const TILE_BYTES: usize = 64 * 1024;
 
 /// Lanes (vector elements) per unit of parallel work when the caller specifies no block size.
@@ -42,9 +42,10 @@ pub fn apply_all_with<L: Lane>(
 }
 
 /// Like [`apply_all`] from lane 0, in blocks of `block` lanes (the last may be shorter; 0 counts as 1). Once all masks
-/// have been applied to a block, `on_block` is called with its index and its lanes, while they are still in cache.
+/// have been applied to a block, `on_block` is called with the block's index and lanes, while they are still in cache.
 ///
-/// A block is never split between threads. The results are in block order, and a panic in `on_block` is propagated.
+/// A block is never split between threads. The return values of `on_block` are returned in block order, and a panic in
+/// `on_block` is propagated.
 pub fn apply_all_then<L: Lane, R: Send>(
     masks: &[(MaskKey, Sign)],
     lanes: &mut [L],

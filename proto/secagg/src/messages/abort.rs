@@ -15,7 +15,7 @@ use crate::ids::NodeSet;
 pub enum AbortReason {
     /// Too few nodes are members of the key epoch (the rounds that share one key agreement).
     TooFewInEpoch = 1,
-    /// Too few nodes committed to the attempt.
+    /// Too few nodes sent commitments to their mask seeds for the attempt.
     TooFewCommits = 2,
     /// Too few nodes were ready to upload.
     TooFewReady = 3,
@@ -23,7 +23,7 @@ pub enum AbortReason {
     TooFewUploads = 4,
     /// Too few survivors acknowledged the survivor manifest.
     TooFewAcks = 5,
-    /// Too few survivors sent their shares.
+    /// Too few survivors sent the secret shares that unmask the sum.
     TooFewShares = 6,
     /// A reconstructed seed does not match its owner's commitment.
     BadSharing = 7,

@@ -21,7 +21,7 @@ pub(crate) const SEALED_SHARES: usize = 12 + 32 + 32 + 16;
 pub struct RoundStart {
     /// The context as the aggregator computes it.
     pub context: Digest,
-    /// Number of the epoch whose keys are used.
+    /// Number of the key epoch whose pairwise keys the attempt uses.
     pub epoch: u32,
     /// The aggregator's view of the attempt.
     pub view: RoundView,
@@ -80,7 +80,7 @@ impl Wire for RoundStart {
 
 /// The shares that one node deals to one peer. The dealer signs the parcel as part of its commit, the aggregator signs
 /// it as part of the relay, and AES-GCM authenticates the encrypted shares to the holder. If a parcel is invalid, the
-/// two signed messages show whether it was altered in transit (see [`crate::Evidence`]).
+/// two signed messages show whether the aggregator altered it (see [`crate::Evidence`]).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareParcel {
     /// The dealer u.
@@ -90,7 +90,8 @@ pub struct ShareParcel {
     /// The holder's slot (Shamir x-coordinate). It is determined by the communication graph, and is included so that a
     /// verifier without the graph can check the shares.
     pub slot: u8,
-    /// The truncated commitment `H("edge tag", edge_uv)` to the pair's edge. Dealer and holder publish the same value.
+    /// The truncated commitment `H("edge tag", edge_uv)` to the pair's edge. The parcel that v deals to u has the same
+    /// value.
     pub edge_tag: [u8; 16],
     /// Both shares, sealed for the holder: nonce, ciphertext, tag.
     pub sealed_shares: [u8; SEALED_SHARES],
@@ -239,7 +240,7 @@ impl Wire for RoundCommit {
 pub struct ShareRelay {
     /// The attempt's context hash.
     pub context: Digest,
-    /// P1, the nodes that committed.
+    /// P1, the nodes whose [`RoundCommit`] the aggregator accepted.
     pub committed: NodeSet,
     /// The parcels for the receiver from its peers in `committed`, in ascending order of the dealer.
     pub parcels: Vec<ShareParcel>,

@@ -112,7 +112,7 @@ macro_rules! direction {
                 }
             }
 
-            /// Returns the context to which the message belongs.
+            /// Returns the message's context hash.
             #[must_use]
             pub fn context(&self) -> Digest {
                 match self {
@@ -120,7 +120,7 @@ macro_rules! direction {
                 }
             }
 
-            /// Returns the signed statement and the signature, if this kind of message is signed as a whole.
+            /// Returns the digest that was signed and the signature, if this kind of message is signed as a whole.
             #[must_use]
             pub fn signed_statement(&self) -> Option<(Digest, crate::Signature)> {
                 match self {
@@ -140,7 +140,7 @@ macro_rules! direction {
 direction! {
     /// A message from a node to the aggregator.
     NodeMessage {
-        /// The node's key-agreement keys for an epoch.
+        /// The node's key-agreement public keys for a key epoch.
         EpochHello,
         /// The node's coin: its random contribution to the epoch's communication graph.
         EpochReveal,
@@ -156,13 +156,13 @@ direction! {
         Ready,
         /// A chunk of the masked vector.
         MaskedChunk,
-        /// The masked vector is complete.
+        /// All chunks of the masked vector have been sent.
         MaskedDone,
         /// The node's signature on the survivor manifest.
         SurvivorAck,
         /// Shares that unmask the sum over the survivors.
         UnmaskShares,
-        /// The state the node computed from the sum.
+        /// The signed hash of the model state that the node computed from the sum.
         ResultAck,
     }
 }
@@ -170,7 +170,7 @@ direction! {
 direction! {
     /// A message from the aggregator to a node.
     ServerMessage {
-        /// An epoch begins.
+        /// A key epoch begins.
         EpochStart,
         /// The hello messages of all nodes, which fix the epoch's membership.
         EpochHellos,
@@ -181,9 +181,10 @@ direction! {
         EpochKems,
         /// An attempt of a round begins.
         RoundStart,
-        /// The shares for one node, and a quorum's signatures on the attempt's context hash.
+        /// The encrypted secret shares that the receiver's peers addressed to it, and a quorum's signatures on the
+        /// attempt's context hash.
         ShareRelay,
-        /// The nodes that are permitted to upload, which apply pairwise masks with each other.
+        /// The nodes that are permitted to upload. Each applies pairwise masks with its peers in this list.
         UploadGrant,
         /// It is the node's turn to upload.
         UploadTurn,
@@ -193,7 +194,7 @@ direction! {
         SurvivorQc,
         /// A chunk of the sum.
         SumChunk,
-        /// The sum is complete.
+        /// All chunks of the sum have been sent.
         RoundResult,
         /// The round certificate: a quorum computed the same state from the sum.
         ResultQc,

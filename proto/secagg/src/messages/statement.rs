@@ -19,11 +19,11 @@ pub enum Kind {
     EpochKem = 0x02,
     /// Node: commitments and shares.
     RoundCommit = 0x03,
-    /// Node: vector ready.
+    /// Node: it is ready to upload its vector.
     Ready = 0x04,
     /// Node: chunk of the masked vector.
     MaskedChunk = 0x05,
-    /// Node: masked vector complete.
+    /// Node: all chunks of its masked vector have been sent.
     MaskedDone = 0x06,
     /// Node: signature on the survivor manifest.
     SurvivorAck = 0x07,
@@ -55,7 +55,7 @@ pub enum Kind {
     SurvivorQc = 0x47,
     /// Aggregator: chunk of the sum.
     SumChunk = 0x48,
-    /// Aggregator: sum complete.
+    /// Aggregator: all chunks of the sum have been sent.
     RoundResult = 0x49,
     /// Aggregator: quorum certificate on the new model state (the round certificate).
     ResultQc = 0x4a,

@@ -9,8 +9,7 @@ use super::{CHUNK_HEAD, Wire};
 use crate::codec::{DecodeError, Limits, Reader, Writer};
 use crate::digest::Digest;
 
-/// A chunk of the sum. The bytes are shared, so that sending one sum to many
-/// nodes does not copy it.
+/// A chunk of the sum. The bytes are reference-counted, so that sending one sum to many nodes does not copy it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SumChunk {
     /// The attempt's context hash.

@@ -20,7 +20,7 @@ pub struct SurvivorManifest {
     pub granted_hash: Digest,
     /// The nodes whose complete vectors arrived (U in `PROTOCOL.md`).
     pub survivors: NodeSet,
-    /// Root hashes (over the chunk hashes) of the survivors' masked vectors, in ascending order of the node.
+    /// Root hashes (over the chunk hashes) of the survivors' masked vectors, in ascending order of node index.
     pub roots: Vec<Digest>,
     /// Signature of the aggregator.
     pub signature: Signature,
@@ -65,7 +65,7 @@ impl Wire for SurvivorManifest {
     }
 }
 
-/// A node's signature on one manifest, and its MAC tags for its surviving peers.
+/// A node's signature on one survivor manifest, and its MAC tags for its surviving peers.
 ///
 /// The signature does not cover the tags, so that the signature alone can be shown to all nodes. The receiver of a tag
 /// verifies it with the pairwise key.

@@ -39,7 +39,7 @@ pub struct UnmaskShares {
     pub self_shares: Vec<(NodeIndex, RevealedSelfShare)>,
     /// One share per node that was permitted to upload but dropped out, in ascending order of the node.
     pub escrow_shares: Vec<(NodeIndex, RevealedEscrowShare)>,
-    /// Signature of the node.
+    /// Signature of the node that reveals the shares.
     pub signature: Signature,
 }
 

@@ -1,5 +1,6 @@
-//! The key chains of an epoch at a node: one forward ratchet per peer, their storage, and the rule that a ratchet step
-//! is used only once. An epoch is the series of rounds that use the keys from one key agreement.
+//! The key chains of an epoch at a node: one forward ratchet per peer, the serialisation of these ratchets, and the
+//! rule that a ratchet step is used only once. An epoch is the series of rounds that use the keys from one key
+//! agreement.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -71,7 +72,7 @@ impl NodeEpoch {
         }
     }
 
-    /// Number of the epoch.
+    /// The key epoch's sequence number within the job.
     #[must_use]
     pub fn epoch(&self) -> u32 {
         self.epoch
@@ -83,7 +84,7 @@ impl NodeEpoch {
         self.transcript
     }
 
-    /// The last (round, attempt) this node committed to.
+    /// The last (round, attempt) for which this node used a ratchet step.
     #[must_use]
     pub fn last_spent(&self) -> Option<(u32, u16)> {
         self.last_spent
@@ -288,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn node_that_skips_steps_derives_the_same_keys() {
+    fn node_that_missed_attempts_derives_the_same_keys_as_one_that_took_part() {
         let (mut present, mut absent) = (epoch(), epoch());
         let mut seen = BTreeSet::new();
         for at in [(0, 0), (0, 1), (1, 0), (1, 2), (2, 0)] {

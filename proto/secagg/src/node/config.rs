@@ -34,8 +34,8 @@ impl NodeConfig {
     }
 
     /// The configuration for an attempt in which this node accepts only survivor sets of at least
-    /// `max(survivors, u_min)` nodes. The attempt's parameter hash must cover `survivors`, so that all nodes in the
-    /// attempt enforce the same minimum.
+    /// `max(survivors, u_min)` nodes. The hash of the attempt's protocol parameters must cover `survivors`, so that all
+    /// nodes in the attempt enforce the same minimum.
     #[must_use]
     pub fn with_min_survivors(self, survivors: u16) -> Self {
         Self { min_survivors: survivors.max(self.roster.thresholds.u_min), ..self }

@@ -3,8 +3,8 @@
 //! ML-KEM encapsulation (in a signed *parcel*) to each of its peers in the resulting graph, and confirms the keys. The
 //! resulting key chains are in [`super::chains`].
 //!
-//! An epoch may start without unreachable nodes. No key chain is shared with those nodes, so a cohort that includes any
-//! of them is rejected until the next epoch.
+//! Nodes that are unreachable may be left out of an epoch. No key chain is shared with those nodes, so a cohort that
+//! includes any of them is rejected until the next epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -174,9 +174,9 @@ impl NodeEpochKem {
     /// node. The returned `EpochDone` lists the peers that failed key confirmation.
     ///
     /// # Errors
-    /// [`Fault::PeerMisbehaved`] naming the aggregator if the message is invalid. If this node shares keys with too few
-    /// peers, the fault is a dispute with the first peer that failed key confirmation, or blames the aggregator if none
-    /// failed.
+    /// [`Fault::PeerMisbehaved`] naming the aggregator if the message is invalid. If this node has confirmed pairwise
+    /// keys with too few peers, the fault is a dispute with the first peer that failed key confirmation, or blames the
+    /// aggregator if none failed.
     pub fn on_kems(self, message: &EpochKems) -> Result<(NodeEpoch, NodeMessage), Fault> {
         let Self { setup, keys, agreed, outbound } = self;
         let (config, transcript) = (&setup.config, agreed.transcript);

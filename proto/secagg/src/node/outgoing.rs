@@ -1,5 +1,5 @@
-//! The outgoing masked vector. It is stored as frames, so that a node sends it without copying. It is already masked
-//! and contains no secret.
+//! The outgoing masked vector. It is held in memory as encoded frames, so that a node sends it without copying. It is
+//! already masked and contains no secret.
 
 use std::fmt;
 use std::sync::Arc;

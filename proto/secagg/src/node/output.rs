@@ -26,9 +26,9 @@ pub enum NodeOutput {
         /// The defect of the shares that were relayed from that dealer.
         why: String,
     },
-    /// This node stops, after the preceding outputs have been sent.
+    /// This node stops taking part in the attempt, after the preceding outputs have been sent.
     Stopped(Fault),
-    /// The shares have been received. Call [`NodeRound::provide_vector`] once the vector is ready.
+    /// The peers' secret shares have been received. Call [`NodeRound::provide_vector`] once the vector is ready.
     VectorNeeded,
     /// It is this node's turn to upload. Durably store both the privacy budget charge and the fact that this attempt
     /// has been used, then call [`NodeRound::release_upload`].
@@ -54,11 +54,12 @@ pub enum NodeOutput {
 /// The phase of an attempt at a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum NodePhase {
-    /// Sent its commit; waiting for its peers' secret shares.
+    /// Sent its `RoundCommit` message; waiting for its peers' secret shares.
     Committed,
     /// Waiting for the caller to provide the vector.
     AwaitingVector,
-    /// The vector is ready; waiting for permission to upload.
+    /// The vector is ready; waiting for the aggregator's list of the nodes that may upload, which determines the
+    /// pairwise masks to apply.
     Ready,
     /// Masked its vector; waiting for its turn to upload.
     Masked,
@@ -70,7 +71,7 @@ pub enum NodePhase {
     Acknowledged,
     /// Revealed the secret shares that it holds for unmasking; waiting for the sum.
     Revealed,
-    /// Received the sum; waiting for the caller to compute the new state.
+    /// Received the sum; waiting for the caller to compute the new model state.
     Opened,
     /// Signed the new model state; waiting for the round certificate.
     Attested,

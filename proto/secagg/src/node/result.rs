@@ -12,7 +12,7 @@ use crate::lanes::{LaneBits, Lanes};
 use crate::messages::{ResultAck, ResultQc, RoundResult, SignedMessage as _, SumChunk};
 use crate::vector::{ChunkStream, VectorKind};
 
-/// A node that has revealed its shares.
+/// A node that has sent the aggregator the secret shares that are needed to unmask the sum.
 pub(super) struct Revealed {
     survivors: NodeSet,
     manifest: Digest,
@@ -63,8 +63,8 @@ pub(super) struct Opened {
 }
 
 impl Opened {
-    /// Stores a certificate that arrived before this node computed its state. It is verified once the state is
-    /// available.
+    /// Stores a certificate that arrived before this node computed the new model state. The certificate is verified
+    /// once that state is available.
     pub(super) fn store_early_certificate(mut self, quorum: ResultQc) -> State {
         self.early_certificate = Some(quorum);
         State::Opened(self)
@@ -90,7 +90,7 @@ impl Opened {
     }
 }
 
-/// A node that has signed its state.
+/// A node that has signed the hash of its new model state.
 pub(super) struct Attested {
     survivors: NodeSet,
     manifest: Digest,

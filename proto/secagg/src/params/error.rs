@@ -44,7 +44,7 @@ pub enum ParameterError {
         name: &'static str,
         /// The refused value.
         value: u16,
-        /// The least safe value.
+        /// The smallest value that is safe.
         min: u16,
         /// The reason for the minimum.
         why: &'static str,
@@ -94,7 +94,7 @@ pub enum ParameterError {
     MemberCount {
         /// `Thresholds::n`.
         expected: u16,
-        /// Members listed.
+        /// Number of members that the roster lists.
         found: usize,
     },
     /// One key is listed twice (or is also the aggregator's).

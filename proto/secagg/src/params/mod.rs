@@ -12,8 +12,8 @@ pub use error::ParameterError;
 /// Maximum roster size for the complete graph. [`Thresholds::solve`] uses the sparse graph for larger rosters.
 pub const MAX_COMPLETE_GRAPH: u16 = 128;
 
-/// Maximum roster size. The thresholds are sound for any 16-bit size, but messages and memory use are designed and
-/// tested for this limit.
+/// Maximum roster size. The thresholds are sound for any roster size that fits in 16 bits, but messages and memory use
+/// are designed and tested for this limit.
 pub const MAX_ROSTER: u16 = 2000;
 
 /// The thresholds of a job. They refer to its whole roster, not to the cohort of one round.
@@ -134,11 +134,11 @@ impl Thresholds {
         }
     }
 
-    /// Validates that the thresholds protect the nodes. A node applies this to the values in a manifest. For a sparse
-    /// graph, the check recomputes the smallest secure `shamir_t`, which takes well under a millisecond and gives the
-    /// same result on every processor.
+    /// Validates that the thresholds protect the nodes. A node applies this check to the thresholds of a job's
+    /// manifest. For a sparse graph, the check recomputes the smallest secure `shamir_t`, which takes well under a
+    /// millisecond and gives the same result on every processor.
     ///
-    /// Liveness is not checked: a sparse graph with too many dropouts aborts and reveals nothing.
+    /// Liveness is not checked: with too many dropouts in a sparse graph, the attempt is aborted and reveals nothing.
     ///
     /// # Errors
     /// [`ParameterError`] naming the first rule that is broken.
@@ -258,7 +258,7 @@ fn require_at_least(
     Ok(())
 }
 
-/// Returns the smallest size at which any two quorums overlap in more than `corrupt` nodes.
+/// Returns the smallest quorum size at which any two quorums overlap in more than `corrupt` nodes.
 fn quorum_size(n: u16, corrupt: u16) -> u16 {
     n.saturating_add(corrupt) / 2 + 1
 }

@@ -24,7 +24,7 @@
 //! which the solver uses. Each of the two window sizes gets half of the failure probability.
 //!
 //! **Why dropouts are drawn without replacement.** More than `N - u_min` dropouts abort the attempt anyway, so the
-//! graph must tolerate exactly that many. The same union bound over N windows of k positions applies.
+//! graph must tolerate exactly `N - u_min` dropouts. The same union bound over N windows of k positions applies.
 
 use super::hypergeometric::Urn;
 
@@ -44,9 +44,9 @@ pub(super) struct SolverSettings {
     pub own_shares: u16,
 }
 
-/// The production setting: 41 security bits, plus 6 because the graph can be redrawn. With 3 restarts in each of 16 key
-/// epochs, an adversary can choose among at most 64 graphs. A node keeps no share of its own seeds, because that share
-/// would be unavailable if it dropped out.
+/// The production setting: 41 security bits, plus 6 because the graph can be redrawn. With up to 3 restarts of the key
+/// agreement in each of 16 key epochs, an adversary can choose among at most 64 graphs. A node keeps no share of its
+/// own seeds, because that share would be unavailable if the node dropped out.
 pub(super) const PRODUCTION: SolverSettings =
     SolverSettings { security_bits: 41 + 6, own_shares: 0 };
 

@@ -1,6 +1,6 @@
 //! The commit and training phases at the aggregator (R1 and R2 in `PROTOCOL.md`): collect the commitments, resolve
-//! disputes over edge tags (two peers' hashes of their pairwise mask secret), relay the shares with a quorum's
-//! signatures on the context, and wait until the vectors are ready.
+//! disputes over edge tags (two peers' hashes of their pairwise mask secret), relay the secret shares with a quorum's
+//! signatures on the attempt's context hash, and wait until the vectors are ready.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -159,8 +159,8 @@ impl Phase for Training {
     }
 
     fn shortfall(&self, core: &AttemptState) -> Option<Shortfall> {
-        // Do not abort yet, even if too few nodes remain because complaining nodes have stopped. The nodes that have
-        // not replied yet may also complain, which would identify the dealer of the bad shares.
+        // Do not abort yet, even if too few nodes remain because complaining nodes have left the attempt. The nodes
+        // that have not replied yet may also complain, which would identify the dealer of the bad shares.
         if !self.complaints.is_empty() && !self.awaited(core).is_empty() {
             return None;
         }
@@ -197,7 +197,7 @@ impl Phase for Training {
 
     /// Returns the nodes to evict because of complaints, with the reasons. Complaints cannot be proved, so the set of
     /// nodes that may upload (the `UploadGrant`) must not contain both a complaining node and the dealer that it
-    /// accuses. A complaint still counts if its sender has stopped because of the bad shares.
+    /// accuses. A complaint still counts if its sender has left the attempt because of the bad shares.
     fn pending_evictions(&self, core: &AttemptState) -> Vec<(NodeIndex, String)> {
         let corrupt = core.config.roster.thresholds.corrupt;
         resolve_disputes(self.complaints.clone(), &core.present, corrupt)

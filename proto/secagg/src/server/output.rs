@@ -44,7 +44,7 @@ pub enum ServerOutput {
 /// The phase of an attempt at the aggregator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ServerPhase {
-    /// Waiting for the nodes' commitments.
+    /// Waiting for the nodes' commitments to their mask seeds.
     Committing,
     /// Waiting for the nodes' vectors to be ready.
     Training,
@@ -54,7 +54,7 @@ pub enum ServerPhase {
     Acknowledging,
     /// Waiting for the secret shares that unmask the sum.
     Unmasking,
-    /// The sum has been sent; waiting for the nodes' resulting states.
+    /// The sum has been sent; waiting for the nodes' signatures on the hash of the resulting model state.
     Certifying,
     /// The result is certified.
     Certified,

@@ -66,7 +66,7 @@ pub struct Spool {
 }
 
 impl Spool {
-    /// Appends bytes. If the disk is full, they are kept in memory.
+    /// Appends bytes. If writing to the medium fails, as on a full disk, these and all later bytes are kept in memory.
     pub fn push(&mut self, bytes: &[u8]) {
         if self.memory_tail.is_empty() {
             let start = self.bytes_on_medium();

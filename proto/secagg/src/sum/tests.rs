@@ -84,7 +84,7 @@ fn next_sum_reuses_an_unreferenced_buffer() {
     let (held, second) = (unmasked_sum(length), unmasked_sum(length));
     let buffer_address = second.frames.as_ptr();
     assert_ne!(held.frames.as_ptr(), buffer_address);
-    // A smaller sum in between must not displace the spare buffer.
+    // The buffer of a sum with fewer lanes must not replace the larger buffer that is kept for reuse.
     drop((second, unmasked_sum(1)));
     let third = unmasked_sum(length);
     assert_eq!(third.frames.as_ptr(), buffer_address);

@@ -1,5 +1,6 @@
-//! Helpers that play a malicious node: it alters and re-signs its messages of one kind, and must be blamed. The cluster
-//! has six nodes, of which one may be corrupt, so `quorum = shamir_t = u_min = 4`. Vectors have two chunks.
+//! Helpers that play a malicious node: it alters and re-signs its messages of one kind, and the protocol must identify
+//! it as the cheater. The cluster has six nodes, of which one may be corrupt, so `quorum = shamir_t = u_min = 4`.
+//! Vectors have two chunks.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +49,7 @@ pub fn cheat(kind: Kind, change: impl FnMut(&Identity, NodeMessage) -> Vec<NodeM
     cheat_with(BTreeMap::new(), kind, change)
 }
 
-/// Runs a round in which the cheating node alters its commit and signs it again.
+/// Runs a round in which the cheating node alters its `RoundCommit` message and signs that message again.
 pub fn with_altered_commit(change: impl Fn(&mut RoundCommit)) -> Round {
     with_altered_commit_and_dropouts(BTreeMap::new(), change)
 }
@@ -64,9 +65,9 @@ pub fn with_altered_commit_and_dropouts(
     })
 }
 
-/// Asserts that the cheating node is evicted with a reason containing `expected_text`, and that the other nodes get
-/// their sum. `in_the_sum` states whether the sum must include the cheating node's vector, as it does after a complete
-/// upload.
+/// Asserts that the cheating node is evicted with a reason containing `expected_text`, and that the other five nodes
+/// finish the round with the correct, certified sum. `in_the_sum` states whether the sum must include the cheating
+/// node's vector, as it does after a complete upload.
 #[track_caller]
 pub fn assert_cheater_evicted(
     (outcome, vectors): Round,

@@ -25,7 +25,7 @@ use tributary_secagg::{
 /// The maximum number of attempts per round in all tests.
 pub const MAX_ATTEMPTS: u16 = 4;
 
-/// Nodes and an aggregator that share an epoch.
+/// Nodes and an aggregator that have completed the key agreement for one key epoch.
 pub struct Cluster {
     pub roster: Arc<Roster>,
     pub identities: Vec<Arc<Identity>>,
@@ -172,7 +172,7 @@ impl Cluster {
         self.roster.size()
     }
 
-    /// Returns the honest parties' view of an attempt.
+    /// Returns an attempt's public parameters, as all honest parties derive them.
     pub fn view(&self, round: u32, attempt: u16, vector_len: u32) -> RoundView {
         RoundView {
             round,
@@ -283,7 +283,7 @@ pub struct Outcome {
     pub node_certified: Vec<NodeIndex>,
     /// The abort message that each node received.
     pub node_aborted: BTreeMap<NodeIndex, Abort>,
-    /// The payload hash of each node that requested a privacy budget charge.
+    /// For each node that requested a privacy budget charge, the hash of its masked vector.
     pub charged: BTreeMap<NodeIndex, Digest>,
     /// The nodes' final state machines.
     pub nodes: BTreeMap<NodeIndex, NodeRound>,
@@ -333,7 +333,7 @@ enum Event {
     ToServer(NodeIndex, NodeMessage),
     /// The node's caller supplies the vector.
     Provide(NodeIndex),
-    /// The node's caller confirms the budget charge, which releases the upload.
+    /// The node's caller confirms the budget charge, which allows the upload to begin.
     Release(NodeIndex),
     /// The node's caller supplies the new state hash for signing.
     Attest(NodeIndex),

@@ -1,5 +1,5 @@
-//! A small federation with an agreed key epoch, and the frames of one honest round. They provide the corpus and the
-//! initial state of the fuzzed state machines, and are built once per process.
+//! A small federation with an agreed key epoch, and the frames of one honest round. The frames provide the fuzzing
+//! corpus, and the federation provides the initial state of the fuzzed state machines. Both are built once per process.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests may panic")]
 
 use std::collections::{BTreeMap, VecDeque};
@@ -16,7 +16,7 @@ use tributary_secagg::{
     ServerOutput, ServerRound, Thresholds, hash,
 };
 
-/// Attempts per round.
+/// Maximum number of attempts per round.
 pub const MAX_ATTEMPTS: u16 = 4;
 
 /// Number of nodes, of which one may drop out.
@@ -324,8 +324,9 @@ impl Fixture {
         self.setup_from_server.iter().chain(&self.to_node).cloned().chain([abort]).collect()
     }
 
-    /// Returns encoded `Evidence` of every kind, built from honest frames, so that it proves no misbehaviour. Byte 2 of
-    /// a frame is its type: 0x03 is `RoundCommit`, 0x04 `Ready`, 0x08 `UnmaskShares` and 0x44 `ShareRelay`.
+    /// Returns encoded `Evidence` of every kind, built from honest frames, so that none of it is valid proof of
+    /// misbehaviour. Byte 2 of a frame is its type: 0x03 is `RoundCommit`, 0x04 `Ready`, 0x08 `UnmaskShares` and 0x44
+    /// `ShareRelay`.
     pub fn evidence(&self) -> Vec<Vec<u8>> {
         let frame_of_kind = |kind: u8| {
             let mut frames = self.to_server.iter().map(|(_, frame)| frame);

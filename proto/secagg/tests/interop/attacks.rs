@@ -8,7 +8,7 @@ pub const VICTIM: NodeIndex = NodeIndex(3);
 
 /// An attack in which the aggregator alters one kind of message. The first field is a substring of the Python node's
 /// expected rejection. The second takes the aggregator's signing key and a message, and returns the replacement
-/// messages, or `None` to keep the message.
+/// messages, or `None` to deliver the message unchanged.
 pub struct Lie(pub &'static str, pub fn(&Identity, &ServerMessage) -> Option<Vec<ServerMessage>>);
 
 /// Defines an attack that replaces each message of one kind with the result of an expression. `$words` is part of the
@@ -110,7 +110,7 @@ pub const LIES: [Lie; 17] = [
     }),
 ];
 
-/// Attacks during epoch setup.
+/// Attacks during the key agreement that sets up a key epoch.
 pub const SETUP_LIES: [Lie; 9] = [
     lie!("did not sign the start", EpochStart, |_by, start| {
         start.signature[0] ^= 1;

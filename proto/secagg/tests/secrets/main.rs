@@ -48,7 +48,7 @@ fn first_half(key: &[u8]) -> [u8; 16] {
     std::array::from_fn(|at| !key[at])
 }
 
-/// Returns the chain keys at the end of a stored epoch.
+/// Returns the chain keys, which are the last bytes of the key epoch's serialised form.
 fn chain_keys(epoch: &NodeEpoch) -> Vec<[u8; 32]> {
     let bytes = epoch.to_secret_bytes();
     let count = epoch.keyed_peers().len();
@@ -105,7 +105,8 @@ fn dropped_epoch_wipes_its_chain_keys() {
     assert!(count_unwiped(&patterns, || drop(exposed.to_secret_bytes().to_vec())) > 0);
 }
 
-/// Runs a round and counts the copies of the unmasked vector and of the used chain keys in freed memory.
+/// Runs a round and counts the copies of the nodes' input vector (before masking) and of the used chain keys in freed
+/// memory.
 fn unwiped_after_round(length: u32) -> usize {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);
     let mut watched = vec![lane_pattern()];
@@ -120,7 +121,8 @@ fn unwiped_after_round(length: u32) -> usize {
     unwiped
 }
 
-/// Counts the leftover copies of a vector when the attempt is dropped right after receiving it.
+/// Counts the leftover copies of a vector when the node's state machine for the attempt is dropped right after it
+/// receives that vector.
 fn unwiped_after_dropped_attempt(length: usize) -> usize {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);
     let view = cluster.view(0, 0, length as u32);
@@ -304,7 +306,7 @@ fn decrypts_parcel(chain_key: &[u8; 32], ctx: &Digest, parcel: &ShareParcel) -> 
 }
 
 /// Forward secrecy: an attacker records a round and later steals a node's chain keys. No key ratcheted from them
-/// decrypts that round's shares. As a control, the keys from before the round do.
+/// decrypts that round's shares. As a control, the chain keys from before the round do decrypt them.
 #[test]
 fn stolen_epoch_keys_cannot_decrypt_earlier_rounds() {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);

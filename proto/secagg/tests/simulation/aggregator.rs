@@ -1,5 +1,5 @@
-//! The simulated aggregator process and its durable state: the result of epoch setup, the next attempt number and the
-//! last certificate. An attempt does not survive a crash; the aggregator starts the next one instead.
+//! The simulated aggregator process and its durable state: the result of the key epoch's setup, the next attempt number
+//! and the last round certificate. An attempt does not survive a crash; the aggregator starts the next one instead.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -57,14 +57,14 @@ pub struct AggregatorHost {
     pub waits: u32,
     /// The reason for each abort.
     pub aborts: BTreeMap<RoundAttempt, String>,
-    /// Hash of the state computed from the sum, until it is passed to the state machine.
+    /// Hash of the model state computed from the sum, until it is passed to the state machine.
     pub pending_state: Option<Digest>,
 }
 
 /// Maximum number of waits for nodes to reconnect. Each wait is longer than a reconnect takes.
 const MAX_WAITS: u32 = 8;
 
-/// Maximum number of epochs to try.
+/// Maximum number of key epoch setups in the whole job, whether they succeed or fail.
 const MAX_EPOCH_TRIES: u32 = 6;
 
 impl AggregatorHost {

@@ -1,5 +1,5 @@
 //! A simulated node's part in key epoch setup. The node never answers the same `EpochStart` twice, even after a crash,
-//! and it stores the epoch before confirming it.
+//! and it writes the epoch's secret keys to its simulated disk before it sends its confirmation.
 
 use tributary_secagg::{EpochStart, NodeIndex, NodeMessage, ServerMessage};
 

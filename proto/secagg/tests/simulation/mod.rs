@@ -3,9 +3,9 @@
 //! *driver* is the code around a state machine that persists its state and sends its messages.
 //!
 //! One seed determines the delays, disconnects, partitions, duplicate frames, slow nodes, deadlines, and crashes before
-//! and after each durable write. Key pairs come from the cryptographic library's generator, so a run must not depend on
-//! their bytes: a seed always gives the same event trace. The sparse graph does depend on the keys, so in a run with a
-//! sparse graph the seed reproduces the `Plan` but not the event trace.
+//! and after each durable write. Key pairs come from the cryptographic library's generator, which is not seeded. For a
+//! seed to reproduce an event trace, the run must therefore not depend on the keys' bytes. The sparse masking graph
+//! does depend on the keys, so in a run with a sparse graph the seed reproduces the `Plan` but not the event trace.
 //!
 //! ```text
 //! plan                  parameters derived from the seed
@@ -226,7 +226,7 @@ fn driver_that_omits_the_budget_charge_is_detected() {
 }
 
 #[test]
-fn driver_that_restores_an_old_epoch_is_detected() {
+fn driver_that_restores_an_outdated_copy_of_the_key_epoch_is_detected() {
     let crash = (CrashTarget::Node(NodeIndex(1)), Step::Message(Kind::Ready), CrashTiming::Before);
     let found = violations(|seed| Plan {
         driver: Driver::RestoresOldBackup,
@@ -235,7 +235,7 @@ fn driver_that_restores_an_old_epoch_is_detected() {
     });
     let expected_text = "sent conflicting messages under one context: RoundCommit";
     assert!(found.iter().any(|what| what.contains(expected_text)), "{found:?}");
-    // The same crash is harmless if the node restores its latest stored epoch.
+    // The same crash is harmless if the node restores the latest stored copy of its key epoch.
     let sound = violations(|seed| Plan { crash_at: Some(crash), ..Plan::fault_free(seed) });
     assert_eq!(sound, Vec::<String>::new());
 }

@@ -87,7 +87,7 @@ pub struct NodeHost {
     pub incarnation: u32,
     pub disk: Disk,
     pub session: Option<Session>,
-    /// Number of frames received in this session.
+    /// Number of frames received in `session`, which is one epoch setup or one attempt.
     pub received: u32,
     /// The messages sent in this session, which are kept for retransmission.
     pub outbox: Vec<Vec<u8>>,
@@ -299,7 +299,8 @@ impl World {
         self.handle_node_outputs(node, result);
     }
 
-    /// Persists a step. Returns `false` if the node crashed just before or after the write.
+    /// Applies `write` to the node's disk. `step` identifies this write as a possible crash point. Returns `false` if
+    /// the node crashed just before or after the write.
     fn store(&mut self, node: NodeIndex, step: Step, write: impl FnOnce(&mut Disk)) -> bool {
         if self.crashes_here(CrashTarget::Node(node), step, CrashTiming::Before) {
             self.crash_node(node);

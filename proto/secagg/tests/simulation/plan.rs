@@ -38,7 +38,7 @@ pub enum Step {
 /// The moment of a crash within a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CrashTiming {
-    /// Nothing was stored yet.
+    /// This step's write has not happened yet.
     Before,
     /// The step is persisted, but nothing has been sent.
     After,
@@ -51,7 +51,7 @@ pub enum CrashTiming {
 pub enum Driver {
     /// Follows the durability rules.
     Sound,
-    /// Negative control: releases the upload without storing the charge.
+    /// Negative control: sends the upload without storing its privacy budget charge.
     ForgetsCharge,
     /// Negative control: restores an outdated copy of the key epoch after a crash.
     RestoresOldBackup,
@@ -95,7 +95,7 @@ pub struct Plan {
     pub length: usize,
     pub rounds: u32,
     pub max_attempts: u16,
-    /// Rounds after which a new epoch begins.
+    /// Number of rounds in each key epoch.
     pub rounds_per_epoch: u32,
     /// Number of nodes that may upload concurrently.
     pub uploads: usize,
@@ -192,7 +192,7 @@ fn random_complete_thresholds(rng: &mut ChaCha20Rng) -> Thresholds {
     }
 }
 
-/// Returns thresholds for a sparse graph of 20 nodes, which is smaller than production jobs use.
+/// Returns thresholds for a sparse graph of 20 nodes, although production jobs use a sparse graph only with more nodes.
 pub fn sparse_thresholds() -> Thresholds {
     let thresholds =
         Thresholds { n: 20, corrupt: 0, quorum: 11, shamir_t: 8, u_min: 15, degree: 12 };

@@ -1,5 +1,6 @@
 //! The event queue and the simulated network, with one ordered stream per node. A disconnect loses the frames in
-//! flight. After a reconnect both ends resend the unacknowledged frames, and some earlier ones.
+//! flight. After a reconnect both ends resend the unacknowledged frames, and some that the other end has already
+//! received.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -78,7 +79,7 @@ pub struct Link {
 pub enum Ending {
     /// Every round is certified.
     Done,
-    /// The run stopped for the given reason: it ran out of attempts, epochs or nodes.
+    /// The run stopped for the given reason: it ran out of attempts, key epochs or nodes.
     Stopped(String),
 }
 
@@ -167,7 +168,8 @@ impl World {
         self.trace.push(format!("{:>6} {line}", self.now));
     }
 
-    /// Decides whether `who` crashes at this step, by script or at random, and records the crash.
+    /// Decides whether `who` crashes at this step, because `plan.crash_at` specifies it or at random, and records the
+    /// crash.
     pub fn crashes_here(&mut self, who: CrashTarget, step: Step, when: CrashTiming) -> bool {
         let crash_rate = match who {
             CrashTarget::Node(_) => self.plan.faults.crash,

@@ -1,5 +1,5 @@
-//! Test vectors of complete rounds with fixed ratchet keys and randomness, and of evidence built from their frames.
-//! `PROTOCOL.md` defines the terms.
+//! Test vectors of complete rounds with fixed ratchet keys and randomness, and of evidence of protocol violations built
+//! from their frames. `PROTOCOL.md` defines the terms.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -41,11 +41,11 @@ fn cases() -> Vec<Case> {
     ]
 }
 
-/// The transcript of a round.
+/// The recorded messages of a round.
 struct RoundTranscript {
     roster: Roster,
     coin: Digest,
-    /// The round's JSON object for the vector file.
+    /// The round's JSON object for the file of test vectors.
     entry: String,
     /// The messages that each node sent.
     sent: BTreeMap<(NodeIndex, Kind), NodeMessage>,

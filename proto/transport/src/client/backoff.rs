@@ -17,7 +17,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Creates a back-off whose delays start below `base` and never exceed `cap`.
+    /// Creates a back-off whose first delay is at most `base`, and whose delays never exceed `cap`.
     pub fn new(base: Duration, cap: Duration) -> Self {
         Self { base, cap, failures: 0 }
     }

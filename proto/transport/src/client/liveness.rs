@@ -2,8 +2,8 @@
 //!
 //! Any received byte counts as a sign of life, so a slow download is not a failure. Ping replies alone are
 //! insufficient, because on a slow link a ping queues behind the whole upload. A node therefore requests a *pulse*: a
-//! heartbeat of empty frames in its session. If the aggregator does not send these frames, a longer inactivity timeout
-//! applies.
+//! heartbeat of empty frames that the aggregator sends in the node's session. If the aggregator does not send these
+//! frames, a longer inactivity timeout applies.
 
 use std::io;
 use std::net::SocketAddr;
@@ -120,8 +120,8 @@ impl<S: AsyncRead + Unpin> MonitoredStream<S> {
         }
     }
 
-    /// Monitors a blocked write. HTTP/2 may not read until the write completes, so this reads ahead to detect signs of
-    /// life.
+    /// Monitors a blocked write. The HTTP/2 layer might not read until the write completes, so this reads ahead to
+    /// detect signs of life.
     fn monitor_write(
         &mut self,
         cx: &mut Context<'_>,

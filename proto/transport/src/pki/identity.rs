@@ -24,7 +24,7 @@ pub enum IdentityError {
     /// The text is not a valid trust domain.
     #[error("a trust domain must have 1 to 255 characters of a-z, 0-9, '.', '-' and '_'")]
     TrustDomain,
-    /// The certificate cannot be read.
+    /// The certificate cannot be parsed.
     #[error("the certificate cannot be read")]
     Unreadable,
     /// The certificate's subject alternative names do not include exactly one URI.

@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 use crate::pki::certificate::utc;
 use crate::pki::token::{EnrolmentToken, TokenError};
 
-/// An invitation. It is as secret as its token.
+/// An invitation. It must be kept secret, because it contains the token.
 #[derive(Debug)]
 pub struct Invitation {
     /// `https://host:port`, or several of these with commas between them.

@@ -213,7 +213,8 @@ struct PresentedIdentity {
 }
 
 impl PresentedIdentity {
-    /// Waits until the settings no longer accept the chain as the same member's.
+    /// Waits for a change of the TLS settings after which the certificate chain fails verification or identifies a
+    /// different member.
     async fn until_untrusted(mut self) {
         loop {
             if self.settings.changed().await.is_err() {
@@ -262,8 +263,8 @@ async fn wait_for_close_reason(
     }
 }
 
-/// Completes after `lifetime` if the member is revoked, and never otherwise. A revoked member may connect only to enrol
-/// again, so it gets the same time limit as an anonymous client.
+/// Completes after `lifetime` if the member is already revoked when this future is first polled, and never otherwise. A
+/// revoked member may connect only to enrol again, so it gets the same time limit as an anonymous client.
 async fn reenrolment_timeout(
     revocations: &RevocationList,
     member: &Member,

@@ -32,8 +32,8 @@ pub struct ServerOptions {
     pub max_connections_per_member: usize,
     /// Maximum number of concurrent connections without a certificate; further ones are refused.
     pub max_anonymous_connections: usize,
-    /// A connection without a certificate is closed once it has been open for this long. It is needed only for
-    /// enrolment, which takes a single call.
+    /// A connection without a certificate is closed once it has been open for this long. Such a connection is needed
+    /// only for enrolment, which takes a single call.
     pub anonymous_lifetime: Duration,
     /// HTTP/2 ping interval.
     pub keep_alive_interval: Duration,

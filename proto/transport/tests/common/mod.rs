@@ -41,7 +41,7 @@ pub fn agency(name: &str) -> AgencyName {
     AgencyName::new(name).unwrap()
 }
 
-/// Creates a CA whose validity began a day ago, so that tests can issue certificates in the past.
+/// Creates a CA whose validity began a day ago, so that tests can issue backdated certificates.
 pub fn new_test_ca() -> CertificateAuthority {
     let yesterday = SystemTime::now() - 24 * HOUR;
     CertificateAuthority::create("test", TrustDomain::default(), yesterday, 240 * HOUR).unwrap().0
@@ -208,7 +208,8 @@ impl Federation for Echo {
     type Frames = ReceiverStream<Result<ServerFrame, Status>>;
 
     async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
-        // The access control middleware has inserted the identity; the handler checks nothing.
+        // The access control middleware has inserted the caller's identity into the request; the handler does no
+        // authentication of its own.
         let Some(PeerIdentity::Member(agency)) = request.extensions().get().cloned() else {
             return Err(Status::internal(
                 "access control admitted a client without a member identity",
@@ -246,7 +247,8 @@ impl Federation for Echo {
     }
 }
 
-/// An enrolment service that issues a certificate for any well-formed token, unless its member is named `unknown`.
+/// An enrolment service that issues a certificate for any well-formed token, unless the token is for an agency with the
+/// literal name `unknown`.
 struct TestEnrolmentService {
     ca: Arc<CertificateAuthority>,
     tamper: Arc<Mutex<Option<Tamper>>>,

@@ -55,8 +55,8 @@ pub struct SubmitJob {
     pub job_toml: String,
     /// A finished job whose model this job continues to train.
     pub from_job: Option<JobName>,
-    /// The same job file before the client filled in defaults. The omitted settings are still "open" here, for the
-    /// aggregator to choose. An older aggregator ignores this field and runs `job_toml`.
+    /// The same job file before the client filled in defaults. The settings that the user omitted are still unset
+    /// ("open") in this text, for the aggregator to choose. An older aggregator ignores this field and runs `job_toml`.
     pub open_job_toml: Option<String>,
 }
 

@@ -157,7 +157,7 @@ impl fmt::Debug for v1::IssueTokenReply {
 /// A request to revoke a member or a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Revoke {
-    /// A member, with every certificate.
+    /// An agency or user, together with all of that member's certificates.
     Member {
         /// The member to revoke.
         member: Member,

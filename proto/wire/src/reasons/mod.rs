@@ -36,9 +36,9 @@ pub enum WaitReason {
         /// The agencies' names.
         agencies: Vec<String>,
     },
-    /// All agencies are connected, but other jobs occupy the required slots.
+    /// All of the job's agencies are connected, but other jobs occupy the required slots.
     NoCapacity,
-    /// An input of the job, such as the model that it continues, cannot be read from the aggregator's state.
+    /// An input of the job, such as the model that it continues, cannot be read from the aggregator's storage.
     Damaged,
 }
 
@@ -60,7 +60,7 @@ pub enum PauseReason {
     },
     /// Fewer agencies can take part than a round needs.
     TooFewAgencies {
-        /// The agencies that take no part.
+        /// Those of the job's agencies that currently cannot take part.
         agencies: Vec<String>,
     },
     /// Enough agencies take part, and the next attempt begins after a short delay.
@@ -126,7 +126,7 @@ pub struct RefusalReason {
     /// The special case of that code, if any.
     #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
     pub detail: Option<RefusalDetail>,
-    /// The message for display. It contains only numbers that are public, such as policy limits.
+    /// The message for display. Any numbers in it are public, such as policy limits.
     pub text: String,
 }
 

@@ -1,14 +1,15 @@
 //! Parses and writes the legacy status messages that older released versions depend on.
 //!
-//! The parsers derive a typed reason from an old database row, an older peer or a signed log entry, which contain only
-//! a message. The writers produce a message that older versions can parse, regardless of the current version's wording.
-//! This is the only module that may match the wording of a job's status, and **no literal in it may ever be reworded**.
+//! The parsers derive a typed reason from a message alone, which is all that an old database row, an older peer or a
+//! signed log entry provides. The writers produce a message that older versions can parse, regardless of the current
+//! version's wording. This is the only module that may match the wording of a job's status, and **no literal in it may
+//! ever be reworded**.
 //!
 //! A job's *step* is its progress message. The less obvious literals mean:
 //!
 //! - "every agency is there": all agencies are connected, but no job slot is free.
 //! - "not yet": the agencies listed after this prefix have deferred the job.
-//! - "stands still": the job is stalled because the aggregator cannot write its state.
+//! - "stands still": the job is stalled because the aggregator cannot write to its store.
 //! - "technical problem there": the agency has a technical problem. This text replaces the refusal code.
 //! - "this job has ended here before": the job has already ended at this node.
 
@@ -98,7 +99,7 @@ pub fn parse_deferrals(step: &str) -> Vec<AgencyRefusal> {
     entries.filter_map(|entry| entry.split_once(" (")).map(deferral).collect()
 }
 
-/// Returns whether a job's progress message reports that the aggregator cannot write its state.
+/// Returns whether a job's progress message reports that the aggregator cannot write to its store.
 pub fn parse_stalled(step: &str) -> bool {
     step.starts_with(STALLED)
 }

@@ -1,5 +1,5 @@
-//! Tests of typed reasons and of the legacy status messages. The literals are copied from the output of older versions:
-//! never reword them.
+//! Tests of the structured reasons why a job waits, is refused or ends, and of the legacy status messages. The literals
+//! are copied from the output of older versions: never reword them.
 
 use serde_json::json;
 

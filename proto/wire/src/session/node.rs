@@ -30,8 +30,8 @@ pub enum FromNode {
     Limits(Vec<u8>),
     /// A dataset card (a dataset's public description) that the aggregator has requested.
     Card(Card),
-    /// The agency's decision on a study (a data access request) that was offered in this session. It is sent again
-    /// whenever the decision changes.
+    /// The agency's decision on a study (a data access request) that the aggregator sent to the node in this session.
+    /// It is sent again whenever the decision changes.
     StudyReply(StudyReply),
 }
 
@@ -60,8 +60,8 @@ pub struct Hello {
     /// The number of entries in the node's budget ledger and an identifier of its last entry. Older software omits this
     /// field.
     pub ledger: Option<LedgerMark>,
-    /// Number of concurrent training jobs that the node accepts, from 1 to [`crate::limits::MAX_TRAINING_JOBS`]. It is
-    /// 1 for older software.
+    /// Maximum number of training jobs that the node runs at a time, from 1 to [`crate::limits::MAX_TRAINING_JOBS`]. It
+    /// is 1 for older software.
     pub training_jobs: u32,
     /// The node's training jobs other than the one in `resume`, without duplicates. Together with the job in `resume`,
     /// there are at most [`crate::limits::MAX_TRAINING_JOBS`]. The total may exceed the current `training_jobs`.
@@ -101,7 +101,7 @@ pub struct StudyReply {
     pub message: Text,
 }
 
-/// A dataset on offer.
+/// A dataset that the node makes available for jobs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dataset {
     /// Its registered name.
@@ -124,7 +124,7 @@ pub struct Card {
     pub signature: [u8; 64],
 }
 
-/// A node's progress in a job, from which it resumes.
+/// A node's progress in a job, from which the node resumes after it reconnects.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Resume {
     /// The job's hash.

@@ -20,7 +20,7 @@ pub enum ToNode {
     Secagg(Secagg),
     /// A chunk of a job's certified training state.
     StateChunk(StateChunk),
-    /// The node is not participating at the moment.
+    /// The aggregator has no work for the node at the moment.
     Idle {
         /// The reason, for display.
         text: Text,
@@ -29,7 +29,8 @@ pub enum ToNode {
     JobEnd(JobEnd),
     /// The signed head of a job log.
     Checkpoint(Checkpoint),
-    /// A request for a dataset card. It is sent only to a node whose `Hello` included the card's hash.
+    /// A request that the node send one of its dataset cards. It is sent only to a node whose `Hello` included the
+    /// card's hash.
     CardRequest {
         /// The dataset.
         dataset: DatasetName,
@@ -51,7 +52,7 @@ pub struct StudyOffer {
     /// The reason why the study closed early, or `None` while it is open. A closed study is sent only to a node that
     /// has received the study before.
     pub ended: Option<Text>,
-    /// The requester, or `None` from older software.
+    /// The user who requested the study, or `None` from an older aggregator.
     pub requester: Option<Requester>,
 }
 
@@ -118,7 +119,7 @@ pub struct JobOffer {
     /// order, which prevents deadlock: the lower rank goes first, and the lower job hash breaks ties. It is `None` for
     /// queries, and in offers from an older aggregator.
     pub rank: Option<u64>,
-    /// The submitter, or `None` from older software.
+    /// The user who submitted the job, or `None` from an older aggregator.
     pub requester: Option<Requester>,
 }
 
@@ -161,7 +162,7 @@ pub struct JobEnd {
     pub outcome: JobOutcome,
     /// The reason in words.
     pub text: Text,
-    /// The round certificate of the last result. It is always present if the job completed.
+    /// The round certificate of the job's last certified round. It is always present if the job completed.
     pub certificate: Option<Vec<u8>>,
 }
 

@@ -108,8 +108,9 @@ pub fn train(
 }
 
 /// Trains by cyclic weight transfer (Chang et al. 2018, "Distributed deep learning networks among institutions for
-/// medical imaging"): one model visits the agencies in turn, for one pass at each, so every agency sees the others'
-/// updates. The model with the lowest validation loss is evaluated on every test table. The result is deterministic.
+/// medical imaging"): one model visits the agencies in turn, for one pass over an agency's training records per visit,
+/// so every agency sees the others' updates. The model with the lowest validation loss is evaluated on every test
+/// table. The result is deterministic.
 ///
 /// # Errors
 /// If a trainer fails.
@@ -126,7 +127,8 @@ pub fn train_cyclic(
         .evaluations)
 }
 
-/// Returns the job's network, or a conventional substitute if the job trains trees.
+/// Returns the job's network, or, if the job trains trees, a Cox model for survival targets and a multilayer perceptron
+/// for other targets.
 fn baseline_network(model: &ModelSpec) -> Cow<'_, ModelSpec> {
     match model {
         ModelSpec::Trees(trees) if !trees.intervals.is_empty() => {
@@ -227,7 +229,7 @@ impl BaselineTrainer<'_> {
         })
     }
 
-    /// Trains boosted trees, if they suit the data.
+    /// Trains boosted trees. Returns `None` for data that [`BoostedTrees::fit`] does not support, such as texts.
     fn train_trees(
         &self,
         agencies: &[usize],

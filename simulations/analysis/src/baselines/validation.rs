@@ -17,9 +17,9 @@ const BLOCK_COUNT: usize = 100;
 /// The training rows and the validation rows of a dataset.
 pub(super) type ValidationSplit = (Vec<u32>, Vec<u32>);
 
-/// Returns, for each row of these agencies, its person's pseudo-random position between 0 and 1. Rows whose position is
-/// below the validation fraction are held out. Returns `None` if the scenario does not partition the data by person, or
-/// if the job has its own person column.
+/// Returns, for each row of these agencies, its person's *position*, a pseudo-random number between 0 and 1. Rows whose
+/// position is below the validation fraction are held out. Returns `None` if the scenario does not partition the data
+/// by person, or if the job has its own person column.
 pub(super) fn person_positions(
     tables: &Tables,
     agencies: &[usize],
@@ -41,8 +41,8 @@ pub(super) fn person_positions(
 
 /// Holds out a tenth of each dataset's rows, or all rows of a tenth of the people, as identified by the job or by
 /// `positions`. Adjacent rows are often similar (the flights of one day, for example), so holding out single rows would
-/// favour models that memorise. With `BaselineModels::Best`, which chooses among models, a split by rows therefore
-/// holds out contiguous blocks.
+/// favour models that memorise. With `BaselineModels::Best`, which chooses among models, a split that is not by person
+/// therefore holds out contiguous blocks of rows.
 pub(super) fn split(
     data: &[&Dataset],
     positions: Option<&[Vec<f64>]>,

@@ -103,7 +103,7 @@ pub fn measure(
 }
 
 impl Comparer {
-    /// Returns the overall mean and the calibration curve of a predicted probability.
+    /// Returns the mean predicted probability and observed rate over all records, and the calibration curve.
     fn compare_probabilities(
         self,
         outcome: String,
@@ -113,8 +113,8 @@ impl Comparer {
         (vec![Mean::from_rate(outcome, self.compare(&pairs), 1)], self.curve(pairs))
     }
 
-    /// Returns the mean predicted probability and observed frequency of every class, and the calibration curve of each
-    /// record's most probable class.
+    /// Returns the mean predicted probability and observed frequency of every class, and one calibration curve, to
+    /// which each record contributes its most probable class.
     fn compare_classes(
         self,
         column: &str,
@@ -141,7 +141,8 @@ impl Comparer {
         (classes.iter().enumerate().map(mean).collect(), self.curve(top_class.collect()))
     }
 
-    /// Returns the overall mean and the calibration curve of a continuous or count target.
+    /// Returns the mean prediction and mean label over all records, and the calibration curve, for a continuous or
+    /// count target.
     fn compare_values(self, outcome: String, pairs: Vec<Pair>) -> (Vec<Mean>, Vec<Comparison>) {
         let overall = self.compare(&pairs);
         let label_std_dev = average(&pairs, |(_, label)| (label - overall.observed).powi(2)).sqrt();
@@ -152,8 +153,8 @@ impl Comparer {
         (vec![Mean::new(outcome, overall, scale, 1)], self.curve(pairs))
     }
 
-    /// Returns the calibration curve: bins of about equal size in ascending order of prediction. Equal predictions
-    /// share a bin.
+    /// Returns the calibration curve: bins with about equal numbers of records, in ascending order of prediction. Equal
+    /// predictions share a bin.
     fn curve(self, mut pairs: Vec<Pair>) -> Vec<Comparison> {
         pairs.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then(a.1.total_cmp(&b.1)));
         let bins = (pairs.len() / MIN_RECORDS_PER_BIN).clamp(1, CURVE_BINS);

@@ -29,15 +29,15 @@ pub(super) trait Predictor {
     ) -> Result<Vec<Vec<f64>>, TrainerError>;
 }
 
-/// Rewrites the model inputs and predicts from scratch. With several models, their losses or mean predictions are
-/// averaged.
+/// Rewrites the model inputs and runs the whole model on them again. With several models, their losses or mean
+/// predictions are averaged.
 pub(super) struct InputPredictor<'a> {
     trainer: &'a mut dyn Trainer,
     models: &'a [Vec<f32>],
     sample: &'a Sample,
     /// The unmodified model inputs, of shape `[rows, width]`.
     original: Vec<f32>,
-    /// A copy in which at most one column differs.
+    /// A copy of `original` in which the inputs derived from at most one table column differ.
     inputs: Vec<f32>,
     width: usize,
 }

@@ -143,8 +143,8 @@ fn compile<R: clap::Args + Request>(
     JobSpec::from_query(query, "table", &names, DELTA).map_err(SimulationError::settings)
 }
 
-/// Runs all rounds. Returns the largest L2 shift that `copies` copies of an extreme row cause, divided by the
-/// sensitivity. Adds the observed variance of each round's noise to `noise`.
+/// Runs all rounds. Returns the largest L2 shift that `copies` copies of an extreme row cause in any single round,
+/// divided by the sensitivity. Adds the observed variance of each round's noise to `noise`.
 fn max_relative_shift(
     spec: &JobSpec,
     copies: usize,
@@ -183,7 +183,7 @@ fn max_relative_shift(
                 vector(table, 0)?.iter().zip(&before).map(|(a, b)| (a - b) as f64).collect();
             largest = largest.max(norm(&shift) / release.sensitivity);
         }
-        // The other agencies have the same rows and their own noise.
+        // The other agencies each have the table without planted rows, and their own noise.
         let (mut sum, mut moments) = (before, Moments::default());
         for node in 1..u32::from(AGENCIES) {
             let other = vector(&base_table, node)?;
@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_that_counts_twice_is_caught() {
+    fn two_copies_of_an_extreme_row_exceed_the_sensitivity() {
         let spec = compile::<RegressArgs>(&["visits ~ x + g"], false).unwrap();
         let seed = Seed { audit: 1, stream: FIRST_RNG_STREAM, neighbour: 0, round: 0, node: 0 };
         let shift = |copies| {

@@ -2,7 +2,8 @@
 //!
 //! Whole tables are read by the node's own code, in the format detected at registration. A row that affects the parsing
 //! of other rows, or contributes more than the sensitivity, therefore moves the vector too far. The same check is
-//! applied to all rows of one person. This module must not depend on how a table is read or summed.
+//! applied to the joint effect of all rows of one extra person. This module must not depend on how a table is read or
+//! summed.
 
 mod analyses;
 mod pipeline;
@@ -176,7 +177,7 @@ impl PooledVariance {
             "planted.noise",
             (self.weighted_ratio_sum / self.degrees_of_freedom).sqrt(),
             Some((1.0 - tolerance).max(0.0).sqrt()),
-            // The extra 1 % allows for the small variance of rounding.
+            // The extra 1 % allows for the small variance that randomised rounding to integers adds.
             Some((1.01 + tolerance).sqrt()),
             "ratio of measured to planned standard deviation of an agency's noise share, over all these releases",
         )

@@ -28,10 +28,11 @@ const INSPECTED_VALUES: usize = 200;
 /// its cells.
 const MIN_COVERAGE: f64 = 0.05;
 
-/// Numbers and sentences are read as a category only if the common values cover at least this share of the cells.
+/// A column of numbers or of sentences is read as categorical only if the common values cover at least this share of
+/// the cells.
 const GOOD_COVERAGE: f64 = 0.5;
 
-/// A group identifier with at most this many rows per value may be a person identifier.
+/// A column classified as `Identifier::OfGroups` with at most this many rows per value may be a person identifier.
 const MAX_ROWS_PER_PERSON: f64 = 50.0;
 
 /// The inputs of the decision, apart from the column.
@@ -73,7 +74,7 @@ impl LeftOut {
         Self { reason: reason.into(), is_warning, remedy: Remedy::Keep, is_leak: false }
     }
 
-    /// A column that the user has excluded or given another role.
+    /// A column that the user has excluded or has given a role other than feature.
     pub fn on_request(reason: &str) -> Self {
         Self { remedy: Remedy::None, ..Self::new(reason, false) }
     }

@@ -22,8 +22,9 @@ pub(crate) enum FollowUp {
 }
 
 impl FollowUp {
-    /// Leaves out the rows in which `column` is not usable, and returns the column's numbers. With `keeps_sentinels`,
-    /// numbers that look like missing-value codes, such as 999, count as real values.
+    /// Adds conditions to `plan` that leave out the rows in which `column` is not usable, and returns the range and a
+    /// sample of the column's numbers. With `keeps_sentinels`, numbers that look like missing-value codes, such as 999,
+    /// count as real values.
     ///
     /// # Errors
     /// If the column has no number above 0.
@@ -44,7 +45,7 @@ impl FollowUp {
         let numbers = usable_numbers(column, keeps_sentinels, (flag, "COLUMN"), plan);
         if numbers.min < 0.0 || (numbers.min == 0.0 && self == Self::Exposure) {
             let in_range = format!("{} {comparison} 0", reference(&name));
-            // A text that states a positive limit, such as `<6` or `89+`, is usable too.
+            // A cell that states a limit above 0, such as `<6` or `89+`, is usable too.
             let is_detection_limit =
                 |text: &str| parse_limit(text).is_some_and(|number| number > 0.0);
             let detection_limits: Vec<_> =

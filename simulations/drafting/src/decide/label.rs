@@ -16,14 +16,14 @@ use crate::detect::words::{self, Cleaning, FEW_NUMBERS};
 use crate::plan::{Plan, is_one_of, reference};
 use crate::profile::columns::Column;
 
-/// Non-negative integers are treated as counts only if the largest is at least this many times the mean. Grades and
+/// Non-negative integers are inferred to be counts only if the largest is at least this many times the mean. Grades and
 /// categorical codes have no such tail.
 const COUNT_TAIL: f64 = 3.0;
 
-/// A target is treated as counts only if its maximum is at least this.
+/// A target is inferred to be counts only if its maximum is at least this.
 const MIN_LARGEST_COUNT: f64 = 6.0;
 
-/// A target is treated as counts only if its mean is below this. Larger integers could equally be amounts of money.
+/// A target is inferred to be counts only if its mean is below this. Larger integers could equally be amounts of money.
 const MAX_MEAN_COUNT: f64 = 100.0;
 
 /// A note to the user lists the target's classes only if there are at most this many.
@@ -48,7 +48,7 @@ pub(crate) struct Request<'a> {
 }
 
 impl Request<'_> {
-    /// The option that names the positive value.
+    /// Returns the command-line option that names the positive class or the event.
     pub fn positive_flag(&self) -> &'static str {
         if self.is_event { "--event" } else { "--positive" }
     }
@@ -111,7 +111,7 @@ pub(crate) fn details(column: &str, target: &Target) -> Option<Decision> {
     }
 }
 
-/// The other `--kind` that the user is most likely to want.
+/// Returns the value of `--kind` to suggest in case the kind of `target` is not what the user wants.
 pub(crate) fn other_kind(column: &Column, target: &Target) -> Option<&'static str> {
     let has_few_values = column.has_all_values && column.values().count() <= MAX_AUTOMATIC_CLASSES;
     match target {

@@ -15,7 +15,7 @@ const MIN_SKEW_RATIO: f64 = 20.0;
 /// a quarter of this coarseness.
 const MAX_COARSENESS: f64 = 1.5e-3;
 
-/// Shares of the rows that may be clamped at either end, in the order in which they are tried.
+/// Shares of the rows that may be clamped, separately at each end of the range, in the order in which they are tried.
 const CLAMPED_SHARES: [f64; 6] = [0.0, 0.001, 0.004, 0.01, 0.025, 0.05];
 
 /// Penalty per fraction of clamped rows, in units of coarseness. Clamping 1 % of the rows costs as much as
@@ -29,8 +29,8 @@ const MIN_IMPROVEMENT: f64 = 0.85;
 /// A tail is not clamped if a linear fit within the tail explains more than this share of a numeric target's variance.
 const MAX_LOST_VARIANCE: f64 = 0.005;
 
-/// Room between the last real value and a bound at which sentinels (placeholders such as -999) are clamped, as a share
-/// of the range. It gives the sentinels a bin of their own.
+/// Room between the most extreme unclamped value and a bound at which sentinels (placeholders such as -999) are
+/// clamped, as a share of the range. It gives the sentinels a bin of their own.
 const SENTINEL_MARGIN: f64 = 0.02;
 
 /// The scale of a numeric feature.
@@ -81,8 +81,8 @@ pub(crate) fn scale(numbers: &Measurements, with_target: &[(f64, f64)]) -> Scale
     best.0
 }
 
-/// Returns candidate ranges, each paired with the largest share of rows that it clamps, in ascending order of that
-/// share.
+/// Returns candidate ranges, each paired with an upper bound on the share of rows that it clamps at both ends together,
+/// in ascending order of that share.
 fn ranges(numbers: &Measurements, with_target: &[(f64, f64)]) -> Vec<(f64, (f64, f64))> {
     let sorted = &numbers.sorted;
     // `sign` is -1 for the lower end and 1 for the upper end.

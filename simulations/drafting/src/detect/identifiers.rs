@@ -11,7 +11,8 @@ use crate::profile::columns::Column;
 const ID_WORDS: [&str; 9] =
     ["id", "ids", "uuid", "guid", "key", "rownames", "rowid", "uid", "seqn"];
 
-/// Words that mean "number", which name an identifier only after a word for a person or a record.
+/// Words that mean "number", which indicate an identifier only if they directly follow a word for a person or a record,
+/// as in `case_no`.
 const NUMBER_WORDS: [&str; 6] = ["no", "nr", "nbr", "num", "number", "code"];
 
 /// Words for a person, and for identifiers that only persons have.
@@ -57,7 +58,8 @@ const RECORD_WORDS: [&str; 12] = [
 /// Minimum number of non-missing cells. With fewer, distinct values are no evidence of an identifier.
 const MIN_CELLS: u64 = 21;
 
-/// Values count as unique up to this average number of rows per value, which allows for a few duplicated rows.
+/// A column's values count as unique up to this average number of rows per distinct value, which allows for a few
+/// duplicated rows.
 const MAX_ROWS_PER_UNIQUE_VALUE: f64 = 1.05;
 
 /// Numbers that never repeat count as assigned identifiers if random draws would be expected to give at least this many

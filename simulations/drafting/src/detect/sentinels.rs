@@ -7,7 +7,7 @@ use tributary_value::number::format_thousands;
 
 use crate::profile::columns::Column;
 
-/// Minimum count of numbers for a gap to be evidence of a sentinel.
+/// Minimum number of numeric cells that a column needs for a gap to be evidence of a sentinel.
 const MIN_NUMBERS: u64 = 20;
 
 /// A value that looks like a code is a sentinel if `(value - anchor) / (next - anchor)` exceeds this ratio. `next` is
@@ -28,7 +28,7 @@ pub(crate) struct Strictness {
 }
 
 /// The thresholds for features classify values as outliers readily, because a feature's outliers are usually only
-/// clamped, which costs little if they are real.
+/// clamped, which loses little accuracy if they are real measurements.
 pub(crate) const FEATURE_STRICTNESS: Strictness = Strictness { gap: 10.0, max_share: 0.01 };
 
 /// The thresholds for targets classify only very extreme values as outliers, because rows with an outlying target are
@@ -160,7 +160,7 @@ fn beyond_gap(
     (1..extremes.len().min(distinct.div_ceil(2))).rev().find(is_gap_after).unwrap_or(0)
 }
 
-/// How many of the lowest values are codes such as -999 in a column that has no other negative numbers.
+/// How many of the lowest values are codes such as -999. The result is 0 if the column has any other negative numbers.
 fn negative_codes(lowest: &[(f64, u64)]) -> usize {
     let negative = lowest.iter().take_while(|(number, _)| *number < 0.0).count();
     let is_code =

@@ -111,7 +111,8 @@ pub(crate) struct Cleaning {
 
 impl Cleaning {
     /// Replaces the words in the profile of `column` by numbers or missing values, and adds a warning to `decisions`.
-    /// `option` is the flag and value with which the user can keep the words.
+    /// `option` is the flag and value that the warning suggests as an alternative, such as `--category` and the name of
+    /// the column.
     pub fn apply(column: &mut Column, option: (&str, &str), decisions: &mut Vec<Decision>) -> Self {
         let (limits, others): (Vec<&Value>, Vec<&Value>) =
             column.words().partition(|word| parse_limit(&word.text).is_some());

@@ -27,8 +27,9 @@ impl LetterCase {
 }
 
 /// Returns whether `text`, which [`is_missing`] accepts, is a real value in a column with the texts `others`. `none` is
-/// real if `others` contains a word. `None` (Python's missing value) and `NONE` are real only if `others` contains a
-/// word in the same letter case. `NA` is real if all non-missing `others` are codes of two capital letters.
+/// real if `others` contains a word, that is, a non-missing text with a letter. `None` (Python's missing value) and
+/// `NONE` are real only if `others` contains a word in the same letter case. `NA` is real if all non-missing `others`
+/// are codes of two capital letters.
 pub(crate) fn is_real_value<'a>(text: &str, others: impl IntoIterator<Item = &'a str>) -> bool {
     if !text.eq_ignore_ascii_case("none") && text != "NA" {
         return false;

@@ -1,4 +1,4 @@
-//! Generates a table, runs `simulate new` on it, and loads the rows that its scenario uses.
+//! Generates a table, runs `simulate new` on it, and loads the rows that the resulting scenario uses.
 
 use clap::Parser;
 use rand_chacha::ChaCha20Rng;

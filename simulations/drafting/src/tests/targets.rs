@@ -49,7 +49,7 @@ fn an_ordinary_table_needs_no_option_and_gets_no_warning() {
 }
 
 #[test]
-fn the_event_is_never_chosen_for_being_rare() {
+fn rarity_does_not_decide_which_value_is_the_event() {
     assert_eq!(run_new(&survival_table("Dead", "Censored"), "--duration days").positive(), "Dead");
     assert_eq!(run_new(&survival_table("1", "0"), "--duration days").positive(), "1");
     let coded = survival_table("2", "1");

@@ -1,7 +1,7 @@
 //! Defences against poisoning that work without inspecting any single agency's vector.
 //!
-//! They use only sums. In a real federation, each sum would be a separate secure aggregation. This module is
-//! independent of the attacks.
+//! They use only sums. In a real federation, each sum would be a separate secure aggregation. This module does not use
+//! the code that simulates the attacks.
 
 use serde::Deserialize;
 use tributary_job::JobSpec;
@@ -57,7 +57,8 @@ impl Defence {
         }
     }
 
-    /// Returns the robust mean of the groups, multiplied by the number of agencies. `members` lists the group sizes.
+    /// Returns the coordinate-wise median or trimmed mean of the group means, multiplied by the total number of
+    /// agencies in all groups. `members` lists the group sizes.
     pub(crate) fn combine(&self, sums: &[Vec<i64>], members: &[usize]) -> Vec<i64> {
         let groups = sums.iter().zip(members).filter(|(_, members)| **members > 0);
         let groups: Vec<(&[i64], f64)> = groups.map(|(sum, m)| (&sum[..], *m as f64)).collect();
@@ -198,7 +199,7 @@ mod tests {
         let sums = [vec![10], vec![40], vec![60], vec![0]];
         // The group means are 10, 20 and 20. Their median is multiplied by the 6 agencies.
         assert_eq!(median(4).combine(&sums, &[1, 2, 3, 0]), [120]);
-        // For an even count, the median is the mean of the two middle values.
+        // For an even number of groups, the median is the mean of the two middle values.
         assert_eq!(median(4).combine(&sums, &[1, 2, 3, 1]), [105]);
         assert_eq!(median(3).combine(&[vec![7, 8]], &[2]), [7, 8]);
         assert!(median(3).combine(&[], &[]).is_empty());

@@ -28,8 +28,8 @@ pub struct Participation {
 }
 
 impl Participation {
-    /// Returns a round's cohort in roster order, excluding the `crashed` agencies. The draw depends only on the seed
-    /// and the round.
+    /// Returns a round's cohort in roster order, sampled from the agencies that have not `crashed`. The random numbers
+    /// depend only on the seed and the round.
     #[must_use]
     pub fn cohort(&self, agencies: usize, crashed: &[usize], round: u32, seed: u64) -> Vec<usize> {
         let mut present = vec![true; agencies];
@@ -101,7 +101,8 @@ impl Participation {
         self.check_survivors(job)
     }
 
-    /// Checks that rounds reach `u_min` survivors, the number for which the noise is calibrated.
+    /// Checks that, with high probability, all rounds reach `u_min` survivors, the number for which the noise is
+    /// calibrated.
     fn check_survivors(&self, job: &JobSpec) -> Result<(), String> {
         let (agencies, mode) = (job.agencies.len(), job.privacy.mode);
         // Thresholds do not depend on record counts, so 1000 is a placeholder. If planning fails, the error is reported
@@ -256,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_are_rescaled_to_average_over_the_cohort() {
+    fn learning_rates_or_tau_are_rescaled_to_average_over_the_cohort() {
         // The toy job's initial and final learning rates, 1.0 and 0.3, are divided by the cohort's share of 5 / 20.
         let mut sgd = job(20);
         with_cohort(Some(5), 0.0).average_over_cohort(&mut sgd);

@@ -30,7 +30,7 @@ pub(super) struct Tables {
 pub struct TableSurvey {
     /// Each agency's row count.
     pub rows: Vec<u64>,
-    /// The columns, by the names that they have in the first table.
+    /// The columns, by the names that they have in the first agency's table.
     pub columns: Vec<(String, Kind)>,
     /// Notes on values that may be misinterpreted.
     pub remarks: Vec<String>,
@@ -148,7 +148,7 @@ impl Tables {
         }
     }
 
-    /// Detects and stores each table's format, and surveys the contents of `columns`.
+    /// Detects each table's format, keeps it in `self` for later reads, and surveys the contents of `columns`.
     ///
     /// # Errors
     /// If a table cannot be read, or its format is ambiguous.

@@ -57,7 +57,7 @@ pub struct QueryResult {
     pub agencies: usize,
     /// Total number of rows in all tables.
     pub rows: u64,
-    /// The privacy cost at real agencies; `None` without noise.
+    /// The privacy cost that the query would have for each agency of a real federation; `None` without noise.
     pub cost: Option<Cost>,
     /// Notes for the user.
     pub notes: Vec<String>,
@@ -196,7 +196,8 @@ impl QueryRequest {
         Ok(PreparedQuery { spec, tables, rows: survey.rows, notes })
     }
 
-    /// Returns each agency's counts, and the sum of their vectors with their noise shares.
+    /// Returns each agency's counts of read and omitted rows, and the sum of all agencies' vectors, each of which
+    /// includes its noise share.
     fn noisy_sum(
         &self,
         spec: &QuerySpec,

@@ -99,7 +99,8 @@ pub(super) fn explain_refusal(refusal: &Refusal, tables: &Tables, survey: &Table
     text
 }
 
-/// Returns notes on the rows and cells that an answer omits.
+/// Returns notes on the rows of the agencies' tables that a query excludes, and on their cells that it treats as
+/// missing because they are invalid.
 pub(super) fn omission_notes(
     spec: &QuerySpec,
     tables: &Tables,

@@ -11,7 +11,7 @@ use crate::conditions::Conditions;
 use crate::tables::data::DataDir;
 use crate::tables::synthetic::Synthetic;
 
-/// The job, seed and tables of the toy scenario, without its faults.
+/// The job, seed and tables of the toy scenario, without the failures that the scenario injects.
 pub struct Toy {
     pub job: JobSpec,
     pub seed: u64,

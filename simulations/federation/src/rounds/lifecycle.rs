@@ -60,8 +60,8 @@ impl Lifecycle {
         }
     }
 
-    /// Returns the nodes that crash now: those that have sent their first frame in the fault's round and have incoming
-    /// frames waiting.
+    /// Returns the nodes that crash now: those whose fault has reached its `from_round`, and that have sent at least
+    /// one frame in the running round and have incoming frames waiting.
     pub fn crashing_nodes(
         &mut self,
         round: u32,
@@ -81,7 +81,7 @@ impl Lifecycle {
         nodes
     }
 
-    /// Counts one round's time spent waiting for crashed agencies.
+    /// Records that the job has waited for crashed agencies, which brings each scheduled restart one round closer.
     pub fn wait(&mut self) {
         for fault in self.faults.iter_mut().filter(|fault| fault.stage == Stage::Down) {
             fault.rounds_waited += 1;

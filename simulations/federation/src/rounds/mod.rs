@@ -70,7 +70,7 @@ pub fn run(
 /// secrets.
 ///
 /// `on_status` receives short progress messages even before the first round, because setup takes a while with many
-/// agencies. `on_state` receives the starting state and every later state at least once.
+/// agencies. `on_state` receives the starting model state and every later model state at least once.
 ///
 /// # Errors
 /// As [`run`], and from the file system.
@@ -116,8 +116,8 @@ fn manifest(
     })
 }
 
-/// Derives the signing key of an agency or the `aggregator` from the seed, so that the manifest and model file are
-/// reproducible.
+/// Derives the signing key of a party from the seed, so that the manifest and model file are reproducible. `name` is an
+/// agency's name or `"aggregator"`.
 ///
 /// # Errors
 /// If the cryptographic library rejects the derived key.

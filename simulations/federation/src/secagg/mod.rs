@@ -87,11 +87,11 @@ pub struct Calculation {
     pub times: Times,
 }
 
-/// Derives the thresholds from the settings.
+/// Derives the protocol's thresholds, such as the quorum size and the minimum number of survivors, from the settings.
 ///
 /// # Errors
-/// [`SimulationError::Settings`] if the thresholds are unsafe, cannot be met, or the
-/// sum could wrap.
+/// [`SimulationError::Settings`] if the thresholds are unsafe or cannot be met, or if the cohort is larger than the
+/// roster or smaller than the minimum number of survivors.
 pub fn thresholds(settings: &Settings) -> Result<Thresholds, SimulationError> {
     let refuse = |text: String| Err(SimulationError::Settings(text));
     let solved = Thresholds::solve(

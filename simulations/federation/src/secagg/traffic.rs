@@ -31,7 +31,7 @@ pub struct Traffic {
     pub sum_down: u64,
     /// Everything else that a node receives.
     pub control_down: u64,
-    /// Total bytes that the aggregator receives and sends.
+    /// Bytes that the aggregator receives plus bytes that it sends, over all nodes of the cohort.
     pub aggregator: u64,
 }
 

@@ -32,9 +32,9 @@ pub struct Trial {
     pub vanished: usize,
     /// Whether the sum is exactly that of the survivors' vectors.
     pub exact: bool,
-    /// Bytes that an agency sent, on average.
+    /// Bytes sent during the round, excluding key agreement, averaged over the cohort's agencies.
     pub sent: u64,
-    /// Bytes that an agency received, on average.
+    /// Bytes received during the round, excluding key agreement, averaged over the cohort's agencies.
     pub received: u64,
     /// Seconds of the key agreement, for all parties together on this machine.
     pub key_agreement: f64,

@@ -19,7 +19,7 @@ pub(super) fn input_warnings(
     let mut warnings = Vec::new();
     if let Some((rows, line)) = observed.empty {
         warnings.push(format!(
-            "the model's columns are empty in {rows} of the rows, the first at line {line}: these rows still get a \
+            "the model's columns are all empty in {rows} of the rows, the first at line {line}: these rows still get a \
              prediction; remove them if they are notes below the table"
         ));
     }
@@ -66,8 +66,8 @@ pub(super) fn input_warnings(
     warnings
 }
 
-/// Returns a warning if the model predicts counts per unit of exposure (such as time at risk) and some rows have no
-/// exposure.
+/// Returns a warning if the model predicts counts per unit of exposure (such as time at risk) and the exposure value is
+/// missing in some rows.
 pub(super) fn exposure_warning(spec: &DataSpec, observed: &TableObservations) -> Option<String> {
     let column =
         spec.label.exposure.as_ref().filter(|_| observed.given_exposures < observed.rows)?;

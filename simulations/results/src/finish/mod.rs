@@ -40,7 +40,7 @@ use summarise::summarise;
 pub use background::BackgroundEvaluator;
 pub use submitted::as_submitted;
 
-/// Name of the released model in a results folder.
+/// File name of the released model in a results folder.
 pub const MODEL: &str = "model.safetensors";
 
 /// The files that every run has.
@@ -62,7 +62,7 @@ pub struct FinishTask<'a> {
     pub out: &'a Path,
     /// The kind of trainer for predictions and baselines.
     pub trainer: TrainerKind,
-    /// Seconds spent in each earlier phase.
+    /// Seconds spent in each phase of the run before the results are produced, such as `setup` and `train`.
     pub timings: BTreeMap<String, f64>,
     /// Wall-clock duration of each round in milliseconds, because a simulation's job log has only virtual time. `None`
     /// for a run of real processes.

@@ -10,7 +10,7 @@ use tributary_federation::evidence::RunDir;
 /// study. Other settings of the file are unchanged.
 #[must_use]
 pub fn as_submitted(file: JobSpec, run: &RunDir) -> JobSpec {
-    // Verification reports invalid evidence later.
+    // Ignore a missing or invalid manifest here, because the later verification of the evidence reports it.
     let manifest = run.read_manifest().ok();
     let job = manifest.and_then(|text| Job::from_canonical(text.trim_end()).ok());
     let Some(job) = job else { return file };

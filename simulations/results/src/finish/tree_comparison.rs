@@ -19,10 +19,10 @@ use super::{FinishTask, ModelEvaluator, ReplayEvaluator};
 const MODEL_SECTIONS: [&str; 6] =
     ["training", "evaluation", "fairness", "repair", "attribution", "study"];
 
-/// Privacy settings that apply to every model family.
+/// The keys of `[privacy]` that define the guarantee, and so are copied to the tree job.
 const GUARANTEE_KEYS: [&str; 3] = ["mode", "epsilon", "delta"];
 
-/// Number of rounds. More rounds hardly improve the trees.
+/// Number of training rounds of the tree job. More rounds hardly improve the trees.
 const ROUNDS: u32 = 30;
 
 /// Trains boosted trees on the tables of a finished job, and returns their primary test metric.

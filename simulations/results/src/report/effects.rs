@@ -11,7 +11,7 @@ use crate::summary::Summary;
 
 /// Maximum columns named in the text.
 const MAX_NAMED_COLUMNS: usize = 5;
-/// Maximum columns in the bar chart.
+/// Maximum number of feature columns that get a bar in the importance chart.
 const MAX_BARS: usize = 15;
 /// Number of curves that are always visible. The others are in a collapsed `details` element.
 const VISIBLE_CURVES: usize = 4;
@@ -114,7 +114,7 @@ fn describe_importance(effects: &Effects) -> String {
     }
 }
 
-/// Formats a number with four significant digits.
+/// Formats a number with four significant digits, but with all of its integer digits and at most nine decimals.
 fn format_significant(value: f64) -> String {
     let integer_digits = if value == 0.0 { 0.0 } else { value.abs().log10().floor() + 1.0 };
     format!("{value:.*}", (4.0 - integer_digits).clamp(0.0, 9.0) as usize)
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_have_four_digits() {
+    fn numbers_are_formatted_with_at_least_four_significant_digits() {
         assert_eq!(
             [0.0, 0.01234, 2.34567, 81234.4].map(format_significant),
             ["0.0000", "0.01234", "2.346", "81234"]

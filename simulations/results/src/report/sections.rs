@@ -36,7 +36,8 @@ pub fn header(summary: &Summary) -> Markup {
     }
 }
 
-/// Renders the four headline figures.
+/// Renders the headline numbers: the test metric, that of the pooled baseline if there is one, epsilon and the number
+/// of rounds.
 pub fn figures(summary: &Summary) -> Markup {
     let figure =
         |value: String, text: String| html! { div.figure { b { (value) } span { (text) } } };
@@ -186,8 +187,8 @@ pub fn participation(summary: &Summary, job_log: &JobLog) -> Markup {
             h2 { "Who took part" }
             p.note {
                 "Each line is an agency, each column a round."
-                // Do not state a minimum number of survivors for an unmasked simulation without noise, which may sum a
-                // smaller cohort or groups of agencies.
+                // Do not state a minimum number of survivors for a simulation that uses neither masks nor noise, which
+                // may sum a smaller cohort or groups of agencies.
                 @if !job_log.unmasked || summary.epsilon.is_some() {
                     " A sum is unmasked only with at least " (summary.min_survivors) " of " (summary.agencies.len()) " agencies in it."
                 }
@@ -293,7 +294,7 @@ pub fn agencies(summary: &Summary) -> Markup {
     }
 }
 
-/// Renders the duration of each phase, the round latency and the upload size.
+/// Renders the duration of each phase of the whole run, the round latency and the upload size.
 pub fn time(summary: &Summary) -> Markup {
     let total = summary.seconds.get("total").copied().unwrap_or(0.0);
     html! {

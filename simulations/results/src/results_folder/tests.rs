@@ -9,7 +9,8 @@ fn write(path: &Path, text: &str) {
     fs::write(path, text).unwrap();
 }
 
-/// Every file but those of [`FOLDER`], with its content.
+/// Returns the name and content of every file below `root`, except those in the simulator's bookkeeping subfolder
+/// [`FOLDER`].
 fn folder_contents(root: &Path) -> BTreeMap<String, String> {
     let names = files(root, root).unwrap().into_iter().filter(|name| !name.starts_with(FOLDER));
     names.map(|name| (name.clone(), fs::read_to_string(root.join(name)).unwrap())).collect()

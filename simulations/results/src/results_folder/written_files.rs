@@ -95,7 +95,7 @@ impl WrittenFiles {
         })
     }
 
-    /// The files that are still as they were written.
+    /// Returns the listed files whose current hash is in the list.
     pub fn unmodified(&self) -> Result<Vec<String>, SimulationError> {
         let listed = self.listed()?;
         let existing = hashes(&self.root, listed.iter().map(|(name, _)| name))?;
@@ -105,7 +105,7 @@ impl WrittenFiles {
 
     /// Adds files to the list.
     pub fn add(&self, files: &Hashes) -> Result<(), SimulationError> {
-        // Start on a new line, in case a full disk truncated the previous one.
+        // Start on a new line, in case a full disk truncated the list's last line.
         let mut lines = "\n".to_owned();
         files.iter().for_each(|(name, hash)| lines += &format!("{hash}  {name}\n"));
         let file = File::options().create(true).append(true).open(&self.list);
@@ -118,7 +118,8 @@ impl WrittenFiles {
         fs::write(&self.list, "").map_err(SimulationError::io(&self.list))
     }
 
-    /// Writes the files, unless one would replace a user's file. Identical files are left untouched.
+    /// Writes the files, or none of them if one would replace a user's file. A file that already has the new content is
+    /// left untouched.
     ///
     /// # Errors
     /// As [`Self::check`], or if a file operation fails.

@@ -16,7 +16,8 @@ struct SignedKey {
     key: String,
     /// The aggregator's Ed25519 signature over the hash of `key`, in hex.
     signature: String,
-    /// The aggregator's own key in hex. It is untrusted until it has been compared with a known key.
+    /// The aggregator's public signing key in hex. It is untrusted until it has been compared with a key or fingerprint
+    /// from outside the release.
     #[serde(default)]
     aggregator: Option<String>,
 }
@@ -41,9 +42,9 @@ pub fn check(
     };
     let text = match files.get(SIGNED_KEY) {
         Some(text) => text,
-        // If the aggregator's key is available, the release key must be certified. Without this requirement, an
-        // attacker could re-sign the release with another key and hide facts that cannot be checked against the job's
-        // evidence, such as a dataset withdrawal after the evidence was exported.
+        // If the user or the job's manifest identifies the aggregator's key, the release key must be certified. Without
+        // this requirement, an attacker could re-sign the release with another key and hide facts that cannot be
+        // checked against the job's evidence, such as a dataset withdrawal after the evidence was exported.
         None if given.is_some() || known.is_some() => {
             return Err(refuse("missing: the key that signed this release is not certified"));
         }

@@ -39,7 +39,7 @@ pub struct Verdict {
     lineage: Option<Lineage>,
 }
 
-/// Whether a folder has a file that only releases have.
+/// Whether a folder has a file that only signed model releases have.
 pub fn is_release(dir: &Path) -> bool {
     FILES.iter().any(|name| dir.join(name).is_file())
 }
@@ -88,8 +88,8 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     Ok(verdict)
 }
 
-/// Git's files, which are ignored at the top level only. OpenSSF model signing ignores the same names: see
-/// `ignore_git_paths` in `model_signing.hashing`.
+/// Git's files, which verification ignores only if they are directly in the release's folder. OpenSSF model signing
+/// ignores the same names: see `ignore_git_paths` in `model_signing.hashing`.
 const GIT_FILES: [&str; 4] = [".git", ".gitattributes", ".github", ".gitignore"];
 
 /// Reads all files of the folder except Git's. Subfolders and links are reported as findings, because a release has

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use crate::summary::CurvePoint;
 
-/// Minimum number of measurements. With five, the chance that a random ordering rises throughout is 1/120, which is
-/// just below `SIGNIFICANCE`.
+/// Minimum number of learning curve points for the trend test. With five, the chance that a random ordering rises
+/// throughout is 1/120, which is just below `SIGNIFICANCE`.
 const MIN_POINTS: usize = 5;
 /// Significance level of the trend test.
 const SIGNIFICANCE: f64 = 0.01;
@@ -57,7 +57,7 @@ impl Convergence {
         match run {
             RunProperties { stopped_early: true, .. }
             | RunProperties { has_default_training: true, is_private: true, .. } => Self::Converged,
-            // Ignore the loss: near zero, a negligible improvement is a large relative decrease.
+            // Ignore the loss: when the loss is near zero, a negligible improvement is a large relative decrease.
             RunProperties { has_default_training: true, .. } => {
                 Self::with_thresholds(curve, f64::INFINITY, MIN_GAIN_WITH_DEFAULTS)
             }
@@ -197,7 +197,7 @@ mod tests {
         assert!(!is_unconverged(0.003, true, true));
     }
 
-    /// Models a run of 40 small steps on car crash data with 4 % fatal outcomes.
+    /// Imitates a run of 40 training rounds with a low learning rate on car crash data with 4 % fatal outcomes.
     #[test]
     fn rising_auc_with_flat_loss_counts_as_still_learning() {
         let convergence_for_auc = |auc: fn(f64) -> f64| {

@@ -22,7 +22,7 @@ const MARKERS: [&str; 7] = [
     "MARKERSIX",
 ];
 
-/// A conversation that every format must reproduce.
+/// The roles of a sample conversation that every derived `ChatFormat` must render as the template does.
 const THREE_EXCHANGES: [ChatRole; 6] = [User, Assistant, User, Assistant, User, Assistant];
 
 /// Role orders that a template may reject. Each entry has the roles of a sample conversation, and the indices of the
@@ -114,7 +114,8 @@ fn text_between_messages(template: &Template, roles: &[ChatRole]) -> Result<Vec<
     Ok(gaps)
 }
 
-/// Derives a chat format that reproduces the template's output. Also returns the marker that ends an answer.
+/// Derives a chat format that reproduces the template's output. Also returns the end marker, which is the text that the
+/// template writes to end an answer.
 fn derive_format(template: &Template) -> Result<(ChatFormat, String), String> {
     let template_gaps = text_between_messages(template, &THREE_EXCHANGES)?;
     // Gap `i` precedes message `i`. So gaps 1 and 2 surround the first answer, and gaps 5 and 6 the last one.
@@ -150,7 +151,7 @@ fn end_marker<'a>(after_earlier: &str, after_last: &'a str) -> Option<&'a str> {
     { candidates }.find(|end| !end.is_empty() && after_earlier.starts_with(end))
 }
 
-/// Stores the texts that precede the messages at these positions.
+/// Copies into `format` the template's text before each message whose index is in `positions`.
 fn store_prefixes(
     format: &mut ChatFormat,
     end: &str,

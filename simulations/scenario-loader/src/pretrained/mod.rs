@@ -1,8 +1,8 @@
 //! Resolves the name of a pretrained model to its files and hashes, architecture, tokenizer and prompt format.
 //!
-//! A researcher gives only the model's usual name. It is resolved once, on this machine, into the values that every
-//! party verifies, so no hash or size is typed by hand. A job that records these values is *pinned*. This module reads
-//! only model files and the job's text.
+//! A researcher gives only the model's Hugging Face name or local folder. That name is resolved once, on this machine,
+//! into the values that every party verifies, so no hash or size is typed by hand. A job that records these values is
+//! *pinned*. This module reads only model files and the job file.
 
 mod chat;
 mod encoder;
@@ -47,8 +47,8 @@ pub struct ResolvedJob {
     pub description: String,
 }
 
-/// Resolves a job's base model, downloading it if necessary, and completes the job's text. Returns `None` if the job
-/// has no base or names it only by hash.
+/// Resolves a job's base model, downloading it if necessary, and returns the job's TOML with the settings that follow
+/// from that model. Returns `None` if the job has no base or names it only by hash.
 ///
 /// # Errors
 /// If the model is unavailable or unsupported. The message gives the remedy.
@@ -130,7 +130,7 @@ pub fn base_folder(base: BaseFiles<'_>) -> Result<PathBuf, String> {
     found.map(|model| model.folder).map_err(|error| error.to_string())
 }
 
-/// Returns the name of a job's base, or `None` if it is a hash.
+/// Returns the job's `model.base`, or `None` if that setting is absent or is a hash.
 fn name_of_base(job: &Table) -> Option<&str> {
     let base = job.get("model")?.as_table()?.get("base")?.as_str()?;
     let is_hash = base.len() == 64 && base.bytes().all(|byte| byte.is_ascii_hexdigit());

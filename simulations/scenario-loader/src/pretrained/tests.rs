@@ -1,4 +1,5 @@
-//! Tests that a job which names a base model is completed with the hashes and sizes that every party verifies.
+//! Tests that a job which names a base model is completed with the base model's file hashes and network dimensions,
+//! which every party verifies.
 
 use tributary_data::language::byte_pairs::train_tokenizer;
 use tributary_job::JobSpec;
@@ -41,7 +42,7 @@ fn folder_with_base_model(config: &Json) -> tempfile::TempDir {
     folder
 }
 
-/// Returns the text of `job`, completed with the file hashes and sizes of the base model in `folder`.
+/// Returns the text of `job`, completed with the file hashes and network dimensions of the base model in `folder`.
 fn pin(folder: &Path, job: &str) -> Result<String, String> {
     let path = folder.join("job.toml");
     std::fs::write(&path, job).unwrap();
@@ -175,7 +176,7 @@ fn a_pinned_job_stays_as_it_is_and_refuses_other_weights() {
 }
 
 #[test]
-fn texts_end_with_the_token_at_which_the_base_stops() {
+fn end_token_of_texts_defaults_to_the_base_models_eos_token() {
     // Returns the job's `data.text.end` for a base model whose `eos_token_id` is `stops`.
     let end = |stops: Json, job: &str| {
         let folder = folder_with_base_model(&gpt2());

@@ -33,7 +33,7 @@ fn each_unknown_follows_from_the_other_three() {
 }
 
 #[test]
-fn federation_adds_bounds_per_adversary_and_lane_width() {
+fn federation_adds_the_lane_width_and_an_epsilon_bound_for_each_adversary() {
     let solution =
         PrivacyInputs { federation: federation(), ..example_inputs() }.calculate().unwrap();
     let bounds: Vec<_> = solution.adversaries.iter().map(|a| a.epsilon_bound.unwrap()).collect();
@@ -49,7 +49,7 @@ fn federation_adds_bounds_per_adversary_and_lane_width() {
     let target = PrivacyInputs { epsilon: Some(2.0), noise_multiplier: None, ..example_inputs() };
     let calibrated = PrivacyInputs { federation: federation(), ..target }.calculate().unwrap();
     // The noise is calibrated so that the job fits an unused budget of epsilon 2. A budget's accounting is slightly
-    // conservative, so the job's own bound is a little lower.
+    // conservative, so the job's own epsilon bound is a little below 2.
     assert!(
         calibrated.epsilon_bound <= 2.0 && calibrated.epsilon_bound > 1.9,
         "{}",

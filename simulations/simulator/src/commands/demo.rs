@@ -1,4 +1,4 @@
-//! `simulate demo`, which runs the flights federation with only the installed program.
+//! `simulate demo`, which simulates the flights federation and needs no checkout of the repository.
 //!
 //! It prepares the public tables, writes a scenario and calls `simulate run`. With `--open`, it then starts a small
 //! federation of real processes to explore in a browser.
@@ -16,7 +16,7 @@ use tributary_training::compute::{Device, Precision};
 use crate::cli::{DemoArgs, RunArgs, TrainingArgs};
 use crate::progress::ProgressFormat;
 
-/// The demo's job, which the demo with real processes also uses.
+/// The demo's job, which `cargo xtask demo` also runs, with real processes.
 const JOB: &str = include_str!("../../../scenarios/demo/flights-trees.toml");
 
 const SCENARIO: &str = "scenario.toml";

@@ -84,7 +84,7 @@ pub struct ClusterOptions {
 pub struct Submission<'a> {
     /// The arguments of every task, without `--task`.
     arguments: Vec<String>,
-    /// The job name, made of letters, digits and hyphens.
+    /// The name of the Slurm or Kubernetes job, made of letters, digits and hyphens.
     name: String,
     tasks: usize,
     /// Absolute paths of the sweep file and the results folder.

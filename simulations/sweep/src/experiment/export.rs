@@ -1,5 +1,5 @@
-//! Defines the columns of a sweep's machine-readable results: runs, means and rounds. Column names are fixed: `problem`
-//! is the sweep's name, `what` the training method, and `target` the target epsilon.
+//! Defines the columns of a sweep's machine-readable results: runs, means and rounds. Column names must not change:
+//! `problem` is the sweep's name, `what` the training method, and `target` the target epsilon.
 
 use std::collections::BTreeSet;
 
@@ -92,7 +92,8 @@ fn setting(run: &Run, name: &str) -> Option<String> {
     recorded_value.or_else(|| run.settings.get(name).cloned())
 }
 
-/// Returns a table of each result row's metric means and confidence interval bounds.
+/// Returns a table with one row per group of runs that differ only in their seed, with each metric's mean over the
+/// seeds and its confidence interval.
 pub fn means(rows: &[Row], runs: &[Run]) -> Frame {
     let mut frame = Frame::default();
     let text = |extract: &dyn Fn(&Row) -> String| {
@@ -116,7 +117,7 @@ pub fn means(rows: &[Row], runs: &[Run]) -> Frame {
     let seeds = rows.iter().map(|row| i64::try_from(row.seeds).ok());
     frame.push("seeds", Column::Integer(seeds.collect()));
     for (name, ..) in results::figures(rows) {
-        // A single value has no interval.
+        // A row with only one seed has no confidence interval.
         let interval_bound = |row: &Row, sign: f64| {
             row.figure(name)
                 .filter(|_| row.seeds > 1)
@@ -189,8 +190,8 @@ mod tests {
         assert!(rounds(&runs).csv().starts_with(expected));
     }
 
-    /// `Run::learning_rate` is a pair (first and last round), but the column must hold the single value from
-    /// `[[vary]]`.
+    /// `Run::learning_rate` is a pair (the rates in the first and in the last round), but the column must hold the
+    /// single value from `[[vary]]`.
     #[test]
     fn learning_rate_column_holds_the_varied_value() {
         let listed = [("learning_rate".to_owned(), "0.1".to_owned())];

@@ -26,7 +26,7 @@ pub enum Column {
 pub struct Frame(Vec<(String, Column)>);
 
 impl Column {
-    /// Creates a column from texts. It is numeric if all of them are numbers.
+    /// Creates a column from texts. It is numeric if all texts that are not `None` parse as numbers.
     pub fn from_texts(texts: Vec<Option<String>>) -> Self {
         if let Some(integers) = parse_numbers(&texts) {
             return Self::Integer(integers);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_have_one_type() {
+    fn csv_quotes_texts_and_a_column_without_values_has_integer_type() {
         let csv = "what,partition.alpha,agencies\n\"a, \"\"b\"\"\",0.1,4\n,1,\n";
         assert_eq!(frame().csv(), csv);
         assert_eq!(Column::from_texts(vec![None]), Column::Integer(vec![None]));

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn a_curve_has_the_points_that_all_runs_have() {
+    fn mean_curve_has_only_the_rounds_that_every_run_evaluated() {
         let run = |curve: &[(u32, f64)]| Run { curve: curve.to_vec(), ..Run::default() };
         let runs = [run(&[(2, 0.5), (4, 0.7), (6, 0.8)]), run(&[(2, 0.7), (4, 0.7)])];
         let found = curve(&[&runs[0], &runs[1]]);

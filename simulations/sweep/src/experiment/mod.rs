@@ -37,7 +37,7 @@ pub use crate::cells::CellsDone;
 pub use infeasible::InfeasibleCells;
 pub use task::Task;
 
-/// Names of the tables and plots.
+/// File names of the result tables and plots.
 const RESULTS: [&str; 9] = [
     "results.md",
     "results.csv",
@@ -100,8 +100,8 @@ pub fn run(
 pub type Listeners<'a> = (&'a (dyn Fn(CellsDone) + Sync), &'a dyn Fn(&InfeasibleCells));
 
 /// Like [`run`], with an optional assets folder (base models and tokenizers) that overrides the scenario's.
-/// `on_cells_done` is called after each finished cell, and `on_infeasible` for each infeasible cell before training
-/// starts.
+/// `on_cells_done` is called after each finished cell, and `on_infeasible` once for each infeasible combination of
+/// settings, before training starts.
 ///
 /// # Errors
 /// As [`run`].
@@ -132,7 +132,8 @@ pub fn run_with_listeners(
         cells.iter().filter_map(|sweep_cell| runner.cached_run(sweep_cell).transpose()).collect()
     };
     if options.task.is_none() {
-        // Write the cached results first, so that they are available even if this run does not finish.
+        // First write the result tables from the cached cells, so that they are available even if the sweep is
+        // interrupted.
         let mut runs = cached_runs()?;
         if !runs.is_empty() && runs.len() < cells.len() {
             write(&written, &mut runs, &cells, &infeasible_cells)?;

@@ -23,7 +23,8 @@ pub fn comparison(rows: &[Row], figures: &[&str], spread: &str) -> Option<String
     Some(chart.to_svg_file(&[format!("Mean and {spread} over the seeds.")]))
 }
 
-/// Plots the primary metric against the target epsilon (`Row::target`), with one line per privacy mode.
+/// Plots the primary metric against the target epsilon (`Row::target`), with one line per `Row::mode`, which is a
+/// privacy mode or algorithm together with the varied settings.
 pub fn against_epsilon(rows: &[Row]) -> Option<String> {
     let title = title(rows.iter().find(|row| row.target.is_some())?) + " against epsilon";
     let mut chart = Chart::new(title, "epsilon of the whole job (logarithmic)");

@@ -22,7 +22,7 @@ const ALGORITHMS: &str = include_str!("algorithms.toml");
 const OTHER_KEYS: &str =
     "name algorithm agencies data model training privacy evaluation secure_aggregation";
 
-/// Maximum length of a cell's name before it is shortened with a hash.
+/// A cell's name that is longer than this is truncated to this length, and a hash is then appended.
 const MAX_NAME_LENGTH: usize = 180;
 
 /// The `[privacy]` keys that apply only with noise. The first two set the amount of noise; the last two configure
@@ -144,8 +144,8 @@ pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<JobSpec, Strin
     merge(&mut job, overrides);
     let text = toml::to_string(&job).map_err(|e| e.to_string())?;
     JobSpec::from_toml(&text).map_err(|e| {
-        // For a misspelt key, the job parser suggests the correct one only if the job does not already set that key.
-        // Otherwise it just lists all valid keys, so the suggestion is added here.
+        // For a misspelt key, the job parser suggests the correct one only if the job does not already set that key. If
+        // the job also sets the correct key, the parser just lists all valid keys, so the suggestion is added here.
         let problem = e.to_string();
         match nearest_alternative(&problem) {
             Some(suggestion) => format!("{problem}; did you mean `{suggestion}`?"),

@@ -56,7 +56,7 @@ pub fn run(repo: &Repo, args: &SecaggArgs) -> Result<()> {
     })
 }
 
-/// Returns a cell that measures Tributary's rounds over real connections.
+/// Returns a cell that measures Tributary's rounds over loopback network connections.
 pub fn round(nodes: u64, dim: u64, rounds: u32) -> Cell {
     let arguments = format!("round --nodes {nodes} --dim {dim} --rounds {rounds}");
     Cell::new(cell_name(nodes, dim), Program::Secagg, arguments)

@@ -119,7 +119,7 @@ fn cells_have_the_expected_arguments_and_every_round_benchmark_gets_the_round_co
 }
 
 #[test]
-fn inexact_sum_fails_the_cell() {
+fn cell_fails_if_its_output_reports_an_inexact_sum() {
     let cell = cells(false, None, &["virtual-1000x1e5"]).unwrap().remove(0);
     assert!(cell.read(TRIBUTARY_OUTPUT).is_ok());
     assert!(cell.read(&TRIBUTARY_OUTPUT.replace("true", "false")).is_err());

@@ -60,8 +60,8 @@ fn growth(part: &Value) -> f64 {
         }
         // Each byte outside printable ASCII becomes a two-byte character, so repeated steps grow exponentially.
         Some("ByteLevel") => 2.0,
-        // The prefix is repeated after every added token in a text. This estimate assumes one repetition per three
-        // bytes, which keeps Llama's three-byte prefix within the limit.
+        // The prefix is repeated wherever a text contains one of the tokenizer's `added_tokens`. This estimate assumes
+        // one repetition per three bytes, which keeps Llama's three-byte prefix within the limit.
         Some("Prepend") => 1.0 + text(part.get("prepend")).len() as f64 / 3.0,
         _ => 1.0,
     };

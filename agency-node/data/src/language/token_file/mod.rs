@@ -47,7 +47,7 @@ impl Vocabulary {
         })
     }
 
-    /// The number of tokens, added ones included.
+    /// The number of tokens, including the file's `added_tokens`.
     pub fn size(&self) -> u32 {
         u32::try_from(self.0.get_vocab_size(true)).unwrap_or(u32::MAX)
     }
@@ -215,7 +215,7 @@ impl TokenizerFile {
         loop {
             let found = present.iter();
             let found = found.filter_map(|(name, id)| Some((text.find(name)?, name, *id)));
-            // On a tie the longest name wins, because the list is sorted longest first.
+            // If several names start at the same position, the longest wins, because the list is sorted longest first.
             let Some((at, name, id)) = found.min_by_key(|(at, ..)| *at) else { break };
             let (before, after) = text.split_at(at);
             pieces.extend((!before.is_empty()).then(|| PromptSegment::Text(before.to_owned())));

@@ -58,8 +58,8 @@ fn bert_style_tokenizer() -> Value {
     tokenizer_json(&added, parts)
 }
 
-/// Reads a table with this tokenizer and returns its windows, concatenated. With masking, each window ends with the
-/// mask token's ID. `spec` adjusts the data specification.
+/// Reads a table with this tokenizer and returns its windows, concatenated. For masked language modelling, each window
+/// ends with the mask token's ID. `spec` adjusts the data specification.
 fn read(tokenizer: &Value, spec: impl Fn(&mut DataSpec), table: &str) -> Result<Vec<f32>, String> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("tokenizer.json");
@@ -124,7 +124,7 @@ fn masked_windows_are_framed_by_the_tokenizers_special_tokens() {
     // its closing token. The final 3 is the ID of `[MASK]`.
     let wanted = [[begin, 4.0, 5.0, end, end, 3.0], [begin, 6.0, 5.0, end, PADDING, 3.0]];
     assert_eq!(rows, wanted.concat());
-    // A labelled text becomes a single row.
+    // A labelled text becomes a single window.
     let labelled = |data: &mut DataSpec| data.label = LabelSpec::binary("who", "x", "y");
     let rows = read(&bert_style_tokenizer(), labelled, table).unwrap();
     assert_eq!(rows, [1.0, 4.0, 5.0, 2.0, PADDING, 1.0, 6.0, 5.0, 2.0, PADDING]);
@@ -139,7 +139,8 @@ fn masked_windows_are_framed_by_the_tokenizers_special_tokens() {
     );
 }
 
-/// GPT-2's tokenizer attaches a space to the following word, so the prompt ends with its last word.
+/// GPT-2's tokenizer attaches a space to the following word, so a prompt's trailing space is encoded as part of the
+/// answer.
 #[test]
 fn space_before_an_answer_is_a_target_token() {
     let with_prompt = |data: &mut DataSpec| {

@@ -62,7 +62,7 @@ enum Operator {
 /// The value of an expression for one row.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Value<'a> {
-    /// A required cell is missing.
+    /// A cell on which the result depends is missing.
     Missing,
     /// The result is undefined.
     Invalid,

@@ -11,7 +11,7 @@ use crate::source::{Batch, Cell, Row};
 #[derive(Default)]
 pub(super) struct Batches {
     input: Batch,
-    /// The selected columns, followed by the row filter.
+    /// One entry for each selected column, and a last entry for the row filter's result.
     derived: Vec<DerivedColumn>,
     /// The row filter's results as an encoded column. `holds` stores the same results per dictionary code, and `keep`
     /// per row.
@@ -30,7 +30,7 @@ enum DerivedColumn {
 
 /// A dictionary of the distinct combinations of input cells that a derived column has seen.
 struct Combinations {
-    /// The position of each input column, with its cells by code.
+    /// The position of each input column, with that column's distinct cells, indexed by dictionary code.
     inputs: Vec<(usize, Row)>,
     dictionary: Dictionary,
     /// Scratch space: the current row's input codes. `row` and `positions` hold the corresponding cells.

@@ -30,7 +30,8 @@ const RULES: [&str; 12] = [
 /// Templates of a mapping's row filter, with the same placeholders as `RULES`.
 const FILTERS: [&str; 4] = ["# != 1", "not missing(#)", "# > 1 or missing(@) or @ < 4", "1 < 2"];
 
-/// Settings for a mapping's `written` section, which describes the notation of a source column.
+/// Settings for a mapping's `written` section, which describes how a source column's numbers, dates or truth values are
+/// written.
 const COLUMN_FORMATS: [&str; 5] =
     ["decimal = ','", "decimal = '.'", "date = 'D/M/YYYY'", "date = 'YYYYMMDD'", "truth = true"];
 

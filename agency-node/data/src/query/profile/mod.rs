@@ -20,7 +20,7 @@ const MAX_DATE_PROBES: u64 = 10_000;
 /// Limits on the distinct values collected per column. A column that exceeds its limit gets no list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DistinctLimits {
-    /// The limit for numbers and for dates.
+    /// The limit that applies separately to numbers and to dates.
     pub numbers: usize,
     /// The limit for texts.
     pub texts: usize,
@@ -47,10 +47,10 @@ pub enum Kind {
         /// The distinct values in ascending order (different spellings of one value are listed once), unless there are
         /// too many or one is too long.
         values: Option<Vec<String>>,
-        /// The minimum and maximum, if most cells are numbers.
+        /// The minimum and maximum, if more than half of the non-missing cells are numbers.
         numbers: Option<(f64, f64)>,
-        /// The range of dates, if at least half of the cells, or all of the column's cells in one agency's table, are
-        /// dates.
+        /// The range of dates, if at least half of the non-missing cells, or all of the column's non-missing cells in
+        /// one agency's table, are dates.
         days: Option<Span>,
     },
     /// Every cell is missing.
@@ -82,7 +82,7 @@ pub struct Profile {
     numeric_dates: DateStats,
     /// Number of cells that contain digits but are neither numbers nor dates.
     failed_date_probes: u64,
-    /// Whether the column holds only dates in some table.
+    /// Whether at least one of the merged tables has nothing but dates in this column's non-missing cells.
     has_date_only_table: bool,
     /// Whether any number is written like an identifier (a *code*) rather than a quantity, such as `007`.
     has_numeric_codes: bool,
@@ -210,7 +210,7 @@ impl Profile {
         self.enforce_limits();
     }
 
-    /// Returns whether the column holds only dates in some table.
+    /// Returns whether at least one of the profiled tables has nothing but dates in this column's non-missing cells.
     fn holds_only_dates(&self) -> bool {
         self.has_date_only_table || (self.days.count > 0 && self.days.count == self.cells)
     }

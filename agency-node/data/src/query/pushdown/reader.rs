@@ -136,7 +136,7 @@ impl TypedColumn {
     }
 }
 
-/// A table that yields only the most recently stored row.
+/// A table that yields only the row that [`Reader::read`] last put into `pending`, and yields it once.
 struct SingleRowTable {
     names: Vec<String>,
     pending: Rc<RefCell<PendingRow>>,

@@ -17,7 +17,7 @@ use crate::query::condition::value_at;
 pub(super) struct Measures {
     /// Missing-value flags, by column.
     missing: BTreeMap<usize, ByCode<bool>>,
-    /// Factor values, by column and power.
+    /// The values of the factors of product measures, by column and exponent.
     factors: BTreeMap<(usize, u8), (Factor, ByCode<f64>)>,
     /// Number of stochastic roundings per row.
     roundings: usize,

@@ -1,8 +1,8 @@
 //! Adds the rows of a batch to the sums, a few measures (summed counts or products) at a time.
 //!
-//! Each sum receives the same values in the same order as in row-by-row execution, and each rounding uses the same
-//! randomness. In both batch and row-by-row execution, a row that fails the conditions adds zeros instead of being
-//! skipped.
+//! Each sum receives the same values in the same order as in row-by-row execution, and each rounding uses the random
+//! number that it would use there. In both batch and row-by-row execution, a row that fails the conditions adds zeros
+//! instead of being skipped.
 
 use rand_core::CryptoRng;
 use tributary_job::query::SqlBool;
@@ -42,7 +42,7 @@ pub(in crate::query) struct BatchMatches {
     /// For each row, the index of its result cell (in `match_batch`) or of that cell's first sum (in `add`). Every
     /// index fits in 32 bits.
     cells: Vec<u32>,
-    /// For each row, whether it meets the conditions of both the query and the table.
+    /// For each row, whether it meets the conditions of both the query and the table of sums.
     holds: Vec<bool>,
 }
 
@@ -113,7 +113,7 @@ impl BatchAccumulator {
         }
     }
 
-    /// Matches a batch against each table, without changing the sums.
+    /// Matches a batch against each table of sums, without changing the sums.
     pub(in crate::query) fn match_batch(
         &mut self,
         columns: &Columns<'_>,

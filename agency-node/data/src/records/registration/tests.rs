@@ -1,5 +1,5 @@
-//! Tests of registration: the mapping lines that a refusal suggests, the precedence of declared settings, and the
-//! detection of file structure.
+//! Tests of registration: the mapping lines that a refusal suggests, the precedence of the owner's declared settings
+//! over detected ones, and the detection of file structure.
 
 use std::path::{Path, PathBuf};
 

@@ -201,7 +201,7 @@ impl Counts {
         self.0.iter().sum()
     }
 
-    /// Cells in the classes that `is_counted` selects.
+    /// Counts the cells in the classes that `is_counted` selects.
     pub(super) fn sum(&self, is_counted: impl Fn(Class) -> bool) -> u64 {
         Class::ALL
             .into_iter()
@@ -211,22 +211,22 @@ impl Counts {
             .sum()
     }
 
-    /// Cells that need a decimal point.
+    /// Counts the cells that are valid numbers only if the decimal mark is a point.
     pub(super) fn points(&self) -> u64 {
         self[Class::Point] + self[Class::PointZero]
     }
 
-    /// Cells that need a decimal comma.
+    /// Counts the cells that are valid numbers only if the decimal mark is a comma.
     pub(super) fn commas(&self) -> u64 {
         self[Class::Comma] + self[Class::CommaZero]
     }
 
-    /// Numbers whose value depends on the decimal mark.
+    /// Counts the numbers whose value depends on the decimal mark.
     pub(super) fn ambiguous_numbers(&self) -> u64 {
         self[Class::AmbiguousPoint] + self[Class::AmbiguousComma]
     }
 
-    /// Numbers of all classes.
+    /// Counts the cells in all numeric classes together.
     pub(super) fn numbers(&self) -> u64 {
         let unmarked = self[Class::Typed] + self[Class::ShortInteger] + self[Class::NoDecimalMark];
         unmarked + self.points() + self.commas() + self.ambiguous_numbers()
@@ -256,7 +256,7 @@ fn is_code(text: &[u8]) -> bool {
 
 /// Whether a text has no digit.
 fn is_word(text: &[u8]) -> bool {
-    // Non-ASCII digits, such as East Asian full-width ones, also count.
+    // Non-ASCII digits, such as East Asian full-width ones, also count as digits.
     let has_non_ascii_digits =
         || std::str::from_utf8(text).is_ok_and(|text| text.contains(char::is_numeric));
     !text.iter().any(u8::is_ascii_digit) && (text.is_ascii() || !has_non_ascii_digits())

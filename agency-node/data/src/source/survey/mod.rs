@@ -190,7 +190,8 @@ struct KeySurvey {
     positions: HashMap<String, (usize, u64)>,
     /// Index of the current row.
     row: u64,
-    /// Whether a key beyond the first `MAX_KEYS` has a cell whose value depends on the column format.
+    /// Whether a key beyond the first `MAX_KEYS` has a cell that is parsed differently depending on the column's
+    /// format.
     has_untracked_columns: bool,
 }
 

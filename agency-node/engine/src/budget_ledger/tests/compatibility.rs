@@ -1,5 +1,5 @@
-//! Tests that privacy budget ledgers of version 0.1 can still be read and extended. `gaussian(z)` is the Renyi curve of
-//! one release with the noise multiplier `z`, and `cost(z, n)` is the cost of `n` such releases.
+//! Tests that privacy budget ledgers written by Tributary 0.1 can still be read and appended to. `gaussian(z)` is the
+//! Renyi curve of one release with the noise multiplier `z`, and `cost(z, n)` is the cost of `n` such releases.
 
 use serde_json::json;
 
@@ -42,7 +42,7 @@ fn ledger_of_version_0_1_can_be_read_and_extended() {
     assert_eq!(account.limit.unit, ProtectedUnit::Record);
     let remaining = account.open["a"].remaining_releases().unwrap();
     assert_eq!((remaining[&Operation::Statistics], remaining[&Operation::Training]), (0, 2));
-    // The ledger's open job continues with its original reservation.
+    // The unfinished job `a` continues with its original reservation.
     let order = account.limit.order;
     let cheap_curve = gaussian(20.0);
     assert!(cheap_curve.at(order).unwrap() < 0.1);

@@ -1,6 +1,7 @@
 //! Tests of grants, the terms of a job's budget reservation. Every kind of release is charged: at a fixed cost in
-//! static plans, and at one Renyi order in adaptive plans. Failure probabilities and statistical distances are deducted
-//! from delta, and exhaustion errors suggest settings that fit.
+//! static plans, and at its own cost, measured at the budget's Renyi order, in adaptive plans (whose noise may vary
+//! between releases). Failure probabilities and statistical distances are deducted from delta, and exhaustion errors
+//! suggest settings that fit.
 
 use tributary_dp::{JobPrivacy, NoiseScope, Release, ReleaseParameters};
 
@@ -80,7 +81,7 @@ fn static_plan_has_a_fixed_price_below_its_stated_epsilon() {
     // uses.
     let committed = ledger.status("d").unwrap().committed;
     assert!(committed < stated.epsilon && committed > 0.85 * stated.epsilon, "{committed}");
-    // A release that costs more than granted is refused. A cheaper one is charged the full price.
+    // A release that costs more than granted is refused. A cheaper one is still charged the granted cost per release.
     let too_expensive = ledger.charge("d", charge("a", 0), Some(&gaussian(1.0)), AT, &identity);
     assert_eq!(too_expensive.unwrap_err(), BudgetError::NotReserved("a".into()));
     ledger.charge("d", charge("a", 0), Some(&gaussian(1e4)), AT, &identity).unwrap();
@@ -151,7 +152,7 @@ fn jobs_fit_while_either_accounting_method_has_budget() {
 }
 
 #[test]
-fn adaptive_plan_is_charged_per_release_at_the_accounts_order() {
+fn adaptive_plan_is_charged_per_release_at_the_budgets_renyi_order() {
     let identity = identity();
     let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
     let cost = JobCost {
@@ -177,7 +178,8 @@ fn adaptive_plan_is_charged_per_release_at_the_accounts_order() {
     release(5.0, 0).unwrap();
     assert_eq!(release(4.0, 1).unwrap_err(), BudgetError::NotReserved("a".into()));
     let cheap_release_count = (1..100).take_while(|round| release(10.0, *round).is_ok()).count();
-    // Half of the grant remains. It covers exactly four releases at twice the noise, or three if costs are rounded up.
+    // Half of the grant remains. It covers exactly four releases at twice the first release's noise multiplier, or
+    // three if costs are rounded up.
     assert!((3..=4).contains(&cheap_release_count), "{cheap_release_count}");
     let replayed = BudgetLedger::replay(&entries).unwrap();
     let job = &replayed.account("d").unwrap().open["a"];
@@ -304,8 +306,8 @@ fn open_job_stops_at_a_lowered_limit() {
     assert!(ledger.status("d").unwrap().spent <= 4.0 + 1e-6);
 }
 
-/// If several jobs have reserved more than a lowered limit allows, their charges are refused until only one job is
-/// open, because they would compete for the remaining budget.
+/// If several jobs have reserved more than a lowered limit allows, their charges are refused until only one job holds a
+/// reservation, because they would compete for the remaining budget.
 #[test]
 fn open_jobs_over_a_lowered_limit_wait_until_one_remains() {
     let identity = identity();

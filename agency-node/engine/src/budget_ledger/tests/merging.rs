@@ -1,4 +1,5 @@
-//! Tests that merging two accounts neither loses spending nor creates budget, under either accounting method.
+//! Tests that merging two privacy budget accounts neither loses spending nor creates budget, under either accounting
+//! method.
 
 use tributary_dp::account::AccountingMethod;
 
@@ -140,7 +141,8 @@ fn merged_account_is_exhausted_if_spending_or_terms_require_it() {
     }
     ledger.merge_accounts("d", "e", AT, &identity).unwrap();
     assert!(ledger.status("e").unwrap().share >= 1.0);
-    // One account is written off because ledger entries were lost.
+    // The accounts `d` and `e` are written off (treated as fully spent) because ledger entries were lost. The new
+    // account `f` is then merged with `e`.
     let (mut ledger, _) = ledger_with_two_accounts(&identity, limit(4.0), limit(4.0));
     ledger.write_off(&Head::default(), AT, &identity).unwrap();
     ledger.register("f", limit(4.0), AT, &identity).unwrap();

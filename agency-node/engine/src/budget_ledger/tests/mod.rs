@@ -117,7 +117,7 @@ fn one_attempt_is_charged_once_also_after_a_restart() {
     assert_eq!(repeated, BudgetError::AlreadyCharged { job: "a".into(), round: 4, attempt: 0 });
     let retry = ChargeEntry { attempt: 1, ..charge("a", 4) };
     ledger.charge("d", retry, Some(&curve), AT, &identity).unwrap();
-    // A noisy release without a cost is an error.
+    // Charging an attempt of a job with noise is an error if no Rényi curve is given.
     let charge_without_cost = ledger.charge("d", charge("a", 5), None, AT, &identity);
     assert_eq!(charge_without_cost.unwrap_err(), BudgetError::BadCost);
 }
@@ -307,7 +307,7 @@ proptest! {
         // A restart recovers the same state.
         let replayed = BudgetLedger::replay(&entries).unwrap();
         prop_assert_eq!(replayed.status("d"), ledger.status("d"));
-        // The true cost of what was charged is within the limit.
+        // The epsilon of all charged releases, recomputed from their privacy loss distribution, is within the limit.
         let mechanism = tributary_dp::LossMechanism::Gaussian { noise_multiplier: 9.0 };
         prop_assert!(tributary_dp::pld_epsilon(&[(mechanism, charged)], 1e-6).unwrap() <= 3.0);
     }

@@ -70,7 +70,8 @@ fn query_costs_its_quoted_share_and_refusal_suggests_more_noise() {
                 "{completed_queries}"
             );
         };
-        // The last queries are refused because the attempts that they reserve for retries do not fit.
+        // Up to two fewer queries complete than are affordable, because each query must also reserve budget for two
+        // retries.
         assert!(
             (affordable_queries - 2..=affordable_queries).contains(&completed_queries),
             "{completed_queries} of {affordable_queries}"

@@ -1,5 +1,5 @@
-//! Tests that the budget committed by a study (a data access request) is never underestimated, even after accounts are
-//! merged or another ledger's spending is absorbed.
+//! Tests that the epsilon spent or reserved ("committed") by a study (a data access request) is never underestimated,
+//! even after two privacy budgets (accounts) are merged or another ledger's spending is absorbed.
 
 use super::*;
 

@@ -9,7 +9,7 @@ fn time(text: &str) -> Option<OffsetDateTime> {
     Some(OffsetDateTime::parse(text, &Rfc3339).unwrap())
 }
 
-/// Returns the yearly spending of dataset `d` at the time `now`, without and with a new job that has two releases at
+/// Returns the spending of dataset `d` in the 365 days up to `now`, without and with a new job that has two releases at
 /// noise multiplier 20.
 fn yearly_spending_at(ledger: &BudgetLedger, now: &str) -> YearlySpending {
     ledger.yearly_spending("d", "next", Some(&cost(20.0, 2)), time(now)).unwrap()
@@ -23,7 +23,7 @@ fn yearly_spending_counts_recent_charges_and_all_reservations() {
     assert_eq!(yearly_spending_at(&ledger, AT).committed, 0.0);
     let epsilon_of_one_job = yearly_spending_at(&ledger, AT).committed_with_job;
     assert!(epsilon_of_one_job > 0.0);
-    // Two of ten releases are charged at the beginning of 2026; all ten count while the job is open.
+    // Two of ten releases are charged at the beginning of 2026; all ten count until the job's reservation is closed.
     entries.extend(ledger.reserve("d", "a", &cost(20.0, 10), AT, &identity).unwrap());
     for round in 0..2 {
         let charge = charge("a", round);
@@ -58,7 +58,7 @@ fn yearly_spending_counts_recent_charges_and_all_reservations() {
 }
 
 #[test]
-fn a_job_that_is_open_is_not_counted_twice() {
+fn job_that_already_has_a_reservation_is_not_counted_twice() {
     let identity = identity();
     let (mut ledger, _) = new_ledger(&identity, 8.0);
     ledger.reserve("d", "a", &cost(20.0, 10), AT, &identity).unwrap();

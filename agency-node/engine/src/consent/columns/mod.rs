@@ -1,5 +1,6 @@
 //! Finds the columns that a job reads but the dataset card hides or does not list. Neither a study's approval nor the
-//! policy's automatic approval covers them, because no steward has reviewed the job.
+//! policy's automatic approval covers them, because in both cases no steward has reviewed the job itself. The exception
+//! is a column that the study names and the card does not hide.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use crate::policy::Policy;
 /// A dataset's card, if it has one, or why it cannot be read.
 pub type CardLookup = Result<Option<DatasetCard>, UnreadableCard>;
 
-/// Compares a job's columns with its dataset card. The returned messages are for the operator.
+/// Compares a job's columns with its dataset card. The returned messages are for the node's operator.
 #[derive(Clone, Copy)]
 pub(super) struct ColumnCheck<'a> {
     pub(super) policy: &'a Policy,
@@ -102,8 +103,8 @@ impl ColumnCheck<'_> {
         describe_reads(&uncovered, "which its study does not name")
     }
 
-    /// Returns the reason why the study's approval does not cover the job. Columns that the study lists were approved
-    /// by name.
+    /// Returns the reason, if any, why the study's approval does not cover the job's columns. A column that the study
+    /// lists is covered even if the dataset card omits it, but not if the card hides it.
     pub(super) fn describe_uncovered(self, study: &Study) -> Option<String> {
         if study.columns.is_empty() {
             self.review_reason()

@@ -61,7 +61,7 @@ pub enum PasskeyError {
     /// The response is for a different challenge or WebAuthn ceremony (registration or authentication).
     #[error("the passkey's response belongs to a different request")]
     Challenge,
-    /// The origin or the relying party ID does not match, or the page was in a frame.
+    /// The origin or the relying party ID does not match, or the page was embedded in a cross-origin iframe.
     #[error("the passkey was used on a site other than the desk for which it was created")]
     Origin,
     /// The flag for user presence or user verification is missing.

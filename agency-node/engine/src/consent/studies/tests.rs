@@ -23,8 +23,8 @@ struct StudyFixture {
     terms: CardTerms,
     /// The dataset card's columns as TOML. With `None`, the card shows exactly the columns that the job reads.
     card_columns: Option<&'static str>,
-    /// The epsilon that the study's jobs would have committed, including this job; not the study's limit. `None` means
-    /// that this job is already in the budget ledger.
+    /// The epsilon that the study's jobs would have spent or reserved in total, including this job; not the study's
+    /// limit. `None` means that this job is already in the budget ledger.
     study_epsilon: Option<f64>,
     now: &'static str,
     /// The dataset's current version.
@@ -293,7 +293,7 @@ fn a_refused_study_covers_nothing_until_enough_people_have_approved_it_since() {
     fixture.assert_verdict("granted", "");
 }
 
-/// An individually approved job must still respect its study's bounds.
+/// An individually approved job must still respect its study's epsilon limit and end date.
 #[test]
 fn individually_approved_job_must_stay_within_its_study() {
     let mut fixture = new_fixture();
@@ -364,7 +364,7 @@ fn a_job_without_a_study_on_restricted_data_needs_its_own_approval() {
         "can name a study that fits them, or a data steward can approve this job individually",
     );
     fixture.policy.approval.stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
-    // A study's approval does not count as an approval of the job.
+    // A study's approval does not cover a job that names no study.
     fixture.approve(STUDY, ("d", "v1"));
     fixture.assert_verdict("waits", "no commercial use");
     fixture.approve("j", ("d", "v1"));
@@ -401,8 +401,8 @@ fn an_approval_ends_with_its_study() {
     );
 }
 
-/// The dataset card determines the covered columns only if the study lists none. Columns that the card hides are never
-/// covered.
+/// The dataset card determines the covered columns only if the study lists none. A study's approval never covers
+/// columns that the card hides.
 #[test]
 fn a_study_that_lists_columns_covers_only_those_columns() {
     let set_study_columns = |fixture: &mut StudyFixture, names: &[&str]| {
@@ -426,6 +426,7 @@ fn a_study_that_lists_columns_covers_only_those_columns() {
     fixture.assert_verdict("granted", "approved by jane");
 }
 
+/// The card in this test is the job's model card, not the dataset card.
 #[test]
 fn study_approval_does_not_cover_a_card_that_names_agencies() {
     let mut fixture = StudyFixture::approved();

@@ -16,7 +16,7 @@ const TABLES: [Table; 5] =
 
 const ATTRIBUTION: &str = "attribution = true\n";
 
-/// Returns the state before the round of the named kind.
+/// Returns the model state before the first round whose operation is named `kind`.
 fn state_before(job: &Job, states: &[ModelState], kind: &str) -> ModelState {
     let is_next = |state: &&ModelState| {
         job.plan().next(state).is_some_and(|planned| planned.operation.name() == kind)
@@ -111,7 +111,8 @@ fn each_person_has_weight_one_in_group_sums() {
             "{actual} {expected}"
         );
     }
-    // In the per-record scores that a steward sees, the weights also add up to the number of persons in training.
+    // In the per-record scores that a steward sees, the weights also add up to the number of persons who are not held
+    // out.
     let scores = score_records(job, &state_before(job, &states, "attribution"), &data).unwrap();
     let total_weight: f64 = scores.iter().map(|scored| scored.weight).sum();
     assert!((total_weight - training_persons).abs() < 1e-9, "{total_weight} {training_persons}");

@@ -1,5 +1,5 @@
 //! Tests that SCAFFOLD corrects client drift and keeps the control variates consistent. Five agencies run rounds with
-//! the real vectors and server step, without keys or masks.
+//! the production code for contributions and for the model update, without keys or masks.
 
 use tributary_data::Dataset;
 use tributary_dp::SecretRng;
@@ -201,7 +201,8 @@ fn first_round_sets_the_control_variate_to_the_mean_gradient() {
             tributary_training::local::train(trainer, &source, normalisation, start, &settings)
                 .unwrap();
         let mean_gradients = before.parameters.iter().zip(&after).map(|(x, y)| (x - y) / 10.0);
-        // The tolerance covers one quantisation step of the vector (1/35) divided by `K eta`, which is 10.
+        // The tolerance covers one quantisation step of the uploaded contribution (1/35) divided by `K eta`, which
+        // is 10.
         for (client_variate, mean) in client_variate.as_ref().unwrap().iter().zip(mean_gradients) {
             assert!((client_variate - mean).abs() < 0.004, "{client_variate} {mean}");
         }

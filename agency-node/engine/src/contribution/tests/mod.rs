@@ -244,7 +244,7 @@ fn statistics_count_privacy_units_and_person_level_needs_a_person_column() {
     let capped_plan = OperationPlan { max_records: 10, ..statistics.clone() };
     assert!(
         count(Unit::Person, &data, &capped_plan).unwrap() < 18.0,
-        "the limit must count persons, not records"
+        "`max_records` must count persons, not records"
     );
     spec.person_column = None;
     let ungrouped_data = Dataset::read_csv(&b"who,x,y\np,1,0\n"[..], &spec).unwrap();
@@ -352,7 +352,8 @@ fn silo_level_update_is_clipped_as_one_unit() {
     let adam = LocalSpec { momentum: 0.0, optimiser: OptimiserKind::Adam, ..local };
     let (change_norm, _) = update_norm(adam, 1000.0);
     assert!(change_norm > 0.05 && (change_norm - unclipped_norm).abs() > 1e-3, "{change_norm}");
-    // If local training diverges, the node contributes zeros and reports it to the operator.
+    // If local training diverges, the node contributes zeros and counts the update in `non_finite`, for the node's
+    // operator.
     let diverging = LocalSpec { learning_rate: f32::MAX, momentum: 0.9, ..local };
     assert_eq!(update_norm(diverging, 1.0), (0.0, 1));
     // With the agency as privacy unit, the moments are means, so they have at most the norm of one record's moments.
@@ -370,8 +371,9 @@ fn silo_level_update_is_clipped_as_one_unit() {
     assert!(sum.iter().all(|v| v.unsigned_abs() <= statistics.scale() as u64 + 1));
 }
 
-/// The quantisation scale varies inversely with the clip norm, so a clipped unit always has the same integer norm. The
-/// vector's last element is a count, to which each unclipped unit adds 1/2 and each clipped unit -1/2.
+/// The quantisation scale varies inversely with the clip norm, so a clipped unit has the same norm after scaling to
+/// integers, up to rounding. The vector's last element is a count, to which each unclipped unit adds 1/2 and each
+/// clipped unit -1/2.
 #[test]
 fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
     let numeric = FeatureSpec::numeric("x", 0.0, 1000.0, Transform::Identity);
@@ -470,7 +472,8 @@ fn added_unit_displaces_no_other_from_a_private_sum() {
             ..operation(&layout)
         };
         let mut sum = |data: &Dataset| {
-            // Both sums use the same rounding and noise, so they differ only by the added unit.
+            // Both sums use the same random numbers for rounding and the same noise, so they differ only by the added
+            // unit.
             let mut rng = SecretRng::danger_deterministic([6; 32]);
             let noise = DiscreteGaussian::new(release.sigma_local).unwrap();
             let noise = noise.prepare(operation.vector_len as usize, &mut rng);

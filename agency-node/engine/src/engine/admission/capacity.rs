@@ -1,7 +1,7 @@
 //! Checks the capacity for another training job: slots, memory, disk and budget.
 //!
-//! The jobs that occupy these resources will end eventually, so the refusal code is `Busy` and the aggregator repeats
-//! the offer. The checks use only public numbers.
+//! The jobs that occupy these resources will end eventually, so the refusal code is `Busy` and the aggregator offers
+//! the new job again later. The checks use only public numbers.
 
 use tributary_job::Job;
 use tributary_wire::session::RefusalCode;
@@ -22,7 +22,7 @@ impl Engine {
         self.setup.policy.max_training_jobs
     }
 
-    /// Refuses a training job if all slots are in use.
+    /// Refuses a training job as `Busy` if the node already takes part in `max_training_jobs` training jobs.
     pub(crate) fn check_slots(&self, job: &Job) -> Result<(), Refusal> {
         let active = &self.jobs.training;
         if job.spec().is_query() || active.len() < self.max_training_jobs() as usize {

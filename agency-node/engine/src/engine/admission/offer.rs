@@ -1,8 +1,8 @@
-//! Checks a job offer before anything is loaded, reserved or answered.
+//! Checks a job offer before the node loads data or a model, reserves privacy budget, or replies to the aggregator.
 //!
-//! The public conditions come first (signature, plan, policy, roster, budget), then the approval, then the permitted
-//! hours. An offer waits if it only needs an approval, a permitted hour, or a trainer that has finished loading the
-//! model. The offer is reconsidered when the missing condition is met.
+//! The checks that need neither records nor a data steward come first (signature, plan, policy, roster, budget), then
+//! the approval, then the permitted hours. An offer waits if it only needs an approval, a permitted hour, or a trainer
+//! that has finished loading the model. The offer is reconsidered when the missing condition is met.
 
 use tributary_data::source::column_key;
 use tributary_job::manifest::offer_digest;
@@ -30,7 +30,7 @@ struct ParsedOffer {
     /// The earlier job from whose final model this job continues, if any.
     origin: Option<Predecessor>,
     /// The job's position in the order in which all nodes reserve privacy budget. `None` for a query, or if the
-    /// aggregator sends no rank.
+    /// aggregator's offer has no `rank`, from which that position is derived.
     precedence: Option<Precedence>,
 }
 
@@ -54,7 +54,7 @@ impl PendingOffer {
         self.offered.job.spec().is_query()
     }
 
-    /// Returns whether the offer waits only for its trainer.
+    /// Returns whether the offer waits only for its model to be loaded.
     pub(crate) fn lacks_trainer(&self) -> bool {
         self.deferral.is_none()
     }
@@ -206,7 +206,8 @@ impl Engine {
 
     /// Returns whether a pending offer is still blocked for the same reason.
     fn is_still_blocked(&self, now: &Now, waiting: &PendingOffer) -> bool {
-        // Accepting a query scans the table, which would delay the vector that other parties are waiting for.
+        // Accepting a query scans the table, which would delay this node's vector for the query that is already
+        // running.
         if waiting.is_query() && self.is_answering_query() {
             return true;
         }
@@ -368,8 +369,8 @@ impl Engine {
             return Err(Refusal::new(RefusalCode::UnknownDataset, text).into());
         }
         if let Some(origin) = origin {
-            // The earlier job's final state is transferred too, including the sums of all its evaluations, so its size
-            // is checked.
+            // The node must also download the earlier job's final state, including the sums of all its evaluations, so
+            // its size is checked.
             let checked = self.setup.policy.check_size(origin.job());
             checked.map_err(|Refusal { code, text, .. }| {
                 Refusal::new(code, format!("the job to continue from: {text}"))
@@ -394,7 +395,7 @@ impl Engine {
         }
     }
 
-    /// Checks that the job fits both the dataset's permanent budget and the policy's yearly limit.
+    /// Checks that the job fits both the dataset's lifetime privacy budget and the policy's yearly limit.
     fn check_budget(&self, now: &Now, job: &Job, cost: Option<&JobCost>) -> Result<(), Deferral> {
         let (dataset, job) = (&job.spec().dataset, job.hash().to_string());
         if let Some(cost) = cost {
@@ -538,7 +539,8 @@ impl Engine {
         Ok(active)
     }
 
-    /// Pins keys on first use. The pins are persisted before the job's acceptance is persisted.
+    /// Pins the signing keys of the job's agencies that are not pinned yet (trust on first use). The pins are persisted
+    /// before the job's acceptance is persisted.
     fn pin_peers(&mut self, now: &Now, job: &str, new_pins: Vec<NewPin>, out: &mut Vec<Output>) {
         for NewPin { agency, fingerprint } in new_pins {
             let pin_origin = format!("first use in job {job}");
@@ -617,8 +619,8 @@ impl Engine {
 fn budget_refusal(error: BudgetError) -> Deferral {
     let local = error.to_string();
     match error {
-        // The kinds of privacy unit of the job and the account (such as record or person) do not depend on past
-        // spending, so the refusal may name them.
+        // The kinds of privacy unit of the job and of the dataset's privacy budget (such as record or person) do not
+        // depend on past spending, so the refusal may name them.
         BudgetError::UnitMismatch { registered, job, .. } => {
             let text = format!(
                 "the job's privacy unit is the {job}, but the dataset's is the {registered}"

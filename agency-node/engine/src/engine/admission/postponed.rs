@@ -1,5 +1,5 @@
-//! Accepted queries that wait for other agencies while another query is answered. A query spends no privacy budget
-//! while it waits.
+//! Accepted queries that wait outside the node's query slot, for example for other agencies to accept them, while
+//! another query occupies it. A query spends no privacy budget while it waits.
 //!
 //! The aggregator chooses the next query: the one for which it starts an attempt or a key agreement gets the node's
 //! single query slot.

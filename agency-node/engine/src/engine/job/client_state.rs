@@ -19,8 +19,8 @@ pub(in crate::engine) struct ClientState {
     pending: Option<PendingUpdate>,
 }
 
-/// The new client state, computed together with the latest vector. That vector may already have been sent. `context` is
-/// the hash that identifies the attempt.
+/// The new client state, computed together with the node's latest contribution to a sum. That contribution may already
+/// have been sent. `context` is the hash that identifies the attempt.
 struct PendingUpdate {
     round: u32,
     context: Digest,
@@ -47,8 +47,8 @@ impl ClientState {
         self.pending = Some(PendingUpdate { round, context, value });
     }
 
-    /// Applies or discards the pending update once the state after `completed` rounds is certified. The certificate
-    /// names the attempt and its survivors.
+    /// Applies or discards the pending update once the shared model state after `completed` rounds is certified. The
+    /// certificate names the attempt and its survivors.
     pub(in crate::engine) fn settle(
         &mut self,
         completed: u32,
@@ -158,7 +158,8 @@ mod tests {
         }
     }
 
-    /// A later round's certificate does not determine this round's outcome, so the node must not guess.
+    /// A later round's certificate does not show whether this round's sum included the node's vector, so the node must
+    /// not guess.
     #[test]
     fn a_round_whose_certificate_was_never_seen_stays_undecided() {
         let mut client_state = state_with_pending_update();

@@ -23,8 +23,8 @@ pub(in crate::engine) struct HoldoutPin {
 }
 
 impl ActiveJob {
-    /// Pins the loaded table before the first charge that depends on the split, and returns its fingerprint. Returns
-    /// `None` if the table is already pinned, or no running attempt depends on the split.
+    /// Pins the loaded table before the first release that depends on the holdout split is charged, and returns the
+    /// table's fingerprint. Returns `None` if the table is already pinned, or no running attempt depends on the split.
     pub(in crate::engine) fn pin_table(&mut self) -> Option<String> {
         let kind = self.running.as_ref()?.kind();
         let depends_on_split = !self.cost.as_ref()?.releases.get(&kind)?.part.is_all();
@@ -46,7 +46,8 @@ impl ActiveJob {
         self.held_out = HoldoutPin { table, changed };
     }
 
-    /// Records that a different table was approved. Returns whether the job must end instead of loading it.
+    /// Notes, in memory, that a different version of the job's table was approved. Returns whether the job must end
+    /// instead of loading it.
     pub(in crate::engine) fn mark_table_changed(&mut self) -> bool {
         self.held_out.changed = self.is_table_pinned();
         self.held_out.changed
@@ -66,8 +67,8 @@ impl ActiveJob {
         Err(Deferral { local, ..Refusal::new(RefusalCode::DatasetChanged, "").into() })
     }
 
-    /// Extends a deferral's local message with the warning that approving the changed table would end the job.
-    /// `current_version` is the dataset's current version.
+    /// Extends a deferral's message for the agency's own staff (`local`) with the warning that approving the changed
+    /// table would end the job. `current_version` is the dataset's current version.
     pub(in crate::engine) fn warn_of_changed_table(
         &self,
         deferral: Deferral,

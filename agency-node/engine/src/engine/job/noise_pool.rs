@@ -1,11 +1,12 @@
 //! The noise pool, which samples the next attempt's noise between rounds.
 //!
 //! Sampling time depends slightly on the sampled values. To avoid a timing side channel, noise is never sampled between
-//! a node's commit message and its `Ready` message in secure aggregation. The pool assumes the same number of survivors
-//! as in the last attempt. An attempt that needs different noise, or finds the pool empty after the job has resumed,
-//! samples before its commit. Either way, the timing of the next message reveals only the total sampling time of the
-//! whole vector. If the vector consists of a single count, that total is the time of one sample, but those few
-//! nanoseconds are negligible beside the time of the commit's cryptography.
+//! a node's commit message and its `Ready` message in secure aggregation. The pool assumes that the next attempt's
+//! noise is calibrated for the same number of survivors as the last attempt's noise. An attempt that needs different
+//! noise, or finds the pool empty after the job has resumed, samples its noise before the node sends its commit
+//! message. Either way, the timing of the next message reveals only the total sampling time of the whole vector. If the
+//! vector consists of a single count, that total is the time to draw one noise value, but those few nanoseconds are
+//! negligible beside the time of the commit's cryptography.
 //!
 //! In a round without noise, the pool instead caches the node's contribution vector until the round is over. This
 //! module neither reads records nor computes masks.

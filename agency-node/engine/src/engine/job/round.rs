@@ -34,7 +34,8 @@ pub(in crate::engine) struct RunningAttempt {
     /// The agency's next private state (SCAFFOLD control variate or personalised tensors), which applies if this
     /// attempt's vector is in the certified sum.
     client_state: Option<Vec<f32>>,
-    /// The vector's keyed digest in a repeatable round without noise, and empty otherwise.
+    /// The keyed digest of the vector before masking, in a round without noise that may be retried. It is empty in
+    /// other rounds.
     vector_digest: String,
     /// Whether the attempt has been charged.
     pub(in crate::engine) charged: bool,
@@ -60,7 +61,7 @@ impl RunningAttempt {
         format!("round {}, attempt {}: {}", self.round, self.attempt, self.protocol.phase())
     }
 
-    /// Returns the attempt's context if its vector is masked or uploaded, so that the upload can be resumed.
+    /// Returns the attempt's context hash if its vector is masked or uploaded, so that the upload can be resumed.
     pub(in crate::engine) fn resumable_upload(&self) -> Option<[u8; 32]> {
         let masked = matches!(self.protocol.phase(), NodePhase::Masked | NodePhase::Uploaded);
         masked.then(|| self.protocol.ctx().0)
@@ -103,7 +104,8 @@ impl ActiveJob {
         }
     }
 
-    /// Checks that this node may join the announced attempt, marks the attempt as used, and sends its commit message.
+    /// Checks that this node may join the announced attempt, marks the attempt as used so that it cannot be joined
+    /// twice, and sends this node's commit message.
     fn open_round(
         &mut self,
         setup: &EngineSetup,
@@ -142,7 +144,8 @@ impl ActiveJob {
         if let Some(undecided_round) = undecided.filter(|_| operation.local_steps.is_some()) {
             // This node does not know whether its last SCAFFOLD update is in a certified sum, and a wrong guess about
             // its control variate would bias the shared model for the rest of the job. Jobs with personalised tensors
-            // skip this check and continue from the last confirmed value, because those tensors affect no other agency.
+            // skip this check and continue from those tensors' last confirmed values, because those tensors affect no
+            // other agency.
             let text = format!(
                 "this node cannot tell whether its vector of round {undecided_round} is in the model, so its control \
                  variate is unknown; this node skips the rest of the job"
@@ -224,8 +227,9 @@ impl ActiveJob {
         Ok(attempt)
     }
 
-    /// Returns the state's hash. It is taken from the round certificate if there is one, to avoid hashing a state that
-    /// may be gigabytes in size. This is safe because the current state was verified against that certificate.
+    /// Returns the hash of the current model state. The hash is taken from the latest round certificate if there is
+    /// one, to avoid hashing a state that may be gigabytes in size. This is safe because the current state was verified
+    /// against that certificate.
     fn state_hash(&self) -> Digest {
         let certified_hash = self.certificate.as_ref().map(|certificate| certificate.state_hash);
         certified_hash.unwrap_or_else(|| self.state.hash(&self.job.hash()))
@@ -376,7 +380,8 @@ impl ActiveJob {
                 MaskableVector::from(lanes.map_err(training_failed)?)
             }
             JobInput::Records { data, trainer, cache } => {
-                // Use the actual row count: the declared count is in privacy units, each of which may have many rows.
+                // The padding below is based on the table's actual row count, because the declared record count is in
+                // privacy units, each of which may have many rows.
                 let (spec, kind) =
                     (self.job.spec(), contribution::for_operation(operation.operation));
                 // If the round is padded to constant time, add up to `padded_rows` rows to the trainer's cache.
@@ -458,8 +463,8 @@ impl ActiveJob {
         out: &mut Vec<Output>,
     ) -> Result<Vec<NodeOutput>, AttemptFailure> {
         let (job_hash, dataset) = (self.hash_hex(), self.manifest().spec.dataset.clone());
-        // Store the table's fingerprint before the first charge that depends on its split into training and held-out
-        // records.
+        // Store the table's fingerprint before the first charge that depends on the table's split into training and
+        // held-out records.
         if let Some(table) = self.pin_table() {
             out.push(Output::Persist(StateChange::HeldOut { job: job_hash.clone(), table }));
         }

@@ -1,9 +1,9 @@
 //! Starts a job from another job's model.
 //!
-//! The offer includes the earlier job's manifest and the certificate of its state, which are verified first. The state
-//! follows in chunks before the first round and is then persisted. A node that disconnects or crashes during the
-//! transfer receives the state again, and joins no round until the whole state has arrived. This module does no file
-//! I/O.
+//! The aggregator's offer of the new job includes the earlier job's manifest and the round certificate of that job's
+//! model state, which are verified first. The state follows in chunks before the first round and is then persisted. A
+//! node that disconnects or crashes during the transfer receives the state again, and joins no round until the whole
+//! state has arrived. This module does no file I/O.
 
 use tributary_job::{Manifest, Predecessor, StartError};
 use tributary_wire::session::{JobOffer, ReportCode, StateChunk};
@@ -17,7 +17,8 @@ use crate::engine::{Output, StateChange};
 pub(in crate::engine) enum InitialState {
     /// The initial state has arrived, or the job has advanced beyond it.
     Available,
-    /// The initial state is expected from the job named in the latest offer. `None` until an offer arrives.
+    /// The node waits for the aggregator to send the model state of the earlier job that the latest offer of this job
+    /// names. `None` until an offer arrives.
     Awaited(Option<Box<Predecessor>>),
 }
 

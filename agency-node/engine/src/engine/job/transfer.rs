@@ -27,7 +27,7 @@ pub(in crate::engine) struct ReceivedState {
 
 impl Transfer {
     /// Adds the next chunk, and returns the state once it is complete. The certificate comes first and is verified
-    /// before any data is buffered. The plan limits the size, so chunks cannot exhaust memory.
+    /// before any data is buffered. The job's plan limits the total size of the state, so chunks cannot exhaust memory.
     pub(in crate::engine) fn receive_chunk(
         current_transfer: &mut Option<Self>,
         chunk: &StateChunk,

@@ -61,7 +61,8 @@ fn run_attempt(
     (server, unmasked_sum)
 }
 
-/// Returns each agency's number of charges, excluding the zero-cost charges of empty rounds.
+/// Returns the number of charge entries in each agency's budget ledger, excluding the zero-cost charges of empty
+/// rounds.
 fn charge_counts(federation: &Federation) -> Vec<usize> {
     (0..5)
         .map(|i| {
@@ -107,7 +108,8 @@ fn empty_round_sends_zeros_at_no_cost_and_is_not_mistaken_for_a_ledger_rollback(
     next.completed = 1;
     let certificate = certify(&mut federation, &mut Open { server, next });
     assert_eq!((certificate.survivors.len(), charge_counts(&federation)), (5, vec![1, 1, 1, 1, 0]));
-    // The last agency is a survivor of the certified round, but has only a zero-cost charge for it.
+    // Agency 4, which dropped out of the first attempt, is a survivor of the certified round, but has only a zero-cost
+    // charge for that round.
     federation.restart(4);
     assert_eq!(spent(&federation), before);
     let job = federation.job.hash().0;

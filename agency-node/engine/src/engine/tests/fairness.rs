@@ -66,8 +66,8 @@ fn failing_verdict_leads_to_attribution_by_agency() {
     assert_eq!(group_round_charges(&f), BTreeMap::from(expected_charges));
     let attribution = f.job.attribution(&state).unwrap();
     // `change` estimates how the gap between groups would change without an agency's records, and the agencies are
-    // sorted by ascending `change`. Agency `c` has the inverted table, so the gap would grow without the records of
-    // `c`.
+    // sorted by ascending `change`. Agency `c` has the table with inverted labels, so the gap would grow without the
+    // records of `c`.
     let changes: Vec<_> = attribution.agencies.iter().map(|a| (&*a.agency, a.change)).collect();
     let (last_agency, change) = changes[4];
     assert!(last_agency == "c" && change.is_some_and(|change| change.low > 0.0), "{changes:?}");

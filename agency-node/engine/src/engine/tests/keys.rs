@@ -41,7 +41,7 @@ fn invalid_messages_do_not_discard_the_current_keys() {
 }
 
 #[test]
-fn a_forged_start_and_late_messages_do_not_end_a_pending_agreement() {
+fn a_forged_epoch_start_and_late_messages_do_not_abort_a_pending_key_agreement() {
     let mut federation = Federation::new(JOB).accepted();
     let start = federation.epoch_start(2);
     federation.deliver_message(0, &start);

@@ -59,8 +59,8 @@ pub(super) fn wait_for_trainer(federation: &Federation) {
 #[test]
 fn query_is_accepted_while_a_model_is_loading() {
     let (mut federation, finish_sender, started_loads) = with_slow_loading();
-    assert_eq!(offer(&mut federation), [], "no answer yet");
-    assert_eq!(offer(&mut federation), [], "a repeated offer gets no answer either");
+    assert_eq!(offer(&mut federation), [], "the node does not reply to the offer while the model is loading");
+    assert_eq!(offer(&mut federation), [], "a repeated offer gets no reply either");
     let training_job = federation.job.clone();
     federation.change(replace_with_query);
     assert_eq!(federation.answer(0), JobDecision::Accepted);
@@ -97,7 +97,7 @@ fn job_that_ends_during_model_loading_does_not_block_the_next() {
 }
 
 #[test]
-fn a_loaded_model_is_not_kept_for_a_job_that_waits_for_something_else() {
+fn a_loaded_model_is_dropped_if_its_job_is_deferred() {
     let (mut federation, finish_sender, started_loads) = with_slow_loading();
     assert_eq!(offer(&mut federation), []);
     // The policy file becomes unavailable while the model is loading.

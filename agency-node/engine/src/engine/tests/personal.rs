@@ -68,7 +68,7 @@ fn personal_tensors_persist_before_the_charge_and_apply_when_certified() {
 
 /// One node is killed after its vector has entered the sum, and another node's vector never arrives.
 #[test]
-fn personal_tensor_update_survives_a_restart_and_skips_dropouts() {
+fn personal_tensor_update_survives_a_restart_and_is_not_applied_at_a_dropout() {
     let (mut federation, epoch_facts) = federation();
     let initial = initial_personal_tensors(&federation);
     let mut attempt = open(&mut federation, &epoch_facts, Some(4));
@@ -83,8 +83,9 @@ fn personal_tensor_update_survives_a_restart_and_skips_dropouts() {
     assert_eq!(client_state(&federation, 4), initial);
 }
 
-/// The job advanced two rounds after the node sent its vector. With a SCAFFOLD control variate the node would have to
-/// stop participating, but it can continue with stale personalised tensors, because they bias no other agency's model.
+/// After sending its vector, the node next receives a model state that is two rounds newer than its own. With a
+/// SCAFFOLD control variate the node would have to stop participating, but it can continue with stale personalised
+/// tensors, because they bias no other agency's model.
 #[test]
 fn node_that_missed_rounds_continues_with_its_personal_tensors() {
     let (mut federation, epoch_facts) = federation();

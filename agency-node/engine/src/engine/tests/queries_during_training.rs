@@ -42,7 +42,7 @@ fn hello(federation: &mut Federation) -> Hello {
 }
 
 #[test]
-fn training_keeps_its_keys_and_attempts_across_a_query() {
+fn training_keeps_its_key_epoch_and_attempt_numbering_across_a_query() {
     let (mut federation, training_job) = with_training_and_query();
     let query_job = std::mem::replace(&mut federation.job, training_job.clone());
     let (full_cohort, epoch_facts) = (NodeSet::full(5), federation.agree_keys(1));
@@ -85,7 +85,7 @@ fn ledger_holds_training_and_query_reservations_together() {
     assert!(open_jobs == 1 && after < with_query, "{with_query} {after}");
 }
 
-/// Runs an attempt of the accepted query without certifying it, so that the query stays open.
+/// Runs an attempt of the accepted query without certifying it, so that the query keeps occupying the query slot.
 fn start_query_attempt(federation: &mut Federation) {
     let epoch_facts = federation.agree_keys(1);
     federation.attempt(0, &epoch_facts, NodeSet::full(5));
@@ -216,7 +216,7 @@ fn jobs_that_end_uncharged_are_rate_limited() {
         send_job_end(&mut federation, 0);
         federation.change(|manifest| manifest.nonce = "01".into());
         assert_eq!(refusal_code_of(federation.answer(0)), Some(RefusalCode::Busy));
-        // One hour later, the count is reset.
+        // One hour later, the byte count is reset.
         federation.time = Now("2026-01-01T01:00:00Z".into());
         assert_eq!(federation.answer(0), JobDecision::Accepted);
     }

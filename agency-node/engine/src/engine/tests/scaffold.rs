@@ -76,7 +76,8 @@ fn control_variate_is_persisted_with_the_certified_state() {
     }
 }
 
-/// The pending update is persisted before the vector is sent, but is never applied.
+/// The pending update of the control variate is persisted before the vector is sent, but is not applied if the attempt
+/// is abandoned.
 #[test]
 fn abandoned_attempt_leaves_the_control_variate_unchanged() {
     let (mut federation, epoch_facts) = federation();
@@ -105,8 +106,8 @@ fn abandoned_attempt_leaves_the_control_variate_unchanged() {
     assert!((0..5).all(|i| is_zero(&client_state(&federation, i))));
 }
 
-/// A node is killed after sending its vector. The certificate that arrives with the state shows that the vector was
-/// summed.
+/// A node is killed after sending its vector. The round certificate that later arrives with the model state shows that
+/// the vector was summed.
 #[test]
 fn a_node_that_died_before_its_certificate_catches_up_with_the_others() {
     let (mut federation, epoch_facts) = federation();

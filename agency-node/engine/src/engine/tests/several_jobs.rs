@@ -189,7 +189,7 @@ fn budget_refusal_is_deferred_even_if_the_running_job_uses_another_budget() {
 }
 
 #[test]
-fn restart_resumes_both_jobs_and_hello_lists_the_running_job_first() {
+fn restart_resumes_both_jobs_and_hello_lists_the_most_recently_active_job_first() {
     let (mut federation, jobs) = with_two_jobs();
     let epoch_facts = [(0, 1), (1, 2)].map(|(job, epoch)| {
         federation.job = jobs[job].clone();

@@ -35,7 +35,7 @@ impl FinishedJob {
         Self { federation, state, certificate }
     }
 
-    /// Returns a federation whose job continues from this one.
+    /// Returns a new federation whose job continues from this finished job's model.
     fn successor(&self, job: &str) -> Federation {
         let mut next = Federation::new(job);
         let (predecessor, certificate) = (&self.federation.job, self.certificate.encode());
@@ -113,7 +113,8 @@ fn no_round_starts_before_the_initial_model_arrives() {
 }
 
 /// The learning rate decays with the training rounds, which start at round 0 because the continuing job has no
-/// statistics round. A node that counted differently would make its control variate inconsistent with the shared one.
+/// statistics round. A node that counted differently would make its control variate inconsistent with SCAFFOLD's global
+/// control variate.
 #[test]
 fn continued_job_numbers_training_rounds_consistently() {
     let local = "[training.local]\nepochs = 2\nbatch_size = 2\nlearning_rate = 0.5\ndecay = \

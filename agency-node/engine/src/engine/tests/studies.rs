@@ -168,8 +168,8 @@ fn study_of_an_unknown_dataset_is_not_stored() {
     assert_eq!((stored_study_count(&fixture), fixture.audit_event_kinds().len()), (0, 0));
 }
 
-/// A reply that was sent without a policy is provisional. The node therefore replies again when a policy is loaded,
-/// even if the answer is unchanged.
+/// A reply that was sent while the node had no policy is provisional. The node therefore replies again when a policy is
+/// loaded, even if the answer is unchanged.
 #[test]
 fn pending_study_is_answered_again_once_a_policy_is_loaded() {
     let mut fixture = ConsentFixture::new();
@@ -292,7 +292,7 @@ fn ended_undecided_studies_are_pruned() {
 }
 
 #[test]
-fn study_limit_is_higher_if_no_approval_is_required() {
+fn more_undecided_studies_are_stored_if_no_approval_is_required() {
     let mut fixture = ConsentFixture::new();
     fixture.federation.engines[0].set_policy(crate::fixtures::policy());
     offer_many_studies(&mut fixture, "researcher/ada", MAX_WAITING + 1);
@@ -314,8 +314,8 @@ fn a_job_waits_for_its_study_and_runs_as_soon_as_that_is_approved() {
     assert_eq!((&job.answer, study_reply.answer), (&JobDecision::Accepted, StudyAnswer::Approved));
     let ledger = fixture.federation.ledger_entries(0);
     assert_eq!(ledger.last().unwrap().body["study"], hash.as_str());
-    // A changed file invalidates the approval. The job pauses, and the node immediately reports to the aggregator that
-    // the study is pending again.
+    // A change to the dataset's file invalidates the approval. The job pauses, and the node immediately reports to the
+    // aggregator that the study is pending again.
     *fixture.federation.versions[0].lock().unwrap() = Ok("v2".into());
     let sent = fixture.federation.reconsider(0);
     let [FromNode::JobReply(job), FromNode::StudyReply(study_reply)] = sent.as_slice() else {
@@ -354,7 +354,7 @@ fn jobs_cannot_exceed_their_studys_epsilon_limit() {
     let fixture = ConsentFixture::new();
     let cost = job_cost(&fixture.federation.job).unwrap().unwrap();
     let identity = fixture.federation.setup(0).identity;
-    // Builds a ledger with `jobs` open jobs of a study, and computes their total cost.
+    // Builds a ledger in which `jobs` jobs of a study hold reservations, and computes their composed epsilon.
     let ledger_with_jobs = |study: &str, jobs: usize| {
         let mut ledger = BudgetLedger::replay(&fixture.federation.ledger_entries(0)).unwrap();
         for job in 0..jobs {

@@ -1,4 +1,4 @@
-//! Tests which uploads are charged, and how often a vector may be sent.
+//! Tests which uploads are charged, and how many times a node may upload a vector for the same round.
 
 use tributary_job::Operation;
 use tributary_secagg::NodeSet;
@@ -105,7 +105,7 @@ fn with_noise_every_attempt_is_charged_up_to_the_planned_number() {
     (0..5).for_each(|i| federation.restart(i));
     let epoch_facts = federation.agree_keys(2);
     federation.attempt(0, &epoch_facts, full_cohort.clone());
-    // The ledger treats the same attempt number in another epoch as the same attempt.
+    // The ledger treats the same attempt number in another key epoch as the same attempt.
     assert_eq!(federation.reports, [0, 1, 2, 3, 4].map(|i| (i, ReportCode::AttemptSpent)));
     federation.attempt(2, &epoch_facts, full_cohort);
     assert!((0..5).all(|i| uploads(&federation, i) == [(0, 0), (0, 1), (0, 2)]));

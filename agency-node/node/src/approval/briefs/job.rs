@@ -9,10 +9,10 @@ use crate::consent::brief::{
     BudgetImpact, DataSummary, JobBrief, NamedStudy, PrivacySummary, RosterMember, WorkSummary,
 };
 
-/// Renders all sections of a job's brief, without its name and purpose.
+/// Renders all sections of a job's brief, without the job's name and purpose.
 pub fn job_sections(brief: &JobBrief) -> Vec<Section> {
     let privacy = privacy_section(&brief.privacy).paragraph(format!(
-        "Only sums of at least {} agencies are unmasked; {} colluding agencies are tolerated.",
+        "Only sums of at least {} agencies are unmasked; the guarantee holds if at most {} collude with the aggregator.",
         brief.least_survivors, brief.colluders
     ));
     let policy_refusal = brief.policy.as_ref().map(|why| {

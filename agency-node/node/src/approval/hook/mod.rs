@@ -1,5 +1,5 @@
-//! The `on_request` hook: a program that the operator configures to run when a job or study needs a data steward, for
-//! example to send mail or open a ticket.
+//! The `on_request` hook: a program that the node's administrator configures to run when a job or study needs a data
+//! steward, for example to send mail or open a ticket.
 //!
 //! The program is started directly, never through a shell. Names and titles are untrusted and are passed in environment
 //! variables. Calls run one at a time in the background, so they never delay a round.
@@ -31,9 +31,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Delay before retrying after a database error.
 const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// Returns the hex hashes of the jobs and studies in these outputs, each with whether it needs a steward's approval.
-/// That need ends if a new policy approves the request automatically, or if a new dataset card's terms of use forbid
-/// the study's purpose.
+/// Returns the hex hashes of the jobs and studies in these outputs of the node's engine, each with whether it needs a
+/// steward's approval. That need ends if a new policy approves the request automatically, or if a new dataset card's
+/// terms of use forbid the study's purpose.
 pub fn approval_needs(outputs: &[Output]) -> Vec<(String, bool)> {
     let needs_steward = |answer: &JobDecision| match answer {
         // A steward cannot decide while the dataset is unreadable or the base model is missing.
@@ -73,8 +73,8 @@ pub struct Hook {
 }
 
 impl Hook {
-    /// Starts the task for a program and its arguments, beginning with requests left by an earlier daemon. An empty
-    /// command disables the hook.
+    /// Starts the task for a program and its arguments, beginning with requests that are still pending from an earlier
+    /// run of the daemon. An empty command disables the hook.
     pub fn new(command: &[String], storage: &Storage) -> Self {
         let Some((program, arguments)) = command.split_first() else { return Self::default() };
         let wake = Arc::new(Notify::new());

@@ -65,7 +65,7 @@ impl RetrySchedule {
         pause
     }
 
-    /// Stops retrying a request.
+    /// Stops calling the hook for an approval request. The request itself is unaffected.
     pub(super) fn give_up(&mut self, job: &str) {
         self.0.entry(job.to_owned()).or_default().due = None;
     }

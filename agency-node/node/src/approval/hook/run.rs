@@ -1,4 +1,4 @@
-//! Runs the `on_request` hook: the program that the operator configures to announce a request for approval.
+//! Runs the `on_request` hook: the program that the node's administrator configures to announce a request for approval.
 
 use std::process::Command;
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub(super) struct PendingRequest {
     pub(super) title: String,
 }
 
-/// Runs the program until it exits or `timeout` elapses.
+/// Runs the program and waits for it to exit. The program is killed after `timeout`.
 ///
 /// # Errors
 /// Describes why the program could not start, failed or timed out.

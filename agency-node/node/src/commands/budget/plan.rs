@@ -35,7 +35,7 @@ pub struct PlanArgs {
     /// Forecast only for this dataset [default: all datasets].
     #[arg(long, value_name = "NAME")]
     dataset: Option<String>,
-    /// The job that would run.
+    /// The job file to forecast. The job is not run.
     #[arg(long, value_name = "JOB.toml", conflicts_with_all = [
         "noise_multiplier", "sampling_rate", "rounds",
     ])]
@@ -68,16 +68,17 @@ struct Forecast {
     delta: f64,
     /// The Renyi DP order at which the account composes privacy loss.
     order: u32,
-    /// Share of the whole limit that the job takes.
+    /// Share of the whole limit that the job takes, measured in mu squared or Renyi divergence and not in epsilon.
     share: f64,
     fits: bool,
     /// Maximum number of training or query attempts that fit now, alongside the job's other releases.
     largest_rounds: u32,
-    /// How many such jobs fit one after the other.
+    /// How many consecutive runs of this job fit the remaining budget.
     jobs: u32,
-    /// Used fraction of the delta that is reserved for masking failure, noise sampler error and cryptographic failure.
+    /// Used fraction of the delta that is reserved for masking failure, noise sampler error and cryptographic failure,
+    /// without the forecast job.
     delta_share: f64,
-    /// Whether exact sums were released, so that the dataset's privacy loss is unbounded.
+    /// Whether an earlier job released sums without noise, so that the dataset's privacy loss is unbounded.
     unprotected: bool,
     /// The account's privacy unit.
     unit: ProtectedUnit,

@@ -50,7 +50,7 @@ pub(super) fn check_dataset(
     if let Some(file) = check.mapping {
         row.source.mapping =
             inherit_table_location(Some(read_mapping(file)?), row.source.mapping.as_deref())?;
-        // Complete the mapping as `dataset map` would.
+        // Add the detected file format settings to the mapping, as `dataset map` would.
         super::format_detection::detect_format(check.unit, Path::new(&row.path), &mut row.source)
             .with_context(error_context)?;
     }
@@ -97,8 +97,8 @@ pub(super) fn check_dataset(
     Ok(())
 }
 
-/// Stores the mapping in `file` for a registered dataset, together with an audit event, if the mapping fits the
-/// dataset's table. `None` removes the mapping that the owner wrote.
+/// Reads a mapping from `file` and stores it for a registered dataset, together with an audit event, if the mapping
+/// fits the dataset's table. `None` removes the mapping that the owner wrote.
 pub(super) async fn replace_mapping(
     dir: &DataDir,
     name: &str,
@@ -166,7 +166,8 @@ async fn store_mapping(
             (version_with(&before.source), version_with(&row.source));
         let lines = storage.audit_lines_with(&[audit::DATASET_EVENT_MARKER]).await?;
         let audited_version = audit::dataset_versions(&lines)?.remove(name);
-        // Audit a change of the file separately. Otherwise a replaced file would appear as only a new mapping.
+        // Log a change of the data file as a separate audit event. Otherwise a replaced data file would appear as only
+        // a new mapping.
         if let Some(old_version) = audited_version
             .clone()
             .filter(|audited_version| *audited_version != version_with_old_mapping)
@@ -324,7 +325,7 @@ mod tests {
         assert_eq!(lines.len(), 2, "expected one audit event per change: {lines:?}");
         let mapped = lines.iter().filter(|line| line.contains("\"event\":\"dataset-mapped\""));
         assert_eq!(mapped.count(), 2, "{lines:?}");
-        // The audited dataset version is the current one, so the daemon reports no change when it starts.
+        // The last dataset version in the audit log is the current one, so the daemon reports no change when it starts.
         let current_version =
             VersionTracker::for_dataset(&row, &storage.salt().await.unwrap()).current().unwrap();
         assert_eq!(audit::dataset_versions(&lines).unwrap()["d"], current_version);

@@ -1,5 +1,5 @@
-//! Warns of a job's bounds that equal the smallest or largest value of a table. Such a bound was probably read from the
-//! records, and is then published with the job and its model, without differential privacy.
+//! Warns of a job's bounds that equal the smallest or largest value of their column in the agency's table. Such a bound
+//! was probably read from the records, and is then published with the job and its model, without differential privacy.
 
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues};
 
@@ -34,7 +34,7 @@ pub(super) fn bound_warnings(data: &DataSpec, records: &Records) -> anyhow::Resu
         let content = columns.binary_search(&column).ok().and_then(|at| contents.get(at));
         let Some((smallest, largest)) = content.and_then(|content| content.range) else { continue };
         for (name, bound, extreme) in [("min", min, smallest), ("max", max, largest)] {
-            // Zero is the natural bound of counts and amounts.
+            // A bound of zero causes no warning, because it is the natural bound of counts and amounts.
             if bound == extreme && bound != 0.0 {
                 warnings.push(format!(
                     "column {column:?}: the job's {name} = {bound} equals the smallest or largest value in your \

@@ -39,12 +39,12 @@ pub enum Dataset {
     Convert(tributary_convert::Options),
     /// Check a registered table against a job file, cell by cell. Nothing is sent.
     ///
-    /// Prints a private report of how many cells in each column were read, missing, not numeric, out of bounds or not
-    /// among the values that the job lists, and which rows would be skipped. It then gives the line and column of the
-    /// first error: an unreadable row, text that is not UTF-8, a number that is not finite, or an invalid label. The
-    /// daemon does not stop at such errors, because its reply to a job must not depend on a record. It skips the row or
-    /// treats the number as missing, and logs the counts locally. Use this command before a job runs to confirm that
-    /// the table is what the job expects.
+    /// Prints a confidential report, without noise, of how many cells in each column were read, missing, not numeric,
+    /// out of bounds or not among the values that the job lists, and which rows would be skipped. It then gives the
+    /// line and column of the first error: an unreadable row, text that is not UTF-8, a number that is not finite, or
+    /// an invalid label. The daemon does not stop at such errors, because whether it accepts a job must not depend on
+    /// any row. It skips the row or treats the number as missing, and logs the counts locally. Use this command before
+    /// a job runs to confirm that the table is what the job expects.
     Check {
         #[command(flatten)]
         dataset: DatasetArgs,
@@ -62,27 +62,27 @@ pub enum Dataset {
     },
     /// Replace the mapping of a registered dataset. Its budget and terms stay as they are.
     ///
-    /// The new mapping must fit the file; otherwise the old one stays. The daemon may keep running. A job in progress
-    /// keeps its records in memory, so it sees the new mapping only after the node restarts. As after a change to the
-    /// dataset's file, the job may then need a new approval. If the job uses both differential privacy and evaluation
-    /// rounds, it ends at this node when its records change.
+    /// The new mapping must fit the dataset's file; otherwise the old mapping stays. The daemon may keep running. A job
+    /// in progress keeps its records in memory, so it sees the new mapping only after the node restarts. As after a
+    /// change to the dataset's file, the job may then need a new approval. If the job uses both differential privacy
+    /// and evaluation rounds, it ends at this node when its records change.
     Map {
         #[command(flatten)]
         dataset: DatasetArgs,
-        /// The new mapping. If neither this option nor --redetect is given, the mapping that you wrote is printed and
-        /// removed.
+        /// The new mapping. If neither this option nor --redetect is given, the stored mapping that you wrote earlier
+        /// is printed and removed.
         #[arg(long, value_name = "MAPPING.toml")]
         mapping: Option<PathBuf>,
-        /// Keep the mapping that you wrote, and detect the file's format again. Use this after an intended change of
-        /// that format.
+        /// Keep the mapping that you wrote, and detect the format of the dataset's file again. Use this after an
+        /// intended change of that format.
         #[arg(long, conflicts_with = "mapping")]
         redetect: bool,
     },
     /// Correct the declared number of records after a mistake. The daemon may keep running.
     ///
-    /// Refused while a job that uses the old number is running or pending; finished jobs keep their number. Every
-    /// declared number is published without noise and is not charged to any privacy budget, so do not update it to
-    /// track a growing table.
+    /// Refused while a job that uses the old number is running or pending; finished jobs keep the declared number with
+    /// which they ran. Every declared number is published without noise and is not charged to any privacy budget, so do
+    /// not update it to track a growing table.
     Declare {
         #[command(flatten)]
         dataset: DatasetArgs,
@@ -102,10 +102,10 @@ pub enum Dataset {
     },
     /// Permanently withdraw a dataset: no job uses it again, and the aggregator is informed. This cannot be undone.
     ///
-    /// Its running jobs end at this node before they spend more privacy budget. The aggregator marks the models that
-    /// were trained on the dataset, but those models keep what they have learnt. The dataset's budget, history and
-    /// audit events are kept. A running daemon applies the change within seconds. For a reversible alternative, use
-    /// `dataset retire`.
+    /// Running jobs that use the dataset end at this node before they spend more privacy budget. The aggregator marks
+    /// the models that were trained on the dataset, but those models keep what they have learnt. The dataset's budget,
+    /// history and audit events are kept. A running daemon applies the change within seconds. For a reversible
+    /// alternative, use `dataset retire`.
     Withdraw {
         #[command(flatten)]
         dataset: DatasetArgs,

@@ -7,7 +7,7 @@ use crate::data_dir::DataDir;
 
 /// Retires a dataset, or reinstates it.
 pub(super) async fn retire(dir: &DataDir, name: &str, undo: bool) -> anyhow::Result<()> {
-    // Skip the budget ledger's rollback check, because a running daemon may be writing the ledger.
+    // Skip the check that the budget ledger is up to date, because a running daemon may be writing the ledger.
     let storage = dir.storage_unchecked().await?;
     context::find_dataset(&storage.datasets().await?, name)?;
     if let Some(row) = storage.withdrawn().await?.get(name) {

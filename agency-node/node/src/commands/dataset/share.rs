@@ -8,7 +8,8 @@ use crate::commands::support::context;
 use crate::data_dir::DataDir;
 use crate::session::timestamp;
 
-/// Merges two datasets' accounts and their spending. With `allow_exhausted`, it does so even if no budget remains.
+/// Merges two datasets' privacy budgets (accounts) and their spending. With `allow_exhausted`, it does so even if the
+/// combined spending exhausts the merged budget.
 pub(super) async fn share_budget(
     dir: &DataDir,
     (name, other_dataset): (&str, &str),
@@ -64,7 +65,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn merging_budgets_is_idempotent_and_audited() {
+    async fn merging_budgets_is_idempotent_and_written_to_the_audit_log_once() {
         let (root, dir) = enrolled_data_dir();
         for name in ["a", "b"] {
             register(&dir, root.path(), name, 2.0).await;
@@ -81,7 +82,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn merge_that_exhausts_the_budget_needs_leave_nothing() {
+    async fn merge_that_exhausts_the_budget_needs_the_leave_nothing_option() {
         let (root, dir) = enrolled_data_dir();
         register(&dir, root.path(), "a", 2.0).await;
         register(&dir, root.path(), "b", 2.0).await;

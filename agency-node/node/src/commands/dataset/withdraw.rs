@@ -22,7 +22,7 @@ pub(super) async fn withdraw(
     reason: &str,
     confirmed: bool,
 ) -> anyhow::Result<()> {
-    // Skip the budget ledger's rollback check, because a running daemon may be writing the ledger.
+    // Skip the check that the budget ledger is up to date, because a running daemon may be writing the ledger.
     let storage = dir.storage_unchecked().await?;
     context::find_dataset(&storage.datasets().await?, name)?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
@@ -51,7 +51,7 @@ pub(super) async fn withdraw(
     print_consequences(&storage, name).await
 }
 
-/// Asks the operator to confirm by typing the dataset's name.
+/// Asks the user at the terminal to confirm by typing the dataset's name.
 fn confirm(name: &str, input: &mut impl BufRead) -> anyhow::Result<()> {
     print!("No job will use {name} again, and this cannot be undone. Type its name to continue: ");
     std::io::stdout().flush()?;

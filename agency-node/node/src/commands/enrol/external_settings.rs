@@ -50,7 +50,8 @@ impl ExternalSettings {
         Ok(tributary_files::save(&dir.config_file(), text.as_bytes(), config.has_proxy_password())?)
     }
 
-    /// Replaces the settings of an enrolled directory.
+    /// Rewrites `node.toml` in the data directory of an enrolled node, keeping the agency's name and the aggregator's
+    /// signing key.
     pub(crate) fn replace(&self, dir: &DataDir, aggregator: &str) -> anyhow::Result<()> {
         let Config { agency, aggregator_key, .. } = dir.config()?;
         self.save(dir, aggregator, &agency, &aggregator_key)?;

@@ -24,8 +24,8 @@ use crate::engine::AgencyModel;
 /// Show which of this agency's records widen a model's fairness gap between groups of people.
 #[derive(Debug, Subcommand)]
 pub enum Fairness {
-    /// Show which kinds of this agency's records contribute to a gap between groups. The report is private: nothing is
-    /// sent.
+    /// Show which kinds of this agency's records contribute to a gap between groups. The report stays at this agency:
+    /// nothing is sent.
     ///
     /// A job whose model failed the fairness gate may estimate how the gap would change without each agency's records.
     /// This command breaks down the estimate for this agency by columns that you choose. It reads the registered
@@ -110,7 +110,7 @@ async fn build_report(
 /// Returns the job's attribution: the estimated change of the fairness gap without each agency's records.
 ///
 /// # Errors
-/// Explains why this node's state has no attribution.
+/// Fails with the reason if the job's model state at this node has no attribution.
 fn attribution(job: &Job, state: &ModelState) -> anyhow::Result<Attribution> {
     let (name, plan) = (&job.spec().name, job.plan());
     let fairness = job.spec().fairness.as_ref();

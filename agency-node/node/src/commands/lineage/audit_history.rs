@@ -28,7 +28,7 @@ pub(super) struct RecordedJob {
     pub(super) ended: Option<JobEnding>,
 }
 
-/// A period in which a job used the same dataset version, card and approval.
+/// A period in which a job used the same dataset version, dataset card and approval.
 #[derive(Debug, Serialize)]
 pub(super) struct JobPeriod {
     /// Start time, in RFC 3339 format.
@@ -62,7 +62,7 @@ pub(super) fn find(lines: &[String], prefix: &str) -> anyhow::Result<Option<Reco
     let mut found: Option<RecordedJob> = None;
     for line in lines {
         let entry: Entry = serde_json::from_str(line)?;
-        // Skip event kinds of newer versions.
+        // Skip event kinds that only newer software versions know.
         let Ok(event) = Event::from_body(&entry.body) else { continue };
         if let Event::JobAccepted { job, .. } = &event
             && job.hash.starts_with(prefix)

@@ -1,4 +1,5 @@
-//! The `agency-node lineage` command, which shows this agency's inputs to a job from its audit log and registrations.
+//! The `agency-node lineage` command, which uses the node's audit log and dataset registrations to show this agency's
+//! inputs to a job.
 //!
 //! The report is confidential to the agency, because it names files and mappings that no other party knows.
 
@@ -159,7 +160,7 @@ impl fmt::Display for Report {
 }
 
 impl Report {
-    /// Describes whether the file and mapping have changed since a period of the job.
+    /// Describes whether the dataset's file and mapping differ from the version that the job used during `period`.
     fn describe_changes(&self, period: &JobPeriod) -> String {
         let current_version =
             self.registered.as_ref().and_then(|file| file.dataset_version.as_ref());

@@ -1,7 +1,7 @@
 //! `agency-node policy allow`: small additions to the policy file, which `agency-node doctor` suggests as fixes.
 //!
-//! The text is edited in place, so comments and layout stay. An edit is accepted only if the result parses to exactly the
-//! intended policy.
+//! Only the affected part of the text is changed, so comments and layout stay. An edit is accepted only if the result
+//! parses to exactly the intended policy.
 
 use std::ops::Range;
 use std::os::unix::fs::PermissionsExt as _;
@@ -31,8 +31,8 @@ pub(crate) struct Allow {
     /// Allow this operation, such as `query`. May be given several times.
     #[arg(long = "operation", value_name = "OPERATION", group = "rule", value_delimiter = ',', value_parser = operation)]
     operations: Vec<Operation>,
-    /// Lower the policy's `min_survivors`, the minimum number of agencies in a sum, to N. N must be at least 3. A value
-    /// that is already lower is kept.
+    /// Lower the policy's `min_survivors`, the minimum number of agencies in a sum, to N. N must be at least 3. If the
+    /// policy's value is already below N, it is kept.
     #[arg(long, value_name = "N", group = "rule", value_parser = clap::value_parser!(u16).range(3..))]
     min_survivors: Option<u16>,
 }
@@ -157,8 +157,8 @@ impl Document {
         )
     }
 
-    /// Returns two candidate texts that insert an item after the opening bracket of a list or inline table: one with a
-    /// trailing comma, and one without.
+    /// Returns two candidate texts that insert an item after the opening bracket of a list or inline table: one without
+    /// a comma after the new item, and one with that comma.
     fn prepend(&self, keys: &[&str], item: &str) -> Vec<String> {
         let Some(span) = self.span(keys) else { return Vec::new() };
         let insertion_point = span.start + 1..span.start + 1;

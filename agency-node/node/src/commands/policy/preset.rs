@@ -100,7 +100,7 @@ mod tests {
     use crate::policy::{EXAMPLE, Policy, RosterTrust, TermsRule};
 
     #[test]
-    fn no_preset_for_real_data_has_wider_bounds_than_the_example() {
+    fn no_preset_for_real_data_has_laxer_limits_than_the_example_policy() {
         let example = Policy::parse(EXAMPLE).unwrap();
         let (datasets, stewards) = (["visits".to_owned()], ["jane.doe".to_owned()]);
         let values = PresetValues {

@@ -14,7 +14,7 @@ use crate::state::storage::Change;
 /// The terms of an approval.
 #[derive(Clone, Copy)]
 pub(crate) struct ApprovalTerms<'a> {
-    /// The validity period.
+    /// How long the approval stays valid after it is drafted.
     pub(crate) expires: Duration,
     /// Whether the approval covers every version of the dataset.
     pub(crate) any_version: bool,
@@ -70,7 +70,7 @@ impl Submission {
 pub(super) enum Effect {
     /// The approval authorises the request.
     Authorises,
-    /// The request would run without the approval.
+    /// The request is authorised even without this approval.
     Unnecessary(String),
     /// The approval is valid, but more are needed.
     NeedsMoreApprovals(String),

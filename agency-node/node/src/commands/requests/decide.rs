@@ -217,7 +217,7 @@ pub(crate) async fn refuse_as(
     let (job, study) = resolve(context, job).await?;
     let request_kind = study.as_ref().map_or("job", |offered| offered.study.noun());
     let at = context.now.0.clone();
-    // A request with too few approvals can still be denied.
+    // A request can be denied until it has as many approvals as the policy requires. After that, it must be revoked.
     let approvals = context.consent.approvals_of(&job).count();
     let (has_approvals, approved) =
         (approvals > 0, approvals >= context.policy.approval.people as usize);
@@ -261,7 +261,8 @@ async fn is_granted(context: &CommandContext, job: &str) -> anyhow::Result<bool>
     Ok(matches!(context.verdict(&job, &context.consent), Verdict::Granted(_)))
 }
 
-/// Withdraws one steward's approval and keeps the others. Returns a description of the effect.
+/// Withdraws one steward's approval of a job or study, and keeps the other stewards' approvals. Returns a description
+/// of the effect.
 pub(crate) async fn withdraw_approval(
     by: String,
     context: &CommandContext,

@@ -255,7 +255,7 @@ pub(crate) struct RequestStatus {
     /// The status, such as `waits` (pending), `approved`, `denied` or `over` (ended). These values appear in JSON
     /// output.
     pub(crate) state: &'static str,
-    /// Explanation for the operator.
+    /// An explanation of the status for the node's operator.
     pub(crate) why: String,
     /// A one-line description of a query, because a query's name does not tell what it computes. `None` for other
     /// requests.
@@ -321,7 +321,8 @@ pub(crate) struct TableInspection {
     pub(crate) warnings: Vec<String>,
 }
 
-/// Inspects the table for the steward only. The result depends on the records, so it is never sent to another party.
+/// Inspects the job's table, for display only to the steward. The result depends on the records, so it is never sent to
+/// another party.
 pub(crate) fn inspect_table(context: &CommandContext, job: &Job) -> TableInspection {
     let spec = job.spec();
     let with_row_count = |warnings| TableInspection { rows: context.rows(&spec.dataset), warnings };

@@ -48,7 +48,8 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
             eprintln!("warning: dataset {}: {problem}", row.name);
         }
     }
-    // Problems with the desk (the stewards' web interface) are only warnings, because the daemon runs without it.
+    // Problems with the desk (the stewards' web interface) are only warnings, because the daemon can run even if the
+    // desk cannot.
     for problem in crate::desk::service::check(dir, &config).await {
         eprintln_hint!("warning: {problem}");
     }
@@ -78,7 +79,8 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns a warning if other users can read the client key of a dataset's database.
+/// Returns a warning if other accounts on this machine can read the TLS client key for a dataset's PostgreSQL
+/// connection.
 fn exposed_key(row: &DatasetRow) -> Option<String> {
     Kind::parse(&row.source.kind).ok().filter(|kind| *kind == Kind::Postgres)?;
     file_modes::exposed_key_warning(&postgres::Config::load(Path::new(&row.path)).ok()?.client_key?)
@@ -113,8 +115,8 @@ pub(crate) fn file_mode_warnings(dir: &DataDir, config: &Config) -> anyhow::Resu
     Ok(warnings)
 }
 
-/// Returns whether a file is secret. Databases hold keys and values derived from records, and a proxy address may
-/// contain a password.
+/// Returns whether a file is secret. The node's database files hold cryptographic keys, as well as values derived from
+/// records, and the proxy address in the configuration file may contain a password.
 fn is_secret(path: &Path, config: &Config) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     name.starts_with(crate::state::storage::FILE)

@@ -111,7 +111,8 @@ impl Setup {
 }
 
 impl Steps {
-    /// Fails with a list of all missing answers, before the invitation's one-time token is consumed.
+    /// If required options are missing, fails with a list of all of them. This runs before the invitation's one-time
+    /// token is consumed.
     async fn check_complete(&self, path: &Path) -> anyhow::Result<()> {
         let (mut has_dataset, mut has_policy) = (false, path.join("policy.toml").exists());
         let enrolled = DataDir::open(path).ok();
@@ -222,7 +223,7 @@ impl Steps {
     }
 
     /// Registers the table if necessary, and returns the dataset's name. Returns `None` if the node has several
-    /// datasets and none is named.
+    /// datasets and neither `--dataset` nor `--path` selects one.
     async fn register_dataset(
         &self,
         dir: &DataDir,

@@ -1,4 +1,4 @@
-//! The step of `agency-node setup` that names the data steward and registers the steward's key.
+//! The step of `agency-node setup` that obtains the data steward's name and registers the steward's key.
 
 use std::path::{Path, PathBuf};
 

@@ -54,7 +54,7 @@ impl Daemon {
         }
     }
 
-    /// Checks that the daemon is running, is connected and has a policy.
+    /// Checks that the daemon is running, is connected to the aggregator and reports no error in its policy file.
     ///
     /// # Errors
     /// Describes the problem and its remedy.

@@ -21,8 +21,8 @@ pub(crate) use self::sections::node_section;
 /// Prints the daemon's state, the node's identity, its datasets, and its running and pending jobs.
 ///
 /// # Errors
-/// Fails if the state cannot be read. It also fails, after printing everything, if the daemon is not running or has no
-/// session with the aggregator or no valid policy.
+/// Fails if the node's configuration, key or database cannot be read. It also fails, after printing everything, if the
+/// daemon is not running or has no session with the aggregator or no valid policy.
 pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let daemon = Daemon::probe(dir)?;
     let config = dir.config()?;

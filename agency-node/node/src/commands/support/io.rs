@@ -1,4 +1,4 @@
-//! File input and JSON output for commands. This module is independent of the node's state.
+//! File input and JSON output for CLI commands. This module does not use the node's database or engine.
 
 use std::path::Path;
 

@@ -39,8 +39,8 @@ pub struct Subject<'a> {
     pub request: &'a RequestStatus,
     /// The last day of a study or project; `None` for a job.
     pub last_day: Option<&'a str>,
-    /// Whether the request is a study whose jobs may use custom networks, which are neural networks whose architecture
-    /// the researcher defines.
+    /// Whether the form offers to extend a study's approval to custom networks, which are neural networks whose
+    /// architecture the researcher defines.
     pub allows_custom_networks: bool,
     /// The reason, if the request is refused regardless of any approval.
     pub refused: Option<String>,
@@ -186,8 +186,8 @@ fn signer(
     Ok((key.name, key.is_encrypted))
 }
 
-/// Returns a digest that changes with every refusal of a request, or an empty string if there is none. `hash` must be
-/// the full hash.
+/// Returns a digest that changes with every refusal of a request, or an empty string if the request was never refused.
+/// `hash` must be the full hash.
 fn last_refusal(context: &CommandContext, hash: &str) -> String {
     let text = context.consent.refusals.get(hash).and_then(|it| serde_json::to_string(it).ok());
     let digest = text.map(|text| digest::digest(&digest::SHA256, text.as_bytes()));
@@ -225,7 +225,7 @@ fn version_field(version: Option<&str>) -> Markup {
     let version_note = version.map_or("The dataset cannot be read now.".to_owned(), |version| {
         format!("The current version is {version}. A changed file or mapping voids an approval of only this version.")
     });
-    let hint = format!("{version_note} If the table grows, approve every version.");
+    let hint = format!("{version_note} If you expect the table to grow, approve every version.");
     Field { name: "version", label: "Version of the dataset", hint: &hint, value }.select(&choices)
 }
 

@@ -186,7 +186,7 @@ mod tests {
         approve(&context().await, &job, &jane, time::Duration::days(30), None).await.unwrap();
         assert!(
             render_attention(&dir).await.contains(&link("waiting", &job)),
-            "an approved job waits for the aggregator's next offer"
+            "an approved job waits until the aggregator offers it to this node again"
         );
         record_refusal(&context().await, &job, "another purpose", true).await.unwrap();
         assert!(

@@ -91,7 +91,8 @@ async fn job_page(desk_request: &DeskRequest, context: &CommandContext, hash: &s
     Ok(PageContent::new(state.name, main))
 }
 
-/// Renders the status section. `warnings` are the problems found by checking a job against the dataset's table.
+/// Renders the status section. `warnings` are the problems found in the dataset's table, either by checking a job
+/// against it or, for a study, by checking its columns.
 fn status_section(state: &RequestStatus, warnings: &[String]) -> Section {
     briefs::status_section(
         state.state,
@@ -101,7 +102,8 @@ fn status_section(state: &RequestStatus, warnings: &[String]) -> Section {
     )
 }
 
-/// Renders a job's compliance with its dataset's terms of use, which is determined by the job's study.
+/// Renders a job's compliance with its dataset's terms of use, which is assessed by comparing the job's study with
+/// those terms.
 async fn terms(context: &CommandContext, brief: &JobBrief) -> anyhow::Result<Section> {
     let section = Section::new("Terms of the dataset");
     let offered = match &brief.study {

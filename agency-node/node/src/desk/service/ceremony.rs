@@ -30,8 +30,8 @@ pub enum Purpose {
     Approval {
         /// The approval statement to sign.
         statement: Box<Approval>,
-        /// The digest of the latest refusal at the time the steward viewed the request. It is used to detect a newer
-        /// refusal.
+        /// The digest of this request's latest refusal when the steward viewed the request, or empty if it had none. It
+        /// is used to detect a newer refusal.
         last_refusal: String,
     },
     /// A change of a dataset's card.

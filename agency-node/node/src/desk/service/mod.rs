@@ -32,7 +32,7 @@ pub(super) const SCRIPT_PATH: &str = "/passkey.js";
 
 /// The additional state of a desk that runs as a service.
 pub(super) struct Service {
-    /// The desk's address, which is the origin of its passkeys.
+    /// The desk's URL, which is the WebAuthn origin to which its passkeys are bound.
     pub(super) address: String,
     /// The OpenID Connect issuer that was configured at startup. Changing it requires a restart.
     issuer: String,
@@ -56,7 +56,7 @@ pub(super) struct Steward {
     since: i64,
     pub(super) ceremonies: Ceremonies,
     /// The passkey that has unlocked this session's checks of jobs and dataset cards against the agency's data (see
-    /// `unlock.rs`). Removing that passkey locks the session again.
+    /// `unlock.rs`). If that passkey's registration is removed, these checks are locked again.
     unlocked_by: Mutex<Option<Passkey>>,
 }
 

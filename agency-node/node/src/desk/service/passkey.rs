@@ -1,5 +1,5 @@
-//! The `/passkey` page, on which a steward creates a passkey for the operator to register, and the form with which
-//! other pages request a passkey confirmation.
+//! The `/passkey` page, on which a steward creates a passkey for the node's operator to register, and the form with
+//! which other pages request a passkey confirmation.
 
 use std::time::Instant;
 
@@ -78,7 +78,8 @@ pub async fn page(
     Ok(PageContent::new("Your passkey", main))
 }
 
-/// Stores a new passkey as pending until the operator registers it. Its fingerprint is shown only on this page.
+/// Stores a new passkey as pending until the operator registers it. Its fingerprint is shown to the steward only once,
+/// on the page that this function returns.
 pub async fn store_new_passkey(
     desk_request: &DeskRequest,
     challenge: &[u8; 32],

@@ -1,5 +1,6 @@
-//! Tests of what a steward can do in the desk service (the stewards' web interface) with and without a passkey. The
-//! sessions are opened directly; the end-to-end tests sign in through a real identity provider.
+//! Tests of what a steward can do in the desk service (the stewards' web interface) with and without a passkey. These
+//! tests create the stewards' browser sessions without an identity provider; the end-to-end tests sign in through a
+//! real identity provider.
 
 use std::sync::Arc;
 
@@ -57,7 +58,7 @@ fn challenge_in(page: &str) -> [u8; 32] {
     hex::decode(&rest.unwrap()[..64]).unwrap().try_into().unwrap()
 }
 
-/// Creates a passkey at the desk. The passkey stays pending until the operator registers it.
+/// Creates a passkey at the desk. The passkey stays pending until the node's operator registers it.
 async fn create_passkey(site: &DeskClient) -> Authenticator {
     let (challenge, authenticator) =
         (challenge_in(&site.get("/passkey").await), Authenticator::new(ADDRESS));
@@ -210,7 +211,7 @@ async fn only_the_datasets_steward_sees_facts_about_its_records_after_a_passkey_
         confirm(&impostor, &impostor.get(unlock::PAGE).await, &impostors_authenticator).await;
     assert_eq!((status(&page), revealed(&impostor).await), (403, [false; 3]));
 
-    // The policy does not name joe for this dataset.
+    // The policy does not list joe as a steward of this dataset.
     let joe = signed_in(&dir, "joe").await;
     let joes_authenticator = create_passkey(&joe).await;
     add_passkey(&load_context(&dir).await, "joe", &joes_authenticator.passkey.fingerprint())

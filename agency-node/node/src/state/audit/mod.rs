@@ -1,4 +1,5 @@
-//! The node's audit log. The engine defines the log's events, and the log's head is stored in a separate file.
+//! The node's audit log. The engine defines the log's events, and the log's head (its length and last hash) is stored
+//! in a file outside the database.
 
 pub mod head;
 pub mod notification_kinds;

@@ -6,8 +6,9 @@ use tributary_ledger::Entry;
 use tributary_wire::reasons::released;
 use tributary_wire::session::JobOutcome;
 
-/// The kinds of notification that a node sends. Settings use these names, so they are fixed. `waits` is a pending
-/// request or a paused job, `ended` a completed job, and `record-gap` a gap in the audit log.
+/// The kinds of notification that a node sends. Settings use these names, so they are fixed. `waits` is a job or study
+/// that awaits a data steward's approval, or a paused job; `ended` is a successfully completed job; and `record-gap` is
+/// a gap in the audit log.
 pub const KINDS: [&str; 11] = [
     "waits",
     "refused",

@@ -1,8 +1,9 @@
 //! Appends to the audit log, atomically with the change that each event describes.
 //!
-//! The daemon and commands write to one log. An entry is therefore chained to the database's last line under the audit
-//! log's file lock, and the head file is written before that lock is released. The head file holds the log's length and
-//! last hash outside the database, so that a truncated log can be detected.
+//! The daemon and the node's CLI commands write to the same audit log from separate processes. An entry is therefore
+//! chained to the database's last line under the audit log's file lock, and the head file is written before that lock
+//! is released. The head file holds the log's length and last hash outside the database, so that a truncated log can be
+//! detected.
 
 use sqlx::QueryBuilder;
 use sqlx::sqlite::SqliteConnection;
@@ -17,7 +18,8 @@ use crate::state::audit::head::{HeadError, HeadFile};
 use crate::state::ledger_head::head_after;
 
 impl Storage {
-    /// Appends an audit event with the timestamp `at`, and applies a change in the same transaction.
+    /// Appends an audit event, and applies `change` to the database in the same transaction. The event's timestamp is
+    /// the later of `at` and the latest time that the node has observed.
     ///
     /// # Errors
     /// Fails if the write fails, the log does not match its head file, or there is no signing key.
@@ -94,7 +96,7 @@ impl Storage {
     /// or the head of an empty log if the head file is missing.
     ///
     /// # Errors
-    /// Fails if the log is complete, or the entry cannot be written.
+    /// Fails if the log has lost no entries, or the gap event cannot be written.
     pub async fn record_gap(&self, at: &str, reason: &str, by: &str) -> Result<Head, StorageError> {
         let mut appender = Appender::lock(self).await?;
         let mut transaction = self.pool.begin_with("BEGIN IMMEDIATE").await?;
@@ -126,7 +128,7 @@ pub(super) struct Appender<'a> {
 }
 
 impl<'a> Appender<'a> {
-    /// Takes the lock. Call this before the transaction begins.
+    /// Takes the audit log's file lock. Call this before the transaction begins.
     pub(super) async fn lock(storage: &'a Storage) -> Result<Self, StorageError> {
         let signer = storage.signer.as_deref().ok_or(StorageError::NoSigner)?;
         let file = &storage.audit_head;

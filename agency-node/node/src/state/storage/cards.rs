@@ -17,7 +17,8 @@ impl Storage {
         Ok(rows.into_iter().collect())
     }
 
-    /// Returns the version of a dataset's newest card, even if it was withdrawn, or 0 if the dataset never had a card.
+    /// Returns the version of a dataset's newest card, even if that card was withdrawn, or 0 if the dataset never had a
+    /// card.
     ///
     /// # Errors
     /// Fails on database errors.

@@ -8,7 +8,8 @@ use super::{Storage, StorageError};
 use crate::engine::StoredCheckpoint;
 
 impl Storage {
-    /// Returns the checkpoints of a job (hex hash), shortest log first.
+    /// Returns the checkpoints of the job whose hash in hex is `job`, in ascending order of the number of log entries
+    /// that they cover.
     ///
     /// # Errors
     /// Fails on database errors.

@@ -22,7 +22,7 @@ pub struct DatasetRow {
     pub source: Source,
 }
 
-/// The kind of a dataset's source and its mapping.
+/// A dataset's source kind, and the mapping that translates the dataset's columns to those that the federation uses.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Source {
     /// The name of the source kind, such as `postgres`. Empty if the file name determines the format.

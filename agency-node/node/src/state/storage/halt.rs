@@ -1,5 +1,5 @@
 //! Stores the halt: the reason why the node refuses to connect, such as an outdated budget ledger. The halt is one
-//! database row that survives retries and restarts.
+//! database row that survives further connection attempts and restarts.
 //!
 //! Also stores the heads of absorbed budget ledgers: other copies whose charges have been merged into this node's
 //! ledger. Those heads are in the table `counted`, and cause no halt if the aggregator reports them.
@@ -12,7 +12,7 @@ use crate::state::halt::Halt;
 use crate::state::ledger_head::head_after;
 
 impl Storage {
-    /// Returns the stored halt, even if an operator has resolved it. Normally there is none.
+    /// Returns the stored halt, even if the node's administrator has resolved it. Normally there is none.
     ///
     /// # Errors
     /// Fails on database errors.

@@ -29,7 +29,8 @@ impl Storage {
         &self.ledger_head
     }
 
-    /// Advances the head file. Call this after the commit, and before anything that depends on the entry.
+    /// Advances the head file. Call this after committing the database transaction that inserts `entry`, and before any
+    /// action that depends on the entry.
     pub(super) fn advance_head(
         &self,
         entry: Option<&Entry>,
@@ -41,7 +42,7 @@ impl Storage {
         }
     }
 
-    /// Appends entries atomically and sets the head file to the last one. Commands use this to change or repair the
+    /// Appends entries atomically and sets the head file to the last one. CLI commands use this to change or repair the
     /// ledger.
     ///
     /// # Errors
@@ -71,7 +72,7 @@ impl Storage {
     /// Returns the budget ledger's entries in order.
     ///
     /// # Errors
-    /// Fails on database errors, or if a line is not an entry.
+    /// Fails on database errors, or if a line cannot be parsed as an [`Entry`].
     pub async fn ledger_entries(&self) -> Result<Vec<Entry>, StorageError> {
         let lines = self.ledger_lines().await?;
         let parse = |(i, line): (usize, &String)| {

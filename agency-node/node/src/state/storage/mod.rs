@@ -81,13 +81,14 @@ pub enum StorageError {
     /// A stored value is not what this software writes.
     #[error("state database: corrupt {0}; restore the database from a backup")]
     Corrupt(String),
-    /// The budget ledger in the database is older than its head file, or that file cannot be written.
+    /// The budget ledger in the database does not reach the head recorded in its head file, or that file cannot be
+    /// written.
     #[error(transparent)]
     LedgerHead(#[from] LedgerHeadError),
-    /// The audit log in the database is older than its head file, or that file cannot be written.
+    /// The audit log in the database does not reach the head recorded in its head file, or that file cannot be written.
     #[error(transparent)]
     AuditHead(#[from] HeadError),
-    /// Recovery was requested for a complete audit log.
+    /// Recovery was requested although the audit log has no missing entries.
     #[error("the audit log is complete: there is nothing to recover")]
     AuditLogComplete,
     /// An audit event cannot be written without the node's signing key.
@@ -110,7 +111,7 @@ impl From<sqlx::migrate::MigrateError> for StorageError {
 
 impl Storage {
     /// Opens the database in the data directory, creates it if absent, and brings its schema up to date.
-    /// [`Storage::check_ledger_head`] checks whether its budget ledger is up to date.
+    /// [`Storage::check_ledger_head`] must be called separately to check the budget ledger against its head file.
     ///
     /// # Errors
     /// Fails if the database cannot be opened or written, or its schema is newer than this software.
@@ -171,7 +172,7 @@ impl Storage {
 
     /// Loads the job with this hex hash, or all jobs in progress if `hash` is `None`.
     async fn jobs(&self, hash: Option<&str>) -> Result<Vec<StoredJob>, StorageError> {
-        // Read from one snapshot, because a daemon may be writing the next state.
+        // Read from one snapshot, because a running daemon may be writing a job's next training state.
         let mut transaction = self.pool.begin().await?;
         let select = "SELECT manifest, epoch, state, certificate, answered_epoch, answered_restart, own, hash, start, \
                       held_out FROM job WHERE coalesce(hash = ?, outcome IS NULL) ORDER BY rowid";

@@ -53,7 +53,8 @@ impl Storage {
         Ok(sqlx::query_scalar(select).fetch_all(&self.pool).await?)
     }
 
-    /// Returns the hash and manifest of each pending job for which the hook has not run, oldest first.
+    /// Returns the hash and manifest of each job that waits for a data steward and for which the hook has not run,
+    /// oldest first.
     ///
     /// # Errors
     /// Fails on database errors.
@@ -82,8 +83,8 @@ impl Storage {
         Ok(sqlx::query_scalar(select).fetch_one(&self.pool).await?)
     }
 
-    /// Returns the hashes of the newest jobs that were offered but have neither been accepted nor ended. The hello
-    /// frame that opens a session holds at most `MAX_WAITING_JOBS` of them.
+    /// Returns the hashes of the newest jobs that the aggregator has offered, that this node has not accepted, and that
+    /// have not ended. The hello frame that opens a session holds at most `MAX_WAITING_JOBS` of them.
     ///
     /// # Errors
     /// Fails on database errors.
@@ -143,7 +144,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_steward_is_asked_again_when_the_approval_of_a_job_in_progress_has_ended() {
+    async fn steward_is_asked_again_when_a_running_jobs_approval_is_no_longer_valid() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
         let (job, manifest) = ("j".to_owned(), "{}".to_owned());

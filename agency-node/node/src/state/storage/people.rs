@@ -8,11 +8,11 @@ use serde::de::DeserializeOwned;
 use super::{Storage, StorageError};
 use crate::consent::{Passkey, Requester};
 
-/// Maximum number of passkeys per steward that await registration by the operator. A further passkey replaces the
-/// oldest.
+/// Maximum number of passkeys per steward that await registration by the node's operator. A further passkey replaces
+/// the oldest.
 const MAX_PENDING: i64 = 10;
 
-/// A passkey that the operator has registered.
+/// A passkey that the node's operator has registered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PasskeyRow {
     /// The steward who owns the passkey.

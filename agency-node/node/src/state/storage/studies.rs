@@ -1,5 +1,5 @@
-//! Stores the studies (data access requests) that were offered to this node, and tracks which are pending. Each is
-//! stored as text, which `tributary_job::catalogue` interprets.
+//! Stores the studies (data access requests) that were offered to this node, and tracks which are pending (awaiting a
+//! data steward's decision). Each is stored as text, which `tributary_job::catalogue` interprets.
 //!
 //! Decisions about studies share the table `decision` with decisions about jobs, so its column `job` may hold a study's
 //! hash.
@@ -11,14 +11,14 @@ use tributary_job::catalogue::{Study, study_digest};
 
 use super::{Storage, StorageError};
 
-/// A study that was offered.
+/// A study that the aggregator has offered to this node for approval.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StudyRow {
     /// The study's hash, in hex.
     pub hash: String,
     /// Canonical text.
     pub text: String,
-    /// When it was first offered, RFC 3339.
+    /// When the aggregator first offered the study to this node, in RFC 3339 format.
     pub first_seen: String,
 }
 
@@ -81,8 +81,8 @@ impl Storage {
         Ok(self.studies().await?.into_iter().filter_map(known).collect())
     }
 
-    /// Returns the hash and text of each pending study for which the notification hook has not run (`told = 0`), oldest
-    /// first.
+    /// Returns the hash and text of each pending study for which the notification hook has not yet succeeded
+    /// (`told = 0`), oldest first.
     ///
     /// # Errors
     /// Fails on database errors.

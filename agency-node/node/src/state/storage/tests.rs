@@ -169,9 +169,9 @@ async fn migration_from_an_old_schema_preserves_all_data() {
     old_migrator.migrations = old_migrations.into();
     old_migrator.run(&pool).await.unwrap();
     let line = entry(0).to_line().unwrap();
-    // The `book` table is the budget ledger. The job's three blobs are its key-epoch secret, state and certificate, and
-    // its last two numbers are the answered key epoch and restart count. `anchor` holds the first ledger entry whose
-    // head was also written to the head file.
+    // The `book` table is the budget ledger. The job's three blobs are its key-epoch secret, model state and round
+    // certificate, and its last two numbers are the answered key epoch and restart count. `anchor` holds the sequence
+    // number of the first ledger entry whose head was also written to the head file.
     for statement in [
         &format!("INSERT INTO book VALUES (0, '{line}')"),
         "INSERT INTO dataset VALUES ('d', '/x.csv', 9, NULL)",
@@ -240,7 +240,7 @@ async fn the_file_is_readable_by_its_owner_alone() {
 }
 
 #[tokio::test]
-async fn request_of_an_ended_job_is_closed() {
+async fn approval_request_of_an_ended_job_is_closed() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
     let persist = async |change: StateChange| storage.persist(&change).await.unwrap();

@@ -1,4 +1,5 @@
-//! Stores permanently withdrawn datasets. Each row is written with its audit event and never changes.
+//! Stores the list of datasets that the agency has withdrawn permanently. Each database row is written with its audit
+//! event and never changes.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,7 @@ impl Storage {
     /// Withdrawn datasets by name.
     ///
     /// # Errors
-    /// Fails on database errors, or if a row was not written by this software.
+    /// Fails on database errors, or if a row has a malformed dataset name, time or signature.
     pub async fn withdrawn(&self) -> Result<BTreeMap<String, WithdrawnRow>, StorageError> {
         let select = "SELECT dataset, unix_seconds, signature, reason FROM withdrawal";
         let rows = sqlx::query(select).fetch_all(&self.pool).await?;

@@ -10,7 +10,8 @@ use tributary_training::{Rows, Trainer, conformance};
 
 use super::{GraphTrainer, clipped_sum_of_rows, distance, graph, norm};
 
-/// An odd width misaligns row views in memory, which may change how kernels round.
+/// The number of input values per record. An odd number misaligns row views in memory, which may change how libtorch's
+/// kernels round.
 const WIDTH: usize = 7;
 
 /// Returns a network with a body (a linear layer from `WIDTH` values to three), a `leaky_relu` and a head with two
@@ -70,7 +71,7 @@ fn gradients_match_the_fully_trainable_network() {
     let folder = tempfile::tempdir().unwrap();
     let (network, assets) = network_with_base(&folder, true);
     let mut frozen = GraphTrainer::new(&network, WIDTH, 2, &assets).unwrap();
-    // The second pass uses the cached outputs of the frozen steps.
+    // The loop's second iteration uses the cached outputs of the network's frozen operations.
     for _ in 0..2 {
         let (found, _) = clipped_sum_of_rows(&mut frozen, &head, &inputs, &labels, 1e3);
         assert!(distance(&found, &expected[3 * WIDTH..]) < 1e-6 * norm(&expected));

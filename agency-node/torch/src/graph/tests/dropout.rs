@@ -1,4 +1,5 @@
-//! Tests that dropout depends only on the record and the parameters, and applies only in training.
+//! Tests that a dropout layer's mask depends only on the record and the model parameters, and that the mask is applied
+//! only in training.
 
 use serde_json::json;
 use tributary_data::Assets;

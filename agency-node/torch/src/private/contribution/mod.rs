@@ -1,5 +1,5 @@
-//! Each privacy unit's gradient of one parameter, computed for a few units at a time and held until their clip factors
-//! (weights) are known.
+//! Each privacy unit's gradient with respect to one parameter tensor, computed for a few units at a time and held until
+//! their clip factors (weights) are known.
 //!
 //! The gradients of all uses of a parameter are summed before the norm is taken. If a parameter is used at several
 //! sequence or image positions, its gradient is materialised in f32, and the norm is taken of exactly the values that
@@ -30,8 +30,9 @@ pub(crate) trait UnitGradients {
     /// L2 norm, up to f64 rounding, to `squared`. The bound is non-finite if any gradient value is non-finite.
     fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError>;
 
-    /// Adds the gradients from the last `compute`, times their weights, to `sum`, the parameter's part of the flat
-    /// vector. A unit whose weight is `None` adds nothing, even if its gradient is non-finite.
+    /// Adds the gradients from the last `compute`, times the units' clip factors (`weights`), to `sum`, the parameter
+    /// tensor's part of the flat gradient sum. A unit whose weight is `None` adds nothing, even if its gradient is
+    /// non-finite.
     fn add(&mut self, weights: &[Option<f64>], sum: &mut [f64]);
 }
 

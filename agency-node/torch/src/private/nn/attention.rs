@@ -39,12 +39,13 @@ pub struct Attention {
 #[derive(Debug)]
 pub struct Rotary {
     cos: Tensor,
-    /// The sine table, negated in its first half.
+    /// The sine table, `[positions, head width]`, with the first half of each row negated.
     sin: Tensor,
 }
 
 impl Rotary {
-    /// Builds the tables for `positions` positions and heads of even `width`, with the given data type and device.
+    /// Builds the sine and cosine tables for `positions` positions and heads of even `width`, with the given data type
+    /// and device.
     ///
     /// # Errors
     /// An odd width, or a failure of libtorch.

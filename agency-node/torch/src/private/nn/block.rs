@@ -18,7 +18,7 @@ pub struct BlockOptions {
     pub gated: bool,
     /// Whether to use root-mean-square normalisation instead of layer normalisation.
     pub rms: bool,
-    /// The epsilon of the normalisation layers.
+    /// The small constant that the normalisation layers add under the square root for numerical stability.
     pub eps: f64,
 }
 

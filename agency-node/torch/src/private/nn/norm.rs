@@ -26,7 +26,8 @@ pub enum Norm {
 }
 
 impl Norm {
-    /// Adds `NAME.weight` (ones) and `NAME.bias` (zeros).
+    /// Creates a LayerNorm, and registers `{name}.weight` (initially ones) and `{name}.bias` (initially zeros) in
+    /// `parameters`.
     ///
     /// # Errors
     /// Duplicate parameter names, or a failure of libtorch.
@@ -41,7 +42,7 @@ impl Norm {
         Ok(Self::Layer { weight, bias, eps })
     }
 
-    /// Adds `NAME.weight` (ones).
+    /// Creates an RMSNorm, and registers `{name}.weight` (initially ones) in `parameters`.
     ///
     /// # Errors
     /// A duplicate parameter name, or a failure of libtorch.

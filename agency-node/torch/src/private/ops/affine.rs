@@ -25,7 +25,8 @@ pub(crate) fn rms_norm(input: &Tensor, eps: f64) -> Result<Tensor, PerSampleErro
     Ok(input.f_mul(&mean_square.f_add_scalar(eps)?.f_rsqrt()?)?)
 }
 
-/// Returns the factored gradients of the scale and the shift, each only if its flag marks it as trainable.
+/// Returns the gradients of the scale and the shift as per-position terms that are not yet summed, each only if its
+/// flag marks it as trainable.
 pub(crate) fn gradient_forms(
     normed: &Tensor,
     gradient: &Tensor,

@@ -37,7 +37,7 @@ pub(crate) fn forward(
 /// If the weight matrix has fewer elements than this, oneDNN's setup takes longer than the product.
 const MIN_ONEDNN_WEIGHTS: usize = 64 * 64;
 
-/// The batch size at which libtorch dispatches a single-threaded convolution to oneDNN.
+/// The smallest batch size at which libtorch dispatches a single-threaded convolution to oneDNN.
 const ONEDNN_BATCH: i64 = 16;
 
 /// Reshapes the input vectors into the pixels of `ONEDNN_BATCH` images, so that a 1x1 convolution computes the matrix

@@ -1,4 +1,4 @@
-//! The operations with parameters: their forward passes and factored gradients.
+//! The network operations that have weights or biases: their forward passes and factored gradients.
 //!
 //! Each kind of operation has its own module. The gradient of one row of a batch is always a sum over sequence or image
 //! positions, whose terms are outer products, rows of an embedding table, or vectors ([`GradientForm`]). Clipping needs
@@ -15,7 +15,7 @@ use tch::Tensor;
 use super::PerSampleError;
 use super::tape::RecordedOp;
 
-/// The kind of a recorded operation.
+/// The kind of an operation that the tape recorded during the forward pass.
 #[derive(Debug, Clone)]
 pub(crate) enum Op {
     /// A linear layer, whose gradient consists of outer products of output gradients and inputs.
@@ -30,12 +30,12 @@ pub(crate) enum Op {
     LayerNorm { eps: f64 },
     /// Inputs times a scale, plus a shift.
     Scale,
-    /// A copy of the whole parameter for each row of the batch.
+    /// A copy of a whole parameter tensor for each row of the batch.
     Copy,
 }
 
-/// The factored gradients of R batch rows with respect to one parameter. Each row's gradient is a sum over T positions,
-/// in the network's data type.
+/// The factored gradients of R batch rows with respect to one parameter tensor. Each row's gradient is a sum over T
+/// positions, in the network's data type.
 #[derive(Debug)]
 pub(crate) enum GradientForm {
     /// `sum_t left_t right_t^T`: left `[R, T, d]`, right `[R, T, p]`.

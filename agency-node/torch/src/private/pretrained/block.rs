@@ -23,7 +23,8 @@ pub(super) struct Block {
     down: Linear,
 }
 
-/// Adds the architecture's normalisation layer: layer norm for GPT-2, and RMS norm for Llama.
+/// Creates the architecture's normalisation layer and registers its tensors in `parameters`: layer norm for GPT-2, and
+/// RMS norm for Llama.
 pub(super) fn norm(
     parameters: &mut Parameters,
     name: &str,

@@ -11,7 +11,7 @@ use super::PretrainedDecoder;
 use crate::private::ops::linear;
 use crate::private::{PerSampleError, Tape};
 
-/// Maximum total positions per batch, unless a single text has more.
+/// Maximum number of token positions over all texts of a batch, unless a single text has more.
 const MAX_BATCH_POSITIONS: usize = if cfg!(test) { 40 } else { 1024 };
 
 /// Number of vocabulary entries per chunk of logits.
@@ -21,8 +21,8 @@ const VOCABULARY_CHUNK: i64 = if cfg!(test) { 8 } else { 2048 };
 const ROW_MULTIPLE: usize = 16;
 
 impl PretrainedDecoder {
-    /// Returns the losses of each text. `tokens` and `targets` have the shape `[B, T]`, for B texts of T positions.
-    /// Negative targets are ignored.
+    /// Returns each text's summed cross-entropy, with its numbers of targets and of correctly predicted targets.
+    /// `tokens` and `targets` have the shape `[B, T]`, for B texts of T positions. Negative targets are ignored.
     ///
     /// # Errors
     /// As [`hidden_states`](Self::hidden_states).

@@ -27,19 +27,20 @@ pub struct PretrainedDecoder {
     positions: Option<ParameterId>,
     blocks: Vec<Block>,
     norm: Norm,
-    /// The output layer, unless it is tied to the embedding.
+    /// The output layer's weight, or `None` if it is tied to the token embeddings.
     output: Option<ParameterId>,
     network: DecoderNetwork,
     /// Number of blocks below the first adapter.
     frozen_blocks: usize,
-    /// The cache of the frozen blocks' output for each text.
+    /// The cached output of the first `frozen_blocks` blocks for each text.
     pub(crate) frozen_cache: Option<FrozenCache>,
     /// The key-value cache of the most recent text, for generation.
     kv_cache: Mutex<KvCache>,
 }
 
 impl PretrainedDecoder {
-    /// Adds the base model's parameters. The caller must load them from the checkpoint and freeze them.
+    /// Creates the decoder, and adds the base model's tensors to `parameters`. The caller must load them from the
+    /// checkpoint and freeze them.
     ///
     /// # Errors
     /// Duplicate parameter names, or a failure of libtorch.
@@ -113,8 +114,8 @@ impl PretrainedDecoder {
         Ok(())
     }
 
-    /// Enables caching of the frozen blocks' output. `base` is part of the cache's key. It must identify everything
-    /// that affects this output, except the input text.
+    /// Enables caching of the output of the frozen blocks, which are those below the first adapter. `base` is part of
+    /// the cache's key. It must identify everything that affects this output, except the input text.
     pub(crate) fn enable_cache(&mut self, lora: &LoraSpec, base: &str) {
         self.frozen_blocks = lora.blocks(self.network.layers).start as usize;
         self.frozen_cache = (self.frozen_blocks > 0)

@@ -17,14 +17,14 @@ fn network(kind: Kind, channels: &[u32], outputs: i64) -> (Parameters, Convoluti
     (p, network)
 }
 
-/// Clipped sums match the naive loop to 1e-6, both per record and per person.
+/// Clipped sums match the naive loop to a relative error of 1e-6, with both per-record and per-person clipping.
 #[test]
 fn clipped_sums_match_a_naive_loop() {
     for kind in KINDS {
         for (channels, outputs) in [(&[5][..], 1), (&[5, 9], 3)] {
             let (p, network) = network(kind, channels, outputs);
-            // The inputs are six images of 12 * 10 * 2 values each, and their labels. The last argument of each call is
-            // a seed.
+            // The inputs are six images of 12 * 10 * 2 values each, and their labels. The seeds are 2 for the images
+            // and 3 for the labels.
             let inputs = [values(&[6, 240], 2, kind), indices(&[6], outputs.max(2), 3)];
             assert_matches_naive(&network, &p, &inputs);
             // Three persons have 2, 1 and 3 rows. The microbatch sizes are 6 and 2.

@@ -145,8 +145,8 @@ pub(super) fn distance(a: &[f64], b: &[f64]) -> f64 {
     norm(&a.iter().zip(b).map(|(a, b)| a - b).collect::<Vec<_>>())
 }
 
-/// Asserts that per-row clipped sums equal the naive ones, for several microbatch sizes and for clip norms that clip
-/// all, some or none of the rows.
+/// Asserts that the sum of the rows' individually clipped gradients matches `naive_clipped`, for several microbatch
+/// sizes and for clip norms that clip all, some or none of the rows.
 pub(super) fn assert_matches_naive(
     network: &dyn Network,
     parameters: &Parameters,

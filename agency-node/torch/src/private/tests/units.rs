@@ -61,7 +61,7 @@ fn empty_batch_gives_exact_zeros() {
 }
 
 #[test]
-fn values_that_are_not_finite_add_exact_zeros() {
+fn rows_with_non_finite_values_contribute_nothing() {
     // With several threads, libtorch's convolutions round differently depending on a row's position in the batch.
     crate::use_single_thread();
     let mut p = Parameters::new(Kind::Float, 1);
@@ -96,7 +96,7 @@ fn values_that_are_not_finite_add_exact_zeros() {
 }
 
 #[test]
-fn a_person_with_one_bad_row_adds_exact_zeros() {
+fn person_with_one_non_finite_row_contributes_nothing() {
     let mut p = Parameters::new(Kind::Float, 1);
     let network = models::mlp(&mut p, &[4, 6, 3]).unwrap();
     let inputs = [values(&[5, 4], 2, Kind::Float), indices(&[5], 3, 3)];

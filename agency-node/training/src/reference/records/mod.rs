@@ -159,7 +159,7 @@ impl<N: Network> RecordTrainer<N> {
 }
 
 impl<P> Worker<P> {
-    /// Replaces the worker's sum with that of a microbatch.
+    /// Overwrites `self.sum` with the sum of the microbatch's gradients, each scaled according to `weighting`.
     fn sum_microbatch<N: Network<Pass = P>>(
         &mut self,
         network: &N,

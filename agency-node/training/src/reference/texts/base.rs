@@ -146,8 +146,8 @@ impl Base {
     pub(super) fn embed(&self, tokens: &[u32], out: &mut Panels<f32>) {
         let (width, [words, positions, type_embedding]) = (self.width, &self.tables);
         out.resize(tokens.len(), width);
-        // Write the padding at the end of each row too: a previous text may have left NaN there, and layer
-        // normalisation includes the padding in its row sums.
+        // Also write the zeros that pad each row to a multiple of `LANES`: a previous text may have left NaN there, and
+        // layer normalisation includes the padding in its row sums.
         let mut row = vec![0.0; out.panel_count() * LANES];
         for (position, token) in tokens.iter().enumerate() {
             let word = &words[*token as usize * width..][..width];

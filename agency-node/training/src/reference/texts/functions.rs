@@ -223,7 +223,8 @@ fn multiply_rows<S: Simd>(simd: S, values: &mut Panels<f32>, by: &Panels<f32>) {
 
 /// Layer normalisation of each row: zero mean and unit variance, then scale and shift.
 pub(super) struct Norm {
-    /// The scale, shift and column mask, one row each. The mask is 1 in every column and 0 in the padding.
+    /// The scale, shift and column mask, one row each. The mask is 1 in the matrix's real columns and 0 in the columns
+    /// that pad the last panel.
     weight: Panels<f32>,
     bias: Panels<f32>,
     column_mask: Panels<f32>,

@@ -35,7 +35,7 @@ const NAME: &str = "texts";
 ///
 /// # Errors
 /// Fails if the encoder has no base model or no adapters, if it has fewer positions than `context`, or if the base
-/// model is missing from `assets` or has different shapes.
+/// model is missing from `assets` or has tensor shapes that differ from those that `model` specifies.
 pub fn text_trainer(
     model: &Encoder,
     context: usize,
@@ -80,7 +80,7 @@ struct TextClassifier {
 /// Activations and gradients of one text.
 struct Pass {
     tokens: Vec<u32>,
-    /// Whether the record is a valid text.
+    /// Whether the record consists of at least one token ID of the vocabulary, followed only by padding.
     is_valid_text: bool,
     blocks: Vec<BlockPass>,
     /// The mean-pooled embedding. The next three fields hold the logits, the gradient with respect to this embedding,

@@ -12,7 +12,7 @@ use crate::reference::product::{Epilogue, add_product, product};
 
 /// The trainable low-rank part of a linear layer.
 pub(super) struct Adapter {
-    /// Index among all adapters.
+    /// Index among the adapters of all transformer blocks.
     index: usize,
     /// A and the transpose of B, `[rank, inputs]` and `[rank, outputs]`.
     a: Panels<f32>,

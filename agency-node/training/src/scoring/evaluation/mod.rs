@@ -1,7 +1,7 @@
 //! Evaluates a model on local records.
 //!
-//! This module connects trainer, dataset and metrics. Results on an agency's records are sensitive: a caller that sends
-//! them out must treat them as a release that needs differential privacy.
+//! This module connects trainer, dataset and metrics. Results on an agency's records are sensitive: they must not leave
+//! the agency without differential privacy.
 
 use tributary_job::Normalisation;
 
@@ -21,8 +21,8 @@ pub struct Evaluation {
     /// Area under the ROC curve for a binary model, or its generalisation, Harrell's concordance, for a survival model.
     pub auc: Option<f64>,
     /// Fraction of correct predictions: at threshold 0.5, or by the most probable class or token. A survival model
-    /// predicts whether the event occurs by the end of the last interval, and only records with a known outcome count.
-    /// `None` for regression.
+    /// predicts whether the event occurs by the end of the last interval, and records whose outcome is unknown are
+    /// ignored. `None` for regression.
     pub accuracy: Option<f64>,
     /// Mean loss: cross-entropy in nats per record or token, negative log-likelihood for survival (each time interval
     /// counts as one unit of time), squared error for a continuous target, or Poisson deviance for counts. The last two

@@ -50,9 +50,9 @@ fn linear_fit_errors_are_in_the_original_label_unit() {
     let all_rows: Vec<u32> = (0..300).collect();
     let parameters = fit_linear_model(&data, &mut trainer, &normalisation);
     let found = evaluate(&mut trainer, &parameters, &data, &all_rows, &normalisation).unwrap();
-    // The label noise, uniform from -3 to 3, has variance 4, and the signal `10 * x` has variance 33. The mean squared
-    // error, which `log_loss` holds for a numeric label, is therefore 4, and R² is 33 / 37. The mean absolute value of
-    // the seven noise values is 12 / 7.
+    // The label noise, uniform on the integers from -3 to 3, has variance 4, and the signal `10 * x` has variance 33.
+    // The mean squared error, which `log_loss` holds for a numeric label, is therefore 4, and R² is 33 / 37. The mean
+    // absolute value of the seven noise values is 12 / 7.
     let errors = found.errors.unwrap();
     assert!((found.log_loss.unwrap() - 4.0).abs() < 0.1, "{found:?}");
     assert!((errors.absolute - 12.0 / 7.0).abs() < 0.05, "{found:?}");

@@ -46,7 +46,7 @@ impl CoxTrainer {
         }
     }
 
-    /// The logarithm of a record's hazard in each interval.
+    /// The logarithm of a record's cumulative hazard over each whole interval.
     fn log_hazards(&self, parameters: &[f32], row: &[f32]) -> Vec<f64> {
         let (coefficients, baseline) = parameters.split_at(self.inputs);
         let score = score(coefficients, row);

@@ -153,8 +153,8 @@ fn table(records: &[SurvivalRecord]) -> Dataset {
     Dataset::read_csv(text.as_bytes(), &spec).unwrap()
 }
 
-/// Local training with twelve intervals comes within 0.02 of the partial likelihood estimate. Both are near the true
-/// coefficients (three standard errors are about 0.1).
+/// Each coefficient from local training with twelve intervals is within 0.02 of its partial likelihood estimate. Both
+/// estimates are near the true coefficients (three standard errors are about 0.1).
 #[test]
 fn coefficients_are_those_of_the_partial_likelihood() {
     let records = survival_records(4000);
@@ -183,8 +183,8 @@ fn coefficients_are_those_of_the_partial_likelihood() {
         );
         assert!((found - truth).abs() < 0.1, "{parameters:?}, but the true coefficient is {truth}");
     }
-    // The fitted baseline hazard increases over time, like the true Weibull hazard. The log baseline hazards follow the
-    // three coefficients, so indices 3, 7 and 11 belong to intervals 1, 5 and 9.
+    // The fitted baseline hazard increases over time, like the true Weibull hazard. In `parameters`, the log baseline
+    // hazards come after the three coefficients, so indices 3, 7 and 11 belong to intervals 1, 5 and 9.
     assert!(parameters[3] < parameters[7] && parameters[7] < parameters[11], "{parameters:?}");
     let after = evaluate(&mut trainer, &parameters, &data, &rows, &normalisation).unwrap();
     assert_eq!(before.auc, Some(0.5), "the initial model gives all records the same hazard");

@@ -19,8 +19,8 @@ use tributary_value::calendar::format_utc;
 use super::{check, status, store};
 use crate::DataDirArg;
 
-/// Maximum number of seconds by which a stored timestamp may be ahead of the clock. It allows for clock skew within a
-/// cluster.
+/// Maximum number of seconds by which a certificate's recorded issue time may be ahead of this machine's clock. It
+/// allows for clock skew within a cluster.
 const CLOCK_TOLERANCE_SECONDS: i64 = 300;
 
 // The options of `doctor`.

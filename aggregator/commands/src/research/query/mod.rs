@@ -1,4 +1,4 @@
-//! The `aggregator query` command, which runs an SQL query at the agencies that have a table.
+//! The `aggregator query` command, which runs an SQL query at the agencies that have the queried table.
 //!
 //! The SQL is parsed locally, and agencies receive the compiled query. Notes and warnings go to standard error, so that
 //! programs can read the answer from standard output.
@@ -67,11 +67,11 @@ pub struct Query {
     #[arg(long)]
     study: Option<String>,
     /// Run in this project, at the agencies that have joined it. Use `--project none` to run outside all projects. The
-    /// default is the project of --study. Failing that, if exactly one of your open projects has the dataset, that
-    /// project is used.
+    /// default is the project of --study. Failing that, if exactly one of your projects that have not ended has the
+    /// dataset, that project is used.
     #[arg(long)]
     project: Option<String>,
-    /// Show the data that would leave each agency, the privacy cost and the expected accuracy, without running the
+    /// Describe what each agency would send, and show the privacy cost and the expected accuracy, without running the
     /// query.
     #[arg(long)]
     plan: bool,
@@ -79,7 +79,8 @@ pub struct Query {
     /// is shown, at no privacy cost.
     #[arg(long)]
     again: bool,
-    /// Show or wait for the answer of an earlier query. JOB is the identifier that was printed when it was submitted.
+    /// Show or wait for the answer of an earlier query. JOB is the identifier that was printed when that query was
+    /// submitted.
     #[arg(long, value_name = "JOB",
         conflicts_with_all = ["sql", "noise", "within", "person", "study", "project", "plan", "again"])]
     job: Option<String>,
@@ -197,7 +198,7 @@ impl Query {
             0 => {}
             failed => {
                 eprintln!(
-                    "note: the query took {} attempts, each costing at most the stated privacy budget",
+                    "note: the query took {} attempts, each with at most the stated privacy cost",
                     failed + 1
                 )
             }
@@ -227,7 +228,7 @@ impl Query {
 }
 
 /// As [`find_entries`], but if the aggregator's service is not running, no agency counts as disconnected, because the
-/// stored sessions are stale.
+/// database's record of which nodes are connected is stale.
 async fn find_current_entries(client: &mut Client, table: &str) -> anyhow::Result<Vec<Entry>> {
     let mut entries = find_entries(client, table).await?;
     if !client.is_service_running()? {
@@ -236,7 +237,7 @@ async fn find_current_entries(client: &mut Client, table: &str) -> anyhow::Resul
     Ok(entries)
 }
 
-/// Returns the catalogue entries that match a table's name.
+/// Returns the results of a catalogue search for `table`, or the whole catalogue if no dataset has that name.
 async fn find_entries(client: &mut Client, table: &str) -> anyhow::Result<Vec<Entry>> {
     let entries = client.find_datasets(CatalogueSearch::Words(Text::clipped(table))).await?;
     if entries.iter().any(|entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table)) {

@@ -1,5 +1,6 @@
 //! Normalises words for search, ignoring case, accents, plurals and hyphens. Only English plurals are handled, since
-//! most dataset cards are in English; prefix matching covers other languages.
+//! most dataset cards are in English; in other languages, a search for a singular finds only the plurals that begin
+//! with it.
 
 use tributary_value::matching::unaccented;
 

@@ -13,7 +13,7 @@ pub(super) const STATE: &str = "aggregator.db";
 /// The database of an incremental backup. The distinct file name prevents older software from restoring it as a
 /// complete database.
 pub(super) const CHANGES: &str = "changes.db";
-/// The [`BackupIndex`]. Its hash identifies the backup.
+/// The name of the file in a backup that holds its [`BackupIndex`]. That file's hash identifies the backup.
 pub(super) const INDEX: &str = "index.json";
 /// The [`BaseReference`] of an incremental backup.
 pub(super) const BASE: &str = "base.json";
@@ -25,7 +25,7 @@ const MAX_CHAIN_LENGTH: usize = 500;
 /// The base of an incremental backup.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct BaseReference {
-    /// The base's path when the incremental backup was made.
+    /// The absolute path that the base had when the incremental backup was made.
     path: PathBuf,
     /// The SHA-256 of the base's index, in hex.
     index_sha256: String,

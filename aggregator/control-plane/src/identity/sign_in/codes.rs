@@ -1,7 +1,8 @@
 //! Command-line sign-in by the device flow (RFC 8628), with the portal as its server.
 //!
-//! The command receives a secret and displays a code. A signed-in user enters the code and approves it. The command
-//! then exchanges the secret for an ordinary one-time enrolment token. The code alone grants nothing.
+//! The CLI command `aggregator connect` receives a secret and displays a code. A signed-in user enters the code in the
+//! portal and approves the request. The command then exchanges the secret for an ordinary one-time enrolment token. The
+//! code alone grants nothing.
 
 use std::time::{Duration, SystemTime};
 
@@ -28,8 +29,8 @@ pub const VALID_SECONDS: u32 = 600;
 /// validity must allow for clock skew.
 const TOKEN_SECONDS: u32 = 300;
 
-/// The code alphabet has no vowels, to avoid words, and no look-alike characters (RFC 8628, 6.1). Eight letters give
-/// 34.5 bits.
+/// The code alphabet has no vowels, so that no code spells a word, and no look-alike characters (RFC 8628, 6.1). Eight
+/// letters give 34.5 bits.
 const CODE_ALPHABET: &[u8; 20] = b"BCDFGHJKLMNPQRSTVWXZ";
 const CODE_LENGTH: usize = 8;
 
@@ -37,8 +38,8 @@ const CODE_LENGTH: usize = 8;
 const MAX_MACHINE_CHARS: usize = 100;
 
 /// Delay before each code is issued. Unauthenticated clients can request codes, and each code adds a row to the
-/// database that running jobs also need. Issuing codes one at a time bounds the rows to 6,000 per process (ten per
-/// second for `VALID_SECONDS`), without evicting another user's code during a flood.
+/// database that running jobs also need. Issuing codes one at a time bounds the rows to 6,000 per aggregator process
+/// (ten per second for `VALID_SECONDS`), without evicting another user's code during a flood.
 const ISSUE_DELAY: Duration = Duration::from_millis(100);
 static ISSUE_PERMIT: Semaphore = Semaphore::const_new(1);
 
@@ -136,8 +137,8 @@ pub async fn issue_code(store: &Store, machine: &str) -> anyhow::Result<DeviceAu
     }
 }
 
-/// Answers a command's poll. An approved command receives an enrolment token, only once. The token is for the service
-/// at the address `aggregator`, whose certificate is issued by the authority with the fingerprint `authority`.
+/// Answers a command's poll. After approval, only the first poll receives an enrolment token. The token is for the
+/// service at the address `aggregator`, whose certificate is issued by the authority with the fingerprint `authority`.
 ///
 /// # Errors
 /// From the store, or if no token can be made.

@@ -12,7 +12,7 @@ pub(super) enum NoAccess {
         "Your organisation has authenticated you, but you have no role at this aggregator. An operator can give one to {0}."
     )]
     NotListed(String),
-    /// No group gives a role.
+    /// None of the user's groups at the identity provider grants a role.
     #[error(
         "Your organisation has authenticated you, but none of your groups grants a role at this aggregator."
     )]

@@ -18,8 +18,8 @@ use crate::models::{lineage, predecessor};
 use crate::unix_now;
 
 /// Collects a job's evidence: `manifest.json`, `rounds.jsonl` and `sums/NNNN.bin`. Where applicable, it adds
-/// `sources.jsonl` (the source statements), `withdrawals.jsonl` (later dataset withdrawals) and `start/` (the state of
-/// the job that this one continues).
+/// `sources.jsonl` (the source statements), `withdrawals.jsonl` (the agencies' withdrawals of the job's dataset) and
+/// `start/` (the model state of the job that this one continues).
 ///
 /// # Errors
 /// If the job has no manifest yet or is archived, or from the store.
@@ -176,7 +176,7 @@ pub async fn card(store: &Store, job: &Job) -> anyhow::Result<ModelCard> {
         .with_stated_fairness(fairness_results))
 }
 
-/// Parses the manifest of a finished, unarchived training job, and rejects any other job.
+/// Parses the manifest of an unarchived training job that is done or has failed, and rejects any other job.
 fn finished_training_job(job: &Job) -> anyhow::Result<tributary_job::Job> {
     use tributary_store::JobState::{Done, Failed};
     check_not_archived(job)?;
@@ -202,8 +202,8 @@ async fn build_card(
 ) -> anyhow::Result<ModelCard> {
     let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
     let card = ModelCard::from_state(planned_job, state, sums)?;
-    // Model cards include the lineage only after a dataset's withdrawal, so that all other cards stay readable by
-    // older software.
+    // A model card includes the lineage only if one of the model's datasets has been withdrawn, so that all other cards
+    // stay readable by older software.
     Ok(match lineage::load_if_withdrawn(store, job).await? {
         Some(lineage) => card.with_lineage(&lineage),
         None => card,

@@ -124,7 +124,7 @@ async fn model_export_needs_a_finished_job_but_evidence_does_not() {
 }
 
 #[tokio::test]
-async fn evidence_includes_the_predecessors_state() {
+async fn evidence_includes_the_model_state_that_the_job_started_from() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
     let old = add_finished_job(&store, "old", LANGUAGE_MODEL_JOB, None).await;
@@ -151,8 +151,8 @@ async fn evidence_includes_the_predecessors_state() {
     assert!(!out.join(SOURCES).exists());
 }
 
-/// With `keep = "best"` the exported model is not the latest one, so the model card must be derived from the evaluation
-/// sums.
+/// With `keep = "best"` the exported model is not the latest one, so the model card must use the evaluation sums to
+/// determine which round's model it describes.
 #[tokio::test]
 async fn card_built_without_the_model_equals_the_exported_card() {
     let dir = tempfile::tempdir().unwrap();

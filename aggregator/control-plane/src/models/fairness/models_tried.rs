@@ -5,8 +5,8 @@ use crate::jobs::StoredJob;
 use tributary_job::JobSpec;
 use tributary_store::{Store, StoreError};
 
-/// Counts the earlier jobs that have started and have a fairness evaluation on the same label and dataset. Jobs of
-/// other projects are excluded, because every viewer of this job sees the count.
+/// Counts the jobs that were submitted before the job `id`, have started, and specify a fairness evaluation on the same
+/// label and dataset as `spec`. Jobs of other projects are excluded, because every viewer of this job sees the count.
 ///
 /// # Errors
 /// From the store.

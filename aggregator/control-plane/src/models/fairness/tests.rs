@@ -1,6 +1,6 @@
 //! Tests of models that the fairness gate blocks: their export, waivers by an operator, and repair jobs that rebalance
 //! the training records. The pair of numbers passed to `add_finished_job` is the true positive rate of women and of
-//! men, which the gate allows to differ by 0.1.
+//! men, which the gate allows to differ by at most 0.1.
 
 use maud::Render as _;
 use tributary_job::JobSpec;
@@ -142,7 +142,7 @@ async fn only_a_blocked_model_can_be_waived() {
     assert!(card.to_string().contains("local/root (uid 0) granted a waiver on"), "{card}");
 }
 
-/// After many tries, a model may pass the gate by chance.
+/// If many models are trained, one may pass the gate by chance, so the model card counts the earlier jobs.
 #[tokio::test]
 async fn card_counts_earlier_jobs_on_the_same_target() {
     let (_dir, store) = store().await;
@@ -271,7 +271,7 @@ fn repair_job_equalises_label_rates_between_groups() {
     let without_repair = JobSpec { name: "toy".into(), repair: None, ..next };
     assert_eq!(without_repair, JobSpec::from_toml(&job_file_with_gate()).unwrap());
 
-    // A repair replaces an earlier repair by another column, with a warning.
+    // A repair that groups by `sex` replaces an earlier repair that grouped by another column, with a warning.
     let repaired_file = job_file_with_gate()
         .replace("[evaluation]", "[[data.groups]]\ncolumn = \"x1\"\nedges = [0.0]\n\n[evaluation]");
     let repaired_file = format!(

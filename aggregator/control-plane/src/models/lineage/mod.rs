@@ -1,8 +1,8 @@
 //! Assembles from the store the lineage (provenance) of models and query results ("answers"), and the uses of a
 //! dataset.
 //!
-//! Local and remote calls share this code. `tributary-model-files` defines a lineage and what a model inherits. This
-//! module does not decide who may use a dataset.
+//! Commands on the aggregator's machine and remote API calls share this code. `tributary-model-files` defines a lineage
+//! and what a model inherits. This module does not decide who may use a dataset.
 
 mod dataset;
 mod participation;
@@ -145,7 +145,8 @@ async fn load_with_predecessors(
     let mut predecessors: Vec<StoredJob> = Vec::new();
     let mut next = job.from_job.clone();
     while let Some(id) = next {
-        // A viewer of a job may also see its predecessors, because a model never leaves its project.
+        // A user who may see a job is also allowed to see its predecessors, because a project's model can be continued
+        // only within that project.
         let predecessor = job_names::find_by_id(&View::unrestricted(store), &id).await?;
         next = predecessor.from_job.clone();
         predecessors.push(predecessor);
@@ -251,7 +252,7 @@ pub fn planned_job(job: &Job) -> Result<tributary_job::Job, OperationError> {
     tributary_job::Job::from_canonical(manifest).map_err(|error| refuse(error.to_string()))
 }
 
-/// Finds a visible job by its manifest hash, which exported model files contain.
+/// Finds a job that `view` permits the user to see by its manifest hash, which exported model files contain.
 async fn find_by_hash(view: &View, hash: &[u8; 32]) -> Result<StoredJob, OperationError> {
     let hash = hex::encode(hash);
     let has_hash = |job: &StoredJob| job_names::hash_of(job).as_ref() == Some(&hash);

@@ -1,7 +1,8 @@
 //! The agencies in each certified round of a job, which is all that a lineage needs from the much longer job log. The
 //! log is read in batches, and the result is cached for recently used jobs.
 //!
-//! This module verifies nothing; verification works on the exported evidence.
+//! This module does not verify the log's signatures or hash chain. Other code verifies them in the job's exported
+//! evidence.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -74,7 +75,8 @@ impl RoundParticipation {
         self.rounds.last().copied()
     }
 
-    /// Returns the number of rounds before round `end` and, for each agency, which of those rounds it took part in.
+    /// Returns the number of certified rounds before round `end` and, for each agency, which of those rounds it took
+    /// part in.
     pub fn rounds_before(&self, end: u32) -> (u32, BTreeMap<&str, &[u32]>) {
         fn until(rounds: &[u32], end: u32) -> &[u32] {
             rounds.split_at(rounds.partition_point(|round| *round < end)).0

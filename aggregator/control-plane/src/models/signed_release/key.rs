@@ -1,4 +1,4 @@
-//! The release signing key, and the aggregator's certification of it.
+//! The key that signs model releases, and the aggregator's certification of it.
 //!
 //! The key is separate because third-party verification tools do not support the key with which the aggregator signs
 //! protocol messages. A party that has pinned the aggregator's key trusts the release key through the signature in
@@ -16,7 +16,7 @@ use tributary_secagg::Identity;
 
 use crate::data_dir::DataDir;
 
-/// Signs releases.
+/// Signs model releases.
 pub struct Signer {
     key: ReleaseKey,
     identity: Arc<Identity>,

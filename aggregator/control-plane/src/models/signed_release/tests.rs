@@ -13,7 +13,7 @@ use crate::models::lineage::tests::{add_job_with_rounds, store};
 use crate::models::transfer::file_receiver::FileReceiver;
 
 #[tokio::test]
-async fn release_has_all_documents_and_a_certified_signing_key() {
+async fn release_has_all_documents_and_a_key_signed_by_the_aggregator() {
     let (dir, store) = store().await;
     let mut state =
         add_job_with_rounds(&store, "old", None, &[&["north", "east"]]).await.initial_state();

@@ -94,7 +94,8 @@ impl FileReceiver {
         staging_area.put_in_place(paths, out, SIGNATURE)
     }
 
-    /// Writes the wanted files into the staging folder, and returns their paths.
+    /// Writes the files whose paths `is_wanted` accepts into the staging folder, and returns their paths relative to
+    /// that folder.
     async fn stage(
         &mut self,
         staging_area: &StagingArea,
@@ -155,7 +156,8 @@ impl FileReceiver {
     }
 }
 
-/// Checks that a release folder is absent or empty, apart from the staging folder of a killed command.
+/// Checks that the destination folder of a signed release is absent or empty, apart from the staging folder of a killed
+/// command.
 ///
 /// # Errors
 /// If it has files, or cannot be read.

@@ -21,7 +21,7 @@ use crate::studies::catalogue_text::group_by_key;
 const HEADROOM: f64 = 0.9;
 
 /// The smallest epsilon to which a draft is lowered. An agency with less budget remaining is excluded instead, because
-/// such a small epsilon would degrade the model.
+/// an even smaller epsilon would degrade the model.
 const MIN_EPSILON: f64 = 0.05;
 
 /// Maximum number of adjustment passes over a draft. Two or three are typical.
@@ -266,8 +266,8 @@ impl<'a> AdjustableSettings<'a> {
         Ok((spec, plan.map_err(|error| format!("no job fits the agencies' limits: {error}"))?))
     }
 
-    /// Leaves out the features that the study does not name. Returns a warning if the job still needs columns that the
-    /// study does not name.
+    /// Removes from the draft the features whose columns the study does not cover. Returns a warning if the job still
+    /// needs such a column.
     fn keep_to_study_columns(&self, draft: &mut Draft, text: &str) -> Result<Vec<String>, String> {
         let Some(status) = self.scope.named_study() else { return Ok(Vec::new()) };
         let mut uncovered =
@@ -390,8 +390,9 @@ fn allowances(request: &DraftRequest, scope: &Scope<'_>) -> Vec<Allowance> {
     study.into_iter().chain(project).collect()
 }
 
-/// Returns thresholds that satisfy every limit attainable with this many agencies, or `None` if the default thresholds
-/// already satisfy those limits.
+/// Returns secure aggregation thresholds that meet each policy's minimum numbers of survivors and tolerated colluders,
+/// ignoring minimums that this many agencies cannot reach, or `None` if the default thresholds already satisfy those
+/// limits.
 fn thresholds(limits: &[Limits], agencies: usize) -> Option<SecureAggregationSpec> {
     let (defaults, n) =
         (SecureAggregationSpec::for_agencies(agencies), u16::try_from(agencies).ok()?);

@@ -6,7 +6,7 @@ use tributary_job::spec::{FeatureSpec, Transform};
 
 use super::DraftRequest;
 
-/// A column's bounds or values across all agencies.
+/// A column's widest bounds, or the union of its categories, over all agencies' dataset cards.
 #[derive(Debug)]
 pub(super) enum MergedColumn {
     Number { min: f64, max: f64 },

@@ -246,7 +246,7 @@ fn entries_with_limits(limits: &[Limits]) -> [Entry; 5] {
     entries
 }
 
-/// Drafts a job and asserts that no refusal is forecast.
+/// Drafts a job and asserts that, according to their published limits, none of its agencies would refuse it.
 fn draft_accepted_job(request: &DraftRequest, scope: &Scope<'_>) -> (JobSpec, String) {
     let (text, notes) = write(request, scope, &mut |_| None).unwrap();
     let spec = JobSpec::from_toml(&text).unwrap();

@@ -18,7 +18,8 @@ pub(super) struct CostCalculator<'a> {
 pub(super) struct ComposedCost {
     /// The composed epsilon at the budget's delta.
     pub(super) epsilon: f64,
-    /// The approximate factor by which the job's epsilon can be scaled without exceeding the limit.
+    /// The approximate factor by which the job's epsilon can be scaled before the composed epsilon exceeds the `limit`
+    /// passed to `CostCalculator::total`.
     pub(super) factor: f64,
 }
 
@@ -27,7 +28,8 @@ impl<'a> CostCalculator<'a> {
         Self { privacy: plan.privacy.as_ref(), prices: BTreeMap::new() }
     }
 
-    /// Returns the job's cost as a fraction of an unspent budget, or `None` for a job without noise.
+    /// Returns the job's cost as a fraction of `budget`, assuming that none of it has been spent, or `None` for a job
+    /// without noise.
     pub(super) fn share(&mut self, budget: Budget) -> Option<f64> {
         let (terms, cost) = self.price(budget)?;
         Some(terms.share_of_remaining(&Spent::default(), &cost))

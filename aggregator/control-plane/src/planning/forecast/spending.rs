@@ -15,8 +15,8 @@ use tributary_store::{JobState, StoreError};
 use crate::jobs::StoredJob;
 use crate::view::View;
 
-/// A finished job is assumed to have been charged at least this fraction of the planned cost of its certified rounds.
-/// The fraction is below 1 because the plan also budgets for retries.
+/// A finished (done or failed) job is assumed to have been charged at least this fraction of the planned cost of its
+/// certified rounds. The fraction is below 1 because the plan also budgets for retries.
 const MIN_CHARGED_FRACTION: f64 = 0.8;
 
 /// Privacy cost by agency: a lower bound for the finished jobs, and an estimate for all jobs including unfinished ones.

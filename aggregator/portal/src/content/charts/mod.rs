@@ -12,8 +12,8 @@ use tributary_value::terminal::printable;
 /// Minimum number of ordered groups for a line chart.
 const MIN_LINE_POINTS: usize = 4;
 
-/// Minimum number of evenly spaced integer categories that count as an axis. Fewer integers are usually category codes,
-/// whose order has no meaning.
+/// Minimum number of evenly spaced integer categories that count as an axis. If a column has fewer distinct integers,
+/// they are usually category codes, whose order has no meaning.
 const MIN_AXIS_CATEGORIES: usize = 7;
 
 /// A column of the answer that holds group labels.
@@ -93,7 +93,8 @@ fn group_label(row: &[AnswerValue], grouping: &Grouping<'_>) -> String {
     }
 }
 
-/// Returns a group's label, prefixed with the column name if it would be ambiguous beside other groupings.
+/// Returns a group's label, prefixed with the column name if the label is a number, a boolean or `(missing)`, and so
+/// does not show which column it belongs to.
 fn qualified_label(row: &[AnswerValue], grouping: &Grouping<'_>) -> String {
     let label = group_label(row, grouping);
     let is_ambiguous =

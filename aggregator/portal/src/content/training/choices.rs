@@ -17,8 +17,8 @@ use super::{JobText, attribute_to_field, find_study, non_blank};
 use crate::request::error::{FieldError, PortalError};
 use crate::request::visitor::Visitor;
 
-/// The training form as it was sent, as pairs of field name and value. A group of checkboxes has one pair per ticked
-/// box.
+/// The training form as the browser sent it to the portal, as pairs of field name and value. A group of checkboxes has
+/// one pair per ticked box.
 #[derive(Debug, Clone, Default)]
 pub struct Choices(pub Vec<(String, String)>);
 
@@ -144,7 +144,8 @@ impl Choices {
         })
     }
 
-    /// Replaces the draft's description with the stated purpose, and keeps the draft's comments.
+    /// Replaces the draft's description with the form's `purpose` field unless that is blank, and keeps the draft's
+    /// comments.
     fn with_purpose(&self, draft: String) -> Result<String, FieldError> {
         let Some(purpose) = non_blank(self.value("purpose")) else { return Ok(draft) };
         if purpose.chars().count() > MAX_DESCRIPTION_CHARS || !purpose.chars().all(is_printable) {

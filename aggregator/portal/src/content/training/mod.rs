@@ -17,8 +17,8 @@ use tributary_store::JobState;
 use crate::request::error::{FieldError, PortalError};
 use crate::request::visitor::Visitor;
 
-/// Serialises submissions, so that a form that is submitted twice queues only one job: the second request finds the
-/// first request's job as a duplicate.
+/// Lets only one submission run at a time, so that a form that is submitted twice queues only one job: the second
+/// request finds the first request's job as a duplicate.
 static SUBMISSIONS: Mutex<()> = Mutex::const_new(());
 
 /// A job file as posted by a form, with the selected project and study.
@@ -101,7 +101,7 @@ pub async fn submit(visitor: &Visitor, job: &JobText) -> Result<String, PortalEr
     Ok(id)
 }
 
-/// Returns the signed-in user's open studies.
+/// Returns the signed-in user's studies that have not ended, whether or not they are approved.
 ///
 /// # Errors
 /// Fails if the store cannot be read.

@@ -11,7 +11,7 @@ use tributary_transport::EnrolmentToken;
 use super::fixture::{Page, SignInFixture, WITH_SECRET};
 
 /// Starts a device flow and returns its code and secret. The machine name contains an HTML tag and a control character,
-/// which the confirmation page must sanitise.
+/// both of which the confirmation page must sanitise.
 async fn begin(fixture: &SignInFixture) -> (String, String) {
     let begun = fixture.post("/connect/begin", "", "machine=%3Cb%3Edesk%1B").await;
     (

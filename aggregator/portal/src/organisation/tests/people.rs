@@ -70,7 +70,8 @@ async fn user_is_identified_by_issuer_and_subject_not_by_name() {
     assert!(token.await.unwrap_err().to_string().contains("cannot get a token"));
 }
 
-/// A user's roles follow the groups of the latest sign-in, and revoking the user in one role revokes every role.
+/// A user's roles follow the `groups` claim of that user's latest sign-in, and revoking the user in one role revokes
+/// every role.
 #[tokio::test]
 async fn roles_follow_the_groups_and_a_revocation_holds_in_all() {
     let fixture = SignInFixture::start(WITH_SECRET).await;

@@ -123,7 +123,7 @@ async fn callback_is_single_use_and_bound_to_the_initiating_browser() {
         .callback(&format!("{query}&iss=https://other.example"), &cookie)
         .await
         .assert_refused("another issuer");
-    // An intercepted code, used with the attacker's own cookie and state.
+    // An intercepted authorisation code is used with the attacker's own cookie and `state` parameter.
     let stolen = format!("{}&{state}", other_query.split_once('&').unwrap().0);
     fixture.callback(&stolen, &cookie).await.assert_refused("not started in this browser");
     fixture.callback(&query, &cookie).await.assert_refused("has already ended");

@@ -26,7 +26,7 @@ pub fn may_cancel(visitor: &Visitor, job: &Job) -> bool {
 /// Renders the confirmation page.
 ///
 /// # Errors
-/// If the job is unknown, has ended or belongs to another user.
+/// If the job is unknown, has ended or was submitted by another user and the visitor is not an operator.
 pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, ErrorPage> {
     let (_, token) = visitor.require_member()?;
     let job = job_names::find_by_id(&visitor.view(), &id).await?;
@@ -39,7 +39,7 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
         return Err(ErrorPage::new(StatusCode::CONFLICT, "This job cannot be cancelled", &text));
     }
     let main = html! {
-        p { "The job ends at once and cannot be resumed. The privacy cost of its rounds stays charged." }
+        p { "The job ends at once and cannot be resumed. The privacy budget that it has already spent is not refunded." }
         (forms::post(&format!("/jobs/{id}/cancel"), token, &Markup::default(), "Cancel the job"))
         p { a href={ "/jobs/" (id) } { "Keep the job" } }
     };

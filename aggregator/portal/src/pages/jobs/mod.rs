@@ -38,7 +38,7 @@ pub struct ListParams {
     by: String,
     /// `yes` to include retired jobs, which the list hides by default.
     all: String,
-    /// The number of newer jobs to skip.
+    /// The number of matching jobs to skip, counted from the newest.
     after: String,
 }
 
@@ -95,7 +95,7 @@ pub async fn page(
 
 fn row(job: &JobStatus) -> Vec<Markup> {
     let name = if job.purpose.is_empty() { &job.name } else { &job.purpose };
-    // A completed job needs no reason.
+    // The reason for a job's state is not shown if the job succeeded.
     let why = if job.state == JobState::Done { "" } else { job.reason.as_str() };
     // The first 16 characters of an RFC 3339 timestamp are `YYYY-MM-DDTHH:MM`.
     let minute = job.submitted_at.get(..16).unwrap_or_default().replace('T', " ");

@@ -132,7 +132,8 @@ async fn authorise_results(visitor: &Visitor, id: &str) -> Result<StoredJob, Err
     Ok(job)
 }
 
-/// Logs the export, and sends the model as a download with this name and length.
+/// Records the export in the audit log, and sends the model as a download with the file name `name` and the length
+/// `bytes`.
 async fn send_model(
     visitor: &Visitor,
     job: String,

@@ -9,7 +9,7 @@ use tributary_wire::session::RefusalCode;
 
 use crate::content::job_metrics::JobMetrics;
 
-/// Maximum number of agencies in a table that is expanded by default.
+/// The table of agencies is collapsed by default if it has more than this many agencies.
 const MAX_EXPANDED_AGENCIES: usize = 20;
 
 /// Returns the badge colour for a job's state.
@@ -47,7 +47,7 @@ pub fn compact_status(job: &JobStatus) -> Markup {
 
 /// Renders a job's stages, rounds and estimated remaining time.
 pub fn section(job: &JobStatus, metrics: Option<&JobMetrics>, is_query: bool) -> Markup {
-    // A job that stopped early counts as complete.
+    // A job that finished successfully before its last planned round is shown as 100 % complete.
     let (done, total_rounds) =
         (job.round, if job.state == JobState::Done { job.round } else { job.rounds });
     // An index into `names` below; 4 means that all stages are done.
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn job_shows_its_current_step_and_remaining_time() {
+    fn progress_section_shows_the_current_stage_and_remaining_time() {
         let metrics = JobMetrics { mean_round_millis: Some(4000), ..JobMetrics::default() };
         let running = job(JobState::Training, 25);
         let asked = vec!["va".to_owned()];

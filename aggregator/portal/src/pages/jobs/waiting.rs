@@ -1,4 +1,4 @@
-//! Explains why an open job is waiting and who can unblock it, from the typed reasons in its status.
+//! Explains why a queued or running job is waiting and who can unblock it, from the reason codes in its status.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use tributary_wire::session::RefusalCode;
 /// lists every agency.
 const MAX_NAMES: usize = 12;
 
-/// The section for an open job, followed by `actions`; empty for a job that is over.
+/// The page section for a queued or running job, followed by `actions`; empty for a job that is over.
 pub fn section(job: &JobStatus, actions: &Markup) -> Markup {
     let reasons = match job.state {
         JobState::Waiting => vec![in_queue(job)],

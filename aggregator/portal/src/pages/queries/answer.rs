@@ -114,7 +114,7 @@ pub async fn render_answer(
             @for warning in &warnings { p.problem { (warning) "." } }
             (figures)
             p { (agencies) ", on " (verified.day()) "." (verified.describe_person_limit()) (cost) }
-            @if attempts > 1 { p.note { "The query took " (attempts) " attempts, each costing at most the stated privacy budget." } }
+            @if attempts > 1 { p.note { "The query took " (attempts) " attempts, each with at most the stated privacy cost." } }
             (files)
         }
     })

@@ -25,9 +25,9 @@ const INTERVAL_CAPTION: &str = "Whiskers and bands are 95 % intervals of the noi
 pub enum AnswerFile {
     /// Comma-separated values.
     Csv,
-    /// JSON, with one object per group.
+    /// JSON, with one object per row of the answer.
     Json,
-    /// The chart of the column with this number, counted from 1, as an SVG image.
+    /// The chart of the answer's column with this number, counted from 1, as an SVG image.
     Chart(usize),
 }
 

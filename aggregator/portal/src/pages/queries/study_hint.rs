@@ -92,7 +92,8 @@ pub async fn while_waiting(
     })
 }
 
-/// Returns the user's studies of a job's dataset in two lists: approved by at least one agency, and still pending.
+/// Returns the user's studies of a job's dataset in two lists: those that at least one agency has approved, and those
+/// that have no approval but still await a decision.
 fn own_studies(
     visitor: &Visitor,
     spec: &JobSpec,

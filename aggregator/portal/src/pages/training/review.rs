@@ -1,4 +1,5 @@
-//! The review of a job before it is submitted: what it costs, why it would be refused, and the button that submits it.
+//! The review that a user sees before submitting a job: what it costs, why it would be refused, and the button that
+//! submits it.
 
 use maud::{Markup, html};
 use tributary_control_plane::project_file::NO_PROJECT;
@@ -12,7 +13,7 @@ use crate::content::training::{JobText, Review};
 use crate::request::error::FieldError;
 use crate::request::upload;
 
-/// The HTML `id` of the review, to which forms scroll.
+/// The HTML `id` of the review, to which the browser scrolls after a form is sent.
 pub const ANCHOR: &str = "review";
 
 /// Maximum number of agencies or columns that the summary names. The job file lists all of them.
@@ -34,8 +35,8 @@ pub fn error_section(field_error: &FieldError) -> Markup {
 pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &str) -> Markup {
     let (preview, spec) = (&review.preview, &review.preview.spec);
     let is_refused = !preview.refusals.is_empty() && review.duplicate.is_none();
-    // Put the reviewed project and study into the form. Otherwise submission would choose them again, and might choose
-    // different ones.
+    // Put the project and study that this review shows into the form. Otherwise submission would choose them again, and
+    // might choose different ones.
     let shown = JobText {
         toml: job.toml.clone(),
         project: spec.project.as_deref().unwrap_or(NO_PROJECT).to_owned(),

@@ -1,6 +1,7 @@
 //! Breaks deadlocks in which each job has reserved, at some agency, privacy budget or memory that another job needs.
 //!
-//! Current nodes resolve such a deadlock themselves, but nodes of older versions cannot release a reservation.
+//! Nodes of this software version resolve such a deadlock themselves, but nodes of older versions cannot release a
+//! reservation.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use crate::runner::messages::Command;
 
 /// A suspected deadlock whose jobs have been offered to the nodes again to confirm it.
 pub(in crate::hub) struct SuspectedDeadlock {
-    /// The younger job, which fails if the deadlock is confirmed.
+    /// The job with the lower priority, which fails if the deadlock is confirmed.
     younger: String,
     /// Each blocked job, with the sequence number of the command that repeats its offer.
     reoffered: Vec<(String, u64)>,

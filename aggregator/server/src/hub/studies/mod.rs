@@ -1,5 +1,5 @@
-//! Offers studies (data access requests) to the agencies concerned, when a session opens or a study is requested, and
-//! stores the agencies' answers (such as approval or refusal).
+//! Offers studies (data access requests) to the agencies concerned, when a session opens or a user submits a new study,
+//! and stores the agencies' answers (such as approval or refusal).
 //!
 //! The work per tick is bounded, so that rounds are not delayed. A job's project and study are offered before the job.
 //! A project's charter, which an agency approves in order to join, is handled as a study. The project's other studies
@@ -50,7 +50,7 @@ pub(super) struct KnownStudies {
     seen_changes: (u64, u64),
     /// The state of study delivery in each agency's newest session.
     sessions: HashMap<String, SessionStudies>,
-    /// Study index and agency of each answer that is not stored yet.
+    /// Study index and agency of each answer that is in memory but not yet in the database.
     unstored_answers: VecDeque<(usize, String)>,
     /// For each agency, the hour (Unix time divided by `HOUR`) of its latest new or changed answer, and the number of
     /// such answers in that hour. Used for rate limiting.
@@ -163,7 +163,7 @@ impl KnownStudy {
     }
 
     /// Records `OUTDATED` as the answer of an agency whose software is too old for the study, and returns whether its
-    /// answer changed. This applies only to studies that list columns or belong to a project.
+    /// answer changed. Does nothing unless the study lists columns or belongs to a project.
     fn mark_if_outdated(&mut self, agency: &str, hello: &Hello) -> bool {
         let has_only_basic_fields = self.study.columns.is_empty() && self.study.project.is_none();
         if has_only_basic_fields || self.can_be_read(hello) || !self.applies_to(agency, hello) {
@@ -192,7 +192,7 @@ impl KnownStudy {
         agencies.is_empty() || agencies.iter().any(|named| named == agency)
     }
 
-    /// Returns whether the agency has received the study.
+    /// Returns whether the agency has answered the study, or this process has sent the study to it.
     pub(super) fn is_known_to(&self, agency: &str) -> bool {
         self.answers.get(agency).is_some_and(|recorded| recorded.answer != OUTDATED)
             || self.delivery.offered_to.contains(agency)
@@ -353,8 +353,8 @@ impl Hub {
         }
     }
 
-    /// Accepts an agency's answer to a study offered in this session. An agency that has answered before may also
-    /// report that it has removed the dataset, even if the study was not offered in this session.
+    /// Records an agency's answer to a study that was offered to it in its current session. An agency that has answered
+    /// before may also report that it has removed the dataset, even if the study was not offered in this session.
     pub(super) fn handle_study_reply(&mut self, agency: &str, reply: &StudyReply) {
         let Some(session) = self.sessions.get(agency) else { return };
         let KnownStudies {

@@ -1,4 +1,5 @@
-//! Keeps the requester's details in each study offer up to date, because an operator may edit them after the request.
+//! Keeps the requester's name, organisation and email address up to date in each study offer (the message that sends a
+//! study to an agency's node), because an operator may edit them after the study was requested.
 
 use tributary_control_plane::identity::requesters::requester;
 use tributary_control_plane::unix_now;
@@ -10,8 +11,8 @@ use super::KnownStudies;
 const REFRESH_SECONDS: u64 = 5;
 
 impl KnownStudies {
-    /// Adds the requester's details to new offers, and queues a study again for each agency that received outdated
-    /// details.
+    /// Adds the requester's details to new offers, and queues a study to be sent again to each connected agency that
+    /// received outdated details.
     pub(super) async fn refresh_requesters(&mut self, store: &Store) -> Result<(), StoreError> {
         let now = unix_now();
         let has_new_study =

@@ -86,8 +86,8 @@ struct HubFixture {
 }
 
 impl HubFixture {
-    /// Connects all agencies, and offers a training job and then a query. Returns the fixture and the hashes of the two
-    /// jobs, in that order.
+    /// Connects all agencies, and has the hub offer them a training job and then a query. Returns the fixture and the
+    /// hashes of the two jobs, in that order.
     async fn with_training_and_query() -> (Self, [u8; 32], [u8; 32]) {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
@@ -153,7 +153,7 @@ impl HubFixture {
         self.settle().await;
     }
 
-    /// Handles reports and task exits until the hub and all job tasks are idle.
+    /// Handles the job tasks' reports and exits until the hub and all job tasks are idle.
     async fn settle(&mut self) {
         let hub = &mut self.hub;
         loop {
@@ -264,7 +264,7 @@ impl HubFixture {
         self.reply(agency, JobReply { job, answer: JobDecision::Accepted, source }).await;
     }
 
-    /// Returns the agencies with a stored source statement, in order.
+    /// Returns the agency of each of the job's source statements, in the order in which the statements were stored.
     async fn sources(&self, job: &str) -> Vec<String> {
         let sources = self.hub.store.sources(job).await.unwrap();
         sources.into_iter().map(|source| source.agency).collect()
@@ -472,7 +472,7 @@ async fn busy_agencies_are_reoffered_queries_when_a_query_ends() {
     assert_eq!(fixture.take_frames(), [ReceivedFrame::End(next), ReceivedFrame::Offer(first)]);
 }
 
-/// A busy node stays connected and does not report when it is free.
+/// A busy node stays connected and does not tell the aggregator that it has become free.
 #[tokio::test]
 async fn busy_agencies_are_periodically_reoffered_a_training_job() {
     let (mut fixture, training_job, query_job) = HubFixture::with_training_and_query().await;
@@ -532,8 +532,8 @@ async fn queries_awaiting_approval_survive_a_restart() {
     assert_eq!(fixture.state("next").await.0, JobState::Training);
 }
 
-/// `MAX_WAITING_QUERIES` must hold after a restart too, because agencies refuse any further query as busy. The limit
-/// does not count the one query that occupies the query slot.
+/// `MAX_WAITING_QUERIES` must hold after a restart of the aggregator too, because agencies refuse any further query as
+/// busy. The limit does not count the one query that occupies the query slot.
 #[tokio::test]
 async fn waiting_query_limit_holds_across_a_restart() {
     let (mut fixture, _, mut newest) = HubFixture::with_query_awaiting_approval().await;
@@ -573,8 +573,8 @@ async fn study_is_offered_before_the_job_that_names_it() {
     let job = format!("study = \"{}\"{QUERY}", hex::encode(hash));
     fixture.hub.store.submit("next", "query-toy", &job, "local", 3, None).await.unwrap();
     fixture.tick().await;
-    // The study must also precede the job after a reconnection, because an agency may have been offline when the study
-    // was submitted.
+    // The study's offer must also be sent before the job's offer after a reconnection, because an agency may have been
+    // offline when the study was submitted.
     for reconnects in [false, true] {
         if reconnects {
             fixture.connect(&[]).await;

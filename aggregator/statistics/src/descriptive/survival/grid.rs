@@ -99,8 +99,8 @@ impl GridArgs {
         if self.until.is_none() || ratio.fract() == 0.0 {
             return Ok(Intervals::Regular { width, count });
         }
-        // Follow-up must not extend beyond `--until`. A long list of explicit end points would not fit into a
-        // manifest, so a fine grid drops its partial last interval instead.
+        // Follow-up must not extend beyond `--until`. A long list of explicit end points would not fit into a manifest,
+        // so a grid of more than `MAX_NOISY_INTERVALS` intervals drops its partial last interval instead.
         if count as usize > MAX_NOISY_INTERVALS {
             return Ok(Intervals::Regular { width, count: count - 1 });
         }
@@ -116,7 +116,8 @@ fn default_count(schema: &Schema, groups: usize, is_weighted: bool) -> f64 {
         let sums_per_interval = CELLS_PER_INTERVAL * groups * (1 + usize::from(is_weighted));
         return (MAX_DEFAULT_SUMS / sums_per_interval).min(MAX_EXACT_INTERVALS) as f64;
     }
-    // The variance of the noise grows with the number of intervals, so small groups get few intervals.
+    // The variance of the noise grows with the number of intervals, so the grid, which all groups share, has fewer
+    // intervals if the average group is small.
     let rows: f64 = schema.agencies.iter().map(|(_, rows)| *rows as f64).sum();
     ((rows / groups as f64).sqrt() / 4.0).clamp(8.0, 40.0)
 }

@@ -24,7 +24,8 @@ pub(super) struct LogRank {
 pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) -> Option<LogRank> {
     let group_count = groups.len();
     let (mut scores, mut covariance) = (vec![0.0; group_count], Matrix::diagonal(group_count, 0.0));
-    // For each group, the scores' derivatives with respect to any of its cells in a later interval.
+    // `later_derivatives[g]` holds the derivatives of the scores accumulated so far with respect to a cell of group `g`
+    // in a later interval. They are the same for all such cells.
     let mut later_derivatives = vec![vec![0.0; group_count]; group_count];
     let mut is_risk_set_too_small = false;
     for index in 0..groups.first()?.len() {

@@ -90,7 +90,8 @@ fn event_value(formula: &Formula, schema: &Schema) -> Result<f64> {
                 Some(level) => {
                     values.iter().position(|value| value == level).or_else(|| position(level))
                 }
-                // If the formula names no event value, the column must be binary, and its true value is the event.
+                // If the formula names no event value, the column must be binary, and its value `true`, `1` or `yes`
+                // denotes the event.
                 None => [("true", "false"), ("1", "0"), ("yes", "no")].into_iter().find_map(
                     |(yes, no)| {
                         position(yes)

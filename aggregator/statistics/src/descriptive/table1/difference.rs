@@ -53,13 +53,13 @@ pub(super) fn compare_means(group: &Moments, reference: &Moments) -> Difference 
     normal_interval(estimate, sampling_variance, noise_variance)
 }
 
-/// Returns the standardised difference of a categorical column, from the cells of its levels and of its unlisted
+/// Returns the standardised difference of a categorical column, from one cell per level and one cell for all unlisted
 /// values. With two levels, the result is positive if the second level has a larger share in `group` than in
 /// `reference`; with more levels, it is never negative. `noise` is the standard deviation of the noise in one cell.
 pub(super) fn compare_categories(group: &[Cell], reference: &[Cell], noise: f64) -> Difference {
-    // A level whose count is dominated by noise would give a denominator near zero. Such levels are merged, and dropped
-    // if still too rare. Each level is a tuple of the group's cell, the reference group's cell, and the noise variance
-    // of either cell.
+    // A level whose count is dominated by noise would give a denominator near zero. All such levels are merged into
+    // one, which is dropped if it is still too rare. Each level is a tuple of the group's cell, the reference group's
+    // cell, and the noise variance of either cell.
     let is_common = |(a, b, variance): &(Cell, Cell, f64)| {
         a.sum + b.sum > MIN_COUNT_DEVIATIONS * (2.0 * variance).sqrt()
     };

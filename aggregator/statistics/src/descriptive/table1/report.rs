@@ -213,7 +213,8 @@ fn format_difference(difference: Difference) -> String {
     difference.map_or(WITHHELD.to_owned(), |values| format_interval(values, 3))
 }
 
-/// Formats the standardised difference of two groups, or with more groups the mean absolute difference over all pairs.
+/// Formats the standardised difference of two groups, or with more groups the mean of the absolute standardised
+/// differences over all pairs of groups.
 fn format_balance(block: &CharacteristicBlock) -> String {
     if let [(_, _, only)] = block.differences[..] {
         return format_difference(only);

@@ -18,7 +18,7 @@ fn fixed_rows() -> Vec<Row> {
 }
 
 #[test]
-fn exact_statistics_match_tableone() {
+fn statistics_without_noise_match_tableone() {
     let report = analyse(
         "--by arm --columns time,event,stage --categorical event",
         &fixed_rows(),
@@ -57,7 +57,7 @@ fn standardised_difference_is_withheld_for_a_column_constant_in_each_group() {
 }
 
 #[test]
-fn a_weight_counts_like_copies_of_its_record() {
+fn survey_weights_give_the_same_estimates_as_duplicated_records_but_wider_intervals() {
     let weighted: Vec<Row> = fixed_rows()
         .into_iter()
         .map(|[time, event, arm, stage, _]| [time, event, arm, stage, stage + 1.0])
@@ -84,7 +84,7 @@ fn a_weight_counts_like_copies_of_its_record() {
 }
 
 #[test]
-fn intervals_cover_sampling_error_and_noise() {
+fn intervals_cover_the_true_values_despite_sampling_error_and_noise() {
     const REPEATS: u32 = 300;
     // Times are uniform over a range of 30, shifted by 5 in arm b. The arms have event probabilities 0.3 and 0.5, and
     // stage proportions (1/3, 1/3, 1/3) and (1/2, 1/4, 1/4), for which the quadratic form Q of `compare_many_levels` is
@@ -120,7 +120,7 @@ fn intervals_cover_sampling_error_and_noise() {
             .json;
             let differences =
                 (0..3).map(|index| covers(&json["differences"][index], true_differences[index]));
-            // Rows 1 and 7 are arm a's mean time and its percentage of events.
+            // Rows 1 and 7 of the report are arm a's mean time and its percentage of events.
             let hits =
                 differences.chain([covers(&json["rows"][1], 15.0), covers(&json["rows"][7], 30.0)]);
             covered.iter_mut().zip(hits).for_each(|(count, is_hit)| *count += u32::from(is_hit));

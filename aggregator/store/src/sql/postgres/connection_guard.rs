@@ -1,4 +1,5 @@
-//! A cancellation-safe connection that returns to the pool only without an open transaction or statement.
+//! A cancellation-safe connection that returns to the pool only if it has no open transaction and no statement in
+//! progress.
 //!
 //! sqlx's own transaction stays open, with its locks, if the future that begins it is dropped. That happens to a
 //! request handler whose client disconnects.

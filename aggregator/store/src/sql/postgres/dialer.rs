@@ -62,7 +62,8 @@ impl Dialer {
             if !self.has_several_hosts() {
                 return Err(server_error(cause, problem));
             }
-            // Any other cause, such as a rejected password, takes precedence over an unreachable host.
+            // The overall cause is `Unreachable` only if no host failed for another reason, such as a rejected
+            // password.
             overall_cause = if cause == FailureCause::Unreachable { overall_cause } else { cause };
             problems.push(format!("{}:{}: {problem}", options.get_host(), options.get_port()));
         }

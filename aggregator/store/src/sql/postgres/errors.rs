@@ -19,7 +19,7 @@ pub(super) fn to_store_error(database: &str, error: sqlx::Error) -> StoreError {
     StoreError::Server { database: database.to_owned(), cause, error }
 }
 
-/// Returns an error's cause and message.
+/// Returns an error's category ([`FailureCause`]) and message.
 pub(super) fn classify(error: &sqlx::Error) -> (FailureCause, String) {
     if let Some(text) = tls_trust::explain(error, "ca") {
         return (FailureCause::Refused, text);
@@ -30,7 +30,7 @@ pub(super) fn classify(error: &sqlx::Error) -> (FailureCause, String) {
             (classify_sqlstate(&code), format!("{} (SQLSTATE {code})", database_error.message()))
         }
         sqlx::Error::PoolTimedOut => (FailureCause::Unreachable, timeout_message().to_owned()),
-        // rustls reports its remaining TLS failures as `InvalidData`.
+        // rustls reports the TLS failures that `tls_trust::explain` does not cover as `InvalidData`.
         sqlx::Error::Io(io) if io.kind() == io::ErrorKind::InvalidData => {
             (FailureCause::Refused, io.to_string())
         }
@@ -43,7 +43,7 @@ pub(super) fn classify(error: &sqlx::Error) -> (FailureCause, String) {
     }
 }
 
-/// Returns the error for a server timeout.
+/// Returns the error for a server that did not answer within the client's time limit.
 pub(super) fn timeout_error() -> sqlx::Error {
     sqlx::Error::Io(io::Error::new(io::ErrorKind::TimedOut, timeout_message()))
 }

@@ -7,7 +7,7 @@ use super::*;
 use crate::Commit;
 use crate::testing::on_sqlite_and_postgres;
 
-/// Returns the same store as a new process would open it, with this folder as its object store.
+/// Returns a handle to the same database with `folder` as its object store, as if a new process had opened both.
 async fn with_object_folder(store: &Store, folder: &Path) -> Store {
     store.clone().with_objects(Objects::folder(folder.to_owned())).await.unwrap()
 }
@@ -37,7 +37,7 @@ async fn assert_refused(store: &Store, expected_text: &str) {
 }
 
 #[tokio::test]
-async fn an_empty_omitted_or_outdated_store_is_refused_and_a_moved_one_is_not() {
+async fn empty_omitted_or_incomplete_object_store_is_refused_and_a_moved_one_is_accepted() {
     on_sqlite_and_postgres(async |base_store| {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(base_store.check_objects().await.unwrap(), None);
@@ -69,8 +69,8 @@ async fn an_empty_omitted_or_outdated_store_is_refused_and_a_moved_one_is_not() 
         assert_refused(&moved, "without 1 of 2 objects").await;
         fs::write(object_path(&moved, 1), [1]).unwrap();
         moved.commit("j", &sum_commit(2)).await.unwrap();
-        // At the object store's recorded location, a missing object affects only its job and does not cause the store
-        // to be refused.
+        // At the object store's recorded location, a missing object affects only its job and does not cause the object
+        // store to be refused.
         fs::remove_file(object_path(&moved, 1)).unwrap();
         let store_with_equivalent_path =
             with_object_folder(&base_store, &dir.path().join("moved/./")).await;
@@ -101,7 +101,7 @@ async fn database_that_predates_marker_files_accepts_only_a_store_with_its_objec
 }
 
 #[tokio::test]
-async fn adopting_a_store_records_what_it_lacks_and_retires_the_earlier_one() {
+async fn adopting_an_object_store_records_its_missing_objects_and_the_earlier_one_is_then_refused() {
     on_sqlite_and_postgres(async |base_store| {
         let dir = tempfile::tempdir().unwrap();
         with_two_sums(&base_store, dir.path()).await;

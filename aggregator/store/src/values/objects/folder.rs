@@ -41,7 +41,8 @@ impl Folder {
         .await
     }
 
-    /// Reads an object. At most `size + 1` bytes are read, which suffices to detect a file that has grown.
+    /// Reads an object whose expected length is `size`. At most `size + 1` bytes are read, which suffices to detect a
+    /// file that has grown.
     pub(super) async fn read(&self, key: &str, size: u64) -> Result<Option<Vec<u8>>, Failure> {
         self.run_blocking(key, move |file| {
             let Some(file) = if_exists(File::open(file))? else { return Ok(None) };

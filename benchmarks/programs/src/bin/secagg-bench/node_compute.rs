@@ -77,8 +77,8 @@ pub fn run(args: &NodeArgs) -> Result<()> {
     }))
 }
 
-/// Times the steps by which a node prepares and uploads its contribution. Noise is omitted, because the compared
-/// systems add none.
+/// Times how long a node takes to quantise, mask and hash its contribution for an upload. Noise is omitted, because the
+/// compared systems add none.
 fn time_steps(
     values: &[f64],
     bits: LaneBits,

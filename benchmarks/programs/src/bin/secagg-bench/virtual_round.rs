@@ -23,7 +23,7 @@ pub struct VirtualArgs {
     /// Fraction of the nodes that may be corrupt.
     #[arg(long, default_value_t = 0.1)]
     gamma: f64,
-    /// Number of threads for the nodes, and for the aggregator's state machine.
+    /// Number of threads that all nodes share. The aggregator's state machine uses the same number.
     #[arg(long, default_value = "2")]
     threads: NonZeroUsize,
 }

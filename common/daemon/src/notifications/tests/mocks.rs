@@ -67,8 +67,8 @@ pub fn http(
     })
 }
 
-/// Starts a mock SMTP server (RFC 5321). `refuse` receives each command, and `DATA` followed by the text of each
-/// message. It returns `Some(reply)` to override the normal reply.
+/// Starts a mock SMTP server (RFC 5321). `refuse` is called with each SMTP command, and once more after each message's
+/// text, with the string `DATA {text}`. It returns `Some(reply)` to override the normal reply.
 pub fn smtp(
     mut refuse: impl FnMut(&str) -> Option<&'static str> + Send + 'static,
 ) -> Mock<Message> {

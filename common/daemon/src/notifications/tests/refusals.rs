@@ -157,7 +157,7 @@ async fn refused_mail_is_kept_for_a_retry_unless_it_is_too_big() {
 }
 
 #[tokio::test]
-async fn a_recipient_that_is_deferred_and_then_refused_by_policy_blocks_nothing() {
+async fn recipient_that_the_mail_server_defers_and_then_refuses_does_not_block_delivery() {
     let mut replies = ["451 4.7.1 greylisted"].into_iter();
     let server = mocks::smtp(move |command| {
         (command == "RCPT TO:<bob@x.example>").then(|| replies.next().unwrap_or("550 5.7.1 denied"))
@@ -265,7 +265,7 @@ async fn a_web_hook_that_refuses_every_call_loses_nothing() {
 }
 
 #[tokio::test]
-async fn failure_keeps_retry_after_and_reason_and_redacts_secrets() {
+async fn failure_reports_the_retry_after_header_and_response_body_without_secrets() {
     let hook = |server: &Mock<Request>| json!({ "to": format!("http://{}/hooks/SECRET-PATH?key=SECRET-KEY", server.address) });
     for (header, min_seconds) in
         [("retry-after: 120\r\n", 120), ("retry-after: Fri, 01 Jan 2100 00:00:00 GMT\r\n", 3600)]
@@ -285,7 +285,7 @@ async fn failure_keeps_retry_after_and_reason_and_redacts_secrets() {
 }
 
 #[tokio::test]
-async fn a_collector_gets_no_refused_record_again_and_rejections_are_counted() {
+async fn log_records_that_a_collector_rejects_permanently_count_as_dropped_and_are_not_resent() {
     let server = mocks::http(|_, body| {
         let (status, response) = match log_records(body)[..] {
             ["old", ..] => (400, json!({ "code": 3, "message": "timestamp too old" })),

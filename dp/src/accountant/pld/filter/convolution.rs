@@ -106,9 +106,9 @@ pub(super) fn release_loss(
     LossGrid { step, first, mass, infinity: heights.last().map_or(1.0, |last| last.max(tail_mass)) }
 }
 
-/// Composes a loss distribution with itself for `times` releases. The result dominates the exact composition: mass is
-/// either moved towards higher loss, or split between two grid points so that the total probability under each of the
-/// two neighbouring datasets is unchanged.
+/// Returns the loss distribution of `times` releases in total, each with the distribution `single_release`. The result
+/// dominates the exact composition: mass is either moved towards higher loss, or split between two grid points so that
+/// the total probability under each of the two neighbouring datasets is unchanged.
 pub(super) fn self_compose(
     single_release: &LossGrid,
     times: u32,
@@ -147,7 +147,7 @@ pub(super) fn variance(pld: &LossGrid) -> f64 {
     losses().map(|(loss, mass)| mass * (loss - mean) * (loss - mean)).sum::<f64>() / total_mass
 }
 
-/// Doubles the grid spacing. The mass of each removed point is split between its neighbours.
+/// Doubles the grid spacing. The mass of each removed point is split between the two adjacent grid points.
 pub(super) fn coarsen(pld: &LossGrid) -> LossGrid {
     let upper_share = 1.0 / (1.0 + exp(-pld.step));
     let first = pld.first.div_euclid(2);
@@ -185,8 +185,9 @@ fn convolve(a: &[f64], b: &[f64]) -> Vec<f64> {
     sums
 }
 
-/// Truncates both tails. Each loses at most [`TRUNCATION_SHARE`] times the mass at infinity. The upper tail's mass
-/// becomes infinite loss, and the lower tail's mass moves to the lowest remaining point.
+/// Truncates both tails. The probability mass removed from each tail is at most [`TRUNCATION_SHARE`] times the mass at
+/// infinity. The upper tail's mass becomes infinite loss, and the lower tail's mass moves to the lowest remaining
+/// point.
 fn truncate_tails(mut pld: LossGrid) -> LossGrid {
     let allowance = TRUNCATION_SHARE * pld.infinity;
     let mut upper_tail = 0.0;

@@ -52,8 +52,8 @@ fn price_is_a_tight_upper_bound_on_the_exact_epsilon() {
     }
 }
 
-/// If a job ends early, its payment covers its releases, both in the account (privacy budget) that priced the job and
-/// in an account whose limit equals that payment.
+/// If a job ends early, the amount charged so far bounds the privacy loss of the releases that it made, both in the
+/// account (privacy budget) that priced the job and in an account whose limit equals that amount.
 #[test]
 fn payment_covers_the_releases_of_a_job_that_stops_early() {
     let delta = 1e-6;
@@ -77,7 +77,8 @@ fn payment_covers_the_releases_of_a_job_that_stops_early() {
         }
         assert_eq!(price.total_for(0), 0.0);
     }
-    // If a job's loss distribution is nearly Gaussian, half of the job costs much less than all of it.
+    // If a job's loss distribution is nearly Gaussian, the first half of its releases costs much less than the whole
+    // job.
     let price = limit.price(&noise(0.1, 3.0), 200).unwrap();
     assert!(price.total_for(100) < 0.6 * price.total_for(200));
 }
@@ -173,7 +174,8 @@ fn concurrent_callers_share_one_cached_price() {
     assert!(empty_budget.price(&noise, releases).unwrap().total_for(1) > 1e5);
 }
 
-/// Pricing takes bounded time for any job, and the price is either sufficient or unaffordable.
+/// Pricing takes bounded time for any job, and the price either bounds the job's privacy loss or exceeds the whole
+/// budget.
 #[test]
 fn extreme_parameters_are_priced_and_invalid_ones_rejected() {
     let limit = GaussianLimit::new(4.0, 1e-6).unwrap();

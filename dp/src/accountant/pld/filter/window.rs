@@ -60,14 +60,15 @@ impl Window {
         sums
     }
 
-    /// Whether the curve through `values` stays below `limit` from the second point to the end. `limit_floor` is a
-    /// lower bound on the limit everywhere.
+    /// Whether the curve through `values` stays below `limit` at every epsilon from the second grid point upwards.
+    /// `limit_floor` is a lower bound on the limit at every epsilon, including those beyond the grid.
     ///
-    /// Between two points, the values lie below their chord. The limit is convex, so it lies above the extended chords
-    /// of the two adjacent intervals. These two lines cross once, and the values' chord is compared at the crossing.
+    /// Between two adjacent grid points, the curve through `values` lies below its chord. The limit is convex, so it
+    /// lies above the extended chords of the two adjacent intervals. These two lines cross once, and the values' chord
+    /// is compared with them at the crossing.
     pub fn stays_below(self, values: &[f64], limit: &[Bounds], limit_floor: f64) -> bool {
-        // Distances in exp(e), relative to the current point: to the previous point, to the next, and from the next to
-        // the one after it.
+        // Distances in exp(e), divided by exp(e) at the current point: to the previous point, to the next, and from the
+        // next to the one after it.
         let (back, forward) = (-exp_m1(-self.step), exp_m1(self.step));
         let further = forward * exp(self.step);
         let mut intervals = limit.windows(4).zip(values.windows(4));
@@ -114,14 +115,14 @@ mod tests {
             let exact = 0.3 * later_curve[i + 1] + 0.6 * later_curve[i - 2] + 0.1;
             assert!((found - exact).abs() < 1e-15, "{i}");
         }
-        // Outside the grid, the result is an upper bound.
+        // Where `epsilon - loss` lies outside the grid, the result is only an upper bound.
         let lowest = window.curve(|epsilon| epsilon)[0];
         let exact = 0.3 * later_curve[1] + 0.6 * hockey_stick(1.0, lowest - 1.0).high + 0.1;
         assert!(composed_curve[0] >= exact && composed_curve[0] < exact + 0.01);
     }
 
     #[test]
-    fn a_curve_is_compared_between_the_points_too() {
+    fn a_curve_is_compared_with_its_limit_between_grid_points_too() {
         let limit = |failure| GaussianLimit { mu_squared: 1.0, failure, leak: 0.0, decay: 3.0 };
         let (limit_profile, lower_profile) =
             (PrivacyProfile::new(&limit(1e-6), 0.5), PrivacyProfile::new(&limit(0.7e-6), 0.5));

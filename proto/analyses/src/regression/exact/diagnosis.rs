@@ -108,7 +108,8 @@ pub(in crate::regression) fn check_rank(
     )))
 }
 
-/// Describes estimates that grow without bound along `step`, in standardised coordinates.
+/// Returns the error for estimates that grow without bound in the direction of `step`, a Newton step in standardised
+/// coordinates.
 pub(super) fn separation(design: &Design, step: &[f64]) -> AnalysisError {
     let consequence = match design.family {
         Family::Logistic => "the outcome is predicted perfectly in some or all rows",

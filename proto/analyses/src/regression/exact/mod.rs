@@ -53,7 +53,8 @@ struct AcceptedStep {
 /// The state of Newton's method between rounds.
 struct Iteration {
     scaling: Scaling,
-    /// The point of the next round, with the risk sets that are predicted there.
+    /// The point of the next round, at which the model is evaluated. `risk_sets` has the risk sets that are predicted
+    /// at this point.
     point: Point,
     risk_sets: Vec<RiskSet>,
     accepted: Option<AcceptedStep>,
@@ -139,7 +140,7 @@ fn replay(design: &Design, sums: &[PublishedSum]) -> Stage {
 
 impl Iteration {
     /// Starts Newton's method at the model without terms. With `n` terms, `scaling.moments` has the outcome at index
-    /// `n`, the duration at `n + 1` and the weight at `n + 2`.
+    /// `n`, the follow-up time or exposure at `n + 1` and the survey weight at `n + 2`.
     fn start(design: &Design, mut scaling: Scaling) -> Self {
         let count = design.terms.len();
         let (mean, spread) = scaling.moments(count);

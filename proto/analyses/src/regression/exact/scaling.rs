@@ -22,7 +22,7 @@ const RESOLUTION: f64 = 1e-5;
 /// of squares follow.
 const HEADER: usize = 3;
 
-/// The number of columns after the terms: outcome, duration and weight.
+/// The number of columns after the terms: the outcome, the duration and the row's weight in the regression.
 const OTHER_COLUMNS: usize = 3;
 
 /// The running estimates of each column's centre and scale. A column is resolved once its variance clearly exceeds the
@@ -68,7 +68,7 @@ impl Scaling {
         histogram_start(design) + histogram
     }
 
-    /// Processes a round and returns whether the scales are final.
+    /// Updates the estimates from a round's published sums, and returns whether this was the last scaling round.
     pub fn update(&mut self, values: &[f64]) -> bool {
         self.rounds += 1;
         let records = values[1].round();

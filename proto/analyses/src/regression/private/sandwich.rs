@@ -1,4 +1,5 @@
-//! Pools the last rounds into estimates and a covariance that covers both sampling error and noise.
+//! Pools (averages) the measurements of the last Newton rounds into estimates and a covariance that covers both
+//! sampling error and noise.
 //!
 //! With the pooled parameters θ, score g, information J and meat M (the mean outer product of the scores), and the
 //! whitening matrix W: the estimate is `θ + W' J⁻¹ g`, and its covariance is
@@ -32,8 +33,8 @@ pub(super) fn estimate(
     let size = newton.point.parameters.len();
     let (information, information_noise) = pool_matrices(pooled, MatrixKind::Information, size);
     let (meat, meat_noise) = pool_matrices(pooled, MatrixKind::Meat, size);
-    // The eigenvalue of a direction without information is raised to this floor. The floor must be low enough that the
-    // terms in that direction are still withheld.
+    // The eigenvalue of a direction with almost no Fisher information is raised to this floor. The floor must be low
+    // enough that the terms in that direction are still withheld.
     let floor = (information_noise * (size as f64 / 2.0).sqrt().min(3.0)).max(1e-9);
     let information = information.map_eigenvalues(|value| value.max(floor));
     let inverse = information.map_eigenvalues(|value| 1.0 / value.max(floor));
@@ -112,7 +113,7 @@ fn average<'a>(vectors: impl ExactSizeIterator<Item = &'a Vec<f64>>, size: usize
     mean
 }
 
-/// Returns the mean of the matrices of one kind, and the standard deviation of its noise.
+/// Returns the mean of the matrices of one kind, and the standard deviation of the noise in that mean.
 fn pool_matrices(pooled: &[Measurement], kind: MatrixKind, size: usize) -> (Matrix, f64) {
     let rounds = || pooled.iter().filter(|round| round.kind == kind);
     let share = 1.0 / rounds().count() as f64;

@@ -9,12 +9,12 @@ use crate::regression::scores::{NORM_BINS, norm_bin_end};
 /// A bin is significant if its count exceeds this multiple of the noise's standard deviation.
 pub(super) const VISIBLE_COUNT: f64 = 3.5;
 
-/// The fitted bins should hold at least `FITTED_UNITS + FITTED_UNITS_PER_NOISE * noise` privacy units.
+/// The fitted bins together should hold at least `FITTED_UNITS + FITTED_UNITS_PER_NOISE * noise` privacy units.
 const FITTED_UNITS: f64 = 50.0;
 const FITTED_UNITS_PER_NOISE: f64 = 20.0;
 
-/// If the lowest fitted bin adds at least this much to the fit's chi-square, that bin belongs to the distribution's
-/// body, and is left out of the fit.
+/// If the fitted bin with the smallest norms adds at least this much to the fit's chi-square, that bin belongs to the
+/// distribution's body, and is left out of the fit.
 const MAX_BIN_MISFIT: f64 = 4.0;
 
 /// The number of standard deviations that [`Tail::excess`] allows for. It is large because the extreme records of real
@@ -32,9 +32,9 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    /// Fits a tail to the last significant bins and all later bins. Bin `i` ends at the norm `scale * norm_bin_end(i)`,
-    /// `noise` is the standard deviation of each count's noise, and `end` is the largest plausible norm. Returns `None`
-    /// if only the first bin, which has no lower end, is significant.
+    /// Fits a tail to the significant bins with the largest norms, and to all bins above them. Bin `i` ends at the norm
+    /// `scale * norm_bin_end(i)`, `noise` is the standard deviation of each count's noise, and `end` is the largest
+    /// plausible norm. Returns `None` if only the first bin, which has no lower end, is significant.
     pub fn fit(bins: &[f64], noise: f64, scale: f64, end: f64) -> Option<Self> {
         let last = (1..NORM_BINS).rfind(|bin| {
             // Noise alone occasionally makes a single bin significant, so also require the preceding bin's count to
@@ -93,7 +93,8 @@ impl Tail {
     }
 }
 
-/// Returns the number of units in a tail with this index, by weighted least squares, and the chi-square of that fit.
+/// Returns the number of units in a tail with the Pareto index `index`, by weighted least squares, and the chi-square
+/// of that fit.
 fn fit_units(bins: &[f64], noise: f64, index: f64) -> (f64, f64) {
     // The bin edges grow geometrically, so each bin's expected `share` of the tail's units is `ratio` times that of the
     // previous bin.

@@ -1,4 +1,5 @@
-//! Checks a study's purpose against a dataset's terms of use, and combines terms for a model.
+//! Checks a study's purpose against a dataset's terms of use, and combines the terms of the datasets on which a model
+//! was trained.
 //!
 //! Codes are interpreted as the GA4GH Data Use Ontology defines them; `catalogue/terms.rs` lists their meanings. Only
 //! clear cases are decided automatically; the rest need human review.
@@ -77,7 +78,8 @@ fn check_modifier(full_code: &str, study: &Study) -> CodeOutcome {
     let research = study.kind();
     match split_code(full_code) {
         ("NCU", _) => exclude_if(study.commercial),
-        // Non-profit status needs human review.
+        // Only non-profit organisations may use the data. A commercial study is excluded, and for any other study a
+        // person must check the organisation's status.
         ("NPUNCU" | "NPU", _) => {
             if study.commercial {
                 No
@@ -87,7 +89,7 @@ fn check_modifier(full_code: &str, study: &Study) -> CodeOutcome {
         }
         ("NMDS", _) => exclude_if(research == Some(Research::Methods)),
         ("NPOA", _) => exclude_if(research == Some(Research::Ancestry)),
-        // An ethics approval must exist, and a steward must review it.
+        // The study must cite an ethics approval, and a steward must review that approval.
         ("IRB", _) => {
             if study.ethics.trim().is_empty() {
                 No

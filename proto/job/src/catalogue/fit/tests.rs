@@ -76,7 +76,7 @@ fn each_modifier_is_checked_against_its_study_field() {
     ] {
         assert_eq!(outcome_label(&fit(&terms("GRU", &[code]), study)), expected, "{code}");
     }
-    // Only the term that excludes the study is reported.
+    // Only the term of use that excludes the study (`NCU`) is reported, and not the one that needs review (`PUB`).
     let both = fit(&terms("GRU", &["PUB", "NCU"]), &commercial);
     assert_eq!(both, TermsMatch::Excluded(vec!["NCU: no commercial use".into()]));
 }

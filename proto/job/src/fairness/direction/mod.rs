@@ -6,9 +6,9 @@
 //! The Hessian H is the sum of `p (1 - p) x x^T`. The gap's gradient g is the difference between the two groups' means
 //! of `p (1 - p) x`. The direction is `H^-1 g`.
 //!
-//! x is normalised to unit length, so all records have equal weight. Records with clipped gradients are excluded from H
-//! (`clipping.rs`). The next round's sum depends on the result, so only `+ - * / sqrt` are used, which round
-//! identically on every machine.
+//! x is normalised to unit length, so all records have equal weight. Records whose gradients exceed the training clip
+//! norm are excluded from H (`clipping.rs`). The next round's sum depends on the result, so only `+ - * / sqrt` are
+//! used, which round identically on every machine.
 
 use std::f64::consts::SQRT_2;
 
@@ -30,7 +30,7 @@ pub struct Direction {
     width: usize,
     /// Share of the records that is held out.
     holdout: f64,
-    /// `None` if clipping is ignored.
+    /// `None` if the job's attribution does not account for the gradient clipping of training.
     clipping: Option<Clipping>,
 }
 
@@ -125,7 +125,7 @@ impl Direction {
         self.clipping.map_or(1.0, |clipping| clipping.clip_factor(error, inputs.length))
     }
 
-    /// Normalises the inputs; `None` if they have the wrong width or are not finite.
+    /// Appends a 1 to `x` and scales the result to unit length; `None` if they have the wrong width or are not finite.
     pub(super) fn inputs(&self, x: &[f32]) -> Option<Inputs> {
         let squares = x.iter().map(|v| f64::from(*v) * f64::from(*v)).sum::<f64>() + 1.0;
         if x.len() + 1 != self.width || !squares.is_finite() {

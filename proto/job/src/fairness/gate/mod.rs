@@ -38,7 +38,7 @@ pub struct GateResult {
     pub verdict: Verdict,
     /// The result of each criterion, in the job's order.
     pub lines: Vec<GateLine>,
-    /// Every group's metrics, by column.
+    /// Every group's metrics, with one entry per column that defines groups.
     pub figures: Vec<GroupFigures>,
 }
 
@@ -53,7 +53,7 @@ pub struct GateLine {
     /// The difference or ratio for `groups`, with a 95 % interval that holds simultaneously for all pairs and criteria;
     /// absent if no two groups can be compared.
     pub value: Option<Interval>,
-    /// The pair of groups that determines the verdict, the one with the lower metric first.
+    /// The pair of groups with the worst result. The group with the lower metric comes first.
     pub groups: Option<(String, String)>,
     /// A one-sentence explanation, with a remedy if the verdict is inconclusive.
     pub why: String,
@@ -62,9 +62,9 @@ pub struct GateLine {
 /// The gap in mean predicted probability between two groups, which the rounds after the verdict attribute to agencies.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Gap {
-    /// Index of the group column.
+    /// Index, in `Gate::groups`, of the column that defines the groups.
     pub(super) column: usize,
-    /// Indices of the groups with the higher and the lower probability.
+    /// Indices of the groups with the higher and the lower mean predicted probability.
     pub(super) groups: [usize; 2],
     /// The label to which the gap is restricted; `None` for all records.
     pub(super) label: Option<bool>,
@@ -221,7 +221,8 @@ impl<'a> Criterion<'a> {
         Self { spec, column, groups, worst, small_groups }
     }
 
-    /// Returns the verdict. A group with too few records prevents a pass, because it could differ from any other.
+    /// Returns the verdict. A group with too few records prevents a pass, because its metric could differ from that of
+    /// any other group.
     pub(super) fn verdict(&self) -> Verdict {
         match &self.worst {
             Some(pair) if pair.verdict != Verdict::Pass || self.small_groups.is_empty() => {
@@ -233,7 +234,7 @@ impl<'a> Criterion<'a> {
 }
 
 impl Gap {
-    /// Records in the smaller of the two groups.
+    /// The smaller of the two noisy counts in `records`.
     pub(super) fn smaller_group_size(&self) -> f64 {
         let [high, low] = self.records;
         high.min(low)

@@ -30,15 +30,16 @@ pub struct Scores {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Attribution {
-    /// The column of groups.
+    /// The name of the sensitive attribute's column, whose values define the groups.
     pub by: String,
-    /// The group with the higher average probability, and the one with the lower.
+    /// The group with the higher average predicted probability, and the one with the lower.
     pub groups: [String; 2],
-    /// The label to which the gap is restricted; absent for all records.
+    /// If present, the gap is measured only on records with this ground-truth label. If absent, it is measured on all
+    /// records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<bool>,
-    /// Whether only the ranking is meaningful. For a network only the last layer is analysed, so retraining would
-    /// change the gap by more than the estimate.
+    /// Whether only the order of the agencies is meaningful, and not the size of each estimate. For a network only the
+    /// last layer is analysed, so retraining would change the gap by more than the estimate.
     pub is_ranked_only: bool,
     /// Agencies, starting with the one whose removal would shrink the gap most. Agencies without a `change` come last.
     pub agencies: Vec<AgencyPart>,
@@ -158,7 +159,7 @@ impl Attribution {
     }
 }
 
-/// Returns the attribution round's mean score and record count, both over all agencies.
+/// Returns the attribution round's mean score per record and its total record count, both over all agencies.
 pub(crate) fn mean_score(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<(f64, f64)> {
     let max_score = Scores::from_state(spec, plan, state)?.influence?.max_score;
     let (sum, sigma) = plan.attribution_sum(state)?;

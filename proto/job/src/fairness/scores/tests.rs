@@ -94,8 +94,8 @@ fn gap(model: &Model, table: &[Record]) -> f64 {
     mean(1) - mean(0)
 }
 
-/// Attribution matches retraining even when training clips the gradients of 28 % of the records. Ignoring clipping
-/// would then cause an error of 0.005.
+/// Attribution matches retraining even when training clips the gradients of 28 % of the records. If attribution ignored
+/// that clipping, its estimate of the gap's change would be off by 0.005.
 #[test]
 fn attribution_matches_retraining_without_the_agency() {
     for clip_norm in [100.0, 1.0] {
@@ -259,7 +259,8 @@ fn record_contribution_stays_within_the_planned_clip_norm() {
     let round = job.plan().releases().find(|planned| planned.operation.is_by_agency()).unwrap();
     assert_eq!((round.clip_norm(), round.vector_len as usize), (1.0, Scores::coordinates(5)));
     let state = before_attribution(&job);
-    // A zero sum gives no direction; other sums can give any direction.
+    // A zero sum in the direction round gives no influence direction. Other sums in that round can give any direction,
+    // so the loop also tests extreme ones.
     let mut scores = Scores::from_job(&job, &state).unwrap();
     assert!(scores.influence.is_none() && scores.score(&[1.0; 4], 0.5, true) == 0.0);
     let influence = |direction| Some(Influence { direction, max_score: 0.1 });

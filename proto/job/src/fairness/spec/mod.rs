@@ -119,7 +119,8 @@ impl Metric {
         }
     }
 
-    /// Returns the label to which the metric is restricted; `None` for all records.
+    /// Returns the ground-truth label of the records on which the metric is computed; `None` if it is computed on all
+    /// records.
     #[must_use]
     pub fn label(self) -> Option<bool> {
         match self {
@@ -236,7 +237,7 @@ impl RepairSpec {
             Some(groups) if groups.count() != self.keep.len() => {
                 let (rows, count) = (self.keep.len(), groups.count());
                 let problem = format!(
-                    "needs one row for each of the {count} groups of {}, but has {rows}",
+                    "needs one pair for each of the {count} groups of {}, but has {rows}",
                     self.by
                 );
                 mistakes.report("repair.keep", problem);

@@ -130,8 +130,8 @@ impl CnnShape {
         Some(total)
     }
 
-    /// Returns the bytes per image and thread in the pure Rust trainer: each block's patches and outputs, and six
-    /// values per pooled output. Matrix rows are padded to a multiple of 16 values.
+    /// Returns the bytes of working memory that one thread of the pure Rust trainer needs for one image: each block's
+    /// patches and outputs, and six values per pooled output. Matrix rows are padded to a multiple of 16 values.
     pub fn bytes_per_image(&self, kernel: u32) -> u64 {
         let padded = |numbers: u64| numbers.next_multiple_of(16);
         let block = |block: &CnnBlock| {

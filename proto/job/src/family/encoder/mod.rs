@@ -82,7 +82,7 @@ impl Encoder {
         self.lora.as_ref().is_some_and(|lora| lora.layers != Some(0))
     }
 
-    /// Whether only the head is trained on a frozen base model.
+    /// Whether only the classification head is trained on a frozen base model.
     pub(crate) fn trains_head_alone(&self) -> bool {
         self.lora.is_some() && !self.trains_adapters()
     }
@@ -141,7 +141,7 @@ impl Family for Encoder {
         let problem =
             format!("is {} tokens, but the model has {} positions", text.context, self.positions);
         require(text.context <= self.positions, "data.text.context", problem)?;
-        // The first check limits the token positions of a microbatch, and the second its logits.
+        // The first check limits the number of tokens in a microbatch, and the second the number of its logits.
         check_memory(self.microbatch, text.context, 1)?;
         let predicted_tokens =
             self.masking.map_or(1, |share| masked_token_count(share, text.context as usize));
@@ -245,7 +245,7 @@ impl Family for Encoder {
 mod tests {
     use super::*;
 
-    /// A small, fully trained encoder.
+    /// A small encoder without a base model, so that all its weights are trainable.
     pub(super) fn encoder(masking: Option<f64>) -> Encoder {
         Encoder {
             base: None,

@@ -15,7 +15,7 @@ use crate::spec::{SpecError, require};
 pub struct Origin {
     /// The model's name on the hub.
     pub name: String,
-    /// The commit on the hub.
+    /// The commit of the model's repository on the hub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
     /// The licence stated in the model's card.

@@ -184,7 +184,7 @@ mod tests {
             crate::spec::LabelSpec::binary("y", "1", "0"),
             Vec::new(),
         ));
-        // Loading the weights file holds two copies of the 48 bytes of `body`.
+        // While the weights file is loaded, two copies of the 48 bytes of `body` are in memory.
         assert_eq!((memory.frozen, memory.cached_per_record), (96, 16));
     }
 

@@ -17,10 +17,10 @@ const MAX_BYTES: usize = 256 << 10;
 /// Maximum number of inputs.
 const MAX_INPUTS: usize = 256;
 
-/// Maximum number of steps.
+/// Maximum number of steps (operations in the network's graph).
 const MAX_STEPS: usize = 4096;
 
-/// Maximum number of tensors.
+/// Maximum number of trained and frozen weight tensors together.
 const MAX_TENSORS: usize = 4096;
 
 /// Maximum total number of elements in `constant` steps.
@@ -70,8 +70,8 @@ impl Graph {
         require(bytes <= MAX_BYTES, "model", problem)
     }
 
-    /// Returns the per-record cost of the trained part, which runs in every round, and of the frozen part, which runs
-    /// once.
+    /// Returns the per-record cost of the trained part, which runs in every round, and of the frozen part, whose
+    /// outputs are computed once per record and cached across rounds.
     pub fn record_costs(&self) -> [RecordCost; 2] {
         let max =
             RecordCost { activations: u64::MAX, multiply_adds: u64::MAX, operations: u64::MAX };

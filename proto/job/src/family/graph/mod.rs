@@ -30,8 +30,8 @@ pub use target::Target;
 /// Default number of records per microbatch.
 const MICROBATCH: u32 = 32;
 
-/// Estimated bytes per activation element until gradients are computed. Six measured networks used 1.3 to 3.3 times the
-/// element's own 4 bytes.
+/// Estimated bytes per activation element until gradients are computed. In six measured networks, the memory used per
+/// element was 1.3 to 3.3 times the 4 bytes of an `f32`.
 const BYTES_PER_ACTIVATION: u64 = 16;
 
 /// A custom network, which `tributary.export` generates from a PyTorch module. Its steps define the computation for one
@@ -168,7 +168,8 @@ impl Family for Graph {
         tensors.try_fold(0u64, |total, tensor| total.checked_add(tensor.parameters()?))
     }
 
-    /// Returns the layout of the declared tensors, which validation has already checked against the data.
+    /// Returns the layout of the declared tensors, which validation has already checked against the job's `[data]`
+    /// section.
     fn layout(&self, _: usize, _: usize) -> ParameterLayout {
         let mut layout = ParameterLayout::empty();
         for tensor in &self.tensors {
@@ -217,7 +218,7 @@ impl Family for Graph {
             microbatch: Some(
                 activations.saturating_mul(BYTES_PER_ACTIVATION).saturating_add(frozen_part_bytes),
             ),
-            // Loading the file holds two copies of each tensor.
+            // While the base model's file is being loaded, each tensor read from it is in memory twice.
             frozen: self.base_bytes().saturating_mul(2),
             cached_per_record: cached_bytes,
         }

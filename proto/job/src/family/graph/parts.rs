@@ -13,8 +13,8 @@ const MAX_NAME_CHARS: usize = 256;
 /// The key that safetensors reserves, which cannot be a tensor name.
 const RESERVED: &str = "__metadata__";
 
-/// Maximum number of initial values that are drawn from a normal distribution. Each costs one hash, eight times as much
-/// as a uniform value, and the aggregator draws them before any agency has seen the job.
+/// Maximum number of initial values that are drawn from a normal distribution. Drawing each takes one hash computation,
+/// eight times as much work as for a uniform value, and the aggregator draws them before any agency has seen the job.
 const MAX_NORMALLY_INITIALISED: u64 = MAX_PARAMETERS / 8;
 
 /// Maximum fill value, uniform bound or standard deviation in a tensor's initialisation. Six times this value is still

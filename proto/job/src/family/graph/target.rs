@@ -65,7 +65,8 @@ impl Graph {
     }
 }
 
-/// Checks that the target features, which follow the first `input_len` values, include no categorical column.
+/// Checks that the target features, which follow the first `input_len` values of a record's encoded feature vector,
+/// include no categorical column.
 fn check_no_category(data: &DataSpec, input_len: u64) -> Result<(), SpecError> {
     let mut end = 0u64;
     for feature in &data.features {

@@ -367,7 +367,8 @@ fn memory_and_compute_estimates_follow_from_the_steps() {
         + 2 * 64
         + 10
         + windows;
-    // Pooling counts the elements that it reads. For the adaptive pooling, the estimate adds 2 to each side of 14.
+    // Each element that pooling reads counts as one multiply-add. For the adaptive pooling, the estimate adds 2 to each
+    // side of 14.
     let pools = 32 * 14 * 14 * 4 + 64 * 16 * 16;
     let multiply_adds = first_conv_outputs * 9 + second_conv_outputs * 32 * 9 + 640 + pools;
     assert_eq!(
@@ -375,7 +376,7 @@ fn memory_and_compute_estimates_follow_from_the_steps() {
         RecordCost { activations: activation_count, multiply_adds, operations: 11 }
     );
     let memory = job.model.family().memory(&job.data).microbatch;
-    // Each activation is estimated at four times its 4 bytes, and a microbatch has 32 records.
+    // The estimate allows 16 bytes per activation (four times the size of an f32), and a microbatch has 32 records.
     assert_eq!(memory, Some(4 * 4 * 32 * activation_count));
 
     let (_, text) = sample(TEXT);
@@ -407,7 +408,7 @@ fn memory_and_compute_estimates_follow_from_the_steps() {
     assert_eq!(broken.record_costs()[0].multiply_adds, u64::MAX);
 }
 
-/// Stewards rely on the cost estimate, so every step must count.
+/// Stewards rely on the cost estimate, so it must include every step of the network's graph.
 #[test]
 fn pooling_counts_towards_the_compute_estimate() {
     let pool = |settings: Json| {

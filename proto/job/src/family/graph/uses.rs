@@ -1,4 +1,5 @@
-//! Accessors for a step's name, the values and tensors that it reads, and a recurrent cell's gate count.
+//! Accessors for the name of a step (an operation in a network's graph), the operands and weight tensors that the step
+//! reads, and a recurrent cell's gate count.
 
 use super::Graph;
 use super::step::{

@@ -22,7 +22,8 @@ pub struct AdaptedLinearLayer {
 }
 
 impl DecoderNetwork {
-    /// Returns the layers of a block that the targets select, without duplicates and in forward order.
+    /// Returns those linear layers of one transformer block that the LoRA `targets` select, without duplicates and in
+    /// the order of the forward pass.
     pub fn adapted_layers(&self, block: u32, targets: &[LoraTarget]) -> Vec<AdaptedLinearLayer> {
         let [width, hidden, heads, key_value_heads, head_width] =
             [self.width, self.hidden, self.heads, self.key_value_heads, self.head_width]
@@ -65,7 +66,7 @@ impl DecoderNetwork {
         }
     }
 
-    /// Checks that the architecture supports the targets.
+    /// Checks that the architecture supports this combination of LoRA target layers.
     pub(super) fn check_targets(&self, targets: &[LoraTarget]) -> Result<(), String> {
         let fused = [LoraTarget::Query, LoraTarget::Key, LoraTarget::Value];
         let fused_target_count = fused.iter().filter(|target| targets.contains(target)).count();
@@ -88,8 +89,8 @@ pub(super) fn parameters(network: &DecoderNetwork, lora: &LoraSpec) -> Option<u6
     per_block.checked_mul(lora.blocks(network.layers).len() as u64)
 }
 
-/// Lays out the adapters. They start with zero output (Hu et al. 2022, section 4.1), so training starts from the
-/// unchanged base model.
+/// Returns the adapters' layout in the parameter vector. The adapters start with zero output (Hu et al. 2022, section
+/// 4.1), so training starts from the unchanged base model.
 pub(super) fn layout(network: &DecoderNetwork, lora: &LoraSpec) -> ParameterLayout {
     let (mut layout, rank) = (ParameterLayout::empty(), lora.rank as usize);
     for block in lora.blocks(network.layers) {

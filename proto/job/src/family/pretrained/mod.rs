@@ -1,5 +1,6 @@
-//! Adapters on a pretrained language model that every agency holds. The job names the model and pins its files, which
-//! every party verifies. This module only describes the model; the trainers implement its forward and backward passes.
+//! Adapters on a pretrained language model that every agency holds. The job names the model and lists the SHA-256
+//! hashes of its files, which every party verifies. This module only describes the model; the trainers implement its
+//! forward and backward passes.
 
 mod adapters;
 mod network;
@@ -74,7 +75,7 @@ pub struct BaseFiles<'a> {
     pub name: &'a String,
     /// The commit on the model hub.
     pub revision: &'a Option<String>,
-    /// The licence that its card states.
+    /// The licence that the base model's card states.
     pub licence: &'a Option<String>,
     /// `config.json` and the weights.
     pub files: &'a [PublicFile],
@@ -91,7 +92,8 @@ impl PublicFile {
         self.name == "config.json"
     }
 
-    /// Checks that the name cannot escape its directory and that size and hash are valid.
+    /// Checks that the name cannot escape its directory and that the stated size is at most `MAX_BYTES` and the stated
+    /// hash is well formed.
     pub(super) fn check(&self, field: &str) -> Result<(), SpecError> {
         let is_allowed_char = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         let is_plain = !self.name.starts_with('.') && self.name.chars().all(is_allowed_char);
@@ -134,7 +136,7 @@ impl Resolved {
         self.files.iter().filter(|file| file.is_weights())
     }
 
-    /// Returns the `config.json` entry.
+    /// Returns the element of `files` that describes `config.json`.
     pub fn config(&self) -> Option<&PublicFile> {
         self.files.iter().find(|file| file.is_config())
     }

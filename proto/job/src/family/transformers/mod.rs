@@ -149,7 +149,7 @@ impl Family for Transformers {
     /// and precision.
     fn memory(&self, data: &DataSpec) -> Memory {
         let Architecture { layers, width, hidden, parameters, .. } = self.resolved.architecture;
-        // The fraction of positions for which logits over the vocabulary are computed.
+        // The fraction of token positions for which logits over the vocabulary are computed.
         let predicted_fraction = if self.task().has_head() { 0.0 } else { 1.0 };
         Memory {
             microbatch: Some(microbatch_bytes(

@@ -5,9 +5,9 @@ use std::sync::OnceLock;
 /// Number of equal-width bins between a numeric column's bounds.
 const UNIFORM_BINS: usize = 128;
 
-/// How often the first and the last bin, respectively, are halved. Skewed features cluster near a bound, and so need
-/// finer bins there. The `i`-th halving (from 1) adds two bin edges, at the distances `d` and `d / sqrt(2)` from the
-/// bound, where `d` is the width of an equal-width bin divided by `2^i`.
+/// How many times the lowest and the highest equal-width bin, respectively, are halved. Skewed features cluster near a
+/// bound, and so need finer bins there. The `i`-th halving (from 1) adds two bin edges, at the distances `d` and
+/// `d / sqrt(2)` from the bound, where `d` is the width of an equal-width bin divided by `2^i`.
 const EDGE_HALVINGS: (usize, usize) = (10, 4);
 
 /// Returns the increasing bin edges of a numeric column whose bounds are scaled to -1 and 1.

@@ -5,7 +5,8 @@
 //! branch and 0 otherwise, and `share` is the estimated fraction of records that take the right branch. Each pair of
 //! levels has a further feature, the product of the two levels' features. Without centring, the sum of an unbalanced
 //! split would mostly repeat the mean gradient and use up the clip norm; here one intercept per output carries the
-//! mean. Features are scaled so that their expected squared norm over all trees is 1.
+//! mean. Features are scaled so that a record's features from all candidate trees and the intercept together have an
+//! expected squared norm of 1.
 //!
 //! The sum is indexed as `[tree][feature][output]`, followed by the intercepts `[output]`. Only `+ - * / sqrt` on f64
 //! are used, in a fixed order, so all parties compute bit-identical results.
@@ -75,7 +76,8 @@ impl CentredContrasts {
         &self.features[(tree * self.leaves + leaf) * self.per_leaf..][..self.per_leaf]
     }
 
-    /// Turns sums of gradients `[tree][leaf][output]` into the round's sum.
+    /// Turns sums of gradients `[tree][leaf][output]` into a training vector, which is indexed as the module's
+    /// documentation describes.
     #[must_use]
     pub fn project(&self, by_leaf: &[f64], outputs: usize) -> Vec<f64> {
         let per_tree = self.per_leaf * outputs;
@@ -117,8 +119,8 @@ impl CentredContrasts {
     }
 }
 
-/// Returns the estimated fraction of records that take a split's right branch. The result is in `[0.05, 0.95]` for any
-/// parameter values.
+/// Returns the estimated fraction of records that take a split's right branch. The result is in `[0.05, 0.95]` even if
+/// the model's parameters hold invalid bin fractions.
 fn right_share(forest: &Forest<'_>, split: &Split) -> f64 {
     let bins = forest.marginal(split.column).iter().zip(&split.right);
     let share: f64 = bins.filter(|(_, right)| **right).map(|(share, _)| f64::from(*share)).sum();

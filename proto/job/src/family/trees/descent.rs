@@ -1,5 +1,5 @@
 //! The noisy step of tree method `random`: gradient descent on the contrasts (signed sums of gradients over the leaves)
-//! of all candidate trees. It also updates the per-feature statistics.
+//! of all candidate trees. It also updates each feature's count of evaluated splits and their total gain.
 //!
 //! Only `+ - * / sqrt` on f64 are used, in a fixed order, so all parties compute bit-identical results.
 
@@ -11,8 +11,8 @@ use super::grow::{ForestGrower, Step};
 /// signal-to-noise ratio S. They were tuned on eighteen public tables of 3,000 to 260,000 records.
 const TOTAL_STEP: (f64, f64) = (0.4, 1000.0);
 
-/// Maximum step per round. The curvature is at most 1, so descent with a momentum of 0.8 is stable for steps up to
-/// `2 (1 + 0.8) / (1 - 0.8) = 18`.
+/// Maximum step size of gradient descent in one round. The curvature is at most 1, so descent with a momentum of 0.8 is
+/// stable for steps up to `2 (1 + 0.8) / (1 - 0.8) = 18`.
 const MAX_STEP: f64 = 15.0;
 
 impl ForestGrower {

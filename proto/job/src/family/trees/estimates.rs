@@ -141,7 +141,7 @@ pub(super) fn store_estimates(
             let record_count: f64 = totals.iter().sum();
             // A small floor keeps every category's weight positive.
             let floor = 0.001 * record_count.max(0.0) / order.len() as f64;
-            // A categorical cut is the first rank that takes the right branch.
+            // A categorical cut is the lowest rank that goes to the right-hand child.
             quantile_cuts(
                 order.iter().map(count).map(|count: f64| (count - noise).max(0.0) + floor),
             )
@@ -159,8 +159,8 @@ pub(super) fn store_estimates(
     }
 }
 
-/// Writes the share of each bin, with cumulative shares rounded to the resolution of the cuts. Exact shares would
-/// reveal single records, such as the oldest patient, in a released model.
+/// Writes each bin's share of the records, with cumulative shares rounded to multiples of `1 / (CUTS + 1)`. Exact
+/// shares would reveal single records, such as the oldest patient, in a released model.
 fn write_rounded_shares(sizes: impl Iterator<Item = f64> + Clone, shares: &mut [f32]) {
     let (total, steps) = (sizes.clone().sum::<f64>().max(1.0), (CUTS + 1) as f64);
     let (mut sum, mut cumulative) = (0.0, 0.0);
@@ -181,7 +181,8 @@ fn outcome_frequencies(totals: &[f64]) -> Vec<f64> {
     totals.iter().map(|total| share(total).clamp(floor, 1.0 - floor)).collect()
 }
 
-/// Sorts a column's categories by increasing rate of the last outcome. `share` is that outcome's overall frequency.
+/// Sorts a column's categories by increasing rate of the outcome with the highest index. `share` is that outcome's
+/// overall frequency.
 fn order_by_outcome(counts: &[f64], outcomes: usize, share: f64, noise: f64) -> Vec<usize> {
     // A category's excess is its rate minus the overall rate, shrunk towards 0 by the prior's pseudo-records.
     let (prior_records, noise_factor) = PRIOR;

@@ -19,11 +19,11 @@ const SHRINKAGE: f64 = 0.2;
 /// records with a binary label and prediction `p = 0.5`: `10 * p * (1 - p)`.
 const L2_PENALTY: f64 = 2.5;
 
-/// Largest leaf value before shrinkage.
+/// Limit on the absolute value of a leaf before shrinkage.
 const MAX_LEAF: f64 = 4.0;
 
 /// Maximum fraction by which a column's gain is randomly lowered. The trees in the pipeline see nearly the same
-/// gradients, and would otherwise repeat each other.
+/// gradients, and would otherwise choose the same splits.
 const GAIN_JITTER: f64 = 0.3;
 
 /// Weight of the newest gain in a column's running mean.
@@ -37,7 +37,8 @@ struct SplitChoice {
 }
 
 impl ForestGrower {
-    /// Adds the complete tree, gives each incomplete tree its next level and moves it to the next stage.
+    /// Adds the pipeline's complete tree to the model. Each incomplete tree gets its next level and moves to the next
+    /// stage.
     pub(super) fn add_greedy(&self, parameters: &mut [f32], sums: &[f64], step: &Step) {
         let Some(forest) = Forest::new(&self.trees, self.shape.outputs(), parameters) else {
             return;
@@ -63,7 +64,7 @@ impl ForestGrower {
                 .zip(values)
                 .for_each(|(leaf, v)| *leaf = (rate * v) as f32);
             parameters.copy_within(self.shape.candidate(depth), splits.start);
-            // The first parameter stores the number of trees.
+            // `parameters[0]` stores the number of trees added to the model so far.
             parameters[0] = (grown + 1) as f32;
         }
         let mut rng = SplitRng::new(!self.seed, grown);
@@ -84,7 +85,7 @@ impl ForestGrower {
     }
 
     /// Chooses the columns that each stage examines next. If the table has more than `candidates` columns, half of the
-    /// chosen columns are those with the highest gains so far, and the others are random. A column that was never
+    /// chosen columns are those with the highest running mean gains, and the others are random. A column that was never
     /// examined counts as having infinite gain.
     pub(super) fn draw_queries(&self, parameters: &mut [f32], rng: &mut SplitRng) {
         let statistics = &parameters[self.shape.feature_stats()];
@@ -135,7 +136,8 @@ fn leaf_values(sums: &[f64], outputs: usize, penalty: f64) -> impl Iterator<Item
 }
 
 /// Returns the best split of one column. Each threshold is tried with missing values in either branch. If the column
-/// has few categories, each is also tried against all others. `width` is the number of values per histogram bucket.
+/// has few categories, each category is also tried alone in one branch, with all others in the other branch. `width` is
+/// the number of values per histogram bucket.
 fn best_split(
     forest: &Forest<'_>,
     query: &Query,

@@ -50,7 +50,8 @@ impl ForestGrower {
         self.trees.sum_kind() == SumKind::Histograms
     }
 
-    /// Initialises the parameters from the public bounds alone.
+    /// Initialises the forest's parameter vector from the job's public settings alone, without any statistics of the
+    /// data.
     pub(crate) fn initialise(&self, parameters: &mut [f32]) {
         let all_cuts = parameters[self.shape.cuts()].chunks_exact_mut(CUTS);
         for (cuts, values) in all_cuts.zip(&self.trees.columns) {
@@ -68,11 +69,11 @@ impl ForestGrower {
         self.draw_candidates(parameters);
     }
 
-    /// Copies another job's forest and draws the next candidates.
+    /// Copies another job's forest and draws the candidate trees of the next round.
     ///
     /// # Errors
-    /// If the capacity is too small for the trees of both jobs, or the other forest is incompatible. In the messages,
-    /// "its" refers to the other job.
+    /// If this job's `model.trees` is too small for the trees of both jobs, or the other forest is incompatible. In the
+    /// messages, "its" refers to the other job.
     pub(crate) fn continue_from(&self, from: &[f32], parameters: &mut [f32]) -> Result<(), String> {
         let added = self.rounds.saturating_mul(self.trees.trees_per_round);
         let (tree_count, capacity) =
@@ -89,7 +90,7 @@ impl ForestGrower {
                     .to_owned(),
             );
         }
-        // The remaining tree slots are empty in both models.
+        // The space after the first `tree_count` trees is unused in both models, so it is not copied.
         let used_len = self.shape.tree(tree_count as usize).0.start;
         let trees =
             from.get(..used_len).ok_or_else(|| "its model has a different shape".to_owned())?;

@@ -66,8 +66,8 @@ impl Histograms {
         self.depth * self.columns
     }
 
-    /// Returns the range, within the round's sum, of the histogram of a stage's query. It is indexed as
-    /// `[leaf][bucket][width]`.
+    /// Returns the range, within the round's sum, of the histogram for a stage's candidate column with index `query`.
+    /// It is indexed as `[leaf][bucket][width]`.
     #[must_use]
     pub fn histogram(self, stage: usize, query: usize) -> Range<usize> {
         let per_leaf = BUCKETS * self.width();
@@ -76,7 +76,8 @@ impl Histograms {
         start..start + (per_leaf << stage)
     }
 
-    /// Returns the range of the complete tree's sums, `[leaf][2 * outputs]`. They end the vector.
+    /// Returns the range of the per-leaf sums of the tree whose splits are all chosen, `[leaf][2 * outputs]`. They end
+    /// the vector.
     #[must_use]
     pub fn leaves(self) -> Range<usize> {
         let start = self.histogram(self.depth, 0).start;

@@ -1,8 +1,8 @@
 //! Gradient-boosted oblivious trees (one split per level) for tabular data.
 //!
 //! Splits are drawn from the job's seed or chosen from published sums, so a training round needs only sums over
-//! records. A candidate is a tree whose splits are fixed and whose leaves the next round fits. A contrast is a signed
-//! sum of gradients over a tree's leaves. This module does not access records.
+//! records. A candidate is a tree whose splits have been chosen and whose leaf values the next round fits. A contrast
+//! is a signed sum of gradients over a tree's leaves. This module does not access records.
 
 mod baseline;
 mod bins;
@@ -140,8 +140,8 @@ impl Trees {
         f64::from(self.candidates) * per_tree
     }
 
-    /// Returns the default clip norm. With method `random` no record exceeds it: the gradient's norm is at most 1 for
-    /// one output and `sqrt(2)` for several classes, and second derivatives are at most 1.
+    /// Returns the default clip norm. With method `random` no record's contribution exceeds it: the gradient's norm is
+    /// at most 1 for one output and `sqrt(2)` for several classes, and second derivatives are at most 1.
     #[must_use]
     pub fn default_clip_norm(&self, outputs: usize) -> f64 {
         let max_squared_gradient = match self.method {
@@ -161,7 +161,7 @@ impl Trees {
         MAX_ATTRIBUTION_SPLITS.min(self.trees as usize * self.depth as usize)
     }
 
-    /// Derives [`Self::columns`] from the data section.
+    /// Derives [`Self::columns`] from the job's `[data]` section.
     #[must_use]
     pub fn column_cardinalities(data: &DataSpec) -> Vec<u32> {
         let cardinalities = |feature: &FeatureSpec| match feature {

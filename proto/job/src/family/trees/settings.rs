@@ -30,7 +30,8 @@ pub(crate) fn fill_defaults(spec: &mut JobSpec, records: u64) {
     let (depth, trees_per_round) = match trees.method {
         Method::Random if is_private => (4, 20),
         Method::Random => (6, 8),
-        // Every column and every category value needs enough random splits to be represented.
+        // The number of trees per round grows with the numbers of columns and category values, so that enough random
+        // splits fall on each of them.
         Method::Centred => {
             let inputs = u32::try_from(trees.inputs()).unwrap_or(u32::MAX);
             // With 16 leaves per tree, this keeps leaves times outputs within `check::MAX_LEAVES` (2^18).

@@ -1,4 +1,4 @@
-//! Tests of tree jobs: validation, exclusion of held-out records, and forged states.
+//! Tests of tree jobs: validation, exclusion of held-out records, and forged model parameters.
 
 use super::*;
 use crate::plan::Plan;
@@ -32,11 +32,12 @@ fn held_out_records_are_in_no_sum_that_the_model_learns_from() {
             .map(|kind| plan.for_operation(kind).unwrap().holdout)
     };
     assert_eq!(holdouts(&tree_job_toml()), [0.25, 0.25]);
-    // A network's statistics round estimates only feature means and variances, so it may use held-out records.
+    // A neural network's statistics round estimates only feature means and variances, so it may use held-out records.
     assert_eq!(holdouts(JOB), [0.0, 0.25]);
 }
 
-/// Parameters may come from another job's state, which only that job's agencies have signed, so they are untrusted.
+/// Parameters may come from another job's state, which only that job's agencies have signed, so the parameters are
+/// untrusted.
 #[test]
 fn no_parameter_makes_reading_a_forest_panic() {
     let spec = JobSpec::from_toml(&tree_job_toml()).unwrap().with_resolved_defaults(&[1000; 5]);

@@ -14,8 +14,8 @@ use crate::manifest::JobHash;
 const CHUNK_FLOATS: usize = 64 * 1024;
 
 impl ModelState {
-    /// Returns the hash of everything that the next round depends on. It includes the job's hash, so a certificate is
-    /// invalid for any other job, even one with the same agencies and model.
+    /// Returns the hash of everything that the next round depends on. The hashed data include the job's hash, so a
+    /// round certificate for this state is invalid for any other job, even one with the same agencies and model.
     pub fn hash(&self, job: &JobHash) -> Digest {
         let (header, short) = (self.header(self.parameters.len()), self.short_values());
         let mut hasher = hasher(job);
@@ -68,8 +68,8 @@ impl ModelState {
         out
     }
 
-    /// Returns the parameters, the momentum, the second moment or control variate, and the best evaluation's
-    /// parameters. An absent vector is empty.
+    /// Returns the parameters, the momentum, the second moment or control variate, and the model parameters that scored
+    /// best in an evaluation. An absent vector is empty.
     fn long_values(&self) -> [&[f32]; 4] {
         let second_moment_or_control = self.second_moment.as_deref().or(self.control.as_deref());
         let best = self.evaluations.as_ref().and_then(|evaluations| evaluations.best.as_ref());

@@ -123,7 +123,8 @@ impl Plan {
     }
 
     /// Returns the allowed attempt whose parameter hash the aggregator announced. If none matches, returns the tolerant
-    /// attempt, and the protocol then detects the mismatch.
+    /// attempt, and the secure aggregation protocol then detects that its parameter hash differs from the announced
+    /// one.
     ///
     /// # Errors
     /// If the plan cannot be written as JSON.

@@ -18,7 +18,7 @@ use super::key::Label;
 use super::tally::{Layout, Measure};
 use crate::spec::SpecError;
 
-/// Minimum number of rows for a group to be shown separately.
+/// Minimum noisy row count for a group to be shown separately. It does not apply to a query without noise.
 const MIN_ROWS: f64 = 10.0;
 
 /// Minimum size of a shown count, in standard deviations of its noise.
@@ -134,7 +134,7 @@ pub struct Figure {
 }
 
 impl Accuracy {
-    /// Returns the accuracy of a release summed over `survivors` agencies.
+    /// Returns the accuracy of a sum over `survivors` agencies, each of which adds the noise that `release` specifies.
     pub fn from_release(release: &Release, survivors: usize) -> Self {
         let deviation = release.sigma_local * (survivors as f64).sqrt() / release.scale;
         Self { steps: release.scale, deviation }
@@ -172,7 +172,7 @@ fn largest_noise(groups: usize) -> f64 {
 /// One group, or several merged groups.
 struct Group {
     labels: Vec<Label>,
-    /// The sums, in units of rows.
+    /// The sums divided by the fixed-point scale, so that one row counts as 1.
     sums: Vec<f64>,
     /// Number of groups merged into this one.
     merged: usize,
@@ -446,7 +446,7 @@ impl<'a> AnswerRows<'a> {
         let replicate_values =
             replicates.iter().filter_map(|sums| compiled.value(sums, &group.labels));
         let within = value.and_then(|_| percentile_interval(replicate_values.collect()));
-        // A value dominated by noise has no interval and is suppressed.
+        // A value that is undefined in more than 5 % of the replicates has no interval and is suppressed.
         let value = value.filter(|_| within.is_some() || replicates.is_empty());
         if !is_count {
             return Ok(AnswerValue::Figure(Figure { value, within }));
@@ -456,9 +456,9 @@ impl<'a> AnswerRows<'a> {
         Ok(AnswerValue::Figure(Figure { value: value.map(f64::round), within }))
     }
 
-    /// Returns simulated replicates of the group's sums. Each replicate ends with a random -1 or 1 per table, which
-    /// moves a quantile to the lower or upper end of its histogram band. The true quantile may well lie at an end,
-    /// because values are often round numbers or 0.
+    /// Returns simulated replicates of the group's sums. Each replicate ends with a random -1 or 1 per table of sums,
+    /// which moves a quantile to the lower or upper end of its histogram band. The true quantile may well lie at an
+    /// end, because values are often round numbers or 0.
     fn replicates(&self, group: &Group, draws: &mut Draws) -> Vec<Vec<f64>> {
         let Accuracy { steps, deviation } = self.accuracy;
         let noise_variance = deviation * deviation * group.merged as f64;

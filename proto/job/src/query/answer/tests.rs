@@ -48,7 +48,8 @@ fn small_groups_are_merged_under_noise() {
     let exact = spec.answer(&total, noisy(0.0)).unwrap();
     assert_eq!(names(&exact), ["EWR", "JFK", "LGA", MISSING, OTHERS]);
     assert_eq!(figure(&exact.rows[0][2]), Figure { value: Some(6.0), within: None });
-    // Three standard deviations are 30 rows, so JFK and the missing values merge into the group of unlisted values.
+    // Three standard deviations are 30 rows, so JFK and the rows without a port merge into the group of unlisted
+    // values.
     let shown = spec.answer(&total, noisy(10.0)).unwrap();
     assert_eq!(names(&shown), ["EWR", "LGA", OTHERS]);
     let Figure { value, within } = figure(&shown.rows[2][1]);
@@ -59,7 +60,7 @@ fn small_groups_are_merged_under_noise() {
         (high - low - width).abs() < 2.0,
         "the interval must reflect the noise of three groups: {low} {high}"
     );
-    // With little noise, the minimum group size is ten rows.
+    // With little noise, a group still needs ten rows to be shown separately.
     let shown = spec.answer(&total, noisy(0.1)).unwrap();
     assert_eq!(names(&shown), ["EWR", "JFK", "LGA", OTHERS]);
 }
@@ -227,7 +228,8 @@ fn expected_margins_reflect_noise_and_rounding() {
     assert!((rounded / (5.0 * 1.96 * combined_deviation / 1e6) - 1.0).abs() < 0.05, "{rounded}");
 }
 
-/// Repeatedly adds the real noise of ten agencies to the same sums. Each interval has about 95 % coverage.
+/// In each trial, adds ten agencies' noise shares from the production sampler to a fresh copy of the exact sums. Each
+/// interval has about 95 % coverage.
 #[test]
 fn intervals_reach_their_nominal_coverage() {
     let x = || "x".to_owned();

@@ -155,7 +155,7 @@ pub(super) struct Count {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ScaledColumn {
     sum: usize,
-    /// Index of the sum of squares; equal to `sum` if not needed.
+    /// Index of the sum of squares, or a copy of the index `sum` if the formula needs no squares.
     squares: usize,
     middle: f64,
     half: f64,
@@ -287,9 +287,9 @@ fn nonzero_variance(variance: f64) -> Option<f64> {
     (variance > 1e-12).then_some(variance)
 }
 
-/// Finds where the cumulative counts reach the fraction `at`. Counts that noise made negative are included in the sums,
-/// but the result always lies in a cell with a positive count. A `shift` of -1 or 1 moves the result to the lower or
-/// upper end of its band; 0 interpolates.
+/// Finds where the cumulative counts reach the fraction `at`. Counts that noise made negative are included in the
+/// cumulative counts, but the result always lies in a cell with a positive count. A `shift` of -1 or 1 moves the result
+/// to the lower or upper end of its band; 0 interpolates.
 fn quantile(counts: &[f64], key: &Key, at: f64, shift: f64) -> Option<f64> {
     let n = positive(counts.iter().sum())?;
     // Returns the cell that contains a rank, and the rank's fractional position within the cell.
@@ -323,7 +323,7 @@ fn quantile(counts: &[f64], key: &Key, at: f64, shift: f64) -> Option<f64> {
 }
 
 impl Formula {
-    /// Resolves the formula's sums; `None` if the query lacks one.
+    /// Resolves the formula's sums to vector indices; `None` if the query does not compute one of these sums.
     pub(super) fn compile<'a>(
         &self,
         spec: &'a QuerySpec,
@@ -411,7 +411,7 @@ impl Formula {
     }
 }
 
-/// The sums of one table in a group.
+/// Locates the sums of one [`Tally`] among a group's sums.
 pub(super) struct Sums<'a> {
     spec: &'a QuerySpec,
     tally: &'a Tally,

@@ -29,13 +29,14 @@ pub struct Schedule {
     /// Rounds of a job without a model: 1 for a SQL query, and more for some analyses.
     #[serde(skip_serializing_if = "is_default")]
     pub queries: u32,
-    /// Number of fairness rounds after the last evaluation; fewer run if the model passes.
+    /// Number of fairness rounds after the last evaluation; only the first runs if the model passes the fairness gate.
     #[serde(skip_serializing_if = "is_default")]
     pub checks: u32,
 }
 
 impl Schedule {
-    /// Derives a job's schedule. A job that continues another inherits its normalisation and has no statistics round.
+    /// Derives a job's schedule. A job that continues another inherits that job's feature normalisation and has no
+    /// statistics round.
     #[must_use]
     pub fn from_spec(spec: &JobSpec, is_continuation: bool) -> Self {
         let (training, every) = (spec.training.rounds, spec.evaluation.and_then(|e| e.every));
@@ -124,7 +125,8 @@ impl Schedule {
         }
     }
 
-    /// Returns the number of rounds needed to complete `trained` training rounds.
+    /// Returns the number of rounds, including statistics and evaluation rounds, needed to complete `trained` training
+    /// rounds.
     #[must_use]
     pub fn rounds_up_to(&self, trained: u32) -> u32 {
         let interleaved_evaluations =

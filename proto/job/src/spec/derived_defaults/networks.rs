@@ -33,8 +33,8 @@ const MAX_RATE_WITH_MOMENTUM: (f64, f64) = (10.0, 15.0);
 /// tables.
 const MOMENTUM: f32 = 0.9;
 
-/// Minimum and maximum default rounds. The maximum limits the job's duration, assuming about 0.2 s or more per round in
-/// a real federation.
+/// Minimum and maximum of the default number of rounds. The maximum limits the job's duration, assuming about 0.2 s or
+/// more per round in a real federation.
 const DEFAULT_ROUNDS_RANGE: (f64, f64) = (100.0, 400.0);
 
 /// The final learning rate as a fraction of the first. The fraction is small because the noise of the last steps
@@ -49,7 +49,7 @@ const TARGET_BATCH_SIZE: f64 = 2000.0;
 struct AdapterDefaults {
     /// Texts per round. Private jobs need large batches, so that the summed gradient exceeds the noise.
     batch: f64,
-    /// Expected passes over the data.
+    /// Expected number of passes over the data in the whole job.
     passes: f64,
     /// Minimum number of rounds.
     rounds: f64,
@@ -63,8 +63,8 @@ struct AdapterDefaults {
 
 /// Defaults for text generation, without and with noise. The clip norm is below almost all gradient norms, so gradients
 /// are effectively normalised, and Adam scales the sum (Bu et al. 2022, "Automatic clipping"). With so few rounds the
-/// number of steps limits the result more than the noise does, so batches are moderate and momentum is low
-/// (`docs/reference/accuracy.md` compares the settings).
+/// number of steps limits the result more than the noise does, so the defaults with noise have moderate batches and low
+/// momentum (`docs/reference/accuracy.md` compares the settings).
 const GENERATION: [AdapterDefaults; 2] = [
     AdapterDefaults {
         batch: 16.0,
@@ -134,7 +134,7 @@ const ADAPTER_SGD_RATE: f32 = 0.5;
 /// Learning rate for adaptive optimisers, which scale each gradient themselves.
 const ADAPTIVE_RATE: f32 = 0.02;
 
-/// Returns the defaults for a job with this many records.
+/// Returns the defaults for a job whose agencies declare `records` records in total.
 pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
     let (privacy, training) = (&job.privacy, &job.training);
     let records = (records as f64).max(1.0);
@@ -175,7 +175,8 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
 /// Raises the default clip norm of a private tabular classifier, and lowers its learning rate by the same factor.
 ///
 /// Gradients of a rare class have norms well above 1, so clipping at 1 makes the model underestimate that class's
-/// probability severalfold. Calibration rounds correct the remaining bias, and so allow a smaller norm with less noise.
+/// probability severalfold. Calibration rounds correct the remaining bias, so a job that has such rounds gets a smaller
+/// increase of the clip norm, and less noise.
 pub(super) fn widen_clip_norm(job: &mut JobSpec) {
     let uses_defaults =
         job.open.clip_norm && job.open.learning_rate && job.training.local.is_none();

@@ -79,7 +79,7 @@ fn momentum_is_the_default_only_without_noise() {
         "equivalent to a learning rate of 10 without momentum"
     );
     assert_eq!(momentum_and_rate(&minimal_job()).0, 0.0);
-    // With momentum disabled, the default steps are small enough not to oscillate.
+    // With momentum disabled, the default learning rate is small enough that training does not oscillate.
     let without_momentum = noiseless.replace("[privacy]", "[training]\nmomentum = 0.0\n[privacy]");
     assert_eq!(momentum_and_rate(&without_momentum), (0.0, 4.0));
 }

@@ -9,7 +9,7 @@ use crate::family::trees::{self, Method, Trees};
 /// `p = 0.25` of the labels is positive.
 const FISHER_INFORMATION_PER_RECORD: f64 = 0.2;
 
-/// Maximum rounds of greedy trees with early stopping.
+/// Default number of rounds for greedy trees if evaluations select the model, as with early stopping.
 const MAX_GREEDY_ROUNDS: u32 = 400;
 
 /// Each field is true if the job file omits the tree setting of that name.
@@ -76,7 +76,7 @@ impl OpenTreeSettings {
         }
     }
 
-    /// Copies the open settings from the resolved job that was run.
+    /// Sets the open settings of `job` to their values in `resolved`, the version of the job that was run.
     pub(super) fn take_from(self, job: &mut JobSpec, resolved: &JobSpec) {
         let (ModelSpec::Trees(trees), ModelSpec::Trees(chosen)) = (&mut job.model, &resolved.model)
         else {
@@ -88,8 +88,8 @@ impl OpenTreeSettings {
         }
     }
 
-    /// Copies the open settings that a continued model must share with the `earlier` one. The copied settings are no
-    /// longer open.
+    /// Copies from `earlier` those open settings that `model` must share with it in order to continue its training. The
+    /// copied settings are no longer open.
     pub(super) fn inherit(&mut self, model: &mut ModelSpec, earlier: &ModelSpec) {
         let (ModelSpec::Trees(trees), ModelSpec::Trees(earlier)) = (model, earlier) else { return };
         if self.method || trees.method == earlier.method {

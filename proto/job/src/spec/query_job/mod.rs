@@ -25,7 +25,7 @@ const PREFIX: &str = "query-";
 const NAME_HASH_DIGITS: usize = 12;
 
 /// Lower bound on a query's default `min_survivors`. If a query has fewer agencies than this, the bound is the number
-/// of its agencies. The example node policy requires this value.
+/// of its agencies. The example node policy requires at least this many survivors.
 pub const DEFAULT_QUERY_SURVIVORS: u16 = 5;
 
 impl JobSpec {
@@ -43,7 +43,7 @@ impl JobSpec {
         let thresholds = SecureAggregationSpec::for_agencies(agencies.len());
         let agency_count = u16::try_from(agencies.len()).unwrap_or(u16::MAX);
         let min_survivors = thresholds.min_survivors.max(DEFAULT_QUERY_SURVIVORS.min(agency_count));
-        // Validate an analysis first, because only a valid one can be described.
+        // If the query is an analysis, validate it first, because only a valid one can be described.
         if query.analysis.is_some() {
             query.validate()?;
             query.analysis_shape(agencies)?;
@@ -75,8 +75,8 @@ impl JobSpec {
         Ok(spec)
     }
 
-    /// Assigns the job to a study. A query gets a new name, so answers are not shared between studies with different
-    /// approved purposes.
+    /// Assigns the job to a study. A query gets a name that depends on the study, so its stored answer is not reused
+    /// under another study, whose approved purpose may differ.
     ///
     /// # Errors
     /// As [`JobSpec::validate`].
@@ -85,7 +85,8 @@ impl JobSpec {
         self.renamed()
     }
 
-    /// Assigns the job to a project. A query gets a new name, so its answers stay in the project.
+    /// Assigns the job to a project. A query gets a name that depends on the project, so its stored answer is not
+    /// reused outside the project.
     ///
     /// # Errors
     /// As [`JobSpec::validate`].

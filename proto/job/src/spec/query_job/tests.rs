@@ -1,4 +1,4 @@
-//! Tests of query jobs: their serialised form and the sections that they may not have.
+//! Tests of query jobs: their serialised form and the sections that they must not have.
 
 use super::*;
 use crate::manifest::{Manifest, Start};

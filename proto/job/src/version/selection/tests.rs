@@ -39,7 +39,8 @@ const SHARES: [(Operation, f64); 5] = [
     (Operation::Attribution, 0.8),
 ];
 
-/// The warning for a round in which every agency adds either the maximum or zero to the first coordinate.
+/// The warning for a round in which every agency adds the per-coordinate clamp (if `is_full`) or zero (otherwise) to
+/// the first coordinate.
 fn warning(operation: &OperationPlan, agencies: usize, is_full: bool) -> Option<String> {
     let mut sum = vec![0; operation.vector_len as usize];
     sum[0] = if is_full { agencies as i64 * operation.clamp() } else { 0 };
@@ -77,7 +78,7 @@ fn before_version_9_only_clamped_counts_cause_a_warning() {
     assert_eq!([100_000, 1_000_000].map(newest), [Version::FRESH, Version::WITH_HEADROOM]);
 }
 
-/// Modes `silo` and `none` always had enough headroom.
+/// Modes `silo` and `none` have headroom even under manifest version 8.
 #[test]
 fn modes_silo_and_none_always_have_headroom() {
     let records = MAX_RECORDS_PER_NODE;
@@ -189,7 +190,7 @@ fn fine_tuning_job_of_an_older_client_stays_below_version_13() {
         ..text
     });
     assert_eq!(Version::newest_for(&spec, &[1000; 5], false), Version::THIRTEEN);
-    // A job from an older client has the retry and dropout settings of version 12.
+    // A job from an older version of the command-line client has the retry and dropout settings of version 12.
     spec.secure_aggregation.keep_attempts_of_version_12();
     assert!(Version::newest_for(&spec, &[1000; 5], false) < Version::THIRTEEN);
 }

@@ -65,7 +65,7 @@ impl Fairness {
         ))
     }
 
-    /// Describes each gate criterion, in the job's order.
+    /// Describes each gate criterion, in the order in which the job's specification lists the criteria.
     #[must_use]
     pub fn lines(&self) -> Vec<Line> {
         let describe = |checked: &GateResult| {

@@ -49,7 +49,7 @@ pub struct Fairness {
 pub struct Waiver {
     /// Role and name of the operator; for a command on the aggregator's host, `local` and the system user.
     pub by: String,
-    /// Timestamp in RFC 3339 format.
+    /// When the waiver was granted, in RFC 3339 format.
     pub at: String,
     /// The operator's justification.
     pub reason: String,

@@ -13,8 +13,8 @@ use super::criteria::verdict_name;
 use super::{Fairness, Line};
 
 impl Fairness {
-    /// Returns the model card's section. The verdicts of individual criteria are not bold, because stored cards are
-    /// compared with this text.
+    /// Returns the model card's section. The verdicts of individual criteria are not bold, because verification
+    /// requires previously written cards to match this text exactly.
     pub(in crate::card) fn card_section(&self, wording: Wording) -> Section {
         self.groups_section(true, wording, str::to_owned)
     }

@@ -14,7 +14,7 @@ fn job() -> Job {
     job_with_groups("female", "male")
 }
 
-/// The test job with custom group names, in TOML syntax.
+/// The test job with custom group names, in which TOML escape sequences are interpreted.
 fn job_with_groups(women: &str, men: &str) -> Job {
     let groups =
         format!("[data]\ngroups = [{{ column = \"sex\", values = [\"{women}\", \"{men}\"] }}]\n");
@@ -98,7 +98,7 @@ fn card_shows_verdict_metrics_and_waiver_only_for_fairness_jobs() {
     let job = job();
     let state = final_state(&job, [0.5, 0.8], 10_000.0);
     let card = ModelCard::from_state(&job, &state, []).unwrap();
-    // `comparisons` is the number of differentially private releases that are reserved for fairness rounds.
+    // `comparisons` is the number of noisy sums in fairness rounds for which privacy budget is reserved.
     assert_eq!(card.privacy.comparisons, 3);
     let page = card.to_string();
     for part in [

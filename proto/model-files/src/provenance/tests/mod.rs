@@ -1,7 +1,9 @@
-//! Tests that releases match a sample that third-party validators accepted, and that every modification is reported.
+//! Tests that releases match a sample that third-party validators accepted, and that verification reports every
+//! modification of a signed release.
 //!
-//! `proto/model-files/tests/release` is a release that `tests/python/release.py` accepted. After changing the output,
-//! increase [`DOCUMENTS_VERSION`], regenerate the sample with `TRIBUTARY_UPDATE_RELEASE=1`, and run that script on it.
+//! `proto/model-files/tests/release` is a release that `tests/python/release.py` accepted. After changing what this
+//! crate writes into a release, increase [`DOCUMENTS_VERSION`], regenerate the sample with
+//! `TRIBUTARY_UPDATE_RELEASE=1`, and run that script on it.
 
 mod groups;
 mod origin;
@@ -68,7 +70,7 @@ impl ReleaseSigner for FreshSigner {
     }
 }
 
-/// Replays the stored signatures, whose private key no longer exists.
+/// Signs by returning the signatures of the sample release, whose private key no longer exists.
 struct ReplaySigner {
     pem: String,
     signatures: Vec<Vec<u8>>,
@@ -108,7 +110,8 @@ fn verify(pem: &str, message: &[u8], signature: &[u8]) -> Result<(), String> {
 /// Regenerates the stored release with the given signer.
 fn release(golden: &Files, signer: &dyn ReleaseSigner) -> Files {
     let (lineage, card) = (read::<Lineage>(golden, LINEAGE), read::<ModelCard>(golden, card::JSON));
-    // Remove the card's inherited terms, so that the release must derive them from the lineage.
+    // Remove the terms of use that the model card inherits from the datasets, so that the release must derive them from
+    // the lineage.
     let card = ModelCard { origin: None, ..card };
     let given = [MODEL, SIGNED_KEY].map(|name| (name.to_owned(), golden[name].clone()));
     let files = release_files(&lineage, &card, given.into(), signer, RELEASED_AT).unwrap();

@@ -1,4 +1,4 @@
-//! Tests of the fields of issued certificates, and of rejected requests.
+//! Tests of the fields of issued certificates, and of the rejection of invalid certificate requests.
 
 use super::*;
 use crate::pki::request::CertificateRequest;

@@ -77,7 +77,7 @@ impl ExternalCa {
     }
 }
 
-/// Returns the member that an aggregator with these entries identifies from the certificate.
+/// Returns the member that an aggregator that trusts the external CAs in `foreign` identifies from the certificate.
 fn identify(foreign: &[ForeignAuthority], leaf: &CertificateDer<'_>) -> Result<String, Error> {
     let day = Duration::from_secs(86_400);
     let domain = TrustDomain::default();
@@ -90,7 +90,7 @@ fn identify(foreign: &[ForeignAuthority], leaf: &CertificateDer<'_>) -> Result<S
 }
 
 #[test]
-fn agencies_under_one_authority_are_told_apart_by_their_names() {
+fn agencies_that_share_a_ca_are_told_apart_by_the_dns_names_in_their_certificates() {
     let external_ca = ExternalCa::new();
     let entries =
         [external_ca.authority_entry("nih", None), external_ca.authority_entry("cdc", None)];

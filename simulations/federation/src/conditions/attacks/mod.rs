@@ -32,8 +32,9 @@ pub enum AttackKind {
     /// Records get wrong labels (Tolpegin, Truex, Gursoy and Liu 2020, "Data poisoning attacks against federated
     /// learning systems").
     FlipLabels {
-        /// The source and target class. By default, with `n` classes, class `c` becomes `n - 1 - c` (Fang et al. 2020,
-        /// "Local model poisoning attacks to Byzantine-robust federated learning").
+        /// The class whose records are relabelled, and the class that they get. By default, with `n` classes, class `c`
+        /// becomes `n - 1 - c` (Fang et al. 2020, "Local model poisoning attacks to Byzantine-robust federated
+        /// learning").
         pair: Option<(u32, u32)>,
     },
     /// Teaches the model to associate an input pattern, the trigger, with one label (Gu, Dolan-Gavitt and Garg 2017,
@@ -124,7 +125,8 @@ impl Attack {
     }
 }
 
-/// Returns the text that represents each class in the label column. The list is empty for labels without classes.
+/// Returns the text that represents each class in the label column. The list is empty if the label is a number, a count
+/// or the next token.
 fn classes(label: &LabelSpec) -> Vec<String> {
     match &label.values {
         LabelValues::Binary { positive, negative } => {

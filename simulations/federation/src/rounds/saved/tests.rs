@@ -29,7 +29,8 @@ fn toy() -> (Toy, tempfile::TempDir) {
 }
 
 /// Runs the scenario and saves its rounds in `save_dir`. `on_round` may inspect or copy the saved files after each
-/// round. Returns the evidence and, if the run was resumed or restarted, the message that says so.
+/// round. Returns the evidence and, if the run resumed from saved rounds or had to start from the beginning despite
+/// them, the message that says so.
 fn run(
     scenario: &Toy,
     data: &Path,
@@ -118,7 +119,7 @@ fn resumed_run_restores_client_state() {
     assert_eq!(
         files.count(),
         4,
-        "only the newest client state file is kept, beside the key, job log and sums"
+        "only the newest client state file is kept, beside the cache key, job log and sums"
     );
 }
 
@@ -158,7 +159,7 @@ fn changed_scenario_restarts_with_a_message() {
     let (_, message) = run(&scenario, folder.path(), &saved, &mut |_| executed_rounds += 1);
     assert!(message.unwrap().ends_with("this run starts from the beginning"));
     assert_eq!(executed_rounds, 7);
-    // Changing one cell of a table also forces a restart.
+    // Changing one value in an agency's table also makes the run start from the beginning.
     let table = folder.path().join("data/isle/train.csv");
     let text = fs::read_to_string(&table).unwrap();
     fs::write(table, text.replacen("red", "blue", 1)).unwrap();

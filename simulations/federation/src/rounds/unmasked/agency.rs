@@ -2,8 +2,9 @@
 //! seeds.
 //!
 //! A *draw* is one request for a random generator, and the draw's index determines the seed. A real node's engine draws
-//! in a fixed order: for noise between rounds, for its keys, and then for each attempt's secrets and sample. This
-//! module mirrors that order, so each purpose gets the same random bits as in the full protocol.
+//! in a fixed order: for noise between rounds, for key agreement, and then for each attempt's masking secrets and
+//! sample of records. This module mirrors that order, so each purpose gets the same random bits as in the full
+//! protocol.
 
 use tributary_data::Dataset;
 use tributary_job::{AttemptKind, AttemptPlan, Operation, OperationPlan};
@@ -71,7 +72,7 @@ impl Agency {
         }
     }
 
-    /// Mirrors committing to an attempt and ensuring that its noise is ready.
+    /// Mirrors sending an attempt's `RoundCommit` message and ensuring that the attempt's noise is ready.
     pub fn commit(&mut self, attempt: &AttemptPlan) {
         self.draw();
         if attempt.kind != AttemptKind::Empty {
@@ -81,7 +82,7 @@ impl Agency {
 
     /// Returns the draws for the agency's vector in a committed attempt.
     pub fn take_draws(&mut self, operation: &OperationPlan) -> Draws {
-        // An exact (noiseless) round does not consume a draw.
+        // The vector of an exact (noiseless) round does not consume a draw.
         let is_exact = operation.release().is_none() && operation.version.repeats_exact_rounds();
         let round = if is_exact { self.next_draw } else { self.draw() };
         Draws { round, noise: self.noise_pool.take().map(|(_, draw)| draw) }

@@ -38,7 +38,7 @@ impl Faults {
         Self { all: faults.iter().filter_map(scheduled).collect(), waited_rounds: 0 }
     }
 
-    /// Returns the agencies that restart in time for this round.
+    /// Marks the crashed agencies whose restart is due by this round as recovered, and returns them.
     pub fn restarting_agencies(&mut self, round: u32) -> Vec<usize> {
         self.restart_due(round + self.waited_rounds)
     }
@@ -49,7 +49,7 @@ impl Faults {
         down.map(|fault| fault.agency).collect()
     }
 
-    /// Returns the cohort members that crash during this round.
+    /// Marks the cohort members that crash during this round as down, and returns them.
     pub fn crashing_agencies(&mut self, round: u32, cohort: &[usize]) -> Vec<usize> {
         let due = |fault: &&mut ScheduledFault| {
             fault.stage == Stage::Pending && round >= fault.from && cohort.contains(&fault.agency)

@@ -145,7 +145,8 @@ impl<'a> Federation<'a> {
         saved: &mut SavedRounds,
         is_last_round: bool,
     ) -> Result<(), SimulationError> {
-        // Do not save after an aborted attempt: it has no sum, so a resumed run can repeat it at no cost.
+        // Do not save after an aborted attempt: it has no sum, so a resumed run can repeat it without computing any
+        // vector.
         if self.attempts > 0 || !saved.is_due(is_last_round) {
             return Ok(());
         }

@@ -17,7 +17,7 @@ use super::agency::{Agency, Draws};
 use crate::error::SimulationError;
 use crate::{parallel, trainers};
 
-/// One agency's part in an attempt.
+/// The task of computing one agency's vector in an attempt.
 pub struct Task {
     pub agency: usize,
     /// Index of the sum to which the vector is added. There are several sums only if the scenario's defence divides the

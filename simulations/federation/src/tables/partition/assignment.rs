@@ -119,7 +119,7 @@ fn training_units(rows: &Rows, mut spare_keys: usize, test_share: f64, seed: u64
     order
 }
 
-/// Divides `rows` into one count per share. Every count is at least 1.
+/// Divides the number `rows` into one count for each fraction in `shares`. Every count is at least 1.
 fn sizes(shares: &[f64], rows: usize) -> Vec<usize> {
     let rows_to_distribute = rows.saturating_sub(shares.len());
     let (mut sum, mut previous_cumulative_rows) = (0.0, 0);

@@ -31,7 +31,7 @@ impl Rows {
         self.key_by_row.push(key);
     }
 
-    /// Sets the person of the last row. A row without a person counts as a separate person.
+    /// Sets the person of the last row. A row without a person identifier counts as a separate person.
     pub(super) fn set_person(&mut self, person: Option<&[u8]>) {
         let row = self.key_by_row.len().saturating_sub(1) as u32;
         let known = person.and_then(|person| self.person_by_id.get(person).copied());
@@ -88,7 +88,7 @@ impl Rows {
         let agency_by_key = self.matching_agencies(agencies);
         let mut mismatched_keys = vec![BTreeSet::new(); agencies.len()];
         for (key, agency) in self.key_by_row.iter().zip(assignment) {
-            // Held-out rows belong to no agency.
+            // Rows that are set aside for the test table belong to no agency.
             if let Some(mismatched_keys) = mismatched_keys.get_mut(*agency as usize)
                 && agency_by_key[*key as usize] != Some(*agency as usize)
             {

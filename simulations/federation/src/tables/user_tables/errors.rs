@@ -1,5 +1,5 @@
 //! Table errors for simulation users. Unlike errors at agencies, they may quote cells, and they refer to scenario
-//! settings instead of mappings and options.
+//! settings instead of an agency's mapping file and command-line options.
 
 use std::io::BufRead as _;
 
@@ -39,7 +39,8 @@ const ADVICE_REPLACEMENTS: [(&str, &str); 4] = [
     (JSON, "JSON: save the table as CSV or Parquet"),
 ];
 
-/// The phrase that directs users to the scenario's table settings. [`with_options`] matches it.
+/// The phrase that directs users to the scenario's table settings. [`with_options`] searches error messages for this
+/// exact text.
 const IN_SCENARIO: &str = "in the scenario, under [tables]";
 
 /// Scenario settings that errors recommend, which commands without a scenario take as options.

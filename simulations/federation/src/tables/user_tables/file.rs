@@ -114,7 +114,7 @@ impl TableFile {
         self.mapping.columns()
     }
 
-    /// Returns the derived column to which `column` refers.
+    /// Returns the mapping's spelling of the name `column`, if that name matches a derived column.
     pub(crate) fn find_derived(&self, column: &str) -> Option<&str> {
         self.mapping.mapped_name(column)
     }

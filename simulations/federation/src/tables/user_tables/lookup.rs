@@ -40,8 +40,8 @@ pub(crate) fn has_table_name(path: &Path) -> bool {
     rank(path).is_some()
 }
 
-/// Returns the best-ranked `paths` whose table name is `name`, ignoring case. More than one result means that the name
-/// is ambiguous.
+/// Selects the `paths` whose table name is `name`, ignoring case, and returns the best-ranked of those. More than one
+/// result means that the name is ambiguous.
 pub(crate) fn tables_named<'a>(paths: &'a [PathBuf], name: &str) -> Vec<&'a PathBuf> {
     let named = paths.iter().filter(|path| table_name(path).to_lowercase() == name.to_lowercase());
     let ranked: Vec<(u8, &PathBuf)> = named.filter_map(|path| Some((rank(path)?, path))).collect();

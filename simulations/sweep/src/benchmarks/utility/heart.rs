@@ -44,7 +44,8 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
                 "needs 14 columns, with no missing value in the first ten or the last",
             )
         })?;
-        // The second argument is the group within which validation rows are counted. Each hospital is one group.
+        // The second argument is the group within which every fifth training row becomes a validation row. Each
+        // hospital is one group.
         tables.push(silo, silo as u32, set == "test", &row);
     }
     Ok(tables)

@@ -15,7 +15,7 @@ const STATES: [&str; 8] = ["co", "ct", "hi", "ia", "ks", "mo", "nv", "ut"];
 const RAW_COLUMNS: &str = "AGEP,COW,SCHL,MAR,OCCP,POBP,RELP,WKHP,SEX,RAC1P,PINCP";
 /// The columns of a prepared table.
 const COLUMNS: &str = "age,worker,school,married,occupation,born,relation,hours,sex,race,income";
-/// Number of consecutive occupation codes in one group.
+/// Number of consecutive occupation codes that are merged into one category.
 const OCCUPATION_GROUP_SIZE: u32 = 250;
 /// The highest place-of-birth code that denotes a US state.
 const LAST_STATE: u32 = 56;

@@ -15,8 +15,8 @@ use crate::source::part::choice_needed;
 /// Size in bytes of each chunk that the unpacking thread sends to the reader.
 const CHUNK_BYTES: u64 = 1 << 18;
 
-/// Extensions of companion files, which are never the table itself: documentation, import scripts and SAS format
-/// catalogs.
+/// Extensions of companion files, which are never selected automatically as the table: documentation, import scripts
+/// and SAS format catalogs.
 const COMPANIONS: [&str; 16] = [
     "pdf", "doc", "docx", "rtf", "md", "htm", "html", "xml", "sas", "sas7bcat", "do", "dct", "sps",
     "r", "db", "ini",
@@ -124,7 +124,7 @@ impl Read for MemberReader {
     }
 }
 
-/// Opens the member `wanted`, or the only table of the archive, and returns it with its name.
+/// Opens the member `wanted` or, if `wanted` is `None`, the only table of the archive, and returns it with its name.
 pub(super) fn open_member(
     path: &Path,
     wanted: Option<&str>,

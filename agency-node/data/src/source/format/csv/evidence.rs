@@ -26,7 +26,8 @@ pub(super) struct Evidence {
     /// Whether some cell is quoted needlessly. If so, the program that wrote the file is assumed to quote every text
     /// cell.
     quotes_all: bool,
-    /// The rows that each of the 15 candidate rules would lose, excluding rows without a quoted cell.
+    /// The rows that would be lost, counted separately for each of the 15 candidate rules, excluding rows without a
+    /// quoted cell.
     lost: [LostRows; 15],
     /// The rows without a quoted cell.
     unquoted: LostRows,
@@ -55,7 +56,7 @@ impl Evidence {
         }
     }
 
-    /// Adds a row of one line with quotation marks.
+    /// Records a single-line row that contains quotation marks.
     fn add_line(&mut self, row: &LineShape, line_number: u64) {
         self.quotes_all |= row.line.quotes_needlessly;
         if !row.line.has_quoted_cell {
@@ -76,7 +77,8 @@ impl Evidence {
         count_lost_row(&mut self.unquoted, line_number);
     }
 
-    /// Returns whether the writer quotes all texts and every row so far has a quoted cell.
+    /// Returns whether the program that wrote the file appears to quote every text cell, and every row so far has a
+    /// quoted cell.
     pub(super) fn quotes_every_row(&self) -> bool {
         self.quotes_all && self.unquoted.0 == 0
     }

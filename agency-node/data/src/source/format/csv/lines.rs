@@ -34,7 +34,7 @@ impl<R: Read> Lines<R> {
         let buffer = Vec::with_capacity(2 * CHUNK);
         let mut lines = Self { source, buffer, at: 0, ended: false, number: 1, line_end: b'\n' };
         lines.fill()?;
-        // The first line's terminator applies to all lines.
+        // Assume that all lines have the same terminator as the first.
         let first = memchr2(b'\n', b'\r', &lines.buffer);
         let first = first.and_then(|at| lines.buffer.get(at..));
         if matches!(first, Some([b'\r', next, ..]) if *next != b'\n') {

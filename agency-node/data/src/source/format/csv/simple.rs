@@ -75,8 +75,8 @@ fn split_line(
             }
             *cell = (start + 1, closing);
             let text = bytes.get(start + 1..closing)?;
-            // Text such as `","` does not count, because on a continuation line it could be the gap between two quoted
-            // cells.
+            // Text such as `","` does not count as a quoted cell, because on a later line of a multiline row it could
+            // be the gap between two quoted cells.
             has_quoted_cell |=
                 !text.is_empty() && !is_gap_between_texts(text, row_format.delimiter);
         }

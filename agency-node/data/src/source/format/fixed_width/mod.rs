@@ -60,8 +60,8 @@ impl<R: Read> FixedWidthTable<R> {
         }
     }
 
-    /// Reads the next line into `text` without its line break. Returns `None` at the end, `Some(None)` for a valid
-    /// line, and `Some(Some(message))` for a defective line.
+    /// Reads the next line into `text` without its line break. Returns `None` at the end of the file, `Some(None)` for
+    /// a valid line, and `Some(Some(message))` for a defective line.
     fn read_line(&mut self) -> io::Result<Option<Option<&'static str>>> {
         let limit = MAX_RECORD_BYTES + "\r\n".len();
         self.text.clear();
@@ -166,7 +166,8 @@ impl<R: Read> Table for FixedWidthTable<R> {
     }
 }
 
-/// Parses a signed string of digits with this many implied decimal places. Returns `None` for other texts.
+/// Parses digits with an optional sign as a number with `decimals` implied decimal places. Returns `None` for other
+/// texts, or if `decimals` is 0.
 fn with_implied_decimals(text: &[u8], decimals: usize) -> Option<f64> {
     let digits = text.strip_prefix(b"-").or_else(|| text.strip_prefix(b"+")).unwrap_or(text);
     if decimals == 0 || digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {

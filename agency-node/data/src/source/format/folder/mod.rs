@@ -19,7 +19,7 @@ use tributary_settings::nearest::nearest;
 /// Maximum file size in bytes.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 
-/// Maximum number of nested sub-folders. Deeper sub-folders are skipped without an error.
+/// Maximum nesting depth of sub-folders. Deeper sub-folders are skipped without an error.
 const MAX_DEPTH: usize = 16;
 
 /// A table of the text or image files in a folder.
@@ -51,7 +51,7 @@ enum Column {
 }
 
 impl Folder {
-    /// Lists the files. Hidden ones and links are left out.
+    /// Lists the files. Symbolic links, and files and sub-folders whose names start with a dot, are left out.
     ///
     /// # Errors
     /// [`DataError::Io`] if the folder cannot be listed.
@@ -164,7 +164,8 @@ impl Table for Folder {
     }
 }
 
-/// Returns the file name of the record with this 1-based number, or `None` if there is no such folder or record.
+/// Returns the file path, relative to `root`, of the record with this 1-based number, or `None` if there is no such
+/// folder or record.
 pub(crate) fn record_file_name(root: &Path, number: u64) -> Option<String> {
     let files = Folder::new(root, Content::Texts).ok()?.files;
     let file = files.get(usize::try_from(number).ok()?.checked_sub(1)?)?;

@@ -23,10 +23,11 @@ use tributary_value::matching::fold;
 /// Maximum line length in bytes.
 const MAX_LINE_BYTES: u64 = 64 << 20;
 
-/// Maximum length in bytes of a line whose arrays are kept. Parsing an array takes many times its length in memory.
+/// Maximum length in bytes of a line whose arrays are kept. A parsed array needs many times as much memory as its JSON
+/// text.
 const MAX_LINE_WITH_LISTS: usize = 4 << 20;
 
-/// Deepest nesting of objects.
+/// Maximum allowed nesting depth of objects.
 const MAX_DEPTH: usize = 16;
 
 /// 2^63, the smallest positive floating-point number that does not fit in an `i64`.
@@ -189,8 +190,8 @@ impl<R: Read> Table for JsonLines<R> {
         };
         let text = self.text.trim_ascii();
         self.by_columns = Some(self.by_columns.is_none() && texts::is_column_oriented(text));
-        // The retry for `NaN` and `Infinity` reports some texts twice, but the survey (the scan that infers the table's
-        // format) counts each key once per row.
+        // If the line is parsed again after `NaN` and `Infinity` are replaced, `on_text` receives some texts twice, but
+        // the survey (the scan that infers the table's format) counts each key once per row.
         let is_parsed = is_within_limit
             && (texts::visit(text, on_text)
                 || replace_non_finite(text).is_some_and(|text| texts::visit(&text, on_text)));
@@ -206,7 +207,8 @@ impl<R: Read> Table for JsonLines<R> {
     }
 }
 
-/// Reads a line into a row; `false` if it is not an object.
+/// Reads a line into a row; `false` if the line is not a valid JSON object, is nested too deeply, or has ambiguous keys
+/// for a column.
 fn parse(text: &[u8], line: u64, columns: &Columns, row: &mut Row) -> bool {
     let mut attempt = |keeps_lists: bool| {
         columns.keeps_lists.set(keeps_lists);
@@ -415,7 +417,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_array_is_a_missing_cell_and_a_list_if_it_can_be_parsed() {
+    fn an_array_is_always_a_missing_cell_and_is_also_kept_as_a_list_if_it_can_be_parsed() {
         let text = "{\"a\": [1, \"x\"], \"b\": 1}\n{\"a\": [\"\\ud83d\", 1e999], \"b\": 1}\n";
         let (mut table, mut row) = (JsonLines::new(text.as_bytes()), Row::default());
         table.select(&["a".to_owned(), "b".to_owned()]).unwrap();

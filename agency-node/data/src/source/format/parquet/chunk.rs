@@ -61,7 +61,8 @@ impl Chunk {
         }
     }
 
-    /// Writes the codes of up to `wanted` rows to a batch column. `put` converts the value at an index to a cell.
+    /// Appends the codes of rows to a batch column until that column has `wanted` rows or the chunk ends. `put`
+    /// converts the value at an index to a cell.
     pub(super) fn read(
         &mut self,
         wanted: usize,
@@ -137,7 +138,7 @@ impl Chunk {
 
     /// Reads a dictionary page, which has the same layout as a `PLAIN`-encoded data page without nulls.
     fn read_dictionary(&mut self, page: Page) -> Result<()> {
-        // With no data page queued this reads no row, but makes the library validate the dictionary as in row-wise
+        // With no data page queued this reads no row, but makes the library validate the dictionary page as in row-wise
         // reading.
         self.decoder.push_page(page.clone());
         self.decoder.read(1, &mut self.levels)?;

@@ -66,7 +66,8 @@ struct Column {
 
 /// How typed cells are converted back to the type that their column had at registration.
 enum Conversion {
-    /// Floating point to whole numbers: pandas changes the type when one value is missing.
+    /// Floating point to whole numbers: pandas writes an integer column as floating point if any of its values is
+    /// missing.
     ToWhole,
     /// Integers to dates, parsed with this format.
     ToDates(ColumnFormat),
@@ -141,8 +142,8 @@ impl ParquetTable {
         schema.columns().iter().map(|column| column.path().string()).collect()
     }
 
-    /// Removes the columns that this file lacks or cannot read as cells, such as lists. Returns one flag per original
-    /// column, which is true if the column was kept.
+    /// Removes from `columns` those that this file lacks or that cannot be read as cells, such as lists. Returns one
+    /// flag per original column, which is true if the column was kept.
     fn retain_available(&self, columns: &mut Vec<String>) -> Vec<bool> {
         let leaves = self.leaf_names();
         let leaves = Names::new(leaves.iter().map(String::as_bytes));

@@ -1,9 +1,10 @@
 //! Merges the schemas of the files in a Parquet folder.
 //!
-//! Adding or removing a single row can add a column to that row's file (pandas stores the index once a row is removed),
-//! change a column's type, or remove a column. Schemas may therefore differ: the table has a column if all files have
-//! it, or if the files that have it hold more than half of all rows. Each file is read with its own types. The list of
-//! columns is determined and stored when the dataset is registered.
+//! Adding or removing a single row can add a column to that row's file (pandas writes the data frame's index as a
+//! column once a row is removed), change a column's type, or remove a column. Schemas may therefore differ: the table
+//! has a column if all files have it, or if the files that have it hold more than half of all rows. Each file is read
+//! with the column types that its own schema declares. The list of columns is determined and stored when the dataset is
+//! registered.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -54,7 +55,8 @@ impl MergedSchema {
     /// Reads and merges the schemas of the files.
     ///
     /// # Errors
-    /// [`DataError::Malformed`] if a file is not Parquet, or an error if the files have no column in common.
+    /// [`DataError::Malformed`] if a file is not Parquet, or an error if every column is excluded because too few rows
+    /// have it.
     pub(super) fn from_files(folder: &Path, files: &[&Path]) -> Result<Self, DataError> {
         let (mut names, mut stats_by_column) = (Vec::new(), HashMap::<String, ColumnStats>::new());
         let mut total_rows = 0_u64;

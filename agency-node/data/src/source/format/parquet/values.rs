@@ -26,7 +26,7 @@ pub(super) enum Kind {
     Date,
     /// A time since midnight, with this many ticks per second.
     Time(i64),
-    /// A local timestamp since 1970-01-01T00:00:00, with this many ticks per second.
+    /// A timestamp without a time zone, counted from 1970-01-01T00:00:00, with this many ticks per second.
     Timestamp(i64),
     /// A UTC timestamp, with this many ticks per second.
     Instant(i64),
@@ -91,7 +91,7 @@ impl Kind {
 pub(super) enum ColumnClass {
     /// The null type, which some writers use for a column without values.
     AllNull,
-    /// A supported type, with the corresponding column type if there is one.
+    /// A supported type, with its [`ColumnType`] if it holds dates or numbers.
     Cells(Option<ColumnType>),
     /// Lists or raw bytes, which cannot be cells.
     Unsupported,
@@ -277,7 +277,7 @@ impl Values {
     }
 }
 
-/// Sets a number. NaN is missing, because pandas writes missing values that way.
+/// Writes a number to a cell. NaN leaves the cell missing, because pandas writes missing values that way.
 fn put_real(value: f64, cell: usize, row: &mut Row) {
     if !value.is_nan() {
         row.set_real(cell, value);

@@ -80,7 +80,8 @@ fn open(path: &Path, wanted: Option<&str>) -> Result<(Workbook, String), DataErr
 }
 
 /// Checks the size limits, then the size and checksum of every file in the workbook's ZIP archive. This needs a
-/// separate pass, because the `calamine` parser stops reading a file before its checksum is verified.
+/// separate pass, because the `calamine` parser does not read an archive member to its end, where the checksum would be
+/// verified.
 fn verify(path: &Path) -> Result<(), DataError> {
     let mut archive = archive::open(path, "workbook")?;
     let size = path.metadata().map_err(io_error(path))?.len();

@@ -13,8 +13,8 @@ fn a_job_reads_a_hidden_column_only_if_a_steward_has_approved_it() {
         federation.engines[0].set_cards(card(columns));
         federation.answer(0)
     };
-    // This node's policy requires no approval, so it refuses a job that reads a hidden column. The job reads `x` and
-    // `y`, but not `z`. Column names are case-insensitive, so hiding `X` also hides `x`.
+    // This node's policy does not require approvals, so the node refuses, rather than defers, a job that reads a hidden
+    // column. The job reads `x` and `y`, but not `z`. Column names are case-insensitive, so hiding `X` also hides `x`.
     let hidden_x = "X = { hidden = true }";
     assert_eq!(refusal_code_of(&answer(hidden_x)), RefusalCode::SchemaMismatch);
     assert_eq!(refusal_code_of(&answer("y = { hidden = true }")), RefusalCode::SchemaMismatch);
@@ -50,7 +50,8 @@ fn approved_job_pauses_when_one_of_its_columns_becomes_hidden() {
     assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
 }
 
-/// The job is already accepted, so it pauses for a steward's review instead of being refused for a missing column.
+/// The job is already accepted, so it pauses for a steward's review instead of being refused as if the hidden column
+/// were missing.
 #[test]
 fn job_that_needed_no_approval_pauses_when_one_of_its_columns_becomes_hidden() {
     let mut fixture =

@@ -55,8 +55,9 @@ fn failed_reload_is_retried_with_backoff_until_the_job_resumes() {
         let sent = fixture.federation.reconsider(0);
         (sent, load_attempts.load(Ordering::Relaxed))
     };
-    // The backoff starts at the first check after the failure, because the read may have taken longer than the backoff.
-    // The delays are 1, 2 and 4 minutes. Each case gives the time of a check and the total number of loads after it.
+    // The backoff starts at the first call of `reconsider` after the failed read, because the read may have taken
+    // longer than the backoff. The delays are 1, 2 and 4 minutes. Each case gives the time of such a call and the total
+    // number of load attempts up to and including that call.
     for (time, expected) in [
         ("00:10:00", 2),
         ("00:10:59", 2),
@@ -94,7 +95,7 @@ fn dataset_replaced_during_loading_needs_a_new_approval() {
     let is_closed = |change: &StateChange| matches!(change, StateChange::RequestClosed { .. });
     assert!(
         !fixture.federation.persisted[0].iter().any(is_closed),
-        "the request must stay open for a new approval"
+        "the steward's approval request must stay open for the new dataset version"
     );
     assert_eq!(fixture.federation.reconsider(0), []);
     fixture.approve_version("v2", "2026-01-31T00:00:00Z");

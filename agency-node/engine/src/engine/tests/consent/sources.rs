@@ -106,7 +106,7 @@ fn a_dataset_that_has_changed_is_named_by_its_new_version_once_that_is_approved(
 
 /// Each call of `hello` starts a new session; its argument is an arbitrary software version.
 #[test]
-fn statement_is_sent_every_session_but_audited_only_on_change() {
+fn statement_is_sent_every_session_but_written_to_the_audit_log_only_when_it_changes() {
     let mut federation = Federation::new(JOB);
     let first = offer(&mut federation, 0);
     federation.engines[0].hello("again");

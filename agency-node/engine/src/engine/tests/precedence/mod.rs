@@ -113,8 +113,8 @@ fn no_job_is_preempted_without_ranks_or_after_the_first_key_agreement() {
     let start = federation.epoch_start(1);
     assert_eq!(federation.deliver_message(0, &start).len(), 1);
     assert_eq!(offer(&mut federation, &jobs, 0, true), [(0, BUSY)]);
-    // The node must remember the key agreement across a restart, or the aggregator could get two answers for the same
-    // key epoch.
+    // The node must remember the key agreement across a restart, or the aggregator could make the node take part twice
+    // in the key agreement of the same key epoch.
     federation.restart(0);
     offer(&mut federation, &jobs, 1, true);
     assert_eq!(offer(&mut federation, &jobs, 0, true), [(0, BUSY)]);

@@ -83,7 +83,7 @@ pub(crate) fn print_accounts(ledger: &BudgetLedger) {
     }
 }
 
-/// Returns additional notes about an account, one per line.
+/// Returns additional notes about an account (a privacy budget), one per line.
 pub(crate) fn account_notes(ledger: &BudgetLedger, name: &str) -> Vec<String> {
     let Some(status) = ledger.status(name) else { return Vec::new() };
     let mut lines = Vec::new();
@@ -94,7 +94,7 @@ pub(crate) fn account_notes(ledger: &BudgetLedger, name: &str) -> Vec<String> {
             (status.share * 100.0).max(1.0)
         ));
     }
-    // Mention the reserved delta only once more than a tenth of it is used.
+    // Mention the delta that is set aside for failures only if more than a tenth of it is used.
     if status.delta_share > 0.1 {
         lines.push(format!(
             "{name}: {:.0} % of the delta that is reserved for failures of masking, the noise sampler and \
@@ -114,7 +114,7 @@ pub(crate) fn account_notes(ledger: &BudgetLedger, name: &str) -> Vec<String> {
     lines
 }
 
-/// Lowers the limit of a dataset's account.
+/// Lowers the epsilon limit of a dataset's privacy budget.
 pub(crate) async fn tighten(dir: &DataDir, dataset: &str, epsilon: f64) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
     let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
@@ -155,7 +155,7 @@ async fn resolve_halt(
     other_entries: &[Entry],
 ) -> anyhow::Result<()> {
     let halt = storage.halt().await?.filter(|halt| halt.why.is_some());
-    // Mark the other ledger as resolved even if it has not caused a halt yet.
+    // Record that the other ledger has been absorbed, even if it has not caused a halt yet.
     let is_resolved = halt::resolve(storage, Some(other_entries)).await?;
     let Some(halt) = halt else { return Ok(()) };
     if is_resolved {
@@ -180,7 +180,8 @@ pub(crate) async fn export(dir: &DataDir) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Verifies the hash chain, signatures, totals and head file, and then any given export or head.
+/// Verifies the hash chain, signatures, totals and head file, and then checks that the ledger contains `head` and
+/// begins with the entries in `export`, if they are given.
 pub(crate) async fn verify(
     dir: &DataDir,
     export: Option<&Path>,
@@ -335,8 +336,8 @@ pub(crate) async fn accept_head(dir: &DataDir, head: &str) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Ends the jobs in progress, whose keys and rounds belong to a lost state. With a `ledger`, their unused reservations
-/// are freed. `cause` is stored with each job, and `why` is printed for the operator.
+/// Ends the jobs in progress, whose keys and rounds belong to a node state that was lost. With a `ledger`, their unused
+/// reservations are freed. `cause` is stored with each job, and `why` is printed for the operator.
 pub(crate) async fn end_jobs(
     dir: &DataDir,
     storage: &Storage,

@@ -209,7 +209,7 @@ pub(crate) fn unhidden_columns(before: &str, new_card: Option<&DatasetCard>) -> 
 }
 
 /// Returns a warning if `card` exposes new columns to an approved study. A study without a column list may read every
-/// column that the card shows. `before` is the previous card's canonical text.
+/// column that the card lists and does not hide. `before` is the previous card's canonical text.
 pub(crate) async fn study_exposure_warning(
     storage: &Storage,
     before: &str,
@@ -241,8 +241,9 @@ pub(crate) async fn study_exposure_warning(
     }))
 }
 
-/// Checks a card against the table. Missing columns are errors. Returns warnings about bounds that equal a column's
-/// smallest or largest value, about cells of the wrong type, and about hidden columns that the mapping exposes.
+/// Checks a card against the table. A column of the card that the table lacks is an error. Returns warnings about
+/// bounds that equal a column's smallest or largest value, about cells of the wrong type, and about hidden columns that
+/// the mapping exposes.
 fn check_against_table(card: &DatasetCard, records: &Records) -> anyhow::Result<Vec<String>> {
     if card.columns.is_empty() {
         return Ok(Vec::new());

@@ -25,7 +25,7 @@ use crate::datasets::header;
 pub struct OfferedStudy {
     /// The study's hash, in hex.
     pub hash: String,
-    /// When it was first offered, RFC 3339.
+    /// The time at which this node first received the study, in RFC 3339 format.
     pub first_seen: String,
     /// The study.
     pub study: Study,
@@ -83,7 +83,8 @@ impl OfferedStudy {
         StudyBrief { requester: requester.cloned(), ..brief }
     }
 
-    /// Returns warnings about the dataset's columns, which are shown only to the steward.
+    /// Returns warnings if the dataset's columns do not match its mapping or card. Only the steward sees these
+    /// warnings.
     pub(crate) fn warnings(&self, context: &CommandContext) -> Vec<String> {
         let dataset = &self.study.dataset;
         let row = context.datasets.iter().find(|row| row.name == *dataset);
@@ -198,7 +199,8 @@ pub(super) async fn draft_for_study(
 ) -> anyhow::Result<Approval> {
     let (study, hash) = (&offered.study, offered.hash.as_str());
     let dataset = &study.dataset;
-    // Project membership is independent of the dataset version, because the project's jobs have their own approvals.
+    // The approval with which the agency joins a project covers every dataset version, because the project's jobs have
+    // their own approvals.
     let terms = if study.charter {
         ApprovalTerms { any_version: true, expected_version: None, ..terms }
     } else {

@@ -42,7 +42,7 @@ impl NodeDiagnostics<'_> {
         }
     }
 
-    /// Returns whether the certificate can be used.
+    /// Returns whether the node's own TLS certificate can be used, and adds any finding to `report`.
     fn check_certificate(&self, report: &mut Report) -> bool {
         let read = || {
             let credentials = self.dir.credentials(self.config)?;

@@ -126,7 +126,7 @@ impl NodeDiagnostics<'_> {
         }
         if let (_, Some(problem)) = context::read_clock(&storage).await? {
             // Suggest time synchronisation as the fix: `clock accept` would revive expired approvals if the system
-            // clock is wrong now. The message explains when to use that command.
+            // clock is wrong now. The text of `problem` explains when to use `clock accept`.
             report.problem("clock", problem, federation::SET_CLOCK);
         }
         let (ledger, consent) =

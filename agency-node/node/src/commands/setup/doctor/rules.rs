@@ -1,4 +1,4 @@
-//! The checks of `doctor` that compare datasets, cards and stewards with the policy.
+//! The checks of `doctor` that compare datasets, dataset cards and data stewards with the policy.
 
 use tributary_daemon::doctor::Report;
 use tributary_job::Operation;
@@ -59,8 +59,8 @@ impl NodeDiagnostics<'_> {
     }
 
     fn check_budget(&self, report: &mut Report, name: &str, budget: &BudgetStatus) {
-        // `committed` covers both spent and reserved budget. Report nothing while some is reserved, because a job may
-        // not use all of its reservation.
+        // `committed` covers both spent and reserved budget. Do not report the budget as spent while part of it is only
+        // reserved, because a job may not use all of its reservation.
         if budget.left <= 0.0 && budget.committed <= budget.spent {
             let message = format!("the privacy budget of {name} is spent, and cannot be raised");
             report

@@ -1,4 +1,5 @@
-//! The agency's TOML file with a database's address, user and query. It contains no password.
+//! The agency's TOML file with a database's address and user, and the SELECT statement that defines the dataset. It
+//! contains no password.
 
 use std::path::{Path, PathBuf};
 
@@ -114,7 +115,7 @@ impl Config {
             return Err("set either host or socket".into());
         }
         if self.password_file.is_some() && self.password_env.is_some() {
-            return Err("set either password_file or password_env".into());
+            return Err("set either password_file or password_env, not both".into());
         }
         if self.client_cert.is_some() != self.client_key.is_some() {
             return Err("client_cert and client_key must be set together".into());

@@ -15,10 +15,10 @@ use super::config::{Config, Tls};
 use super::connection_errors::redacted_error;
 use super::types::Type;
 
-/// The connection timeout.
+/// Time limit for establishing the connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Default connection options, created while the libpq environment variables were unset.
+/// Default connection options, created while the environment variables in `STICKY_VARIABLES` were unset.
 static BASE_OPTIONS: OnceLock<PgConnectOptions> = OnceLock::new();
 
 /// Environment variables that sqlx turns into settings that cannot be unset.
@@ -70,11 +70,12 @@ pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, 
     let begun = sqlx::raw_sql(AssertSqlSafe(begin)).execute(&mut connection).await;
     begun.map_err(|e| redacted_error("starting the transaction", &e))?;
     let query = config.query.trim().trim_end_matches(';');
-    // An unnamed prepared statement allows only one command, so a second one after a semicolon is rejected.
+    // An unnamed prepared statement allows only one SQL command, so a second command after a semicolon is rejected.
     let declare = format!("DECLARE records NO SCROLL CURSOR FOR {query}");
     let declared = sqlx::query(AssertSqlSafe(declare)).persistent(false).execute(&mut connection);
     declared.await.map_err(|e| redacted_error("preparing the query", &e))?;
-    // This returns one row of NULLs without executing the query.
+    // The next statement returns one row of NULLs with the columns of the configured query, without executing that
+    // query.
     let columns = format!(
         "SELECT q.* FROM (SELECT 1) AS one LEFT JOIN ({}\n) AS q ON false",
         without_terminator(query)

@@ -37,8 +37,8 @@ const NAME: &str = "postgres";
 /// Maximum number of buffered row batches.
 const MAX_BUFFERED_BATCHES: usize = 2;
 
-/// The rows of the agency's SQL query. The query starts when columns are selected, and holds one connection until the
-/// last row.
+/// The rows of the agency's SQL query. The query starts when `Table::select` is called, and holds one connection until
+/// the last row.
 pub struct Query {
     names: Vec<String>,
     types: Vec<Type>,
@@ -50,7 +50,7 @@ pub struct Query {
 }
 
 impl Query {
-    /// Connects to the database of a configuration file, and fetches the columns of its query.
+    /// Connects to the database of a configuration file, and fetches the names and types of its query's columns.
     ///
     /// # Errors
     /// Fails if the file is invalid, or the database is unreachable or rejects the query.
@@ -77,7 +77,7 @@ impl Query {
         })
     }
 
-    /// Requests the next set of rows from the reader thread.
+    /// Asks the reader thread for a new result set, whose rows then arrive in batches.
     fn request(&mut self, row_request: RowRequest) -> Result<(), DataError> {
         self.statement_failed = false;
         self.requests.try_send(row_request).map_err(|_| DataError::Database(READER_ENDED.into()))

@@ -1,4 +1,5 @@
-//! The HTTP client of a bucket or its token service. It contacts only one endpoint and follows no redirects.
+//! The HTTP client for an S3 bucket, or for the token service (STS) that issues the bucket's credentials. It contacts
+//! only one endpoint and follows no redirects.
 
 use std::path::Path;
 use std::time::Duration;
@@ -117,8 +118,8 @@ impl HttpService for Connector {
         let (head, body) = request.into_parts();
         let request = Request::from_parts(head, Vec::from(body.collect().await?.to_bytes()));
         let connector = self.clone();
-        // Use a detached thread. The runtime waits for its own blocking threads at exit, which would take minutes if
-        // the bucket hangs.
+        // Use a detached thread. Tokio waits for `spawn_blocking` threads at exit, which would take minutes if the
+        // bucket hangs.
         let (response_sender, response_receiver) = tokio::sync::oneshot::channel();
         let thread = std::thread::Builder::new().name("bucket".to_owned());
         let started =
@@ -130,7 +131,8 @@ impl HttpService for Connector {
     }
 }
 
-/// Extracts only the error code, because the rest of the body may echo the request and its token.
+/// Extracts only the `<Code>` element of an XML error response, because the rest of the body may echo the request and
+/// its token.
 pub(super) fn error_code(body: &str) -> String {
     let code = body.split_once("<Code>").map_or("", |(_, code)| code);
     code.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '.').take(64).collect()

@@ -1,4 +1,5 @@
-//! The sources of a bucket's credentials. Files are read for each request, so that rotation needs no restart.
+//! The sources of a bucket's credentials. A credentials file is read again for each request to the bucket, so that
+//! replacing the credentials needs no restart.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -29,7 +30,7 @@ pub enum CredentialSource {
     Fixed(Credentials),
     /// A file with one profile in the format of AWS's shared credentials.
     File(PathBuf),
-    /// Temporary credentials of a role, in exchange for an OpenID Connect token.
+    /// Temporary credentials of an IAM role, in exchange for an OpenID Connect token.
     WebIdentity(WebIdentity),
 }
 

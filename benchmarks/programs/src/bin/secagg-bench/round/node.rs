@@ -25,7 +25,7 @@ use tributary_federation::secagg::party::{self, Party, Reply, Vectors};
 
 /// Capacity of the outgoing frame queue. The largest frame holds one chunk of a masked vector.
 const QUEUE_CAPACITY: usize = 2;
-/// Connection timeout, the same as at the aggregator.
+/// Connection timeout, the same as at this benchmark's aggregator.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// This node's model and simulated update.

@@ -1,5 +1,5 @@
-//! The folder that the processes of a run share. It holds the plan, the credentials, the aggregator's address and the
-//! nodes' reports on their vectors.
+//! The folder that the processes of a benchmark run share. It holds the run's settings (the plan), the credentials, the
+//! aggregator's address and the nodes' reports, which give their vectors' checksums and their resource use.
 
 use std::fs;
 use std::num::NonZeroUsize;
@@ -23,7 +23,7 @@ const PLAN: &str = "plan.json";
 const AUTHORITY: &str = "ca.pem";
 const ENDPOINT: &str = "endpoint";
 
-/// A run: the options of `round`, and a seed.
+/// The settings of a benchmark run: the options of the `round` subcommand, and a seed.
 #[derive(Debug, Clone, clap::Args, Serialize, Deserialize)]
 pub struct Plan {
     /// Number of nodes, vector length and lane width.
@@ -119,7 +119,7 @@ pub fn read_ca_certificate(dir: &Path) -> Result<String> {
     fs::read_to_string(dir.join(AUTHORITY)).context("cannot read the CA certificate")
 }
 
-/// Publishes the aggregator's address for the nodes.
+/// Writes the aggregator's address into the shared folder, where the nodes read it.
 ///
 /// # Errors
 /// If it cannot be written.

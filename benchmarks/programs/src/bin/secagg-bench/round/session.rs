@@ -19,13 +19,14 @@ use tributary_wire::{PROTOCOL_VERSION, Text};
 
 use super::plan;
 
-/// Capacity of each node's outgoing queue: enough for the chunks of a 2^32-byte sum and the preceding frames. The
-/// frames are reference-counted, so a sum that is queued for every node is stored only once.
+/// Capacity, in frames, of the aggregator's queue of frames to send to one node: enough for the chunks of a 2^32-byte
+/// sum and the preceding frames. The frames are reference-counted, so a sum that is queued for every node is stored
+/// only once.
 pub const OUTBOX_CAPACITY: usize = 20_000;
 
 /// An event that a session sends to the state machine's thread.
 pub enum Event {
-    /// A node has connected. The sender queues frames for that node.
+    /// A node has connected. Frames put into this channel are sent to that node.
     Opened(NodeIndex, mpsc::Sender<Bytes>),
     /// A node's message, and the size of its frame in bytes.
     Message(NodeIndex, Box<NodeMessage>, usize),

@@ -1,9 +1,10 @@
 //! The vectors of a benchmark round, and the conversion between parameters and lanes (integers modulo `2^bits`) that
 //! all parties use.
 //!
-//! A node contributes the global model plus its own step, which alternates between 0.005 and 0.015 from one parameter
-//! to the next (0.01 on average). The next model is the mean of the contributions. The aggregator can therefore compute
-//! the exact mean before rounding, and check the rounded sum against the nodes' checksums.
+//! A node contributes the global model plus its own *step*, a fixed increment that stands in for local training and
+//! alternates between 0.005 and 0.015 from one parameter to the next (0.01 on average). The next model is the mean of
+//! the contributions. The aggregator can therefore compute the exact mean before rounding, and check the rounded sum
+//! against the nodes' checksums.
 
 use std::ops::Range;
 
@@ -51,7 +52,8 @@ pub struct NodeReport {
     pub checks: Checksums,
     /// The node's processor time so far.
     pub cpu: CpuTime,
-    /// The node's peak memory so far. It reflects the earlier rounds, whose vectors have the same length.
+    /// The node's peak memory so far. It includes the earlier rounds, whose vectors have the same length as this
+    /// round's.
     pub peak_rss_bytes: Option<u64>,
 }
 
@@ -231,7 +233,7 @@ impl Arithmetic {
         max_errors.into_iter().fold(0.0, f64::max)
     }
 
-    /// Returns the fraction of nodes that take each step, at even and at odd indices.
+    /// Returns the fraction of nodes that add each value of `STEPS`, at even and at odd parameter indices.
     fn weights(&self) -> [[f64; 2]; 2] {
         let even = f64::from(self.nodes.div_ceil(2)) / f64::from(self.nodes);
         [[even, 1.0 - even], [1.0 - even, even]]
@@ -259,7 +261,7 @@ impl Arithmetic {
     }
 }
 
-/// Returns a node's steps at even and at odd indices.
+/// Returns a node's steps at even and at odd parameter indices.
 fn steps_of(node: u16) -> [f32; 2] {
     if node.is_multiple_of(2) { STEPS } else { [STEPS[1], STEPS[0]] }
 }

@@ -13,10 +13,10 @@ use super::step::{Combine, Step, Value};
 use super::{Graph, GraphInput, InputKind};
 use crate::spec::SpecError;
 
-/// Maximum rank of a value or tensor.
+/// Maximum number of dimensions of a value or tensor.
 const MAX_DIMENSIONS: usize = 8;
 
-/// Sizes of a value or a tensor.
+/// The size of each dimension of a value or a tensor.
 type Shape = Vec<u64>;
 
 /// A step's output shape, or an error message.
@@ -269,7 +269,7 @@ fn concat_shapes(before: &[u64], after: &[u64]) -> Shape {
     [before, after].concat()
 }
 
-/// Returns the number of elements; `None` if it exceeds i64, which tensor libraries use.
+/// Returns the number of elements; `None` if it exceeds `i64::MAX`, because tensor libraries store sizes as i64.
 pub(super) fn element_count(shape: &[u64]) -> Option<u64> {
     let count = shape.iter().try_fold(1u64, |count, size| count.checked_mul(*size));
     count.filter(|count| i64::try_from(*count).is_ok())

@@ -1,4 +1,4 @@
-//! Shape rules for element-wise and reshaping steps.
+//! Computes and validates the output shapes of the element-wise and reshaping steps (operations) of a custom network.
 
 use super::super::step::{
     Cat, Combine, Constant, Dropout, Expand, Fill, Filling, Function, Map, Permute, Reduce,
@@ -155,7 +155,8 @@ pub(super) fn constant(step: &Constant) -> ShapeResult {
     }
 }
 
-/// Broadcasts two shapes. From the last dimension backwards, sizes must be equal, 1 or missing.
+/// Broadcasts two shapes. From the last dimension backwards, the two sizes must be equal, or one of them must be 1 or
+/// absent.
 pub(super) fn broadcast(a: &[u64], b: &[u64]) -> ShapeResult {
     let dimensions = a.len().max(b.len());
     let padded = |shape: &[u64]| {

@@ -1,5 +1,6 @@
-//! Tests of each step's output shape and errors, with sizes from PyTorch's documentation where available. Operands such
-//! as `x`, `y` and `mask` are value indices: the network's inputs are numbered from 0, followed by the steps' outputs.
+//! Tests of the output shape and errors of each kind of step (an operation in a network's graph), with sizes from
+//! PyTorch's documentation where available. Operands such as `x`, `y` and `mask` are value indices: the network's
+//! inputs are numbered from 0, followed by the steps' outputs.
 
 use serde_json::{Value as Json, json};
 
@@ -129,7 +130,8 @@ fn pooling_resizing_and_padding_have_the_sizes_of_pytorch() {
         (json!({ "size": [3, 3], "stride": [2, 2], "ceil": true }), 25, 16),
         (json!({ "size": [2, 2] }), 25, 16),
         (json!({ "size": [3, 3], "stride": [2, 2], "padding": [1, 1] }), 25, 16),
-        // The last window would start outside the image.
+        // Rounding up would add a second window along the width, but that window is dropped because it would start
+        // outside the image.
         (json!({ "size": [1, 1], "stride": [49, 32], "ceil": true }), 2, 1),
         (json!({ "to": [5, 7] }), 5, 7),
     ] {

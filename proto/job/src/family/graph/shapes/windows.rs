@@ -130,8 +130,8 @@ pub(super) fn pool(step: &Pool, scope: &Scope<'_>) -> ShapeResult {
     Ok(concat_shapes(&batch_and_channels, &output_sizes))
 }
 
-/// Returns the number of windows along a dimension. With `ceil` the last may overhang, unless it would start in or
-/// beyond the trailing padding.
+/// Returns the number of windows along a dimension. With `ceil` the last window may extend past the padded input, but
+/// it is not counted if it would start in or beyond the trailing padding.
 fn pooled_size(input_size: u64, [size, stride, padding]: [u64; 3], ceil: bool) -> Option<u64> {
     let padded = input_size.checked_add(padding.checked_mul(2)?)?;
     let max_overhang = if ceil { stride.checked_sub(1)? } else { 0 };
@@ -184,7 +184,8 @@ fn split_spatial(x: &[u64], dimensions: usize) -> Result<([u64; 2], &[u64]), Str
     }
 }
 
-/// Validates a list with one value per dimension. An empty list means the default, which is also the minimum.
+/// Validates a list with one value per dimension. An empty list means `default` for every dimension. `default` is also
+/// the smallest allowed value.
 fn per_dimension(name: &str, list: &[u32], dimensions: usize, default: u64) -> ShapeResult {
     if list.is_empty() {
         return Ok(vec![default; dimensions]);

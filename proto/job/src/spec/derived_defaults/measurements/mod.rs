@@ -16,8 +16,9 @@ use crate::release::schedule::Schedule;
 use crate::version::{has_holdout_split, has_target_epsilon};
 
 /// Share of the privacy budget for feature means and variances. Withholding this share from training raises the
-/// training noise by 4 %. On three tables of 4,000 to 9,000 records, half this share lowered the AUC of networks by up
-/// to 0.006, because more variances fell below the smallest variance that can be measured under the noise.
+/// standard deviation of the training noise by 4 %. On three tables of 4,000 to 9,000 records, halving this share
+/// lowered the AUC of neural networks by up to 0.006, because more variances fell below the smallest variance that can
+/// be measured under the noise.
 const STATISTICS_SHARE: f64 = 0.08;
 
 /// Share of the budget for the two fairness attribution rounds (direction and attribution), which read training
@@ -41,8 +42,8 @@ const MAX_EPSILON: f64 = 10.0;
 /// rejects the target.
 const MIN_EPSILON: f64 = 0.001;
 
-/// Minimum noise multiplier of the statistics, reached at an epsilon of about 1.3. The rest of a larger budget goes to
-/// training.
+/// Minimum noise multiplier of the statistics, reached at an epsilon of about 1.3. At a larger epsilon, the unused part
+/// of `STATISTICS_SHARE` goes to training.
 const MIN_STATISTICS_NOISE: f64 = 20.0;
 
 /// Which of the measurements' noise multipliers the job file omits.
@@ -163,12 +164,13 @@ impl OpenNoise {
     }
 }
 
-/// The job's budget in mu^2; `None` without a valid target. The job has not been validated yet.
+/// The job's budget in mu^2; `None` without a valid target epsilon and delta. The job has not been validated yet.
 fn budget(job: &JobSpec) -> Option<f64> {
     let epsilon = job.privacy.epsilon.filter(|epsilon| *epsilon >= MIN_EPSILON)?.min(MAX_EPSILON);
     let delta = Some(job.privacy.delta).filter(|delta| *delta > 0.0 && *delta < 1.0)?;
     let limit = AccountTerms::new(epsilon, delta).and_then(|terms| terms.gaussian);
-    // Budget accounts do not support a delta below 1e-9, so such a job is calibrated with Renyi differential privacy.
+    // Budget accounts do not support a delta below 1e-9, so the budget of a job with such a delta is computed with
+    // Renyi differential privacy.
     Some(limit.map_or_else(|| concentrated_mu(epsilon, delta).powi(2), |limit| limit.mu_squared))
 }
 
@@ -180,7 +182,7 @@ pub(super) fn concentrated_mu(epsilon: f64, delta: f64) -> f64 {
     (tail + 2.0 * epsilon).sqrt() - tail.sqrt()
 }
 
-/// Attempts of evaluation rounds that the plan charges in advance.
+/// The number of attempts, over all evaluation rounds, for which the plan reserves privacy budget.
 fn evaluation_attempts(job: &JobSpec) -> f64 {
     let section = &job.secure_aggregation;
     let schedule = Schedule::from_spec(job, false);

@@ -53,7 +53,7 @@ fn statistics_take_a_small_share_of_every_budget() {
 
 /// The rounds that read held-out records together spend up to `HELD_OUT_SHARE` (0.95) of the budget.
 #[test]
-fn held_out_records_spend_their_budget_at_no_cost_to_training() {
+fn rounds_on_held_out_records_use_most_of_the_budget_without_raising_the_training_noise() {
     use Operation::{Evaluation, Fairness, Statistics, Training};
     for epsilon in [0.1, 0.3, 2.0] {
         let without_evaluation = noise(&plan(&job(epsilon, "")), Training);
@@ -82,7 +82,7 @@ fn attribution_takes_a_small_share_from_training() {
 }
 
 #[test]
-fn defaults_fit_unusual_targets_models_and_tables() {
+fn defaults_meet_the_target_epsilon_with_unusual_privacy_settings_models_and_tables() {
     let evaluated = job_toml(2.0, EVALUATION_EVERY_ROUND);
     let trees = crate::family::trees::tests::tree_job_toml() + EVALUATION_EVERY_ROUND;
     for (text, records) in [
@@ -125,7 +125,7 @@ fn explicit_noise_is_kept_and_defaults_use_the_remaining_budget() {
     assert_eq!([Statistics, Evaluation].map(|kind| noise(&plan(&job), kind)), [9.0, 6.0]);
     let share = budget_share(&job, &[Statistics, Evaluation, Fairness]);
     assert!((0.93..=0.95).contains(&share), "{share}");
-    // Planning rejects an explicit setting that exceeds the budget.
+    // Planning rejects an explicit noise multiplier so small that the job would exceed its target epsilon.
     let excessive = JobSpec::from_toml(&explicit.replace("= 6.0", "= 1.0")).unwrap();
     assert!(Plan::expected(&excessive, &[1000; 5], false).is_err());
 }
@@ -147,7 +147,7 @@ fn fixed_defaults_apply_to_manifests_and_to_jobs_without_a_target_epsilon() {
 }
 
 #[test]
-fn evaluations_leave_most_of_the_budget_to_training_under_older_versions() {
+fn evaluations_leave_most_of_the_budget_to_training_under_older_manifest_versions() {
     let mut job = job(0.5, EVALUATION_EVERY_ROUND);
     job.assume_sequential_composition();
     let job = job.with_resolved_defaults(&[1000; 5]);

@@ -55,8 +55,9 @@ fn database_sums_equal_node_sums_for_random_queries() {
             for _ in 0..query_count {
                 let mut spec = generator.random_query(mapped);
                 if generator.random_below(6) == 0 {
-                    // Which of a person's rows are kept depends on their positions among the transferred rows. An index
-                    // changes those positions, so the `indexed` mode gets a limit per person that keeps every row.
+                    // Which of a person's rows are kept depends on their positions among the transferred rows.
+                    // Filtering by a database index changes those positions, so the `indexed` mode gets a limit per
+                    // person that keeps every row.
                     let records = if pushdown_mode == "sums" { 2 } else { 256 };
                     spec.person = Some(Person { column: "who".into(), records });
                     spec.tables.push(Tally { rows: true, persons: true, ..Tally::default() });

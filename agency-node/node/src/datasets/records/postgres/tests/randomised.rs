@@ -291,8 +291,8 @@ pub fn row_count_query(
     }
 }
 
-/// A constant generator that makes stochastic rounding go to the nearest step, and down at a tie, regardless of row
-/// order.
+/// A random number generator with a constant output, which makes stochastic rounding go to the nearest point of the
+/// fixed-point grid, and down at a tie, regardless of row order.
 pub struct MidpointRng;
 
 impl RngCore for MidpointRng {
