@@ -61,7 +61,9 @@ fn measure(path: &Path, millions: u64) -> Result<(), Box<dyn Error>> {
     let split_seconds = start.elapsed().as_secs_f64();
 
     let (records, size) = (data.len(), std::fs::metadata(path)?.len() as f64 / 1e6);
-    println!("{millions} million rows, {size:.0} MB: {records} records read in {read_seconds:.1} s");
+    println!(
+        "{millions} million rows, {size:.0} MB: {records} records read in {read_seconds:.1} s"
+    );
     println!(
         "  memory: {resident_mib} MiB resident, {peak_after_mib} MiB peak ({peak_before_mib} MiB before loading)"
     );

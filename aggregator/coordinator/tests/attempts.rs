@@ -111,7 +111,8 @@ fn each_failure_doubles_the_rounds_that_stay_tolerant() {
 }
 
 #[test]
-fn each_aggregator_restart_during_uploads_leaves_a_round_empty_until_the_spare_attempts_are_spent() {
+fn each_aggregator_restart_during_uploads_leaves_a_round_empty_until_the_spare_attempts_are_spent()
+{
     let mut f = connected_federation(8, "");
     for round in [1, 3, 5, 7] {
         stall(&mut f, round, is_upload);

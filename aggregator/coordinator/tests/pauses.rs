@@ -56,7 +56,10 @@ fn upload_resumes_at_the_next_missing_chunk() {
     let rounds = f.entries(KIND_ROUND);
     assert_eq!(names(&rounds[1]["survivors"]), ["a", "b", "c", "d", "e"]);
     assert_eq!(rounds[1]["attempt"], 0);
-    assert!(rounds[1].get("gone").is_none(), "a node that resumes its upload must not be logged as gone");
+    assert!(
+        rounds[1].get("gone").is_none(),
+        "a node that resumes its upload must not be logged as gone"
+    );
 }
 
 #[test]

@@ -92,7 +92,8 @@ pub async fn serve(listener: TcpListener, source: Arc<dyn MonitoringSource>) -> 
 fn handle_request(source: &dyn MonitoringSource, request: &Request<Incoming>) -> Response {
     let page = match request.uri().path() {
         _ if !matches!(*request.method(), Method::GET | Method::HEAD) => {
-            (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET, HEAD")], "use GET or HEAD\n").into_response()
+            (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET, HEAD")], "use GET or HEAD\n")
+                .into_response()
         }
         "/metrics" => ([(CONTENT_TYPE, OPENMETRICS)], source.metrics()).into_response(),
         // Any response shows that the process is alive.

@@ -46,8 +46,8 @@ fn job_drafted_from_cards_runs_at_agencies_with_complete_cards() {
     publish(federation.node("west"), &card, CARD);
     let text = eventually("a job of three agencies", SHORT_TIMEOUT, || {
         let drafted = draft_job(&["toy", "--target", "Y", "--epsilon", "1"]);
-        let has_all_cards =
-            drafted.code == Some(0) && drafted.stderr.contains("without west: its card does not describe");
+        let has_all_cards = drafted.code == Some(0)
+            && drafted.stderr.contains("without west: its card does not describe");
         if has_all_cards { Ok(drafted.stdout) } else { Err(drafted.stderr) }
     });
     assert!(text.contains("agencies = [\"east\", \"north\", \"south\"]"), "{text}");

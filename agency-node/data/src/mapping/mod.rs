@@ -125,7 +125,9 @@ impl Mapping {
         for (name, rule) in fields.columns {
             let error = |problem| MappingError::new(format!("columns.{name}"), problem);
             if name.trim() != name || name.is_empty() {
-                return Err(error("a column's name must not be empty, or begin or end with whitespace".into()));
+                return Err(error(
+                    "a column's name must not be empty, or begin or end with whitespace".into(),
+                ));
             }
             let mut rule = Rule::from_fields(&name, rule).map_err(error)?;
             rule.zone = zone.clone().unwrap_or_default();

@@ -31,8 +31,8 @@ impl Event {
                 format!("job {} resumed: {grounds}", short_hash(job))
             }
             Self::Release { job, round, operation, dataset, epsilon_spent, .. } => {
-                let spent =
-                    epsilon_spent.map(|spent| format!("; total epsilon of all jobs on this budget: {spent:.3}"));
+                let spent = epsilon_spent
+                    .map(|spent| format!("; total epsilon of all jobs on this budget: {spent:.3}"));
                 let (job, spent) = (short_hash(job), spent.unwrap_or_default());
                 format!("job {job}, round {round}: {operation} on {dataset} was charged{spent}")
             }

@@ -80,7 +80,9 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
                 metrics.set_offline(
                     "a command has locked the data directory; the node resumes when it finishes",
                 );
-                tracing::info!("the node pauses for a command that changes the node's stored state");
+                tracing::info!(
+                    "the node pauses for a command that changes the node's stored state"
+                );
                 node.close().await;
                 drop(lock);
                 let Some(new_lock) = ledger_handover::reacquire(dir.path(), &mut stop).await?

@@ -73,7 +73,11 @@ async fn export(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()
 fn check_output_path(file: &Path) -> anyhow::Result<()> {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
     let folder_exists = folder.is_none_or(Path::is_dir);
-    ensure!(folder_exists, "{}: there is no such folder; create this file's parent folder first", file.display());
+    ensure!(
+        folder_exists,
+        "{}: there is no such folder; create this file's parent folder first",
+        file.display()
+    );
     ensure!(!file.is_dir(), "{} is a folder: specify a file path", file.display());
     Ok(())
 }

@@ -323,7 +323,10 @@ fn noise_multiplier_is_derived_from_the_target_accuracy() {
         narrow_width <= default_width / 2.0 && narrow_width > 0.48 * default_width,
         "{narrow_width} {default_width}"
     );
-    assert!(multiplier.to_string().len() <= 4, "{multiplier} must be rounded to three significant digits");
+    assert!(
+        multiplier.to_string().len() <= 4,
+        "{multiplier} must be rounded to three significant digits"
+    );
     let error =
         PreparedQuery::new(None, None, &parsed, &entries, None, Noise::CountAccuracy(0.001))
             .unwrap_err();

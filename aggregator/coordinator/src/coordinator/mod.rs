@@ -57,7 +57,8 @@ pub struct Coordinator {
     next_attempt: u16,
     /// The cause of the last failed attempt in this process, which is reported if no attempts remain.
     last_failure: Option<String>,
-    /// The number of attempts begun in all rounds, except those of kind `AttemptKind::Empty`.
+    /// The number of attempts begun in all rounds, except those of kind `AttemptKind::Empty` and those that failed
+    /// before uploads were granted.
     total_attempts: u32,
     attempt_policy: AttemptPolicy,
     /// The agencies whose vectors are in the sum of the newest round that this process certified.

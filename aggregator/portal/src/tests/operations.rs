@@ -44,7 +44,8 @@ async fn only_operators_see_the_page_or_a_link_to_it() {
 }
 
 #[tokio::test]
-async fn page_shows_disconnected_agencies_certificate_expiries_software_versions_people_and_projects() {
+async fn page_shows_disconnected_agencies_certificate_expiries_software_versions_people_and_projects()
+ {
     let site = Site::start("").await;
     let (bob, now) = (site.sign_in("operator/bob").await, unix_now());
     for member in ["operator/bob", "researcher/ada"] {

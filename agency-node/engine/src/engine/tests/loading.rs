@@ -59,7 +59,11 @@ pub(super) fn wait_for_trainer(federation: &Federation) {
 #[test]
 fn query_is_accepted_while_a_model_is_loading() {
     let (mut federation, finish_sender, started_loads) = with_slow_loading();
-    assert_eq!(offer(&mut federation), [], "the node does not reply to the offer while the model is loading");
+    assert_eq!(
+        offer(&mut federation),
+        [],
+        "the node does not reply to the offer while the model is loading"
+    );
     assert_eq!(offer(&mut federation), [], "a repeated offer gets no reply either");
     let training_job = federation.job.clone();
     federation.change(replace_with_query);

@@ -29,7 +29,9 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
     // the table itself is within the limit.
     if records <= MAX_RECORDS_PER_NODE && row_before_lock.declared_records > MAX_RECORDS_PER_NODE {
         let table = row_before_lock.records().map_err(anyhow::Error::msg)?;
-        table.check().with_context(|| format!("cannot lower the declared record count of {name}"))?;
+        table
+            .check()
+            .with_context(|| format!("cannot lower the declared record count of {name}"))?;
     }
     let ledger_lock =
         crate::state::ledger_handover::lock_ledger(dir.path(), "dataset declare").await?;

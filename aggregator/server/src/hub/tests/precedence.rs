@@ -48,7 +48,11 @@ async fn younger_job_fails_if_repeated_offers_confirm_the_deadlock() {
     };
     assert!((first, second) == (younger, older) && older_rank < younger_rank);
     fixture.tick().await;
-    assert_eq!(fixture.state("second").await.0, JobState::Training, "the job must not fail before the nodes answer the repeated offers");
+    assert_eq!(
+        fixture.state("second").await.0,
+        JobState::Training,
+        "the job must not fail before the nodes answer the repeated offers"
+    );
     fixture.refuse(0, younger, RefusalCode::Busy).await;
     fixture.refuse(1, older, RefusalCode::Busy).await;
     fixture.tick().await;

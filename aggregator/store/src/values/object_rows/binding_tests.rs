@@ -101,7 +101,8 @@ async fn database_that_predates_marker_files_accepts_only_a_store_with_its_objec
 }
 
 #[tokio::test]
-async fn adopting_an_object_store_records_its_missing_objects_and_the_earlier_one_is_then_refused() {
+async fn adopting_an_object_store_records_its_missing_objects_and_the_earlier_one_is_then_refused()
+{
     on_sqlite_and_postgres(async |base_store| {
         let dir = tempfile::tempdir().unwrap();
         with_two_sums(&base_store, dir.path()).await;

@@ -188,7 +188,10 @@ fn invalid_attack_error_names_the_field() {
         ("kind = \"scale\"\nshare = 0.2\nfactor = -1.0", "attacks.factor: must be between"),
         ("kind = \"scale\"\nshare = 0.2\nnoise = 1.0", "attacks.noise: does not apply"),
         ("kind = \"free-rider\"\nshare = 0.2\nnoise = -1.0", "attacks.noise: must be between"),
-        ("kind = \"flip-labels\"\nshare = 0.2\nfrom = 1", "attacks.to: specify a value of the label column"),
+        (
+            "kind = \"flip-labels\"\nshare = 0.2\nfrom = 1",
+            "attacks.to: specify a value of the label column",
+        ),
         (
             "kind = \"flip-labels\"\nshare = 0.2\nfrom = 1\nto = 2",
             "attacks.to: \"2\" is not one of",
