@@ -1,5 +1,5 @@
 //! The aggregator's audit log of enrolments, revocations, submissions, exports and other actions. It is hash-chained
-//! and signed with the key that agencies pin. Rounds are not logged here, but in each job's log.
+//! and signed with the key that agencies pin. Rounds are recorded in each job's log instead.
 //!
 //! An event is appended after its action, so a crash between the two leaves an action without an event, although the
 //! action's effect is in the database. Asynchronous events, such as the end of a job, are detected in the database and

@@ -1,4 +1,5 @@
-//! The privacy cost of the attempts in a job log: the charged releases by kind, and epsilon after each round.
+//! The privacy cost of the attempts in a job log: the charged releases (noisy sums) by kind of round, and epsilon after
+//! each round.
 //!
 //! An attempt counts if any node may have charged it to its privacy budget, even if no sum was unmasked. This module
 //! uses only the log's counts and the plan's releases, not states or models.

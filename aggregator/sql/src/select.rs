@@ -16,7 +16,7 @@ use crate::value::{Scope, parse_group_key, parse_number, parse_value, start_loca
 
 /// The error message for joins, which only an agency can perform, on its own tables.
 const NO_JOIN: &str = "JOIN: records of two tables cannot be matched across agencies. Each agency can join its own \
-                       tables before registering the dataset, using a mapping or a SELECT in PostgreSQL";
+                       tables before registering the dataset, for example in the SELECT that defines a PostgreSQL dataset";
 
 const ONLY_SELECT: &str = "only SELECT is supported: nothing is ever written to an agency's table";
 

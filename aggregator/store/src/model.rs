@@ -92,7 +92,7 @@ pub struct RevokedIdentities {
     pub members: Vec<String>,
     /// SHA-256 hashes of the public keys of revoked certificates that have not expired.
     pub keys: Vec<[u8; 32]>,
-    /// When each member enrolled last, Unix seconds.
+    /// Time of each member's latest enrolment, in Unix seconds.
     pub enrolled: Vec<(String, i64)>,
     /// Users with a certificate revoked since their last enrolment, and the latest revocation time in Unix seconds.
     pub signed_out: Vec<(String, i64)>,

@@ -1,7 +1,8 @@
 //! Tests that the privacy audit passes the real pipeline and catches every *mutant* (a deliberately broken pipeline).
 //! The *planted* checks add a known row or person to a table and measure its effect on the released sums. The check
 //! `sensitivity.alone` adds a record to an empty table, and `sensitivity.against` adds it to records whose gradients
-//! oppose its own.
+//! oppose its own. `black-box.all-records.at-0.01` measures a lower bound on one release's epsilon at delta 0.01,
+//! without subsampling.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

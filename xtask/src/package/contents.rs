@@ -15,7 +15,7 @@ pub struct Package {
     pub unit: &'static str,
     /// The user that the unit runs as.
     pub user: &'static str,
-    /// Further groups of that user.
+    /// That user's supplementary groups, separated by spaces.
     pub groups: &'static str,
     /// The state directory, which is kept when the package is removed.
     pub state: &'static str,

@@ -89,8 +89,8 @@ impl ConversationEncoder {
     }
 
     /// Writes a conversation's `context + 1` token values to `out`. A conversation that is too long is truncated at the
-    /// end. If the messages up to and including the first answer are already too long, the messages before the first
-    /// assistant message are shortened too, unless they take up at most half of the row.
+    /// end. If the messages up to and including the first answer are already too long, the messages before that answer
+    /// are shortened too, unless they take up at most half of the `context + 1` tokens.
     pub(crate) fn encode(
         &self,
         json: &[u8],

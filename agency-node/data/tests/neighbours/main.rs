@@ -32,11 +32,12 @@ use self::formats::{FORMATS, FileFormat};
 /// rows.
 const SIZES: [usize; 4] = [1, 3, 19, 42];
 
-/// Rows that are added to each table, one at a time.
+/// The number of rows that are added to each table, one at a time.
 const STEPS: usize = 5;
 
-/// Mapping rules for derived columns that reveal how `x` was parsed: as a number, as a date and as a text. Their values
-/// lie on the fixed-point grid of a query's sums, so that stochastic rounding adds nothing to the difference.
+/// Mapping rules for derived columns that reveal how `x` was parsed: as a number, as a date and as a text (`part`
+/// hashes the text to an integer from 1 to 8). The columns' values lie on the fixed-point grid of a query's sums, so
+/// that stochastic rounding adds nothing to the difference.
 const RULES: &str = "[columns.size]\nexpr = \"round(ln(abs(x) + 1))\"\n[columns.month]\nexpr = \"month(x)\"\n\
                      [columns.text]\nexpr = \"part(x, 8)\"\n";
 const DERIVED: [&str; 3] = ["size", "month", "text"];

@@ -240,7 +240,7 @@ impl BudgetLedger {
     ///
     /// # Errors
     /// [`BudgetError::Exhausted`] with the remaining budget and settings that would fit; [`BudgetError::UnitMismatch`]
-    /// if the job's privacy unit is weaker than the account's; [`BudgetError::Ended`] if the job has ended.
+    /// if the job's privacy unit differs from the account's; [`BudgetError::Ended`] if the job has ended.
     pub fn reserve(
         &mut self,
         dataset: &str,

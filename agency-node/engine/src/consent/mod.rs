@@ -39,8 +39,8 @@ pub use validity::{ANY_VERSION, SHOW_HINT};
 /// studies. It prevents an aggregator from filling the node's disk with requests.
 pub const MAX_WAITING: usize = 100;
 
-/// The name in a decision's `by` field when a study ends before its end date. No user account or steward can have this
-/// name. Stored decisions are compared with this text, so it must not change.
+/// The `by` field of the refusal that records a study's early end, after the requester closed the study or lost access.
+/// No user account or steward can have this name. Stored decisions are compared with this text, so it must not change.
 pub(crate) const AGGREGATOR: &str = "the aggregator";
 
 /// The stewards, decisions and pinned keys of this agency.

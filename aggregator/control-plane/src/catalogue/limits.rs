@@ -21,8 +21,8 @@ pub(super) struct VisibleLimits {
     unseen_projects: Vec<Project>,
 }
 
-/// Reduces a node's published limits to the known fields of the datasets whose limits are valid; `None` if no dataset
-/// remains.
+/// Re-encodes a node's published limits, dropping unknown fields and any dataset whose limits are invalid. Returns
+/// `None` if no dataset remains.
 pub fn normalise(json: &[u8]) -> Option<String> {
     let limits = Limits::by_dataset(json);
     serde_json::to_string(&limits).ok().filter(|_| !limits.is_empty())

@@ -155,7 +155,7 @@ impl SignInConfig {
         self.people.keys().any(|key| is_email_key(key))
     }
 
-    /// Whether `people` gives this role to at least one user whom it names by email address.
+    /// Whether `people` grants this role to at least one email address.
     pub(crate) fn grants_by_email(&self, role: Role) -> bool {
         self.people.iter().any(|(key, granted)| is_email_key(key) && granted == role.as_str())
     }

@@ -26,7 +26,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// list of notifications.
 const GIVE_UP_SECONDS: i64 = 3 * SECONDS_PER_DAY;
 
-/// Number of random bytes in a confirmation code. Guessing is infeasible, so entries of a wrong code need no rate
+/// Number of random bytes in a confirmation code. Guessing is infeasible, so failed confirmation attempts need no rate
 /// limit.
 const CODE_BYTES: usize = 10;
 

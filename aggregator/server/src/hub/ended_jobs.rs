@@ -42,7 +42,7 @@ impl StartedJobs {
         }
     }
 
-    /// Clears the cache, because another process may have started and ended any job.
+    /// Clears the cache, because another process may have started and ended jobs that the cache does not contain.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }

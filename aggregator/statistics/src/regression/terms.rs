@@ -25,7 +25,7 @@ pub(super) struct RightSide {
 
 struct Expansion<'a> {
     schema: &'a Schema,
-    /// The columns that a `.` in the formula ("all other columns") does not expand to.
+    /// The columns that are excluded when a `.` in the formula ("all other columns") is expanded.
     reserved_columns: &'a [String],
     inputs: Vec<Input>,
     /// The inputs that the formula lists directly as main effects, for detecting duplicates.

@@ -82,7 +82,7 @@ impl Characteristic {
 }
 
 impl Summary {
-    /// Returns how the block is scaled in the vector.
+    /// Returns the number of cells and the factors that scale them in the vector that a node sends.
     ///
     /// # Errors
     /// As [`Method::shape`].

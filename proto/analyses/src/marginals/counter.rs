@@ -2,7 +2,8 @@
 //! published sum.
 //!
 //! A row adds `w_t / R` to one cell of each table t, where the squares of all `w_t` add up to 1 and a privacy unit has
-//! at most R rows. A unit's contribution thus has a norm of at most 1.
+//! at most R rows. A unit's contribution thus has a norm of at most 1. Without noise, no such bound is needed, and a
+//! row adds 1 instead.
 
 use super::grid::{Grid, MAX_DECIMALS, decimal_places};
 use super::{CountTable, MAX_COLUMNS};

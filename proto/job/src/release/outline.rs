@@ -53,7 +53,7 @@ pub(super) type PlanResult = Result<OperationPlan, PlanError>;
 
 /// The plans of all of a job's operations, with their combined privacy cost.
 pub(crate) struct Releases {
-    /// The auxiliary operations, in the order of [`Operation::ALL`].
+    /// The measurements (all operations except training and queries), in the order of [`Operation::ALL`].
     pub(crate) others: Vec<OperationPlan>,
     pub(crate) main: OperationPlan,
     /// The combined privacy cost; absent in mode `none`.

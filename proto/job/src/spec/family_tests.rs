@@ -258,7 +258,7 @@ fn labelled_encoders_and_tokenizer_files_are_validated() {
         &labelled,
         "vocabulary = 31",
         "vocabulary = 30522",
-        "its own tokenizer needs kind = \"file\"",
+        "its own tokenizer needs data.text.tokenizer.kind = \"file\"",
     );
     let base = format!("positions = 32\nbase = \"{}\"", "0".repeat(64));
     let lora = "[model.lora]\nrank = 2\nalpha = 4.0\ntargets = [\"query\"]\n\n[training]";

@@ -38,7 +38,8 @@ pub(super) fn figures(
     let intervals = errors
         .and_then(|(pointwise, simultaneous)| pointwise.explained.zip(simultaneous.explained));
     // The wording of model cards must not change. In the text below, "these means" are the measured mean errors of the
-    // model and the baseline.
+    // model and the baseline. The binomial interval is "the worst case" because a clipped error, scaled to `[0, 1]`,
+    // has at most the variance of a Bernoulli variable with the same mean.
     let explained_share = intervals.map(|intervals| {
         figure(
             explained_share_name,

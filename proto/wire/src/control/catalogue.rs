@@ -122,7 +122,7 @@ impl From<CatalogueEntry> for v1::CatalogueEntry {
 /// A request to create a study.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestAccess {
-    /// The text of the file that describes the study, TOML.
+    /// The contents of the study's TOML file.
     pub study_toml: String,
 }
 

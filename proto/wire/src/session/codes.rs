@@ -182,7 +182,8 @@ codes! {
         DiskError = "disk-error",
         /// The node is still busy with earlier work.
         Busy = "busy",
-        /// The node has already uploaded a masked vector in this attempt.
+        /// The node has already uploaded a masked vector in this attempt, or in an earlier attempt of a round that the
+        /// node may not repeat.
         AttemptSpent = "attempt-spent",
         /// The dataset is not the one that was approved.
         DatasetChanged = "dataset-changed",

@@ -128,7 +128,7 @@ pub(super) async fn redetect(dir: &DataDir, name: &str) -> anyhow::Result<()> {
             println!("the mapping of {name} is:\n{owner_mapping}");
         }
         println_hint!(
-            "add the lines below to the mapping and run `agency-node dataset map {name} --mapping FILE`, without --redetect"
+            "add the settings from the error below to the mapping and run `agency-node dataset map {name} --mapping FILE`, without --redetect"
         );
     }
     stored
@@ -200,7 +200,7 @@ fn removed_mapping_warning(name: &str, before: &Source) -> Option<String> {
     let (_, mapping) = super::format_detection::owner_settings(before);
     (!mapping.trim().is_empty()).then(|| {
         format!(
-            "without --mapping the table is read as it is, and the previous mapping of {name} was removed. To restore it, \
+            "no --mapping was given, so the mapping of {name} was removed: column names, codes and units are no longer translated. To restore it, \
              save the lines below as FILE and run `agency-node dataset map {name} --mapping FILE`\n\
              {mapping}"
         )

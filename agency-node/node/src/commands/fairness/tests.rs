@@ -105,7 +105,7 @@ async fn missing_attribution_error_gives_the_cause() {
             "defines no fairness groups",
         ),
         (&unattributed.job, unattributed_states.last().unwrap(), "does not attribute gaps"),
-        (&attributed.job, attributed_states.last().unwrap(), "has passed"),
+        (&attributed.job, attributed_states.last().unwrap(), "has passed its fairness gate"),
         (&unfinished.job, &attributed_states[4], "4 of 15 rounds"),
     ] {
         let hash = store_job(&storage, job, state).await;

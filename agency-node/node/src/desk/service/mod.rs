@@ -40,7 +40,8 @@ pub(super) struct Service {
     /// The cookie that holds a pending sign-in. It is `SameSite=Lax` so that the browser sends it on return from the
     /// provider.
     pending_sign_in: Cookie,
-    /// The cookie that marks a browser whose most recent user signed out.
+    /// The cookie that marks a browser whose most recent user signed out, so that the next sign-in asks the provider to
+    /// authenticate the user again.
     pub(super) signed_out: Cookie,
 }
 

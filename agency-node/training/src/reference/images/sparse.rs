@@ -110,8 +110,8 @@ pub(super) struct PatchLines {
     pub(super) stride: usize,
 }
 
-/// Multiplies each row of `gradients`, `[positions, filters]`, by `filters`, `[filters, inputs]`, and adds the product
-/// to the patch of `image` that starts at `first(position)`.
+/// Multiplies each row of `gradients` (shape `[positions, filters]`) by `filters` (shape `[filters, inputs]`), and adds
+/// the product to the patch of `image` that starts at `first(position)`.
 pub(super) fn add_patches(
     gradients: &SparseMatrix,
     filters: &[f32],

@@ -18,7 +18,7 @@ pub(super) const TOO_FEW_RECORDS: &str = "too few records";
 pub(super) const TOO_MUCH_NOISE: &str = "too much noise";
 const NO_VARIATION: &str = "the column does not vary within the groups";
 
-/// The estimate with the ends of its 95 % interval, or the reason why it is withheld.
+/// The estimate and its 95 % interval as `[estimate, low, high]`, or the reason why it is withheld.
 pub(super) type Difference = Result<[f64; 3], &'static str>;
 
 /// Returns the difference of the means divided by the pooled standard deviation.

@@ -259,8 +259,8 @@ fn record_contribution_stays_within_the_planned_clip_norm() {
     let round = job.plan().releases().find(|planned| planned.operation.is_by_agency()).unwrap();
     assert_eq!((round.clip_norm(), round.vector_len as usize), (1.0, Scores::coordinates(5)));
     let state = before_attribution(&job);
-    // A zero sum in the direction round gives no influence direction. Other sums in that round can give any direction,
-    // so the loop also tests extreme ones.
+    // A zero sum in the direction round gives no influence direction. A nonzero sum can give any direction, so the loop
+    // also tests extreme directions.
     let mut scores = Scores::from_job(&job, &state).unwrap();
     assert!(scores.influence.is_none() && scores.score(&[1.0; 4], 0.5, true) == 0.0);
     let influence = |direction| Some(Influence { direction, max_score: 0.1 });

@@ -97,7 +97,7 @@ impl Encoder {
         }
         let problem = format!(
             "is {vocabulary}, but the byte or character tokenizer has {tokens} tokens{}; a base model with its own \
-             tokenizer needs kind = \"file\"",
+             tokenizer needs data.text.tokenizer.kind = \"file\"",
             if text.masked { " including the mask token" } else { "" }
         );
         Err(SpecError::new("model.vocabulary", problem))

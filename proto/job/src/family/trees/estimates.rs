@@ -17,9 +17,10 @@ pub(super) const MIN_SHARE: f64 = 0.005;
 /// standard deviation of `noise`.
 pub(super) const PRIOR: (f64, f64) = (20.0, 2.0);
 
-/// The kind of label, which determines the outcomes. The statistics round counts the records per outcome. Each class is
-/// one outcome, and other labels have two outcomes. A record with a numeric label counts as `1 - w` towards outcome 0
-/// and as `w` towards outcome 1, where `w` rises from 0 at the label's lower bound to 1 at its upper bound.
+/// The kind of label, which determines the outcomes. The statistics round counts the records per outcome. A class label
+/// has one outcome per class, and every other kind of label has two outcomes. A record with a numeric label counts as
+/// `1 - w` towards outcome 0 and as `w` towards outcome 1, where `w` rises from 0 at the label's lower bound to 1 at
+/// its upper bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcomes {
     /// The number of classes.

@@ -70,8 +70,8 @@ impl SumKind {
 
     /// Returns the factor by which the agencies multiply a residual to get its gradient. The residual is measured in
     /// standard deviations for a numeric label, and is a difference in the number of events for a time-to-event label.
-    /// The loss's second derivative has the same factor. The factor is 1/4 for Newton steps, and otherwise 1
-    /// (`Target::bounded`).
+    /// The loss's second derivative has the same factor. The factor is 1/4 for Newton steps. The other kinds of sum use
+    /// the loss of `Target::bounded`, whose factor is 1.
     pub(super) fn unit_curvature(self) -> f32 {
         if self.is_newton() { 0.25 } else { 1.0 }
     }

@@ -263,7 +263,7 @@ pub(super) async fn submit_for_study(
         offered.short_hash(),
         if any_version { "every" } else { "this" },
         study.epsilon,
-        if own_networks { ", and use custom networks" } else { "" }
+        if own_networks { ", and use custom neural networks" } else { "" }
     );
     Ok(ApprovalReceipt { summary: receipt_text, note })
 }

@@ -72,7 +72,7 @@ async fn approval_covers_custom_networks_only_if_the_steward_includes_them() {
         let study = find_study(&before, &hash).await;
         let terms = ApprovalTerms { own_networks, ..thirty_days(true) };
         let summary = approve(&before, &study, &jane, terms).await.unwrap().summary;
-        assert_eq!(summary.contains("use custom networks"), own_networks, "{summary}");
+        assert_eq!(summary.contains("use custom neural networks"), own_networks, "{summary}");
         let after = context(&dir).await;
         let why = study.state(&after).why;
         assert_eq!(why.contains("including its jobs' custom networks"), own_networks, "{why}");

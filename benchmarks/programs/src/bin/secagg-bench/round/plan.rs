@@ -26,7 +26,7 @@ const ENDPOINT: &str = "endpoint";
 /// The settings of a benchmark run: the options of the `round` subcommand, and a seed.
 #[derive(Debug, Clone, clap::Args, Serialize, Deserialize)]
 pub struct Plan {
-    /// Number of nodes, vector length and lane width.
+    /// Number of nodes, vector length and bits per vector element.
     #[command(flatten)]
     pub size: RoundSize,
     /// Number of timed rounds, after one warm-up.
