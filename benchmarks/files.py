@@ -2,8 +2,8 @@
 
     python files.py PROGRAMS [--rows 100000 1000000]
 
-PROGRAMS is the folder of `simulate`. Files that are read directly get one question from `simulate query`, and the others are
-converted. Needs pandas, xlsxwriter, pyreadstat and GNU time.
+PROGRAMS is the folder of `simulate`. Files that are read directly are timed with `simulate query`, and the others with
+`simulate convert`. Needs pandas, xlsxwriter, pyreadstat and GNU time.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def table(rows: int) -> pandas.DataFrame:
 
 
 def write_workbook(frame: pandas.DataFrame, path: Path) -> None:
-    """With shared strings, as Excel writes them, and faster than through pandas."""
+    """Writes a workbook with a shared string table, as Excel does. Calling xlsxwriter is faster than using pandas."""
     with importlib.import_module("xlsxwriter").Workbook(path) as book:
         sheet = book.add_worksheet()
         sheet.write_row(0, 0, list(frame))
@@ -54,7 +54,7 @@ def write_fixed_width(frame: pandas.DataFrame, path: Path) -> None:
 
 
 def measure(command: list[str | Path]) -> str:
-    """Processor time of a command with its children, and the peak memory of the largest of them."""
+    """Processor time of a command with its children, and the peak memory of the largest single process."""
     done = subprocess.run(["/usr/bin/time", "-f", "%U %S %M", *command], capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise SystemExit(done.stderr)

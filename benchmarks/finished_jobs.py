@@ -25,7 +25,7 @@ from pathlib import Path
 
 AGENCIES = ("north", "east", "south")
 REPEATS = 5
-#: Jobs that are queued at a time.
+#: The number of jobs that the benchmark submits before it waits for all of them to end.
 BATCH = 20
 #: A dataset's budget of delta is enough for 256 jobs.
 JOBS_PER_DATASET = 200
@@ -134,7 +134,7 @@ class Federation:
                 )
 
     def add_datasets(self, count: int) -> None:
-        """Gives every node that many datasets."""
+        """Adds datasets until every node has ``count`` of them."""
         names = [f"visits-{number}" for number in range(count)]
         for number, dataset in enumerate(names):
             table = self.folder / f"{dataset}.csv"
@@ -164,7 +164,7 @@ class Federation:
                 )
 
     def train(self, count: int) -> None:
-        """Trains that many jobs to their end. The aggregator has to run."""
+        """Runs ``count`` additional training jobs to completion. The aggregator must already be running."""
         done, template = (
             len(self.jobs("done")),
             (self.folder / "template.toml").read_text(),
@@ -237,7 +237,7 @@ def measure_pages(federation: Federation, job: str) -> None:
 
 
 def measure(federation: Federation) -> None:
-    """Prints every figure."""
+    """Times each command and web page, and prints the measurements."""
 
     def command(line: str, repeats: int = REPEATS, file: str | None = None) -> None:
         words = [

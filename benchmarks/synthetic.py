@@ -1,10 +1,10 @@
-"""Synthetic tables against the real ones: three-way error, train-on-synthetic AUC and the time of the fit.
+"""Synthetic tables against the real ones: three-way error, train-on-synthetic AUC and the time to fit the generator.
 
     python synthetic.py PROGRAMS DATA [--epsilon 1 4] [--seeds 3] [--tables income bank]
 
 PROGRAMS is the folder of the `tributary` program. DATA has `acs_income_states/CO.csv` and so on, and
 `tables/bank.csv.gz`. Needs numpy, pandas and scikit-learn. Every figure is computed from the written CSV files, with bins
-that the program does not know.
+that this script defines and does not pass to `tributary synthesize`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ Codes = NDArray[np.int64]
 AGENCIES = 8
 STATES = ["CO", "CT", "HI", "IA", "KS", "MO", "NV", "UT"]
 
-# The first codes of the census' major groups of occupations.
+# The lowest occupation code of each major census group, from the second group on.
 OCCUPATION_GROUPS = [
     500,
     1000,
@@ -49,7 +49,7 @@ OCCUPATION_GROUPS += [4200, 4300, 4700, 5000, 6000, 6200, 6800, 7000, 7700, 9000
 
 @dataclass
 class Case:
-    """A real table, whose last column is the label, and the bins by which it is judged."""
+    """A real table, whose last column is the label, and the bins in which synthetic rows are compared with it."""
 
     rows: pd.DataFrame
     # The lower edges of each numeric column's bins. Other columns have a bin for each value.
@@ -81,10 +81,10 @@ def income(data: Path) -> Case:
 
 
 def bank(data: Path) -> Case:
-    """Numbers in deciles."""
+    """Load the bank table, with each numeric feature binned at its deciles."""
     rows = pd.read_csv(data / "tables" / "bank.csv.gz")
     numbers = list(rows.select_dtypes("number").columns.drop("y"))
-    # An edge just above each decile gives a value that many rows share, such as 0, a bin that ends with it.
+    # Each edge is just above a decile, so a value that many rows share, such as 0, is the largest value in its bin.
     edges = {
         name: np.unique(rows[name].quantile(np.arange(1, 10) / 10)) + 0.5
         for name in numbers
@@ -98,7 +98,7 @@ CASES: dict[str, Callable[[Path], Case]] = {"income": income, "bank": bank}
 
 
 def three_way_error(made: Codes, real: Codes) -> float:
-    """Return the total variation distance, averaged over all tables of three columns."""
+    """Return the total variation distance, averaged over all three-column marginal distributions."""
     base = int(max(made.max(), real.max())) + 1
 
     def shares(codes: Codes, a: int, b: int, c: int) -> Any:
@@ -131,7 +131,7 @@ def auc(case: Case, made: Codes, test: Codes) -> float:
 def synthesize(
     programs: Path, folder: Path, options: list[str]
 ) -> tuple[pd.DataFrame, float]:
-    """Return the rows that the command writes, and the seconds of its fit."""
+    """Return the rows that the command writes, and the seconds that it took to fit the model that generates them."""
     command = [str(programs / "tributary"), "synthesize", "rows", "--format", "json"]
     command += ["--data", str(folder / "real"), "--out", str(folder / "made"), *options]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -144,7 +144,7 @@ def synthesize(
 
 
 def measure(name: str, options: argparse.Namespace, folder: Path) -> None:
-    """Print the table's lines: four fifths of its rows are imitated, and the others test the trees."""
+    """Print one dataset's results. Four fifths of its rows are the input of `synthesize`; the rest test the trees."""
     case = CASES[name](options.data)
     shuffled = case.rows.sample(frac=1, random_state=0)
     cut = len(shuffled) * 4 // 5

@@ -36,7 +36,7 @@ number = { min = 0, max = 30 }
 category = { values = ["yes", "no"] }
 CARD
 
-# These functions print an agency's pending request, approve it as jane at every agency, and wait for a job to end.
+# `waiting` prints an agency's pending request, `approve` approves each agency's as jane, `finish` awaits a job's end.
 waiting() { tributary node study list --data-dir $1 | awk '$2 == "waits" { print $1 }'; }
 approve() {
   for agency in $agencies; do

@@ -1,6 +1,6 @@
 """The public tables on which `defaults.py` measures default settings.
 
-The tables are divided into two fixed halves. Default settings are chosen on `TUNING` alone, and published figures come
+Each table belongs to one of two fixed lists. Default settings are chosen on `TUNING` alone, and published figures come
 from `HELD_OUT`. Every loader returns a frame whose target column is `y`.
 """
 
@@ -36,7 +36,7 @@ def from_file(name: str) -> Loader:
 def from_r(path: str, target: str, drop: str = "", codes: str = "") -> Loader:
     """A table of Rdatasets. `target` is a pandas expression; `drop` and `codes` list columns, separated by spaces.
 
-    `drop` has the columns that reveal the target. `codes` has integer columns that are categories.
+    `drop` has the columns to remove, such as target leaks. `codes` has integer-coded category columns.
     """
 
     def load(_: Path) -> pandas.DataFrame:
@@ -63,7 +63,7 @@ def from_sklearn(function: str, **arguments: Any) -> Loader:
 
 
 def clusters(rows: int, columns: int, informative: int, classes: int, per_class: int, seed: int) -> Loader:
-    """Gaussian clusters on the corners of a hypercube (Guyon 2003), where the classes depend on interactions."""
+    """Gaussian clusters on the corners of a hypercube (Guyon 2003), whose classes depend on feature interactions."""
     return from_sklearn(
         "make_classification",
         n_samples=rows,

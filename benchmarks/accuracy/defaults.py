@@ -7,7 +7,7 @@ FOLDER holds bank.csv.gz, concrete.csv.gz, diabetes.csv.gz and mammography.csv.g
 docs/reference/results.md for their sources). Without it these four tables are skipped.
 
 Rows are shuffled once and every fifth is held out; all learners get the other rows. Tributary divides them at random among
-five agencies. XGBoost has depth 6 and learning rate 0.1, and stops early on an eighth of them. DP-EBM has its defaults,
+five agencies. XGBoost (depth 6, learning rate 0.1) holds out 1/8 of its rows for early stopping. DP-EBM has defaults,
 a trusted curator and the same delta; it cannot learn more than two classes. Quality is AUC for two classes, accuracy for
 several, and R squared for numbers. Every learner has one thread.
 """
@@ -67,9 +67,9 @@ class Result:
     """What one learner reached on one table."""
 
     quality: float
-    #: Log loss, or the mean squared error of numbers, over that of the training rows' constant prediction.
+    #: Test log loss (regression: mean squared error) divided by that of predicting the training class rates (or mean).
     relative_loss: float
-    #: Mean prediction over mean outcome; of several classes, for the class where it is furthest from 1 among those with 100 test rows.
+    #: Mean prediction / mean outcome. Binary: for the rarer class. Multiclass: for the worst class with 100+ test rows.
     mean_ratio: float
     #: Processor time of training alone, child processes included.
     seconds: float
@@ -77,7 +77,7 @@ class Result:
     megabytes: float
 
 
-#: Trains on a split, and returns what predicts its test rows.
+#: Trains on a split, and returns a function that predicts the split's test rows.
 Learner = Callable[[Split], Callable[[], Predictions]]
 
 
@@ -109,7 +109,7 @@ def federated(data: Split, epsilon: float | None, seed: int, choices: Choices) -
         with folder:
             if model.classes_ is None:
                 return numpy.asarray(model.predict(test), float)
-            # Classes with very few rows are not learned, and get no probability.
+            # Classes with very few rows are not learned, and get probability 0.
             probabilities = numpy.zeros((len(data.test), data.classes))
             probabilities[:, model.classes_.astype(int)] = model.predict_proba(test)
             return probabilities
@@ -143,7 +143,7 @@ def pooled_xgboost(data: Split) -> Callable[[], Predictions]:
 
 
 def dp_ebm(data: Split, epsilon: float, seed: int) -> Callable[[], Predictions]:
-    """DP-EBM takes no missing cells, so they get the median or a category of their own. It reads bounds from the table."""
+    """Fills missing cells, which DP-EBM rejects, with the median or a new category. DP-EBM infers column bounds."""
     from interpret import privacy
 
     def features(frame: pandas.DataFrame) -> pandas.DataFrame:
@@ -200,13 +200,13 @@ def measure(learner: Learner, data: Split) -> Result:
 
 
 def measure_all(learners: Sequence[Learner], data: Split) -> list[Result]:
-    """Each in a fresh process, so that time and peak memory are its own."""
+    """Measures each learner in a fresh process, so that its time and peak memory exclude those of other learners."""
     with multiprocessing.get_context("fork").Pool(1, maxtasksperchild=1) as pool:
         return pool.starmap(measure, [(learner, data) for learner in learners], chunksize=1)
 
 
 def compare(data: Split, arguments: argparse.Namespace) -> dict[str, list[Result]]:
-    """The results of every learner, one for each seed."""
+    """The results of every learner: one for each seed if the learner adds noise, and otherwise a single one."""
     seeds, choices = range(1, arguments.seeds + 1), Choices(arguments.family, arguments.method, arguments.keep)
     learners: dict[str, list[Learner]] = {"XGBoost": [pooled_xgboost]} if arguments.peers else {}
     for text in arguments.epsilon:

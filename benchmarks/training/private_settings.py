@@ -1,12 +1,12 @@
-"""Compares settings of private tuning cheaply, on the remarks of `simulations/scenarios/tuning/private.toml`.
+"""Compares settings of private fine-tuning cheaply, on the texts of `simulations/scenarios/tuning/private.toml`.
 
     python benchmarks/training/private_settings.py birds.csv "rounds=32,batch=512,rate=0.01" "rounds=32,batch=512,frozen_a=1"
 
 The ratio of noise to batch size predicts the loss of private training (McKenna et al. 2025, "Scaling laws for
 differentially private language models"). Each step therefore computes only `--computed` clipped gradients, and adds the
-noise that the mean of a whole batch would carry. That adds sampling error, so it understates the gain of large batches.
-`epsilon=inf` keeps the clipping and drops the noise. The perplexity is that of 300 remarks which no step reads; they
-are not the scenario's held-out remarks. Needs torch, transformers, pandas and dp-accounting.
+noise that the mean of a whole batch would carry. The extra sampling error makes large batches look worse than they are.
+`epsilon=inf` keeps the clipping and drops the noise. The perplexity is that of 300 texts excluded from training; they
+are not the scenario's held-out texts. Needs torch, transformers, pandas and dp-accounting.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ BASE = "distilbert/distilgpt2"
 CONTEXT = 48
 RECORDS = 16_295
 DELTA = 1e-5
-# Ten agencies add noise, and the shares of eight must suffice.
+# Ten agencies add noise, and the noise of any eight must meet epsilon, so the sum has 10/8 of the required variance.
 SURPLUS_NOISE = math.sqrt(10 / 8)
 VALIDATION_RECORDS = 300
 
@@ -38,7 +38,7 @@ Record = tuple[list[int], list[int]]
 
 @dataclasses.dataclass(frozen=True)
 class Settings:
-    """One way to tune. `maps` picks linear maps by a part of their names, and `blocks` counts from the last block."""
+    """Fine-tuning settings. Adapters go on linear layers whose names contain `maps`, in the last `blocks` blocks."""
 
     rounds: int = 32
     batch: int = 512
@@ -107,7 +107,7 @@ class AdaptedModel:
 
 
 def by_length(records: list[Record], size: int) -> list[list[Record]]:
-    """Groups of similar length, which need little padding."""
+    """Batches of up to `size` records with similar token counts, which need little padding."""
     ordered = sorted(records, key=lambda record: len(record[0]) + len(record[1]))
     return [ordered[start:start + size] for start in range(0, len(ordered), size)]
 
@@ -148,7 +148,7 @@ def tune(model: AdaptedModel, records: list[Record], settings: Settings, compute
 
 
 def read_records(path: str) -> list[Record]:
-    """The remarks with their prompts, in a seeded random order."""
+    """The tokenised texts of the column `remarks` with their prompts, in a seeded random order."""
     tokenizer = transformers.AutoTokenizer.from_pretrained(BASE)
     frame = pandas.read_csv(path, dtype=str, keep_default_na=False).query("remarks != ''").sample(frac=1, random_state=2)
     prompts = tokenizer((frame["species"] + ", " + frame["phase_of_flt"] + ":").tolist())["input_ids"]
@@ -157,7 +157,7 @@ def read_records(path: str) -> list[Record]:
 
 
 def main() -> None:
-    """Prints one JSON line for each setting."""
+    """Prints one JSON line for the base model, and one for each combination of settings on the command line."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("table")
     parser.add_argument("settings", nargs="+")

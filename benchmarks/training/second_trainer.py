@@ -28,7 +28,7 @@ from tributary.transformers_trainer.language import LanguageTask
 
 
 def trainer_step(base: Any, windows: torch.Tensor, device: Device, checkpointing: bool) -> Callable[[], object]:
-    """A clipped sum as a node asks for it."""
+    """Returns a function that sums the windows' clipped gradients, as the trainer does for a node."""
     maps = [{"name": name} for name in architecture.linear_maps(base)]
     request = {"task": "causal", "maps": maps, "rank": 8, "alpha": 16, "checkpointing": checkpointing}
     task = IsolatedTask(LanguageTask(AdaptedModel(base, request, 0, device), windows.shape[1], base.config.vocab_size))
@@ -36,7 +36,7 @@ def trainer_step(base: Any, windows: torch.Tensor, device: Device, checkpointing
 
 
 def peft_step(base: Any, windows: torch.Tensor, batch: int) -> Callable[[], object]:
-    """PEFT's usual backward pass over batches of this size, without clipping."""
+    """PEFT's usual backward pass over batches of ``batch`` windows, without clipping."""
     settings = peft.LoraConfig(r=8, lora_alpha=16, target_modules="all-linear", task_type="CAUSAL_LM")
     model = peft.get_peft_model(base, settings).eval()
 

@@ -10,9 +10,9 @@ install -d -m 1777 "$root/tmp"
 install -m 0644 /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/"
 # Time zone data, for the `timezone` setting in mappings.
 cp -R /usr/share/zoneinfo "$root/usr/share/"
-# The audit log records the name of the account that ran a command.
+# The audit log records the name of the Unix user that ran a command.
 echo 'tributary:x:65532:65532::/var/lib/tributary:/sbin/nologin' > "$root/etc/passwd"
 echo 'tributary:x:65532:' > "$root/etc/group"
-# A statically linked program has only these two of glibc's lookup services.
+# A statically linked program has only two of glibc's name lookup services, `files` and `dns`.
 printf 'passwd: files\ngroup: files\nhosts: files dns\n' > "$root/etc/nsswitch.conf"
 chmod -R a+rX "$root"

@@ -24,7 +24,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 class RepositoryMarkdown(Extension, Treeprocessor):
-    """Adapts a page that was written for a repository browser. MkDocs validates the resulting links afterwards."""
+    """Adapts a page that was written for a viewer like GitHub. MkDocs validates the resulting links afterwards."""
 
     page: str
     sources: SourcePages
@@ -73,7 +73,7 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
 
 
 def on_page_markdown(markdown: str, page: Page, **_: object) -> None:
-    """Records the page that relative links start from."""
+    """Stores the current page's path, against which its relative links are resolved."""
     EXTENSION.page = page.file.src_uri
 
 

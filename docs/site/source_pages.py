@@ -28,7 +28,7 @@ class SourcePages:
                 self.folders.setdefault(str(parent), set()).add(str(child))
 
     def add(self, path: str) -> str | None:
-        """Returns the site's file for a repository path, or None if git tracks no such file or folder."""
+        """Returns the path within the site for a repository path, or None if git tracks no such file or folder."""
         if path in self.files.src_uris:
             return path
         if path not in self.tracked and path not in self.folders:

@@ -70,7 +70,7 @@ def write_data_set(path, columns, formats, kind="sas7bdat", compress=False):
 
 
 def write_catalog(path, formats):
-    """``formats`` has the labels of each format by code. The name of a format for texts starts with ``$``."""
+    """``formats`` maps each SAS format's name to ``{value: label}``. Names of text formats start with ``$``."""
 
     def fill(writer):
         for name, labels in formats.items():

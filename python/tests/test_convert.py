@@ -1,6 +1,6 @@
-"""Compares `simulate convert` with pandas and pyreadstat, on files that they write: ``python test_convert.py``.
+"""Compares `simulate convert` with pandas and pyreadstat, on files that these two write: ``python test_convert.py``.
 
-Takes the same program as ``test_run.py``.
+Runs the program that is installed with the package, or the one that ``TRIBUTARY_SIMULATE`` names.
 """
 
 import datetime
@@ -21,7 +21,7 @@ import sas_files
 from tributary._program import find
 
 LEAP_DAY, MOMENT = datetime.date(2024, 2, 29), datetime.datetime(1959, 12, 31, 23, 59, 58)
-#: Names have at most eight capitals, which every format keeps.
+#: The column names are upper case and at most eight characters long, so every format stores them unchanged.
 VISITS = pandas.DataFrame(
     {
         "ID": [1.0, 2.0, 123456789012.0, 4.0],
@@ -163,7 +163,7 @@ class Converting(unittest.TestCase):
             path = self.folder / name
             write(frame.assign(D=1.5, E=2.5, F="z"), path)
             whole = path.read_bytes()
-            # 80 bytes are a record of a transport file.
+            # A SAS transport file consists of 80-byte blocks. The second length cuts it at a block boundary.
             for length in (300, len(whole) // 160 * 80):
                 with self.subTest(name=name, length=length):
                     path.write_bytes(whole[:length])

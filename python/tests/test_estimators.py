@@ -1,6 +1,6 @@
 """Checks the estimators with scikit-learn's own tools: ``python test_estimators.py``.
 
-Takes the same program as ``test_run.py``.
+Runs the Rust executable that is installed with the package, or the one that ``TRIBUTARY_SIMULATE`` names.
 """
 
 import os

@@ -1,6 +1,6 @@
-"""Compares how archives, workbooks and fixed-width text are read with pandas and openpyxl: ``python test_files.py``.
+"""Tests Tributary's archive, workbook and fixed-width readers against pandas and openpyxl: ``python test_files.py``.
 
-Takes the same program as ``test_run.py``.
+Runs the program that is installed with the package, or the one that ``TRIBUTARY_SIMULATE`` names.
 """
 
 import datetime
@@ -52,7 +52,7 @@ def fixed_width(frame):
 
 
 def comparable(cell):
-    """A cell as the answer to a question shows it."""
+    """A cell as the result of an SQL query shows it."""
     if isinstance(cell, datetime.datetime) and not pandas.isna(cell):
         return f"{cell:%Y-%m-%d %H:%M:%S}".removesuffix(" 00:00:00")
     return None if pandas.isna(cell) else cell.removesuffix(" 00:00:00") if isinstance(cell, str) else cell
@@ -67,7 +67,7 @@ class Files(unittest.TestCase):
         self.layout.write_text(LAYOUT, encoding="utf-8")
 
     def ask(self, path, sql, *options):
-        """Asks three agencies that each have this file."""
+        """Runs an SQL query without noise on three simulated agencies that each have this file."""
         with tempfile.TemporaryDirectory() as data:
             for agency in AGENCIES:
                 Path(data, agency).mkdir()
@@ -167,7 +167,7 @@ class Files(unittest.TestCase):
                     model = tributary.fit(folder / name, "back", **options, **OPTIONS)
                     # The model remembers sheet, member and layout, and still reads other tables.
                     numpy.testing.assert_array_equal(model.predict_proba(folder / name), model.predict_proba(frame))
-                    # JSON lines have no order of columns, which the trees depend on.
+                    # The trees depend on the column order, and JSON Lines files do not define one.
                     if "jsonl" not in name:
                         numpy.testing.assert_allclose(model.predict_proba(frame), expected, atol=1e-5)
 

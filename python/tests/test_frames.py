@@ -1,6 +1,6 @@
 """Checks that `fit` and its models take the tables of other libraries: ``python test_frames.py``.
 
-Takes the same program as ``test_run.py``.
+Runs the program that is installed with the package, or the one that ``TRIBUTARY_SIMULATE`` names.
 """
 
 import contextlib
@@ -75,7 +75,7 @@ class Tables(unittest.TestCase):
             with self.subTest(target=type(target), table=type(table)):
                 model = fit(table, target)
                 self.assertEqual(model.classes_.tolist(), [0, 1])
-                # Other names make another job, which rounds its sums differently.
+                # Different column names give a different job, which rounds its sums differently.
                 self.assertEqual(len(model.run.model.columns), 2)
                 self.assertGreater(numpy.corrcoef(model.predict_proba(new)[:, 1], self.expected[:, 1])[0, 1], 0.9)
 

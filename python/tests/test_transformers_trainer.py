@@ -1,4 +1,4 @@
-"""The transformers trainer: its guards, and whole simulations on models that only it can train.
+"""The transformers trainer: its record isolation and config checks, and simulations on models that only it can train.
 
 The simulations need ``TRIBUTARY_TRANSFORMERS_TRAINER``, which ``cargo xtask check-hf`` sets, and download T5 and ViT.
 """
@@ -136,7 +136,7 @@ class Simulations(unittest.TestCase):
         self.folder = Path(folder.name)
 
     def classify(self, rows, sections):
-        """Trains on a table. Returns the held-out rows, the program's probabilities for them, and the released tensors."""
+        """Trains on a table. Returns the held-out rows, their predicted probabilities, and the trained tensors."""
         with (self.folder / "table.csv").open("w", encoding="utf-8", newline="") as file:
             writer = csv.DictWriter(file, rows[0])
             writer.writeheader()

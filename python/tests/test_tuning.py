@@ -1,7 +1,7 @@
 """``tributary.tune`` against transformers and PEFT, on small random models with real tokenizers and chat templates.
 
 The loss before training is compared with that of transformers. It agrees only if the tokens, and the choice of those that
-are learned, are the same.
+count towards the loss, are the same.
 """
 
 import csv
@@ -16,7 +16,7 @@ import torch
 import transformers
 import tributary
 
-#: A byte-level tokenizer with its own template, and a SentencePiece one, which gets ``TEMPLATE``.
+#: A byte-level tokenizer with its own chat template, and a SentencePiece one, which gets ``TEMPLATE``.
 TOKENIZERS = ["HuggingFaceTB/SmolLM2-135M-Instruct", "FacebookAI/xlm-roberta-base"]
 TEMPLATE = (
     "{{ bos_token }}{% for m in messages %}{% if m.role == 'assistant' %}A: {% generation %}{{ m.content }}{{ eos_token }}"
@@ -35,7 +35,7 @@ def conversation(number):
 
 
 def small_base(name, folder):
-    """Saves a random model with the tokenizer of a real one, and returns both."""
+    """Saves a random model with the tokenizer of a real one, and returns the tokenizer and the random model."""
     try:
         tokenizer = transformers.AutoTokenizer.from_pretrained(name)
     except OSError as error:
@@ -53,7 +53,7 @@ def small_base(name, folder):
 
 
 def answer_loss(model, tokenizer, conversations):
-    """The mean loss over the tokens of every answer and of the end token after it."""
+    """The mean loss over the tokens of every assistant message and of the end token after it."""
     total, count = 0.0, 0
     for messages in conversations:
         text = tokenizer.apply_chat_template(messages, tokenize=False)

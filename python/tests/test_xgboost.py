@@ -1,6 +1,6 @@
-"""Checks released trees in the real XGBoost and SHAP: ``python test_xgboost.py``.
+"""Checks exported tree models in the real XGBoost and SHAP: ``python test_xgboost.py``.
 
-Takes the same program as ``test_run.py``.
+Runs the Rust executable that is installed with the package, or the one that ``TRIBUTARY_SIMULATE`` names.
 """
 
 import contextlib
@@ -52,7 +52,7 @@ def exported(model):
 
 
 def by_the_guide(model, frame):
-    """Runs the guide's lines for XGBoost without this package, and returns their matrix and predictions."""
+    """Runs the example in `GUIDE` that uses XGBoost without tributary, and returns its `DMatrix` and predictions."""
     block = next(code for code in re.findall(r"```python\n(.*?)```", GUIDE.read_text("utf-8"), re.DOTALL) if "xgboost.json" in code)
     names = {"frame": frame.copy()}
     exec(textwrap.dedent(block).replace('"results/', f'"{model.run.folder}/'), names)  # noqa: S102
@@ -86,7 +86,7 @@ class Export(unittest.TestCase):
         margins = numpy.log(self.ours / (1 - self.ours))
         contributions = booster.predict(matrix, pred_contribs=True)
         numpy.testing.assert_allclose(contributions.sum(axis=1), margins, atol=1e-3)
-        # Covers that are merely positive would pass the sum, but not this.
+        # Any positive covers (tree node weights) pass the sum check above. This base value check needs accurate ones.
         self.assertLess(abs(contributions[0, -1] - margins.mean()), 0.1 * margins.std())
         values = shap.TreeExplainer(booster).shap_values(matrix)
         numpy.testing.assert_allclose(values, contributions[:, :-1], atol=1e-5)
@@ -109,7 +109,7 @@ class Export(unittest.TestCase):
         risk = 2.0 * (day >= 20180116) + 2.0 * (ward == 2) + (frame["county"] == "Otero")
         model, told = train(frame.assign(y=(risk + draw.logistic(size=2000) > 2) * 1), category="ward")
         self.assertRegex(told, 'XGBoost rounds the numbers in "day"')
-        # One empty cell makes floats of the codes.
+        # One missing value makes pandas convert the integer ward codes to floats.
         new = frame.assign(ward=frame["ward"].where(frame.index > 0), county=" " + frame["county"].str.upper())
         booster, inputs = model.to_xgboost(new.set_axis(new.index + 7))
         self.assertEqual((inputs.index[0], inputs.notna().sum().tolist()), (7, [2000, 1999, 2000]))

@@ -1,8 +1,8 @@
-"""Runs the contents of the images without a distribution, each in an otherwise empty root folder.
+"""Runs the contents of the distroless container images, each in an otherwise empty root folder.
 
 Arguments: aggregator, agency-node, a scratch folder. Needs root (for chroot) and openssl. No container engine takes
 part: the Containerfile's final stages are interpreted here, and its programs are replaced by the given ones, which are
-linked dynamically and so bring their libraries.
+linked dynamically and so have their shared libraries copied into the root folder.
 """
 
 import contextlib
@@ -28,13 +28,13 @@ STATE = "var/lib/tributary"
 
 
 def stage(name):
-    """The instructions of a stage, each with its arguments."""
+    """The instructions of a Containerfile stage, each with its arguments."""
     body = CONTAINERFILE.split(f" AS {name}\n")[1].split("\nFROM ")[0]
     return [line.split(" ", 1) for line in body.splitlines() if line and not line.startswith("#")]
 
 
 def build(folder, programs):
-    """What the build stage leaves in /image. Only its compiler's part is replaced."""
+    """Recreates the build stage's /image in `folder`, using the given programs instead of running cargo."""
     (folder / "image/bin").mkdir(parents=True)
     for program in programs:
         os.link(program, folder / "image/bin" / program.name)
@@ -44,7 +44,7 @@ def build(folder, programs):
 
 
 class Image:
-    """A final stage, unpacked."""
+    """The files and settings of a final Containerfile stage, with a folder as its root file system."""
 
     def __init__(self, folder, name):
         self.root, self.variables = folder / name, {}
@@ -81,13 +81,13 @@ class Image:
         return done.stdout if succeeds else done.stderr
 
     def write(self, name, text):
-        """Replaces a file, since the images share theirs by hard links."""
+        """Unlinks a file before writing it, since a hard link would otherwise carry the change into the other image."""
         (self.root / name).unlink(missing_ok=True)
         (self.root / name).write_text(text)
 
 
 class Server(http.server.BaseHTTPRequestHandler):
-    """Accepts notices, and refuses all requests of a bucket as S3 does."""
+    """Accepts webhook notifications (POST), and answers bucket requests (GET, PUT) with S3's AccessDenied error."""
 
     def answer(self):
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
@@ -117,7 +117,7 @@ def serve_https(folder):
 
 
 def check_federation(centre, node, ends):
-    """Both programs run as their user, and the node knows time zones."""
+    """Checks that both programs work as their image's `USER`, and that the node reads its image's time zone files."""
     port = free_port()
     centre.run("init", "--listen", f"127.0.0.1:{port}")
     token = centre.run("enrol", "token", "--agency", "nih").splitlines()[-1]
@@ -144,7 +144,7 @@ def check_federation(centre, node, ends):
 
 
 def check_authorities(folder, centre, node):
-    """The images have public authorities, and the programs trust what that bundle holds."""
+    """Checks that each image has a bundle of public CA certificates, and that its program trusts that bundle."""
     address, certificate = serve_https(folder)
     for image, file in [(centre, "aggregator.toml"), (node, "node.toml")]:
         public = (image.root / BUNDLE).read_text()

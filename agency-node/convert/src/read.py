@@ -2,7 +2,7 @@
 
 The programs embed this script and pass a JSON request as its argument. The first line of the output describes the variables.
 Then each chunk of rows is one line for each variable, and the last line is ``null``. The script interprets nothing: labels,
-dates and types are applied by the caller, so that they cannot depend on a chunk.
+dates and types are applied by the caller, so that they cannot depend on which rows share a chunk.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Any
 NO_LIBRARY = 3
 #: Exit code for text that is not in the expected encoding.
 WRONG_ENCODING = 4
-#: Cells in one chunk. This bounds the memory. Smaller chunks cost time: in most formats pyreadstat has to pass over all
+#: Cells in one chunk. This bounds the memory. Smaller chunks cost time: in most formats pyreadstat has to scan all
 #: earlier rows to reach a chunk.
 CELLS_PER_CHUNK = 1_000_000
 
@@ -39,7 +39,7 @@ def label_pairs(labels: dict[Any, str]) -> list[tuple[Any, str]]:
 
 
 def describe(metadata: Any) -> list[dict[str, Any]]:
-    """The description of each variable. An open end of a missing range is ``None``."""
+    """The description of each variable. In a range of missing-value codes, an unbounded end is ``None``."""
     return [
         {
             "name": name,

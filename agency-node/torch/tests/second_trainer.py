@@ -2,7 +2,7 @@
 
     python second_trainer.py make FOLDER     writes a model of each type, and prints their architectures
     python second_trainer.py check FOLDER    compares the trainer's results, which lie beside the models, with PEFT's
-    python second_trainer.py large FOLDER    measures a pass of 8 billion parameters on the meta device
+    python second_trainer.py large FOLDER    measures peak memory for one gradient of an 8B model, on the meta device
 
 Each prints one JSON object. Run by second_trainer.rs.
 """
@@ -29,7 +29,7 @@ DECODER = {**TEXT, "num_key_value_heads": 2, "head_dim": 8}
 IMAGE = {"image_size": 8, "patch_size": 4}
 T5 = {"vocab_size": 61, "d_model": 32, "d_ff": 48, "d_kv": 8, "num_layers": 2, "num_heads": 4, "decoder_start_token_id": 0}
 
-#: By model type: its settings, and whether it learns a label.
+#: By model type: its transformers configuration, and whether it is a classifier rather than a language model.
 MODELS = {
     "gemma3_text": ({**DECODER, "sliding_window": 8}, False),
     "vaultgemma": ({**DECODER, "sliding_window": 8}, False),
@@ -84,7 +84,7 @@ def loss(model, head, case, row, label):
 
 
 def check(folder):
-    """The relative error of each model's gradient sum. The adapters are loaded from the files that a job releases."""
+    """By model, the relative error of the trainer's gradient sum against PEFT's, which loads the exported adapters."""
     errors = {}
     for name in MODELS:
         released = folder / name / "adapters"
@@ -102,7 +102,7 @@ def check(folder):
 
 
 class PeakMemory(TorchDispatchMode):
-    """Counts the bytes of the tensors that operations create, for as long as these live."""
+    """Counts the bytes of the tensors that operations create, until each tensor's storage is freed."""
 
     def __init__(self, existing):
         super().__init__()
@@ -125,7 +125,7 @@ class PeakMemory(TorchDispatchMode):
 
 
 def large(_):
-    """The sizes of Llama 3.1 8B in bfloat16 with checkpointing, and a record of 2,048 tokens."""
+    """Measures the memory of Llama 3.1 8B in bfloat16, with gradient checkpointing, on one record of 2,048 tokens."""
     config = transformers.LlamaConfig(
         vocab_size=128256, hidden_size=4096, intermediate_size=14336, num_hidden_layers=32, num_attention_heads=32,
         num_key_value_heads=8, max_position_embeddings=131072,
@@ -135,7 +135,7 @@ def large(_):
     request = {"task": "causal", "maps": maps, "rank": 8, "alpha": 16, "checkpointing": True}
     task = LanguageTask(AdaptedModel(base, request, 128256, Device("meta", "mixed")), 2049, 128256)
     existing = [*base.parameters(), *base.buffers()]
-    # transformers reads values to choose an attention mask, except from fake tensors.
+    # To choose an attention mask, transformers reads tensor values, which meta tensors lack. It skips fake tensors.
     with FakeTensorMode(allow_non_fake_inputs=True), PeakMemory(existing) as memory:
         tokens = torch.zeros(1, 2048, dtype=torch.long, device="meta")
         gradient = task.gradient_of_logits(base(input_ids=tokens, use_cache=False).logits.squeeze(0), tokens[0])

@@ -1,4 +1,4 @@
-"""Enters the transformers trainer's sandbox with the lists on standard input, and prints what is still possible.
+"""Enters the transformers trainer's sandbox with the path and system call rules from stdin, and prints what it allows.
 
     python confined.py FOLDER
 
@@ -27,7 +27,7 @@ def attempt(action):
 
 
 def change_metadata(path):
-    """Makes the system calls that Python's library never uses. Raises PermissionError only if all are refused."""
+    """Tries file metadata system calls that Python never uses. Raises PermissionError only if all are refused."""
     current_folder, name = -100, bytes(path)
     calls = [(466, current_folder, name, 0, b"user.x")]  # removexattrat
     calls.append((469, current_folder, name, None, 0, 0))  # file_setattr
@@ -41,7 +41,7 @@ def change_metadata(path):
 def main():
     folder, confinement = Path(sys.argv[1]), json.load(sys.stdin)
     files = sandbox.lock_files(confinement, str(folder / "assets"))
-    # A thread that exists before the filter, as those of a GPU's libraries do.
+    # This thread starts before the seccomp filter is installed, as the threads of GPU libraries do.
     results, filtered = {}, threading.Event()
 
     def in_thread():

@@ -1,4 +1,4 @@
-"""Builds a small repository with the site's real configuration and hooks."""
+"""Builds the documentation site of a small test repository, using the real MkDocs configuration and hooks."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from ._program import find
 
 
 def main() -> None:
-    """Replaces this process with the program, which then owns the terminal, the signals and the exit code."""
+    """Replaces this process with the Rust executable, which then owns the terminal, the signals and the exit code."""
     try:
         program = find()
         # Python ignores this signal, and an ignored signal would stay ignored in the program.

@@ -13,7 +13,7 @@ STATISTICAL_SUFFIXES = (".sas7bdat", ".xpt", ".dta", ".sav", ".zsav", ".por")
 
 
 def readable_file(file: Path, target: Path, encoding: str | None = None) -> Path:
-    """``file`` if the programs read it directly, or else its conversion, which is written to ``target`` as Parquet.
+    """Returns ``file`` or, for SAS, Stata and SPSS, a converted copy at ``target`` with the suffix ``.parquet``.
 
     Raises:
         SimulationError: If the file is damaged, or pyreadstat is not installed.

@@ -16,7 +16,7 @@ from typing import Any
 
 #: Cells that are formatted at a time. It bounds the memory that their texts take.
 CELLS_PER_CHUNK = 200_000
-#: Characters that the reader could take for the end of a cell.
+#: Characters that Tributary's CSV parser could take for the end of a cell.
 SPECIAL = re.compile(r'[",;|\t\r\n]')
 ONE_DAY = datetime.timedelta(days=1)
 ACCEPTED = (
@@ -51,7 +51,7 @@ class Column:
         return self._kind() in "biuf" or self._holds_only((numbers.Real, Decimal, datetime.timedelta))
 
     def holds_dates(self) -> bool:
-        """Whether it has cells, and all of them are dates or times."""
+        """Whether its dtype is ``datetime64``, or it has non-missing cells and all of those are dates or times."""
         return self._kind() == "M" or (not self.is_numeric() and self._holds_only((datetime.date, datetime.time)))
 
     def _kind(self) -> str:
@@ -69,7 +69,7 @@ def is_missing(value: object) -> bool:
 
 
 def cell_text(value: object) -> str:
-    """A value as the programs see it: empty if it is missing, and a duration in days."""
+    """A value's unquoted CSV text. A missing value is empty, and a duration is written as a number of days."""
     if isinstance(value, str):
         return str(value)
     if is_missing(value):
@@ -85,7 +85,7 @@ def name_of(label: object) -> str:
 
 
 def unused_name(name: str, columns: Sequence[Column]) -> str:
-    """``name``, with underscores appended until no column has it in any capitals."""
+    """``name``, with underscores appended until it differs from every column name, ignoring case."""
     taken = {column.name.strip().casefold() for column in columns}
     while name.strip().casefold() in taken:
         name += "_"
@@ -93,7 +93,7 @@ def unused_name(name: str, columns: Sequence[Column]) -> str:
 
 
 def library_of(value: object) -> str:
-    """The package that defines a value's class, or the class that it extends."""
+    """Which of pandas, polars, pyarrow and numpy defines the value's class or a base class; empty if none does."""
     packages = (base.__module__.partition(".")[0] for base in type(value).__mro__)
     return next((package for package in packages if package in ("pandas", "polars", "pyarrow", "numpy")), "")
 
@@ -183,7 +183,7 @@ def _columns(table: Any, with_index: bool) -> list[Column]:
         table = table.to_frame()
     if library == "pandas" and hasattr(table, "columns"):
         levels = table.index.names if with_index and None not in table.index.names else []
-        # `set_index(drop=False)` leaves a column in both places.
+        # `set_index(drop=False)` leaves a column both in the index and among the columns.
         own = [(name, table.index.get_level_values(at)) for at, name in enumerate(levels) if name not in table.columns]
         return [column_of(name_of(name), values) for name, values in [*own, *table.items()]]
     if library == "polars":
@@ -251,7 +251,7 @@ def _pandas_column(name: str, values: Any) -> Column:
 
 
 def _array_or_list(to_numpy: Any, to_list: Any) -> Any:
-    """An array is written faster, but polars and Arrow work without numpy."""
+    """Prefers an array, which is faster to write as CSV. Falls back to a list, since numpy may not be installed."""
     try:
         return to_numpy() if to_numpy else to_list()
     except ImportError:

@@ -29,26 +29,26 @@ class Given:
     def __init__(self, table: Any, roles: Mapping[str, Any]) -> None:
         self._table = table
         is_opaque = isinstance(table, (str, os.PathLike)) or (writes_itself(table) and not hasattr(table, "to_pandas"))
-        #: Empty for a file, which only the program reads.
+        #: Empty for a file, which only the Rust program reads.
         self.columns = [] if is_opaque else columns_of(table)
         self._is_array = bool(self.columns) and not has_names(table)
         own = tuple(column.name for column in self.columns)
         #: The name of each role's column.
         self.roles = {role: self._role(role, value) for role, value in roles.items() if value is not None}
-        #: The table's own columns, and the same without the target.
+        #: Two tuples of column names: those of the table as it was passed in, and the same without the target.
         self.layouts = (own, tuple(name for name in own if name != self.roles.get("target")))
         #: The target's column, if the table is in memory and has it.
         self.labels = self._find(self.roles.get("target", ""))
 
     @cached_property
     def known_labels(self) -> dict[str, Any]:
-        """The labels of a table in memory, with their own types, by their texts."""
+        """For a table in memory, maps the text of each distinct target value to that value in its original type."""
         if self.labels is None:
             return {} if isinstance(self._table, (str, os.PathLike)) else self._labels_of_other_frame()
         return {cell_text(value): value for value in dict.fromkeys(self.labels.values) if not is_missing(value)}
 
     def label_text(self, label: Any) -> str | None:
-        """A label as the table's file has it: ``1`` is ``1.0`` in a column of floats."""
+        """A target value as it is written in the table's file: ``1`` becomes ``1.0`` in a column of floats."""
         if label is None:
             return None
         return next((text for text, value in self.known_labels.items() if value == label), cell_text(label)).strip()
@@ -61,14 +61,14 @@ class Given:
         options = {option: self._names(value) for option, value in choices.items()}
         decided = {*options["ignore"], *options["category"], *options["number"]}
         decided.update(name for role, name in self.roles.items() if role != "target" or not infers_kind)
-        # Words are categories anyway, and a column that no option names is still checked for leaks and identifiers.
+        # Text features stay unlisted: they become categories anyway, and keep the target-leak and identifier checks.
         for column in self.columns:
             if column.is_category and column.name not in decided and (column is self.labels or _has_digits(column)):
                 options["category"].append(column.name)
         return options
 
     def file(self, path: Path, encoding: str | None = None) -> Path:
-        """The table's file: its own, or ``path`` after the table has been written there."""
+        """The table's file: the one that the caller passed, or ``path`` after the table has been written there."""
         return write_csv(path, self.columns) if self.columns else table_file(self._table, path, encoding)
 
     def _labels_of_other_frame(self) -> dict[str, Any]:
@@ -100,7 +100,7 @@ class Given:
         return isinstance(value, (str, numbers.Number))
 
     def _name(self, value: Any) -> str:
-        """A column's own name, from any spelling of it or from its position in an array."""
+        """A column's exact name, from a name that may differ in case and whitespace, or from an array column index."""
         if self._is_array and isinstance(value, numbers.Integral):
             own = len(self._table[0])
             if not -own <= int(value) < own:

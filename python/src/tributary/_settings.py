@@ -10,7 +10,7 @@ from typing import Any
 from ._toml import _value
 from .export.job import HEADER, _tables
 
-#: Top-level keys of a scenario that make sense for one table. All other keys are the job's.
+#: Top-level scenario keys that apply to a simulation on one data table. All other keys are written to ``job.toml``.
 SCENARIO_KEYS = ("seed", "partition", "tables", "participation", "faults", "attacks", "defence", "defense")
 #: Keyword arguments that stand for one setting each.
 SHORTCUTS = {
@@ -25,7 +25,7 @@ SHORTCUTS = {
     "max_records_per_person": "data.max_records_per_person",
     "test_share": "partition.test_share",
 }
-#: Settings whose keys are the user's own texts, and so may contain dots.
+#: Settings whose values are maps keyed by the user's class labels or column names, which may contain dots.
 MAPS = ("data.label.class_weights", "tables.columns")
 
 
@@ -44,7 +44,7 @@ def flatten(settings: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str
 def apply(folder: Path, settings: Mapping[str, Any]) -> None:
     """Sets dotted keys in ``job.toml`` and ``scenario.toml``. ``None`` removes a key or section.
 
-    The program checks the result when it reads the files.
+    The Rust program validates the changed settings when it reads the files.
     """
     for key, value in settings.items():
         path = folder / ("scenario.toml" if key.partition(".")[0] in SCENARIO_KEYS else "job.toml")

@@ -15,7 +15,7 @@ from ._program import SimulationError, call
 from ._progress import Display
 
 CLASS_WEIGHTS = "data.label.class_weights"
-#: What is said of every simulated model that has an epsilon.
+#: The notice shown to the user for every simulated model that is trained with differential privacy.
 SIMULATED_NOISE = (
     "This is a simulation: its noise is derived from a seed and protects nobody. The model shows the accuracy to "
     "expect at this epsilon, and is as sensitive as the table."
@@ -23,7 +23,7 @@ SIMULATED_NOISE = (
 
 
 class _Silent(Display):
-    """``simulate new`` writes everything that it says to ``decisions.json`` too."""
+    """Discards the messages of ``simulate new``, because that command also writes them to ``decisions.json``."""
 
     def say(self, line: str) -> None:
         pass

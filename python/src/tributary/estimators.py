@@ -47,11 +47,11 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
     from typing_extensions import Self
 
-#: A simulation needs a test table. The estimators report nothing from it, so it is a copy of about this many rows.
+#: A simulation needs a test table. Its scores are not reported, so it is a copy of about this many training rows.
 TEST_ROWS = 20
-#: A job takes weights that differ by a factor of up to 10,000; this leaves room for rounding.
+#: A job accepts class weights that differ by a factor of up to 10,000; this leaves room for rounding.
 MAX_WEIGHT_RATIO = 9999
-#: Column names that a job takes as they are. Others are replaced by ``x0``, ``x1`` and so on.
+#: Column names that a job accepts. If any name does not match, all columns are renamed ``x0``, ``x1`` and so on.
 USABLE_NAME = re.compile(r"\S(.{0,58}\S)?")
 
 
@@ -120,7 +120,7 @@ class _FederatedEstimator(BaseEstimator):  # type: ignore[misc]
         return columns
 
     def _check_names(self, names: list[str], reset: bool) -> None:
-        """What ``validate_data`` does, for the kinds of frame that not every version of it knows."""
+        """What ``validate_data`` does, for frame types that some scikit-learn versions do not recognise."""
         known = getattr(self, "feature_names_in_", None)
         if reset:
             self.feature_names_in_, self.n_features_in_ = numpy.array(names, dtype=object), len(names)
@@ -172,14 +172,14 @@ class _FederatedEstimator(BaseEstimator):  # type: ignore[misc]
             self.model_ = load_model(folder / "results")
             self.job_ = (folder / "job.toml").read_text(encoding="utf-8")
         self._names, self._lazy = names, _LazyImportances(self.model_)
-        # Estimators print no decisions, so one that changes the target's values has to be a warning.
+        # Estimators do not print the decisions of `simulate new`, so a decision to clamp the target becomes a warning.
         clamps = [each for each in decisions if each["topic"] == "bounds" and each["column"] == options["target"]]
         warn([each["text"] for each in decisions if (each["warning"] and each["topic"] != "privacy") or each in clamps])
         warn(shown.warnings)
         warn([] if self.epsilon is None else [_training.SIMULATED_NOISE], SimulatedPrivacyWarning)
 
     def _settings(self, own: Mapping[str, Any]) -> dict[str, Any]:
-        """The parameters as settings of job and scenario."""
+        """The estimator's constructor arguments and ``own``, as job and scenario settings."""
         if self.epsilon is not None and not (isinstance(self.epsilon, numbers.Real) and 0 < self.epsilon < numpy.inf):
             raise ValueError(f"epsilon must be a positive number, or None for no differential privacy, not {self.epsilon!r}")
         named = {"depth": self.depth, "learning_rate": self.learning_rate, "delta": self.epsilon and self.delta}
@@ -193,7 +193,7 @@ class _FederatedEstimator(BaseEstimator):  # type: ignore[misc]
         }
 
     def _table(self, X: Any) -> dict[str, Any]:
-        """``X`` under the names that the model knows."""
+        """The columns of ``X``, keyed by the column names with which the model was trained."""
         check_is_fitted(self, "model_")
         return {name: column.values for name, column in zip(self._names, self._features(X, reset=False))}
 
@@ -225,7 +225,7 @@ class FederatedClassifier(ClassifierMixin, _FederatedEstimator):  # type: ignore
 
     Attributes:
         classes_: The labels, sorted.
-        model_: The released model, a ``tributary.Model``.
+        model_: The trained model, a ``tributary.Model``.
         job_: The text of the job file.
     """
 
@@ -317,7 +317,7 @@ class FederatedRegressor(RegressorMixin, _FederatedEstimator):  # type: ignore[m
 
     def __sklearn_tags__(self) -> Any:
         tags = super().__sklearn_tags__()
-        # scikit-learn expects an R squared of 0.5 on 200 rows. With noise that depends on the seed.
+        # scikit-learn expects an R squared of 0.5 on 200 rows. With noise, the score depends on the seed.
         tags.regressor_tags.poor_score = self.epsilon is not None
         return tags
 

@@ -34,7 +34,7 @@ DOCUMENT_FILES = ("model-card.md", "model-card.json", "privacy-statement.json")
 class Tuned:
     """A language model whose LoRA adapters a simulated federation has trained.
 
-    The noise of a simulation gives no privacy, so the model is as sensitive as the texts.
+    The noise of a simulation gives no privacy, so the model is as confidential as the training texts.
     """
 
     #: The run: ``run.summary``, ``run.rounds``, ``run.privacy`` and all other results.
@@ -119,9 +119,9 @@ def tune(
             a folder of documents, the subfolder names form the column ``label``.
         person: The column that identifies each row's person, for person-level instead of record-level privacy.
         epsilon: The simulated epsilon. ``None`` disables differential privacy.
-        context: The maximum number of tokens per record. Longer records are truncated, and a warning says how many.
+        context: The maximum number of tokens per record. Longer records are truncated, and a warning counts them.
         rank: The rank of the adapters.
-        seed: The seed of the split into agencies, the adapters and the noise.
+        seed: The seed of the split into agencies, the adapters' initial values and the noise.
         settings: Overrides of job and scenario settings, such as ``{"training.learning_rate": 0.001}``.
         out: The results folder. The default is a temporary folder, which is removed when Python ends.
         progress: Whether to show progress and notes. Warnings are always shown.
@@ -149,7 +149,7 @@ def tune(
     for decision in decisions:
         Display().say(decision["text"] + (f" [{as_argument(decision['option'])}]" if decision["option"] else ""))
     shown = display(progress)
-    # Warnings about cut texts or too much noise matter before a long run, so they are not collected.
+    # Warnings about truncated texts or too much noise matter before a long run, so they are printed immediately.
     shown.quiet = not progress
     run = run_scenario(folder / GIVEN / "scenario.toml", folder, {"no_comparisons": True, **more}, shown)
     losses = [point["test_log_loss"] for point in run.summary.get("learning_curve") or []]

@@ -29,7 +29,7 @@ def open_result(scene: Scene, *command: str) -> Person:
 
 
 def check_plot(scene: Scene, person: Person, words: str) -> None:
-    """The plot on the page has these words, and its file is an SVG without scripts whose texts can be read."""
+    """Checks that the page's plot contains `words`, and that the downloaded SVG has legible labels and no scripts."""
     assert person.page.locator("figure svg text", has_text=words).count() > 0, (
         person.said()
     )

@@ -1,6 +1,6 @@
-"""A data steward at the desk's service: a real provider, TLS, and a passkey in Chromium's virtual authenticator.
+"""A data steward at the desk's service: a real identity provider, TLS, and a virtual passkey in Chromium.
 
-The settings are those of the guide. Desk and provider are two sites, as browsers count them.
+The settings are those of docs/agency/desk.md. Requests between desk and provider are cross-site for the browser.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ FOLDER = pathlib.Path(sys.argv[1]).parent
 DESK = f"https://localhost:{SCENE['ports'][0]}"
 ISSUER = f"https://127.0.0.1:{SCENE['ports'][1]}"
 JANE = {"email": "jane.doe@example.gov", "email_verified": True}
-# The provider's staff can give any account the steward's address.
+# The provider's staff can give any account the steward's email address.
 PEOPLE = {"1": JANE, "2": JANE, "3": JANE | {"email_verified": False}}
 
 
@@ -110,7 +110,7 @@ def set_up(stack):
 
 
 class Steward(Person):
-    """A person at a phone in dark mode, with scripts and an authenticator of their own."""
+    """A person at a phone in dark mode, with JavaScript enabled and their own virtual authenticator."""
 
     def __init__(self, browser: Browser, inspector: Inspector, subject: str) -> None:
         context = browser.new_context(viewport=NARROW, color_scheme="dark")
@@ -158,7 +158,7 @@ def waiting():
 
 
 def request(*arguments):
-    """Asks at the aggregator, and returns the request's hash once it waits at the node."""
+    """Submits a job or study to the aggregator, and returns its hash once it awaits approval at the node."""
     call("aggregator", *arguments)
     eventually("a request waits", waiting)
     return waiting()[0]

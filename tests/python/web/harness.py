@@ -1,7 +1,7 @@
 """Starts Chromium for a script that `tests/tests/web/walk.rs` runs, and reports what is wrong with the pages.
 
 A script ends with `run(site, steps)`. Every page that a `Person` reaches is checked by axe in the light and the dark
-scheme, and has to fit a window of 360 pixels.
+scheme, and has to fit a window that is 360 pixels wide.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from typing import Any
 from browsing import WIDE, Inspector, Person
 from playwright.sync_api import Browser, Locator, sync_playwright
 
-# Nothing but the pages of the test is to be loaded.
+# Chromium flags that turn off its own network requests, so that it loads only the pages under test.
 QUIET = [
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
     "--no-first-run",
 ]
-# Text that a user may type where others read it.
+# A script injection to type into fields that other users see. The pages must escape it.
 SCRIPT = "<script>document.body.remove()</script>"
 
 
@@ -41,7 +41,7 @@ class Scene:
     pictures: pathlib.Path | None
 
     def aggregator(self, *arguments: str) -> str:
-        """Runs a command on the aggregator's machine and returns its output; needs `aggregator` in the description."""
+        """Runs an `aggregator` subcommand and returns its output; needs the key `aggregator` in `description`."""
         program, folder = self.description["aggregator"]
         done = subprocess.run(
             [program, *arguments, "--data-dir", folder],
@@ -53,12 +53,12 @@ class Scene:
         return done.stdout.strip()
 
     def sign_in(self, member: str) -> Person:
-        """Signs a person in at the portal, as in `researcher/ada`."""
+        """Signs a person in at the portal. `member` is a role and a name, such as `researcher/ada`."""
         link = self.aggregator("role", "link", member).splitlines()[-1]
         return Person(self.browser, self.inspector, link, "Sign in")
 
     def picture(self, name: str, person: Person, until: Locator | None = None) -> None:
-        """Saves the page for the guides, down to the end of a part of it, if pictures are wanted."""
+        """With `--pictures`, saves a screenshot for the guides, cut off below the element `until` (default: `main`)."""
         if self.pictures is None:
             return
         box = (until or person.page.locator("main")).bounding_box()

@@ -38,7 +38,7 @@ def wait_until_trained(person: Person) -> None:
 
 
 def trains_from_the_form(scene: Scene) -> None:
-    """From a dataset's page through mistakes and the cost to a learning curve and the model's file."""
+    """From a dataset's page through invalid input and the epsilon preview to a learning curve and the model's file."""
     ada = scene.sign_in("researcher/ada")
     ada.go(f"/jobs/{scene.description['job']}")
     wait_until_trained(ada)
@@ -89,7 +89,7 @@ def trains_from_the_form(scene: Scene) -> None:
 
 
 def trains_from_a_file(scene: Scene) -> None:
-    """Wrong files, and then one as Notepad saves it; its job waits for data stewards and is cancelled."""
+    """Uploads invalid files, and then one in UTF-16 with CRLF, whose job waits for data stewards and is cancelled."""
     ada = scene.sign_in("researcher/ada")
     ada.follow("Train")
     ada.follow("upload a job file")
@@ -110,7 +110,7 @@ def trains_from_a_file(scene: Scene) -> None:
     editor.fill(editor.input_value().replace("datset", "dataset"))
     ada.press("Preview cost")
     ada.press("Submit to 5 agencies")
-    # Its model's documents name the agencies, which no policy lets pass by itself.
+    # The job sets `name_agencies`, so neither an approved study nor automatic approval covers it.
     ada.waits_for("The job waits for a data steward at ")
     ada.press("Cancel this job")
     ada.press("Cancel the job")
@@ -119,7 +119,7 @@ def trains_from_a_file(scene: Scene) -> None:
 
 
 def edits_a_draft(scene: Scene) -> None:
-    """The job file of the form can be changed before it is submitted."""
+    """The job file that the training form generates can be changed before it is submitted."""
     ada = scene.sign_in("researcher/ada")
     ada.go(
         "/train?dataset=flights&target=distance&columns=origin&epsilon=0.2&family=mlp"
@@ -133,7 +133,7 @@ def edits_a_draft(scene: Scene) -> None:
 
 
 def checks_the_federation(scene: Scene) -> None:
-    """The operator's page before and after an agency is revoked; other roles do not get it."""
+    """The operator's page before and after an agency is revoked; other roles are denied access to the page."""
     bob = scene.sign_in("operator/bob")
     bob.follow("Operations")
     bob.reads(

@@ -1,4 +1,4 @@
-"""The data steward of the agency that waits for approvals, through the node's own commands."""
+"""Uses ``tributary node`` commands to act as the data steward of the agency whose policy requires approvals."""
 
 import json
 import os
@@ -30,7 +30,7 @@ def decide(decision, request):
 
 @contextmanager
 def deciding_once(decision="approve"):
-    """Decides about the next request, while the caller waits for that. Later requests keep waiting."""
+    """Applies ``decision`` to the first new request that arrives during the ``with`` block. Others keep waiting."""
     earlier, stop = set(waiting()), threading.Event()
 
     def work():

@@ -1,4 +1,4 @@
-"""``tributary.local`` with the real program: frames and their types, errors, results, and jobs that outlive Python."""
+"""``tributary.local`` with the Rust program: data frames and dtypes, errors, results, and jobs that outlive Python."""
 
 import csv
 import os

@@ -1,4 +1,4 @@
-"""Runs the notebook ``federation.ipynb`` against real daemons in a kernel."""
+"""Runs the notebook ``federation.ipynb`` in a Jupyter kernel, against real daemons."""
 
 import csv
 import json
@@ -26,7 +26,7 @@ class Notebook(unittest.TestCase):
             paper = Path(folder, "paper")
             with (paper / "odds-ratios.csv").open() as file:
                 terms = {row["term"]: row for row in csv.DictReader(file)}
-            # The odds rise by about 4 % a year.
+            # The odds rise by about 4 % per year of age.
             self.assertAlmostEqual(float(terms["age"]["ratio"]), 1.04, delta=0.015)
             self.assertIn("female", (paper / "table1.md").read_text())
             for name in ("odds-ratios.svg", "survival.svg"):
@@ -38,7 +38,7 @@ class Notebook(unittest.TestCase):
 
 
 def execute(folder):
-    """Runs all cells in a folder, and returns what each has displayed last."""
+    """Runs the notebook with ``folder`` as its working directory, and returns each cell's last output."""
     notebook = nbformat.read(NOTEBOOK, 4)
     nbformat.validate(notebook)
     NotebookClient(

@@ -1,4 +1,4 @@
-"""``tributary.connect`` against real daemons. Agency south wants an approval of everything outside a study."""
+"""``tributary.connect`` against real daemons. Agency south requires approval of every job outside a study."""
 
 import contextlib
 import datetime

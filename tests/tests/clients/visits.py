@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 AGENCIES = ("east", "north", "south")
-#: The log hazard ratios of a year of age, and of men.
+#: The log hazard ratios of a return visit: per additional year of age, and for men relative to women.
 AGE, MALE = 0.03, 0.6
 
 

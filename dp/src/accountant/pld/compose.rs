@@ -30,7 +30,7 @@ const ROUNDING_MARGIN: f64 = 1e-7;
 /// Returns the epsilon of a composition for one direction of adjacency: adding or removing a privacy unit.
 pub(super) fn epsilon(uses: &Uses, direction: Direction, delta: f64) -> Result<f64, DpError> {
     let total_releases: f64 = uses.iter().map(|(_, count)| f64::from(*count)).sum();
-    // This is the probability mass that may be truncated from the tails of each release's loss distribution.
+    // This is the probability mass that may be truncated from each tail of one release's loss distribution.
     let tail = delta * TRUNCATION_DELTA_SHARE / total_releases;
     let max_loss_range = uses
         .iter()

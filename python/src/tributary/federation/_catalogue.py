@@ -38,11 +38,11 @@ def datasets_frame(entries: Sequence[Entry]) -> pandas.DataFrame:
 
 
 def columns_frame(entries: Sequence[Entry], by_agency: bool) -> pandas.DataFrame:
-    """One row for each column of one dataset, with the widest bounds and all values; or one for each column and agency."""
+    """A row per column, merging all agencies' bounds and categories; with ``by_agency``, one per column and agency."""
     columns: dict[str, list[dict[str, Any]]] = {}
     for entry in entries:
         for name, card in (entry.get("card") or {}).get("columns", {}).items():
-            # Commands match the names of columns without case.
+            # Commands match column names case-insensitively.
             columns.setdefault(name.casefold(), []).append(
                 _column_row(name, entry["agency"], card)
             )

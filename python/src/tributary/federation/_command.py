@@ -15,11 +15,11 @@ from .._messages import warn
 from .._program import MISUSED, _lines, _option, find
 from .._progress import Display
 
-#: Seconds that an interrupted command gets to say which job goes on.
+#: Seconds that an interrupted command has to print the identifier of its still-running job before being killed.
 STOP_SECONDS = 3.0
 #: Seconds that an interrupted submission gets to finish, so that its identifier is not lost.
 FINISH_SECONDS = 30.0
-#: The option with which an interrupted command says how to come back to its job.
+#: Matches ``--job ID`` in the hint that an interrupted command prints about reattaching to its job.
 JOB_OPTION = re.compile(r"--job ([\w.-]+)")
 
 
@@ -77,7 +77,7 @@ class Output:
 def command_line(
     command: str, options: Mapping[str, Any], arguments: Sequence[Any]
 ) -> list[str]:
-    """The words of a call. Values follow ``=`` and arguments ``--``, so that none is taken for an option."""
+    """Builds argv. Option values follow ``=`` and positional arguments follow ``--``, so none parses as an option."""
     words = [word for name, value in options.items() for word in _option(name, value)]
     return [
         str(find()),
@@ -104,7 +104,7 @@ def run(
         options: Its options by their Python names. ``None`` and ``False`` are left out, and a list repeats an option.
         arguments: Its positional arguments.
         echo: Whether its notes are printed as they come.
-        comeback: For a command that submits something and prints its identifier, the Python call that finds it again,
+        comeback: If the command submits a job or study and prints its identifier, the Python call to reattach to that,
             with ``{}`` for the identifier. Such a command is allowed to finish when the caller is interrupted.
 
     Raises:
@@ -155,7 +155,7 @@ def comeback_hint(job: str) -> str:
 
 
 def _stop(child: subprocess.Popen[bytes], finishes: bool) -> str:
-    """Ends a command, and returns what it still wrote to its standard error stream."""
+    """Ends a command, and returns the part of its standard error output that had not been read yet."""
     try:
         if not finishes:
             child.send_signal(signal.SIGINT)

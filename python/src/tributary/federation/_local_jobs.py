@@ -1,6 +1,6 @@
 """Training on local files, as a background simulation that outlives the Python process.
 
-A job is a folder. The simulation inherits a lock on a file in it, so any process can tell whether it still runs.
+Each job has a folder. The simulation inherits a lock on a file there, so any process can tell whether the job runs.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ class LocalJob(Job):
         threading.Thread(target=child.wait, daemon=True).start()
         (self.folder / PID).write_text(str(child.pid))
         now = datetime.now(timezone.utc).isoformat(timespec="microseconds")
-        # The record comes last and whole: a folder without it is no job yet.
+        # job.json is written last and atomically, because a folder counts as a job only once it has that file.
         pending = self.folder / f"{RECORD}.pending"
         pending.write_text(
             json.dumps(

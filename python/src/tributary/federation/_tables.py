@@ -27,7 +27,7 @@ def require_pandas() -> None:
 def frame(
     records: Iterable[Mapping[str, Any]], dtypes: Mapping[str, str | None]
 ) -> pandas.DataFrame:
-    """A frame with exactly these columns, also without rows. A dtype of ``None`` follows from the values."""
+    """A frame with exactly the columns in ``dtypes``, even if it has no rows. A dtype of ``None`` is inferred."""
     import pandas
 
     rows = list(records)
@@ -73,7 +73,7 @@ def _dtype(values: Sequence[Any]) -> str:
 
 
 def answer_frame(report: Mapping[str, Any]) -> pandas.DataFrame:
-    """The answer of ``query --format report``. Its cost and job are in ``attrs``."""
+    """The answer of ``query --format report``. Its privacy cost and job identifier are in ``attrs``."""
     import pandas
 
     columns = {}

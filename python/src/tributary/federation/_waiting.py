@@ -11,7 +11,7 @@ from ._command import FederationError
 T = TypeVar("T")
 
 MIN_PAUSE_SECONDS, MAX_PAUSE_SECONDS = 0.1, 10.0
-#: Seconds for which a wait outlasts failing requests: jobs survive a restart of the aggregator, and so should their waits.
+#: Seconds after the last successful request for which polling retries, because jobs survive an aggregator restart.
 MAX_OUTAGE_SECONDS = 120.0
 
 
@@ -20,7 +20,7 @@ def poll(fetch: Callable[[], T], timeout: float | None, subject: str) -> Iterato
 
     Raises:
         TimeoutError: After ``timeout`` seconds.
-        FederationError: If the first request fails, or all of them do for two minutes.
+        FederationError: If the first call of ``fetch`` fails, or later calls keep failing for two minutes.
     """
     started = time.monotonic()
     yield fetch()

@@ -72,7 +72,7 @@ class Federation(ABC):
     def using(
         self, study: Study | str | None = None, *, project: str | None = None
     ) -> Self:
-        """Returns the same federation with a study or a project that applies to all of its calls."""
+        """Returns a copy of this object whose calls use the given study or project by default."""
         scoped = copy.copy(self)
         scoped._scope = self._scoped({"study": study, "project": project})
         return scoped
@@ -145,7 +145,7 @@ class Federation(ABC):
             formula: As in R, such as ``"back ~ age + sex"`` or ``"Surv(days, died) ~ age"``.
             table: The dataset's name.
             family: ``"linear"``, ``"logistic"``, ``"poisson"`` or ``"cox"``.
-            epsilon: The privacy cost to each agency; ``None`` for an exact result.
+            epsilon: The privacy cost to each agency; ``None`` for a result without noise.
             where: A condition in SQL that selects the rows.
             plan: Whether to return the privacy cost and the intervals' expected half-widths instead.
             options: Those of ``tributary regress``, such as ``exposure``, ``weight``, ``person`` and ``agency_effects``.
@@ -391,7 +391,7 @@ class Federation(ABC):
         """Returns the study with this hash or hash prefix."""
 
     def projects(self) -> pandas.DataFrame:
-        """Your projects."""
+        """The projects of which you are a member. Operators and auditors see all projects."""
         return projects_frame(self._projects())
 
     def _scoped(self, options: Mapping[str, Any]) -> dict[str, Any]:
@@ -429,7 +429,7 @@ class Federation(ABC):
         return Synthetic(data, folder, table, partial(self.catalogue, table))
 
     def _training_plan(self, table: str, job_file: str) -> Plan:
-        """The cost of a training job against its strongest adversary within the threat model, for the declared records."""
+        """A training job's privacy cost against the aggregator and its colluders, for the declared record counts."""
         records = {
             entry["agency"]: entry["declared_records"] for entry in self._entries(table)
         }
@@ -453,7 +453,7 @@ class Federation(ABC):
 
     @abstractmethod
     def _located(self, options: Mapping[str, Any]) -> dict[str, Any]:
-        """A command's options, with those that say whose tables it reads."""
+        """A command's options, plus those that select the real federation or the local folder."""
 
     @abstractmethod
     def _datasets(self, words: str) -> list[Entry]:
@@ -461,7 +461,7 @@ class Federation(ABC):
 
     @abstractmethod
     def _entries(self, table: str) -> list[Entry]:
-        """The catalogue's entries of one dataset, with its columns. It fails if there are none."""
+        """The catalogue's entries of one dataset, with its columns. It fails if no agency has the dataset."""
 
     @abstractmethod
     def _fit(

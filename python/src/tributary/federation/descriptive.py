@@ -39,7 +39,7 @@ class Survival(Result):
 
     @property
     def curves(self) -> pandas.DataFrame:
-        """A row for each group and time, with the estimate ``survival`` and its 95 % band."""
+        """A row for each group and time, with the estimate ``survival`` and its pointwise 95 % interval."""
         rows = (
             {"group": curve["group"], **point}
             for curve in self.data["curves"]

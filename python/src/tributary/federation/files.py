@@ -26,7 +26,7 @@ from .jobs import FINAL_STATES, Job
 from .results import Plan
 from .studies import Status, Study
 
-#: Options that only real agencies need. They are dropped, so that one script runs on both.
+#: Options that only real agencies need. They are dropped, so that a script for real agencies also runs locally.
 REMOTE_OPTIONS = ("study", "project", "again")
 
 
@@ -39,7 +39,7 @@ def local(
 ) -> LocalFederation:
     """Opens ``folder/AGENCY/TABLE.csv`` (or another format) as a simulated federation, which spends no budget.
 
-    Bounds and category values are read from the files, so the noise gives no privacy: results are as sensitive as the
+    Bounds and category values come from the files, so the noise gives no privacy: results are as confidential as the
     tables.
 
     Args:
@@ -143,7 +143,7 @@ class LocalFederation(Federation):
         job = LocalJob(
             self.jobs_folder / f"{name}-{secrets.token_hex(4)}", self.progress
         )
-        # The folder gets a copy of the records, and a model that is as sensitive.
+        # The folder gets a copy of the records, and a model that is as confidential as those records.
         job.folder.mkdir(mode=0o700)
         try:
             self._draft(table, job.folder, options)
@@ -160,7 +160,7 @@ class LocalFederation(Federation):
                 shutil.rmtree(job.folder, ignore_errors=True)
 
     def _draft(self, table: str, folder: Path, options: Mapping[str, Any]) -> None:
-        """Writes a job and a scenario in which each agency trains on its own rows, and prints the decisions."""
+        """Writes a job and a scenario that keeps each row at its agency, and prints what ``tributary new`` decided."""
         site = self._tables(table, pool=folder / TABLE)["site"]
         _command.run("new", {**options, "site": site, "out": folder}, [folder / TABLE])
         decisions = json.loads((folder / "decisions.json").read_text(encoding="utf-8"))

@@ -34,7 +34,7 @@ class Job(ABC):
     """A training job, query or analysis. ``federation.job(id)`` finds it again in another Python process."""
 
     def __init__(self, id: str, progress: bool) -> None:
-        #: The identifier, which commands take too.
+        #: The job's identifier. For a job at an aggregator, the ``tributary job`` commands accept it too.
         self.id = id
         self._progress = progress
 

@@ -53,7 +53,7 @@ class Regression(Result):
 
     @property
     def nobs(self) -> float | None:
-        """The number of records, with noise unless the result is exact; ``None`` where only persons are counted."""
+        """The number of records used in the fit, noisy unless ``epsilon=None``; ``None`` with person-level privacy."""
         records: float | None = self.data["records"]
         return records
 

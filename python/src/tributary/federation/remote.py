@@ -25,7 +25,7 @@ from .studies import Status, Study
 from .trained import TrainedModel
 
 IDENTITY_VARIABLE = "TRIBUTARY_IDENTITY"
-#: The aggregator reserves such names for questions and analyses.
+#: The aggregator reserves job names of this form for queries and analyses.
 QUESTION_NAME = re.compile(r"query-[0-9a-f]{12}")
 
 
@@ -45,8 +45,8 @@ def connect(
             variable ``TRIBUTARY_IDENTITY``.
         aggregator: With ``token_file``, the aggregator's address: the identity is created if its folder does not exist.
         token_file: The file with the one-time token from the central team.
-        study: A study for all calls.
-        project: A project for all calls.
+        study: The default study for calls on the returned federation.
+        project: The default project for calls on the returned federation.
         progress: Whether progress bars and the commands' notes are shown.
 
     Raises:
@@ -64,7 +64,7 @@ def connect(
         )
     federation = RemoteFederation(absolute(identity), progress)
     if token_file is not None and not any(federation.identity.glob("*")):
-        # The fingerprint in the output is to be compared with the central team.
+        # The output is printed so that the user can compare the fingerprint in it with the central team's.
         created = federation._run(
             "connect", {"aggregator": aggregator, "token_file": absolute(token_file)}
         )
@@ -78,7 +78,7 @@ class RemoteFederation(Federation):
 
     def __init__(self, identity: Path, progress: bool = True) -> None:
         super().__init__(progress)
-        #: The folder with the key and the certificate.
+        #: The folder with the user's private key and client certificate.
         self.identity = identity
 
     def __repr__(self) -> str:
@@ -116,14 +116,14 @@ class RemoteFederation(Federation):
     def _send(
         self, command: str, text: str, options: Mapping[str, Any], comeback: str
     ) -> str:
-        """Submits a TOML text, and returns the identifier of what that has created."""
+        """Submits a TOML text, and returns the identifier of the new job or the hash of the new study."""
         with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
             file = Path(folder, "request.toml")
             file.write_text(text, encoding="utf-8")
             try:
                 return self._run(command, options, [file], comeback).last_line()
             except FederationError as error:
-                # The caller has never seen that file.
+                # The temporary file's path means nothing to the caller, so it is removed from the message.
                 message = (
                     str(error)
                     .replace(f"job file {file}: ", "")
@@ -235,7 +235,7 @@ class RemoteJob(Job):
         if status["kind"] == "fit":
             return self.model()
         federation = self._federation
-        # This command shows analyses too, each with its own JSON.
+        # `query --job` also prints the results of analyses, in a different JSON format for each type of analysis.
         data = federation._run("query", {"job": self.id, "format": "report"}).json()
         analysis = data.get("analysis")
         if analysis is None:
@@ -248,6 +248,6 @@ class RemoteJob(Job):
 
 
 def _with_kind(status: Mapping[str, Any]) -> dict[str, Any]:
-    """A job's status with its ``kind``: ``"query"`` for questions and analyses, and ``"fit"`` for training."""
+    """A job's status with its ``kind``: ``"query"`` for SQL queries and analyses, and ``"fit"`` for training."""
     is_question = QUESTION_NAME.fullmatch(status["name"])
     return {**status, "kind": "query" if is_question else "fit"}

@@ -1,4 +1,4 @@
-"""What all results of analyses have in common: cost, figure, display in notebooks, and files."""
+"""What all results of analyses have in common: privacy cost, plot, display in notebooks, and saving to files."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from ._tables import records_frame
 if TYPE_CHECKING:
     import pandas
 
-#: The beginning of a text that a spreadsheet would evaluate. A negative number, also with its interval, is none.
+#: The beginning of a text that a spreadsheet would evaluate. It excludes negative numbers, even with an interval.
 FORMULA = re.compile(r"\s*([=+@]|-(?![\d.,]*( \(([-\d.,% ]| to )*\))?$))")
 
 
@@ -54,7 +54,7 @@ class Result(ABC):
     def __init__(self, data: Mapping[str, Any]) -> None:
         #: The command's JSON output.
         self.data = dict(data)
-        #: The privacy cost to each agency; ``None`` for an exact result.
+        #: The privacy cost to each agency; ``None`` for a result without noise.
         self.epsilon: float | None = data.get("epsilon")
         self.delta: float | None = data.get("delta")
         #: The identifier for ``federation.job``; ``None`` for local files.
@@ -73,7 +73,7 @@ class Result(ABC):
         """The line above the table."""
 
     def _remarks(self) -> list[str]:
-        """The analysis' own lines below the table."""
+        """The lines below the table that are specific to this type of analysis."""
         return []
 
     def __repr__(self) -> str:
@@ -169,7 +169,7 @@ class Plan:
             half_width = NormalDist().inv_cdf(0.975) * self.data["count_noise"]
             return records_frame([{"figure": "count", "noise_half_width": half_width}])
         table = records_frame(self.data.get("widths") or self.data.get("terms") or [])
-        # Names come before numbers.
+        # Text columns come before numeric columns.
         return table[
             sorted(table.columns, key=lambda name: table[name].dtype.kind in "if")
         ]

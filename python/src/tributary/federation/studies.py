@@ -1,4 +1,4 @@
-"""Studies, which agencies approve once for many jobs, and projects."""
+"""Studies and projects. An agency approves a study once for all of the study's jobs."""
 
 from __future__ import annotations
 

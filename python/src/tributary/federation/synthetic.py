@@ -36,7 +36,7 @@ class Synthetic:
         self.table = table
         #: The privacy cost to each agency; ``None`` if no noisy sums were measured.
         self.epsilon: float | None = data.get("epsilon")
-        #: The identifier for ``federation.job``, if agencies were asked.
+        #: The identifier for ``federation.job``, if the rows come from a job at real agencies.
         self.job: str | None = data.get("job")
         self._columns = columns
 
@@ -80,7 +80,7 @@ class Synthetic:
     def save(self, folder: AnyPath) -> Path:
         """Copies the tables into a new folder.
 
-        If ``synthesize`` was called without ``out``, the originals are removed when Python exits.
+        If ``synthesize`` was called without ``out``, the tables in ``self.folder`` are removed when Python exits.
         """
         return Path(shutil.copytree(self.folder, Path(folder).expanduser()))
 
@@ -93,7 +93,7 @@ class Synthetic:
 
 
 class Measurement(Result):
-    """The noisy marginals of a ``synthesize`` job. Repeating the call generates rows from them at no further cost."""
+    """The noisy marginals of a ``synthesize`` job. Repeating ``synthesize`` draws rows at no new privacy cost."""
 
     def summary(self) -> pandas.DataFrame:
         """The number of bins in which each column was counted."""

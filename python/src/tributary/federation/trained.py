@@ -23,7 +23,7 @@ class TrainedModel:
     def __init__(self, job: str, folder: Path) -> None:
         #: The identifier of the job that trained it.
         self.job = job
-        #: The released model: its parameters, its columns and its description.
+        #: The model loaded from the job's files: its parameters, its input columns and its description.
         self.model = load_model(folder)
         self._files = {
             file.name: file.read_bytes()

@@ -1,4 +1,4 @@
-"""Loads a frozen base from safetensors files, and adds PEFT's adapters and a head whose values are one flat vector."""
+"""Loads a frozen base model from safetensors, and adds PEFT adapters and a head, which share one parameter vector."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from . import architecture
 from .device import Device
 from .protocol import Refusal
 
-#: A preprocessor's images may have this many times the pixels that ``config.json`` states.
+#: A preprocessed image may have at most this many times the pixel count of the image size that ``config.json`` states.
 MAX_PIXEL_RATIO = 2
 
 
@@ -43,13 +43,13 @@ class AdaptedModel:
         base.eval()
 
     def gradient(self, logits: torch.Tensor, by_logits: torch.Tensor) -> torch.Tensor:
-        """The flat gradient of a loss whose derivative by ``logits`` is ``by_logits``."""
+        """The flat gradient of a loss whose derivative with respect to ``logits`` is ``by_logits``."""
         parts = torch.autograd.grad(logits, self.trained, by_logits, materialize_grads=True)
         return torch.cat([part.reshape(-1) for part in parts])
 
 
 def load_base(request: Mapping[str, Any], device: Device) -> Any:
-    """Checks a job's claims against ``config.json``, and then reads the weights. No file name or code comes from the job."""
+    """Checks the job's stated architecture against ``config.json``, then loads weights. Jobs supply no path or code."""
     config = architecture.read_config(Path(request["config"]).read_text(encoding="utf-8"))
     allowed = request["allowed_types"]
     unlisted = [] if allowed is None else sorted(architecture.model_types(config) - set(allowed))
@@ -74,7 +74,7 @@ def load_base(request: Mapping[str, Any], device: Device) -> Any:
         None, config=config, state_dict=weights, dtype=device.dtype, output_loading_info=True, trust_remote_code=False,
         generation_config=transformers.GenerationConfig(), ignore_mismatched_sizes=True, **options,
     )
-    # transformers would fill these with random values.
+    # transformers would fill missing or wrongly shaped tensors with random values.
     unread = sorted({*report["missing_keys"], *(mismatch[0] for mismatch in report["mismatched_keys"])})
     unread = [name for name in unread if not name.startswith(("pooler.", "contact_head."))]
     if unread:
@@ -90,10 +90,10 @@ def load_base(request: Mapping[str, Any], device: Device) -> Any:
 
 
 def _check_claims(config: Any, request: Mapping[str, Any]) -> None:
-    """The node's estimate of memory and its limit on the context rest on what the job says about its base."""
+    """Checks the job's description of its base model, on which the node's memory estimate and token limit rest."""
     found = architecture.describe(config, request["task"])
     remedy = f"pin the job again with `tributary model pin`, using transformers {transformers.__version__}"
-    # The node itself has checked the sizes of a base that the libtorch trainer knows too.
+    # The request has no architecture if the libtorch trainer supports the base too. The node then checks its sizes.
     claimed = {"dense_attention": False, **request["architecture"]} if request["architecture"] else {}
     for name, value in claimed.items():
         if name != "maps" and found[name] != value:
@@ -110,7 +110,7 @@ def _check_claims(config: Any, request: Mapping[str, Any]) -> None:
 
 
 def _add_adapters(base: Any, request: Mapping[str, Any]) -> list[torch.Tensor]:
-    """A and B of each map, as 32-bit floats."""
+    """Adds a LoRA adapter to each requested linear layer, and returns the matrices A and B as 32-bit floats."""
     names = [adapted["name"] for adapted in request["maps"]]
     if not names:
         return []
@@ -118,7 +118,7 @@ def _add_adapters(base: Any, request: Mapping[str, Any]) -> list[torch.Tensor]:
         # PEFT corrects `fan_in_fan_out` for GPT-2's transposed maps by itself, and warns of it.
         warnings.simplefilter("ignore")
         peft.inject_adapter_in_model(peft.LoraConfig(r=request["rank"], lora_alpha=request["alpha"], target_modules=names), base)
-    # PEFT matches the ends of names, and a further adapter would keep random values.
+    # PEFT matches layer names by suffix, and an adapter on an unrequested layer would keep its random initial values.
     if {name for name, module in base.named_modules() if hasattr(module, "lora_A")} != set(names):
         raise Refusal(
             "PEFT puts adapters on other layers than the job names: choose fewer model.lora.targets or another base "

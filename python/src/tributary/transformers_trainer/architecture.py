@@ -23,13 +23,13 @@ MODEL_CLASSES = {
 #: Settings that name code, kernels or further files, or that change the form of a model's outputs.
 IGNORED_SETTINGS = re.compile(r"_.*|auto_map|.*_implementation|fusion_config|transformers_weights|return_dict|torchscript")
 
-#: Settings that count modules, and their limit. Building a model takes time and memory for each, even without weights.
+#: Settings that count modules, and their maximum value. Each module takes time and memory, even without weights.
 COUNTS, MAX_COUNT = re.compile(r".*(layers?|experts|blocks|depths?|stages|groups)"), 1024
 
-#: Maps that get no adapters: routers and experts of a mixture, and the parts of a language model for images and sound.
+#: Linear layers that get no adapters: mixture-of-experts routers and experts, and multimodal vision and audio parts.
 SKIPPED_MAPS = re.compile(r"router|\.gate$|expert_gate$|\.experts\.|vision_|audio_|multi_modal")
 
-#: The targets of ``model.lora.targets`` by the end of a map's name. The first match counts.
+#: By the suffix of a linear layer's name, the values of ``model.lora.targets`` that select it. The first match counts.
 TARGETS = {
     r"qkv_proj|qkv|c_attn|query_key_value|Wqkv": ["query", "key", "value"],
     r"q_proj|query_proj|query|q_lin|q": ["query"],
@@ -40,7 +40,7 @@ TARGETS = {
     r"down_proj|output\.dense|wo|Wo|fc2|c_proj|lin2|dense_4h_to_h": ["down"],
 }
 
-#: Positions of a model that states no limit, such as T5 with its relative positions.
+#: The maximum sequence length assumed for a model that states no limit, such as T5 with its relative positions.
 UNLIMITED_POSITIONS = 1 << 24
 
 
@@ -89,7 +89,7 @@ def choose_task(config: Any, has_labels: bool) -> str:
 
 
 def model_types(config: Any) -> set[str]:
-    """The type of a model and of all its parts. A composite model can name any type for a part."""
+    """The ``model_type`` of a model and of all its submodels. A composite model can name any type for a submodel."""
     parts = [part for part in vars(config).values() if isinstance(part, transformers.PreTrainedConfig)]
     return {config.model_type}.union(*map(model_types, parts)) - {""}
 
@@ -103,12 +103,12 @@ def model_class(config: Any, task: str) -> Any:
 
 
 def constructor_options(model: Any) -> dict[str, bool]:
-    """Leaves out an encoder's pooler, which the head does not use and many checkpoints lack."""
+    """Leaves out an encoder's pooler, which the classification head does not use and many weight files lack."""
     return {"add_pooling_layer": False} if "add_pooling_layer" in inspect.signature(model.__init__).parameters else {}
 
 
 def empty_model(config: Any, task: str) -> Any:
-    """The model with the shapes of its tensors, and no memory."""
+    """The model on the meta device, where its tensors have shapes but no storage."""
     model = model_class(config, task)
     try:
         with torch.device("meta"):
@@ -118,7 +118,7 @@ def empty_model(config: Any, task: str) -> Any:
 
 
 def linear_maps(model: Any) -> dict[str, tuple[int, int]]:
-    """Inputs and outputs of the linear maps in a model's blocks, by name."""
+    """The input and output widths of the linear layers in a model's blocks that can take adapters, by layer name."""
     maps = {}
     for name, module in model.named_modules():
         if block_of(name) and not SKIPPED_MAPS.search(name):
@@ -130,7 +130,7 @@ def linear_maps(model: Any) -> dict[str, tuple[int, int]]:
 
 
 def block_of(name: str) -> re.Match[str] | None:
-    """The name of the block that a module is in, with the block's number as its group."""
+    """Matches the prefix of a module's name that names its block. Capture group 1 is the block's index."""
     return re.match(r".*?\.(\d+)(?=\.)", name)
 
 
@@ -156,7 +156,7 @@ def describe(config: Any, task: str) -> dict[str, Any]:
         "width": width,
         "hidden": hidden * (_size(sizes, "num_experts_per_tok") or 1),
         "heads": _size(sizes, "num_attention_heads") or 1,
-        # T5 adds a bias to every score.
+        # T5 adds a position bias to every attention score, so it stores the full attention matrix.
         "dense_attention": task == "seq2seq" or not model._supports_sdpa,
         "vocabulary": 0 if reads_images else model.get_input_embeddings().weight.shape[0],
         "positions": _patches(config) if reads_images else _positions(model, sizes),
@@ -198,7 +198,7 @@ def _checked_settings(value: Any) -> Any:
 
 
 def _size(config: Any, *names: str) -> int:
-    """The first of these settings that the model has, or 0. Of a list with a value for each stage, the largest."""
+    """The first positive integer among the named settings, or 0. A setting that is a list counts as its maximum."""
     for name in names:
         value = getattr(config, name, None)
         value = max(value, default=None) if isinstance(value, (list, tuple)) else value
@@ -213,7 +213,7 @@ def _targets(name: str) -> list[str]:
 
 def _positions(model: Any, config: Any) -> int:
     for name, module in model.named_modules():
-        # RoBERTa and its relatives count positions from the padding token's number on.
+        # RoBERTa and its relatives give the first token the position `padding_idx + 1`.
         if name.endswith(".position_embeddings") and getattr(module, "padding_idx", None) is not None:
             return int(module.num_embeddings - module.padding_idx - 1)
     return min(_size(config, "max_position_embeddings") or UNLIMITED_POSITIONS, UNLIMITED_POSITIONS)

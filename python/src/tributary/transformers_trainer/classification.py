@@ -16,9 +16,9 @@ ENTRY_BYTES = 200
 
 
 class OutputCache:
-    """The frozen base's output for each record, where only the head is trained. Entries are never evicted.
+    """The frozen base's output for each record, used if only the head is trained. Entries are never evicted.
 
-    Which records it holds shows in a round's duration, so the caller decides which calls may add some.
+    A round's duration can reveal which records are cached, so the node or simulation decides which calls may add any.
     """
 
     def __init__(self, max_bytes: int) -> None:
@@ -43,7 +43,7 @@ class OutputCache:
             self._free_bytes -= size
 
     def status(self) -> dict[str, int]:
-        """The counters that the caller asks for."""
+        """The numbers of entries, of cache misses, and of outputs that were rejected for lack of room."""
         return {"entries": len(self._outputs), "misses": self._misses, "rejected": self._rejected}
 
 
@@ -64,7 +64,7 @@ class ClassificationTask:
         """A short record, one that takes the most memory, and two very short ones. Images all have one size."""
         if self._image:
             return [(row, 1.0) for row in torch.rand(3, self._inputs, generator=torch.Generator().manual_seed(0))]
-        # The letters of an alphabet precede the white space that is left out.
+        # An alphabet lists its letters before the white space that it drops (token -1). Only letters are drawn.
         tokens = self._alphabet["tokens"] if self._alphabet else []
         known = max(tokens.index(-1), 1) if -1 in tokens else self._vocabulary
         return [(made_up_tokens(length, known, seed), 1.0) for seed, length in enumerate([8, self._inputs, 1, 2])]
@@ -82,7 +82,7 @@ class ClassificationTask:
         else:
             by_logits[int(label)] -= 1
         if self.cache:
-            # The same without the cost of autograd, which exceeds that of the arithmetic here.
+            # The same gradient as `self.model.gradient`, without the cost of autograd, which would dominate here.
             return torch.cat([torch.outer(by_logits, mean).reshape(-1), by_logits])
         return self.model.gradient(logits, by_logits)
 
@@ -96,7 +96,7 @@ class ClassificationTask:
         return _probabilities(self.model.head[1])
 
     def _mean_output(self, row: torch.Tensor) -> torch.Tensor | None:
-        """``[width]``, as 32-bit floats."""
+        """The base model's last hidden state averaged over positions: ``[hidden size]``, as 32-bit floats."""
         key = hashlib.sha256(row.numpy().tobytes()).digest()
         if self.cache and (cached := self.cache.get(key)) is not None:
             return cached.to(self.model.device.name)
@@ -104,7 +104,7 @@ class ClassificationTask:
         if inputs is None:
             return None
         states = self.model.base(inputs[None].to(self.model.device.name)).last_hidden_state[0].float()
-        # A convolutional network gives [width, rows, columns], and a transformer [positions, width].
+        # A convolutional network gives [hidden size, rows, columns], and a transformer [positions, hidden size].
         mean: torch.Tensor = states.mean(dim=(1, 2) if states.dim() == 3 else 0)
         if self.cache:
             self.cache.add(key, mean)
@@ -120,7 +120,7 @@ class ClassificationTask:
         return torch.cat([torch.tensor([self._alphabet["first"]]), tokens[tokens >= 0], torch.tensor([self._alphabet["last"]])])
 
     def _pixel_values(self, row: torch.Tensor) -> torch.Tensor | None:
-        """``[channels, height, width]`` as the base expects them, of values in ``[0, 1]`` with the channels last."""
+        """Converts a channels-last row of values in ``[0, 1]`` to a normalised ``[channels, height, width]`` image."""
         if not bool(row.isfinite().all()):
             return None
         image = row.view(1, self._image["height"], self._image["width"], -1).permute(0, 3, 1, 2)

@@ -1,7 +1,7 @@
 """Sums of per-unit clipped gradients (Abadi et al. 2016, Algorithm 1, before the noise).
 
 A unit is a record, or all records of a person or a text. Its gradient is added up and clipped in 64-bit floats, and the norm
-is that of the very numbers that are added. So the bound holds at any precision of the base.
+is computed from those same 64-bit values. So the clip norm holds at any precision of the base model.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ import torch
 
 from .isolation import IsolatedTask, Record
 
-#: A norm is rounded up by this share, as in the Rust trainers, and by the worst rounding error of its sum of squares.
+#: A norm is increased by this fraction, as in the Rust trainers, and by the worst rounding error of its sum of squares.
 NORM_SLACK = 1e-9
 UNIT_ROUNDOFF = 2.0**-53
 
 
 @dataclass
 class ClippedSum:
-    """A sum, with the numbers of units that counted as zero and that needed no clipping."""
+    """A gradient sum with two counts of units: ``non_finite`` were replaced by zero, ``within`` needed no clipping."""
 
     total: torch.Tensor
     non_finite: int = 0
@@ -29,7 +29,7 @@ class ClippedSum:
 
 
 def clipped_sum(isolated: IsolatedTask, units: Iterable[Iterable[Record]], clip_norm: float) -> ClippedSum:
-    """Sums the units' gradients, each scaled to a norm of at most ``clip_norm``. A unit with a bad record counts as zero."""
+    """Sums the units' gradients, each clipped to ``clip_norm``. Skips units with a failed or non-finite gradient."""
     task = isolated.task
     result = ClippedSum(torch.zeros_like(task.model.values, dtype=torch.float64))
     slack = 1 + NORM_SLACK + UNIT_ROUNDOFF * len(result.total)

@@ -50,7 +50,7 @@ class Device:
         if not self.is_gpu:
             return
         torch.cuda.empty_cache()
-        # The estimate includes the CUDA context, which is in use already.
+        # `needed_bytes` includes the CUDA context, which is already allocated, so 512 MiB for it count as free.
         free = torch.cuda.mem_get_info(self.name)[0] + (1 << 29)
         if needed_bytes > free:
             raise Refusal(
@@ -67,7 +67,7 @@ class Device:
 
 
 def open_device(compute: Mapping[str, Any], gpu: int) -> Device:
-    """Opens GPU number ``gpu`` or the CPU, as ``compute`` allows, and loads what cannot be loaded in the full sandbox."""
+    """Opens GPU number ``gpu`` or the CPU, as ``compute`` allows, and loads libraries that must precede seccomp."""
     gpus = 0 if compute["device"] == "cpu" else torch.cuda.device_count()
     if compute["device"] == "cuda" and not gpus:
         raise Refusal(

@@ -1,7 +1,7 @@
-"""Keeps one record from influencing another, or the outcome of a call. The sensitivity of a sum rests on both.
+"""Keeps a record from affecting other records' results or whether a call succeeds. A sum's sensitivity rests on both.
 
 Some models change themselves in a forward pass: dynamic rotary positions remember the longest text, and BigBird switches
-its attention for good after a short one. So the model's state is restored after every record.
+its attention type permanently after a short text. So ``ModelState`` is restored after every record.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import torch
 from .adapted_model import AdaptedModel
 from .protocol import Refusal
 
-#: How PyTorch and CUDA's libraries say that memory ran out, where they raise no error of that type.
+#: How PyTorch and CUDA's libraries say that memory ran out, when they do not raise ``torch.OutOfMemoryError``.
 OUT_OF_MEMORY = re.compile(r"allocate memory|out of memory|ALLOC_FAILED|bad_alloc")
 
 Record = tuple[torch.Tensor, float]
@@ -37,7 +37,7 @@ class Task(Protocol):
 
 
 class ModelState:
-    """The attributes, submodules, buffers and configurations of a model, as they were when this was made."""
+    """The attributes, submodules, buffers and configurations of a model, as they were when this snapshot was taken."""
 
     def __init__(self, model: torch.nn.Module) -> None:
         configs = {id(module.config): module.config for module in model.modules() if hasattr(module, "config")}
@@ -51,7 +51,7 @@ class ModelState:
         self._versions = [buffer._version for buffer, _ in self._buffers]
 
     def restore(self) -> None:
-        """Undoes every change. Finding none takes about a millisecond."""
+        """Undoes every change since the snapshot. If nothing has changed, this takes about a millisecond."""
         values = itertools.chain.from_iterable(self._filled)
         if sum(map(len, self._containers)) != len(self._values) or not all(map(operator.is_, values, self._values)):
             for container, copy in zip(self._containers, self._copies):
@@ -63,13 +63,13 @@ class ModelState:
 
 
 class IsolatedTask:
-    """Computes each record on the same model, and lets a record on which the model fails cost only itself."""
+    """Computes each record from the same model state. If the model fails on a record, the call still continues."""
 
     def __init__(self, task: Task) -> None:
         self.task, self._state = task, ModelState(task.model.base)
 
     def compute(self, function: Callable[..., Result], *arguments: Any) -> Result | None:
-        """One record's result, or ``None`` if the model fails on it. A failed call would show that the record exists."""
+        """One record's result, or ``None`` if the model fails on it. Raising would reveal that the record exists."""
         try:
             return self.restoring(function, *arguments)
         except (torch.OutOfMemoryError, MemoryError):
@@ -78,7 +78,7 @@ class IsolatedTask:
         except Exception as error:  # noqa: BLE001 (a model can fail with any type)
             if OUT_OF_MEMORY.search(str(error)):
                 raise MemoryError from None
-        # If the device has failed, this raises too. Otherwise all later records would silently count as zero.
+        # This check raises if the device has failed. Without it, all later records would silently count as zero.
         with torch.enable_grad():
             self.restoring(self.task.gradient, *self.task.made_up_records()[0])
         return None

@@ -1,7 +1,7 @@
 """Losses and gradients of language models, one record at a time.
 
 A row holds ``t`` for a token that is learned, ``-2 - t`` for one that is only read, and then -1 as padding. Padding is never
-computed, so a record's numbers depend on that record alone.
+computed, so a record's loss and gradient depend on that record alone.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from .protocol import Refusal
 
 PADDING = -1.0
 
-#: Positions whose logits are held as 32-bit floats at a time.
+#: The number of token positions whose logits are held as 32-bit floats at a time.
 POSITIONS_AT_ONCE = 128
 
 
@@ -47,7 +47,7 @@ class LanguageTask:
     def made_up_records(self) -> list[tuple[torch.Tensor, float]]:
         """A short record, those that take the most memory, and two very short ones."""
         full = self.context + 1
-        # Tokens in all, and tokens of the prompt. An encoder's memory depends on the prompt.
+        # Each pair is (total tokens, prompt tokens). An encoder's memory use depends on the prompt's length.
         longest = [(full, 1), (full, full // 2), (full, full - 1)] if self._has_encoder else [(full, 1)]
         records = []
         for seed, (length, prompt) in enumerate([(8, 2), *longest, (2, 1), (3, 1)]):
@@ -57,7 +57,7 @@ class LanguageTask:
         return records
 
     def gradient(self, row: torch.Tensor, label: float) -> torch.Tensor | None:
-        """The gradient of the learned tokens' summed cross-entropy over the context's length; ``None`` for a bad row."""
+        """The gradient of the learned tokens' summed cross-entropy divided by ``context``; ``None`` for a bad row."""
         del label
         record = read_tokens(row, self.vocabulary)
         if record is None:
@@ -91,7 +91,7 @@ class LanguageTask:
         if record is None or not len(record[0]):
             raise Refusal("a text is empty or has tokens outside the tokenizer's vocabulary")
         tokens, is_learned = record
-        # Any token can stand for the one that is asked for.
+        # A placeholder is appended for the token to predict. Its value does not affect the logits.
         is_learned = torch.cat([is_learned & self._has_encoder, torch.tensor([True])])
         return self.predictions(torch.cat([tokens, tokens[:1]]), is_learned)[0][-1, : self.vocabulary].float()
 
@@ -99,11 +99,11 @@ class LanguageTask:
         return bool((is_learned if self._has_encoder else is_learned[1:]).any())
 
     def predictions(self, tokens: torch.Tensor, is_learned: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
-        """Logits ``[learned tokens, embeddings]``, and the tokens that they should predict."""
+        """Logits ``[learned tokens, base model's vocabulary size]``, and the tokens that they should predict."""
         base, device = self.model.base, self.model.device.name
         if self._has_encoder:
             config, answer = base.config, tokens[is_learned]
-            # T5's tokenizer ends every input with this token.
+            # T5's tokenizer ends every input with the end-of-sequence token.
             prompt = torch.cat([tokens[~is_learned], torch.tensor(config.eos_token_id).reshape(-1)[:1]])
             start = getattr(config, "decoder_start_token_id", None)
             shifted = torch.cat([torch.tensor([config.pad_token_id if start is None else start]), answer[:-1]])

@@ -32,7 +32,7 @@ ENVIRONMENT = {
     "TRANSFORMERS_VERBOSITY": "error",
     # Threads that spin while they wait make a pass many times slower on a machine that does anything else.
     "OMP_WAIT_POLICY": "PASSIVE",
-    # PyTorch asks for the user's name, and the sandbox closes the user database.
+    # PyTorch asks for the user's name, and the sandbox denies access to the system's user database.
     "USER": "tributary",
     # Some operations would otherwise compile a Triton kernel, for which the sandbox has no compiler.
     "TORCH_DISABLE_NATIVE_JIT": "1",
@@ -55,7 +55,7 @@ def main() -> int:
     describe.add_argument("--labels", action="store_true", help="describe the model as used for classification")
     args = parser.parse_args()
     os.environ.update(ENVIRONMENT)
-    # With this package, transformers and bitsandbytes would download kernels from the model hub and run them.
+    # If they could import `kernels`, transformers and bitsandbytes would download and run kernels from the model hub.
     sys.modules["kernels"] = None  # type: ignore[assignment]
     logging.getLogger("bitsandbytes").setLevel(logging.ERROR)
     try:
@@ -66,7 +66,7 @@ def main() -> int:
 
 
 def require_packages(names: list[str]) -> None:
-    """Refuses with the command that installs them, unless all are installed."""
+    """If any of these packages is missing, raises a ``Refusal`` whose message gives the pip command to run."""
     missing = [name for name in names if importlib.util.find_spec(name) is None]
     if missing:
         raise Refusal(
@@ -116,7 +116,7 @@ def _serve() -> int:
 
 
 def _start(start: Mapping[str, Any]) -> tuple[Any, dict[str, Any]]:
-    """Enters the sandbox and opens the device. Returns the server, and what it says about itself."""
+    """Enters the sandbox and opens the device. Returns the server, and the fields of the ``Ready`` message."""
     if start["version"] != VERSION or "confinement" not in start:
         raise Refusal("the trainer's version differs from that of the program that started it: install both from one release")
     require_packages(PACKAGES + ["bitsandbytes"] * (start["compute"]["precision"] == "4bit"))
@@ -138,7 +138,7 @@ def _prepare_imports() -> None:
     # PyTorch looks for writable folders when it is imported. It gets one that exists, and never writes there.
     tempfile.tempdir = os.environ["TORCHINDUCTOR_CACHE_DIR"] = os.environ["HF_HOME"] = "/proc/self"
     sys.dont_write_bytecode = True
-    # It would run ldconfig and a compiler. Its callers fall back on a library's usual name.
+    # The real `find_library` would run ldconfig and a compiler. Its callers fall back on a library's usual name.
     ctypes.util.find_library = lambda name: None
 
 

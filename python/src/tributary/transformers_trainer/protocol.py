@@ -1,4 +1,4 @@
-"""Frames of the trainer protocol: a 4-byte length, a JSON header, then numbers in the machine's byte order.
+"""Frames of the trainer protocol: the header's length in 4 bytes, a JSON header, then numbers in native byte order.
 
 ``agency-node/training/src/remote/call.rs`` defines the headers.
 """
@@ -24,7 +24,7 @@ class Channel:
         self._stream = connection.makefile("rwb")
 
     def read_header(self) -> Any:
-        """The next header, or ``None`` if the other side has ended."""
+        """The next header, or ``None`` if the parent process has closed the connection."""
         if not self._stream.peek(1):  # type: ignore[attr-defined, unused-ignore]
             return None
         (length,) = struct.unpack("I", self.read_bytes(4))

@@ -1,6 +1,6 @@
 """Confines the trainer with Landlock and seccomp, as the libtorch trainer confines itself.
 
-The caller sends the lists of system calls and system files, so both trainers use the same ones. Files are locked before
+The parent process sends both trainers the same lists of system calls and system files. File access is restricted before
 PyTorch is imported, because Landlock does not restrict threads that exist already. System calls are filtered after the GPU
 is opened, and before the first record arrives.
 """
@@ -36,7 +36,7 @@ X32_CALLS = 0x40000000
 
 
 def lock_files(confinement: Mapping[str, Any], assets: str | None) -> bool:
-    """Leaves base models, libraries and the GPU's device files accessible. Returns whether the kernel enforces that."""
+    """Limits file access to base models, libraries and GPU devices. Returns whether the kernel enforces that."""
     version = _call(CREATE_RULESET, None, 0, 1) if sys.platform == "linux" else -1
     if version < 1:
         return False
@@ -44,14 +44,14 @@ def lock_files(confinement: Mapping[str, Any], assets: str | None) -> bool:
         raise Refusal("a thread was started before the sandbox: remove the .pth or sitecustomize file that starts it")
     libraries = [Path(path).resolve() for path in (*confinement["readable"], *_python_folders())]
     models = _model_files(assets)
-    # A node's keys lie beside its base models.
+    # The parent of the base model folder is the node's data directory, which holds its private keys.
     exposed = [folder for folder in libraries if models and Path(assets or "").parent.resolve().is_relative_to(folder)]
     if exposed:
         raise Refusal(
             f"the data directory lies in {exposed[0]}, which the trainer must read: move the data directory elsewhere"
         )
     handled = (1 << FILE_RIGHTS.get(version, 16)) - 1
-    # TCP since version 4; abstract sockets and signals since version 6.
+    # Landlock also restricts TCP from ABI version 4, and abstract sockets and signals from version 6.
     attributes = struct.pack("QQQ", handled, 3 * (version >= 4), 3 * (version >= 6))
     ruleset = _checked(_call(CREATE_RULESET, attributes, len(attributes), 0))
     try:
@@ -77,7 +77,7 @@ def filter_calls(confinement: Mapping[str, Any]) -> bool:
 
 
 def describe(files_are_locked: bool, calls_are_filtered: bool, uses_gpu: bool) -> str:
-    """What holds, in words for the node's log."""
+    """Describes the restrictions that are in force, for the node's log."""
     allowed = "base models, libraries and the GPU" if uses_gpu else "base models and libraries"
     files = f"file access limited to {allowed}" if files_are_locked else "file access limited only by user permissions"
     if calls_are_filtered:
@@ -105,7 +105,7 @@ def _allow(ruleset: int, paths: Iterable[Path], rights: int) -> None:
         try:
             descriptor = os.open(path, os.O_PATH | os.O_CLOEXEC)
         except OSError:
-            # The lists cover many systems, and each has only some of the paths.
+            # The lists cover many systems, and each system has only some of the paths.
             continue
         try:
             allowed = rights if path.is_dir() else rights & ~READ_DIR
@@ -121,7 +121,7 @@ def _filter(architecture: int, refused: Sequence[int], own: Sequence[int]) -> li
     for call in refused:
         program += [(JUMP_IF_EQUAL, 0, 1, call), (RETURN, 0, 0, REFUSE)]
     for call in own:
-        # The first argument is at offset 16, and must be 0 or this process.
+        # The first argument is at offset 16, and must be 0 or this process's ID.
         program += [(JUMP_IF_EQUAL, 0, 5, call), (LOAD, 0, 0, 16), (JUMP_IF_EQUAL, 2, 0, 0)]
         program += [(JUMP_IF_EQUAL, 1, 0, os.getpid()), (RETURN, 0, 0, REFUSE), (RETURN, 0, 0, ALLOW)]
     return [*program, (RETURN, 0, 0, ALLOW)]

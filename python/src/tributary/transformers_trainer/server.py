@@ -33,7 +33,7 @@ Answer = tuple[Any, bytes]
 
 
 class Call:
-    """A call with its numbers. Reading its records reports progress, which renews the caller's time limit."""
+    """A call with its parameters and records. Iterating the records reports progress, resetting the caller's timer."""
 
     def __init__(self, header: Mapping[str, Any], channel: Channel) -> None:
         def read(count: int, dtype: type) -> Any:
@@ -47,7 +47,7 @@ class Call:
         self._lengths = [1] * len(self.rows) if units is None else read(units, numpy.uint32).tolist()
 
     def report_progress(self) -> None:
-        """Tells the caller that the call goes on."""
+        """Tells the caller that the call is still being computed."""
         self._channel.write("Progress")
         self._reported = time.monotonic()
 
@@ -59,13 +59,13 @@ class Call:
             yield record
 
     def units(self) -> Iterator[Iterator[Record]]:
-        """The records of each unit. One unit must be read to its end before the next."""
+        """The records of each privacy unit. One unit must be read to its end before the next."""
         records = self.records()
         return (itertools.islice(records, length) for length in self._lengths)
 
 
 class Server:
-    """Holds one model at a time, since a second one might not fit."""
+    """Holds one model at a time, since a second one might not fit into memory."""
 
     def __init__(self, device: Device) -> None:
         self._device = device
@@ -73,7 +73,7 @@ class Server:
         self._isolated: IsolatedTask | None = None
 
     def serve(self, channel: Channel) -> None:
-        """Answers calls until the other side ends."""
+        """Answers calls until the caller closes the channel."""
         while (header := channel.read_header()) is not None:
             call = Call(header, channel)
             try:
@@ -83,7 +83,7 @@ class Server:
             except (torch.OutOfMemoryError, MemoryError):
                 answer = _refused(OUT_OF_MEMORY)
             except Exception as error:  # noqa: BLE001 (the caller gets an answer whatever a library raises)
-                # A library's message may quote the values that it was given.
+                # A library's message may quote record values, so a call with records gets only the error's type.
                 answer = _refused(type(error).__name__ if len(call.rows) else one_line(error))
             channel.write(*answer)
 

@@ -1,4 +1,4 @@
-// Asks the browser to create or use a passkey when a form with `data-passkey` is sent, and sends the answer in its fields.
+// When a `data-passkey` form is submitted, creates or uses a passkey and adds the authenticator's response to the form.
 // The server verifies everything; binary values travel as hexadecimal text.
 "use strict";
 
@@ -10,7 +10,7 @@ async function create(options, challenge) {
     publicKey: {
       challenge,
       rp: { id: options.relyingParty, name: "Tributary desk" },
-      // With a repeated ID, the authenticator would overwrite a passkey that the operator has yet to register.
+      // Reusing a user ID would overwrite an earlier passkey that the node's operator has yet to register.
       user: { id: crypto.getRandomValues(new Uint8Array(16)), name: options.steward, displayName: options.steward },
       pubKeyCredParams: options.algorithms.split(" ").map((alg) => ({ type: "public-key", alg: Number(alg) })),
       authenticatorSelection: { userVerification: "required", residentKey: "preferred" },

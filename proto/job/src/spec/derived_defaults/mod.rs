@@ -296,7 +296,7 @@ impl JobSpec {
             |(section, _): &(&str, &str)| *section == "training" || privacy.mode.is_private();
         let values: Vec<String> =
             self.open.names().into_iter().filter(is_listed).filter_map(value).collect();
-        let reason = "follow from the model, epsilon and the agencies' record counts";
+        let reason = "(chosen by default for this model, privacy setting and number of records)";
         (!values.is_empty()).then(|| format!("{} {reason}", values.join(", ")))
     }
 

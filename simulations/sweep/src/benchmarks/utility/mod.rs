@@ -79,7 +79,8 @@ pub struct Options {
     /// Run a smoke test with one seed, epsilon 1 and a tenth of the rounds.
     #[arg(long)]
     pub quick: bool,
-    /// Evaluate on a fifth of the training records instead of the test records, for tuning hyperparameters.
+    /// Evaluate on a fifth of the training records instead of the test records, for tuning hyperparameters. The flights
+    /// problem always uses its test records.
     #[arg(long)]
     pub validation: bool,
     /// Fail unless the results meet all of the benchmark's accuracy targets.
