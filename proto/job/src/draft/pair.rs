@@ -99,7 +99,7 @@ fn with_positive([first, second]: [&str; 2], index: usize) -> Target {
 fn infer_event_index(column: &str, [first, second]: [&str; 2]) -> Option<usize> {
     let yes_index =
         [means_yes(first, second), means_yes(second, first)].iter().position(|is_yes| *is_yes);
-    let scores = [event_score(first)?, event_score(second)?];
+    let scores = [event_score(first, second)?, event_score(second, first)?];
     let has_outcome_word =
         |value: &str| split_words(value).iter().any(|word| word_score(word) != 0);
     if yes_index.is_some() && !has_outcome_word(first) && !has_outcome_word(second) {
@@ -116,7 +116,8 @@ fn infer_event_index(column: &str, [first, second]: [&str; 2]) -> Option<usize> 
 
 /// Returns 1 if a value says that the event happened, -1 if it says that it did not, and 0 if it says neither. Returns
 /// `None` if the answer depends on which event is studied, as for "alive, not readmitted" or "dead without relapse".
-fn event_score(value: &str) -> Option<i32> {
+/// `other` is the column's other value.
+fn event_score(value: &str, other: &str) -> Option<i32> {
     let words = split_words(value);
     let score = words.iter().map(|word| word_score(word)).sum::<i32>().signum();
     let is_negation = |word: &String| NEGATIONS.contains(&word.as_str());
@@ -130,8 +131,13 @@ fn event_score(value: &str) -> Option<i32> {
         _ => false,
     });
     match words.iter().filter(|word| word_score(word) != 0).count() {
-        // For example "not readmitted".
-        0 => Some(-1),
+        // "not readmitted" means no event beside "readmitted" or "died", but "non-fatal stroke" beside "healthy" does not.
+        0 => {
+            let other_words = split_words(other);
+            let negates_other =
+                words.iter().all(|word| is_negation(word) || other_words.contains(word));
+            (negates_other || other_words.iter().any(|word| word_score(word) > 0)).then_some(-1)
+        }
         // For example "not censored" or "relapse-free".
         1 if negates_outcome => Some(-score),
         _ => None,
@@ -190,6 +196,7 @@ mod tests {
             ("status", ["AliveWithoutDisease", "AliveWithDisease"]),
             ("status", ["alive_no_relapse", "alive_with_disease"]),
             ("status", ["died_not_in_hospital", "discharged"]),
+            ("status", ["non_fatal_stroke", "healthy"]),
             ("CNSR", ["0", "1"]),
             ("isCensored", ["yes", "no"]),
             ("alive", ["true", "false"]),
