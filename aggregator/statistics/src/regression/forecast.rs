@@ -24,7 +24,7 @@ pub(super) fn report(model: &Regression, forecast: &Forecast) -> Result<Report> 
     });
     let table = Table::new_numeric(
         "Expected 95 % intervals",
-        ["term", "expected", "without noise", "width ratio"],
+        ["term", "with noise", "without noise", "width ratio"],
     )
     .rows(rows);
     let assumptions = format!(

@@ -207,7 +207,10 @@ fn print_summary(summary: &Summary, out: &Path) {
             "           this epsilon holds only for a real run: simulated noise is derived from a public seed"
         );
     }
-    println!("rounds     {} in {total:.1} s overall, including any statistics and evaluation rounds", summary.rounds);
+    println!(
+        "rounds     {} in {total:.1} s overall, including any statistics and evaluation rounds",
+        summary.rounds
+    );
     if let Some(released) = &summary.released {
         let which = if released.best { "best" } else { "last" };
         println!("released   the {which} model, after {} training rounds", released.trained);
