@@ -1,5 +1,5 @@
 //! Tests `simulate sweep` on a sweep file that refers to a scenario, and the data preparation scripts of the built-in
-//! sweeps. A *cell* is one point of a sweep's grid.
+//! sweeps. A *cell* is one run of a sweep: one baseline or combination of settings, with one seed.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

@@ -52,7 +52,7 @@ impl BudgetLedger {
     }
 
     /// Returns a study's committed epsilon including a new job, or `None` if the job is not new (the account lists it
-    /// as open or closed).
+    /// as open or closed), the dataset has no account, or the cost is invalid.
     pub fn study_epsilon_with_job(
         &self,
         dataset: &str,

@@ -319,8 +319,8 @@ fn outliers_that_the_histogram_misses_are_kept_if_the_bounds_are_wide() {
     assert!(wide < 0.6 * tight, "{wide} against {tight}");
 }
 
-/// Fits a linear model to 5,000 rows whose outcome has the bounds 0 and 2,000. The outcome is `transform` of a standard
-/// normal draw, tripled in the 1,000 rows that have `x = 1`.
+/// Fits a linear model to 5,000 rows whose outcome, which stands for medical costs, has the bounds 0 and 2,000. The
+/// outcome is `transform` of a standard normal draw, tripled in the 1,000 rows that have `x = 1`.
 fn fit_costs(transform: fn(f64) -> f64, random: &mut Random) -> Fit {
     let (model, mut context) = (model(Family::Linear, &["x"]), context(false, None));
     context.variables[0].kind = VariableKind::Number { min: 0.0, max: 2000.0 };

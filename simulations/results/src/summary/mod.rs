@@ -41,7 +41,8 @@ pub struct Summary {
     pub rounds: u32,
     /// Number of training rounds among `rounds`.
     pub training_rounds: u32,
-    /// Whether both `rounds` and `rounds * learning_rate` are at least as large as with the job's default settings.
+    /// Whether the job's `training.rounds`, and its product with the learning rate, are both at least as large as with
+    /// the default settings.
     #[serde(default, skip_serializing_if = "is_false")]
     pub default_training: bool,
     /// Total number of attempts over all rounds.

@@ -443,7 +443,7 @@ fn unpublished_columns_need_a_stewards_approval_of_the_job() {
         assert!(fixture.pending_reason().contains("does not show"), "{}", fixture.pending_reason());
         fixture.card = Some(Ok(None));
         assert!(fixture.pending_reason().contains("has no card"), "{}", fixture.pending_reason());
-        let damaged = [("d".to_owned(), "no card".to_owned())].into();
+        let damaged = [("d".to_owned(), "malformed card text".to_owned())].into();
         fixture.card = Some(studies::read_card(&damaged, "d"));
         assert!(
             fixture.pending_reason().contains("the card of d cannot be read"),

@@ -26,8 +26,8 @@ impl KnownStudies {
         self.requesters_read = now;
         for (index, known_study) in self.all.iter_mut().enumerate() {
             let member = &known_study.study.asked.by;
-            // A charter is the study of a project. A project outlives the operator who created it, and another user may
-            // have enrolled under that operator's name since.
+            // A project's charter, which agencies approve to join the project, is stored as a study. A project outlives
+            // the operator who created it, and another user may have enrolled under that operator's name since.
             let is_name_reused = known_study.study.charter
                 && persons.iter().any(|person| {
                     person.member == *member && person.enrolled_at > known_study.requested_at
