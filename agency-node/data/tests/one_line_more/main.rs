@@ -234,8 +234,8 @@ fn sums(path: &Path, mapping: &Mapping, spec: &QuerySpec) -> Vec<i64> {
     compute_sums(&mut table, spec, Grid::finest(1 << 60), rng).unwrap().sums
 }
 
-/// Returns the squared distance between two vectors of sums, divided by 16 to undo their scale of 4 grid steps for a
-/// value of 1.
+/// Returns the squared distance between two vectors of sums, divided by 16 because the sums are scaled by 4 (the grid
+/// step is 1/4).
 fn distance(a: &[i64], b: &[i64]) -> u64 {
     a.iter().zip(b).map(|(a, b)| (a - b).unsigned_abs().pow(2)).sum::<u64>().div_ceil(16)
 }

@@ -47,7 +47,7 @@ impl Reservation {
         Self { grant, scope_keys: Vec::new(), attempts, used, adaptive_rdp: 0.0 }
     }
 
-    /// Returns whether some releases are restricted to a fixed part of the privacy units, as in parallel composition.
+    /// Returns whether some releases are restricted to a fixed subset of the privacy units, as in parallel composition.
     pub(super) fn uses_data_subsets(&self) -> bool {
         self.grant.iter().flat_map(|grant| grant.lines.values()).any(|line| !line.part.is_all())
     }
@@ -133,8 +133,8 @@ impl Reservation {
         if is_duplicate {
             return Err(BudgetError::AlreadyCharged { job: charge.job.clone(), round, attempt });
         }
-        // The cost must be positive exactly if the job has noise and the attempt is not empty. An empty attempt sends
-        // only zeros, and uses no reserved release.
+        // The cost must be positive if and only if the job has noise and the attempt is not empty. An empty attempt
+        // sends only zeros, and uses no reserved release.
         if (self.grant.is_some() && !charge.empty) != (rdp > 0.0) {
             return Err(BudgetError::BadCost);
         }

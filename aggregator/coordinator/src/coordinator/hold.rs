@@ -38,8 +38,8 @@ impl Coordinator {
         effects
     }
 
-    /// Restarts the acceptance deadline if an agency has replied that it is busy. The driver calls this while another
-    /// job may be what keeps the agency busy.
+    /// Restarts the acceptance deadline if an agency has replied that it is busy. The driver calls this for as long as
+    /// the agency may be busy with another job.
     pub fn wait_for_busy(&mut self, now: Now) {
         if let Stage::Offering { deadline } = &mut self.stage
             && self.members.iter().any(|member| member.busy.is_some())

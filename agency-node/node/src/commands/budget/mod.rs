@@ -79,8 +79,8 @@ pub enum Budget {
         key: String,
     },
     /// Repair a budget ledger after an older backup was restored, when the ledger is shorter than the length recorded
-    /// in its head file (`book.head`) or at the aggregator. A running daemon pauses, and jobs in progress end at this
-    /// node.
+    /// in its head file (`book.head`) or at the aggregator. A running daemon pauses. With `--export` or `--write-off`,
+    /// jobs in progress end at this node.
     Recover {
         #[command(flatten)]
         dir: DataDirArg,

@@ -31,11 +31,11 @@ const SUFFIX_DIGITS: [usize; 3] = [8, 16, 32];
 pub struct SignedInUser {
     /// Role and name.
     pub member: Member,
-    /// The reason why the operator role was withheld although a group grants it.
+    /// The reason why the operator role was withheld although it is granted to the user or to one of the user's groups.
     pub operator_refusal: Option<Refusal>,
 }
 
-/// Signs a user in, in the requested role or, if none is requested, in the user's most privileged role. Sessions and
+/// Signs a user in with the requested role or, if none is requested, with the user's most privileged role. Sessions and
 /// certificates for roles that the user no longer holds are invalidated, even if the sign-in is refused. The caller
 /// ends the jobs and studies that depend on a lost role with `membership::end_lost_work`.
 ///

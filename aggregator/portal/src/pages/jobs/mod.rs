@@ -36,7 +36,7 @@ pub struct ListParams {
     state: String,
     /// The user name of the submitter.
     by: String,
-    /// `yes` to include retired jobs, which the list hides by default.
+    /// `yes` to include retired jobs: finished jobs that were hidden from lists by `job retire` or by archiving.
     all: String,
     /// The number of matching jobs to skip, counted from the newest.
     after: String,
