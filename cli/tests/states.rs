@@ -286,7 +286,8 @@ fn census_attribution_matches_leave_one_out_retraining() {
     let (ratio, interval_count) =
         (sum_of_products / sum_of_squares, RETRAINING_RUNS as usize * job.agencies.len());
     println!(
-        "predicted changes are {ratio:.2} times those from retraining, and {covered} of {interval_count} intervals cover them"
+        "predicted changes are {ratio:.2} times those from retraining, and {covered} of {interval_count} intervals \
+         cover them"
     );
     assert!(
         (0.85..1.1).contains(&ratio) && 10 * covered >= 9 * interval_count,

@@ -346,8 +346,8 @@ fn factors(expr: &Expr, scope: &Scope) -> Option<(ColumnRef, ColumnRef)> {
 fn non_column_argument(name: &str, expr: &Expr) -> Refusal {
     let problem = match expr {
         Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Function(_) => format!(
-            "{name} takes a plain column: apply arithmetic to the aggregate's result, as in {name}(x) * 2, or ask the agencies \
-             to derive the column in their mappings"
+            "{name} takes a plain column: apply arithmetic to the aggregate's result, as in {name}(x) * 2, or ask the \
+             agencies to derive the column in their mappings"
         ),
         other => unsupported_message(other),
     };

@@ -223,8 +223,8 @@ impl fmt::Display for Verdict {
         if !self.without_source.is_empty() {
             writeln!(
                 f,
-                "            MISSING: {}. Their software predates source statements, or their source statement was omitted; in the second \
-                 case the statement is in the agency's audit log",
+                "            MISSING: {}. Their software predates source statements, or their source statement was \
+                 omitted; in the second case the statement is in the agency's audit log",
                 self.without_source.join(", ")
             )?;
         }

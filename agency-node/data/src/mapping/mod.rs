@@ -216,8 +216,8 @@ impl Mapping {
         match self.rule(person).map(|(_, rule)| rule) {
             Some(rule) if rule.may_merge_values() => Err(MappingError::new(
                 format!("columns.{person}"),
-                "this column identifies persons, and `values`, `unit`, `date`, `decimal` or an `expr` other than a column name \
-                 could give two people the same identifier: use only `from`",
+                "this column identifies persons, and `values`, `unit`, `date`, `decimal` or an `expr` other than a \
+                 column name could give two people the same identifier: use only `from`",
             )),
             _ => Ok(()),
         }

@@ -116,8 +116,8 @@ pub enum BudgetError {
     BadCost,
     /// The stored ledger is inconsistent.
     #[error(
-        "the budget ledger is damaged at entry {at}: {problem}; this node uploads nothing until the ledger is restored from a \
-         backup"
+        "the budget ledger is damaged at entry {at}: {problem}; this node uploads nothing until the ledger is \
+         restored from a backup"
     )]
     Damaged {
         /// Index of the entry.

@@ -69,7 +69,7 @@ impl Invitation {
         let (member, until) = (token.member(), token.expires().map(utc).unwrap_or_default());
         Zeroizing::new(format!(
             "# Invitation of {member} to a Tributary federation. It works once, until {until}.\n\
-             # Keep it secret: whoever uses it first is enrolled as {member}.\n\
+             # Keep it secret: its first user is enrolled as {member}.\n\
              # Next: {command}\n\
              {aggregator}\n{token}\n"
         ))

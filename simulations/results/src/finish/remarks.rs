@@ -58,7 +58,8 @@ fn calibration_advice(spec: &JobSpec, calibration_result: &Calibration) -> Optio
     let is_classifier =
         matches!(calibration_result.kind, PredictionKind::Binary | PredictionKind::Classes);
     if is_classifier && !spec.data.label.weights().is_empty() {
-        let advice = "Class weights shift probabilities: remove data.label.class_weights if you need calibrated probabilities";
+        let advice = "Class weights shift probabilities: remove data.label.class_weights if you need calibrated \
+            probabilities";
         return Some(advice.to_owned());
     }
     // Recommend a tenth as many calibration rounds as training rounds, but between 3 and 12.

@@ -39,9 +39,9 @@ pub fn spent(s: &Summary) -> Markup {
             (PreEscaped(rounds::spent_chart(&s.epsilon_by_round, planned_epsilon).html("privacy")))
             p {
                 (format!(
-                    "The job log shows {} attempts, which cost epsilon {logged_epsilon:.2}. The privacy statement reports the \
-                     epsilon of {planned_epsilon:.2} that the agencies reserved, because only the aggregator vouches for the job \
-                     log.",
+                    "The job log shows {} attempts, which cost epsilon {logged_epsilon:.2}. The privacy statement \
+                     reports the epsilon of {planned_epsilon:.2} that the agencies reserved, because only the \
+                     aggregator vouches for the job log.",
                     s.attempts
                 ))
             }

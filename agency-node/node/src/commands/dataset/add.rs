@@ -217,8 +217,8 @@ pub(super) async fn register_dataset(
     for (other, duplicate_kind) in copies {
         if !would_share(&ledger, budget, &other.name) {
             bail!(
-                "{} {duplicate_kind}, as {}: a table can have only one budget. To register the table under a second name, use \
-                 --shares-budget-with {}",
+                "{} {duplicate_kind}, as {}: a table can have only one budget. To register the table under a second \
+                 name, use --shares-budget-with {}",
                 row.path,
                 other.name,
                 other.name
@@ -301,9 +301,9 @@ async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyho
         };
         if overlap_fraction >= duplicates::OVERLAP_THRESHOLD {
             eprintln_hint!(
-                "warning: {:.0} % of the smaller table's rows are in both {name} and {}. If these are the same people, they \
-                 now have two budgets, and no budget limits the combined privacy loss: `agency-node dataset \
-                 share-budget {name} --with {}` merges the budgets",
+                "warning: {:.0} % of the smaller table's rows are in both {name} and {}. If these are the same \
+                 people, they now have two budgets, and no budget limits the combined privacy loss: `agency-node \
+                 dataset share-budget {name} --with {}` merges the budgets",
                 overlap_fraction * 100.0,
                 other.name,
                 other.name

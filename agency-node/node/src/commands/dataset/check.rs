@@ -128,7 +128,8 @@ pub(super) async fn redetect(dir: &DataDir, name: &str) -> anyhow::Result<()> {
             println!("the mapping of {name} is:\n{owner_mapping}");
         }
         println_hint!(
-            "add the settings from the error below to the mapping and run `agency-node dataset map {name} --mapping FILE`, without --redetect"
+            "add the settings from the error below to the mapping and run `agency-node dataset map {name} --mapping \
+             FILE`, without --redetect"
         );
     }
     stored
@@ -200,8 +201,9 @@ fn removed_mapping_warning(name: &str, before: &Source) -> Option<String> {
     let (_, mapping) = super::format_detection::owner_settings(before);
     (!mapping.trim().is_empty()).then(|| {
         format!(
-            "no --mapping was given, so the mapping of {name} was removed: column names, codes and units are no longer translated. To restore it, \
-             save the lines below as FILE and run `agency-node dataset map {name} --mapping FILE`\n\
+            "no --mapping was given, so the mapping of {name} was removed: column names, codes and units are no \
+             longer translated. To restore it, save the lines below as FILE and run `agency-node dataset map {name} \
+             --mapping FILE`\n\
              {mapping}"
         )
     })

@@ -24,7 +24,8 @@ pub(crate) async fn checkpoints(dir: &DataDir, evidence: Option<&Path>) -> anyho
         let stored = storage.checkpoints(&job).await?;
         let entries = check_job_log(&folder.join("rounds.jsonl"), &key, &job, &stored)?;
         println!(
-            "the job log of {entries} entries is signed by the aggregator's pinned key and matches all {} checkpoints kept here",
+            "the job log of {entries} entries is signed by the aggregator's pinned key and matches all {} checkpoints \
+             kept here",
             stored.len()
         );
         return Ok(());
@@ -74,7 +75,8 @@ fn check_job_log(
             ),
             None => bail!(
                 "the job log was truncated: the aggregator signed {} entries ending in {signed_head}, but {} has {}. \
-                 Ask the central team for the whole job log; if it cannot supply that, keep the checkpoint and this log as proof",
+                 Ask the central team for the whole job log; if it cannot supply that, keep the checkpoint and this \
+                 log as proof",
                 stored.length,
                 job_log.display(),
                 hashes.len()

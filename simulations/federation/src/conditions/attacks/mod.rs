@@ -100,8 +100,8 @@ impl Attack {
             "use fewer free riders, or raise `corrupt_fraction` under [secure_aggregation] of the job"
         };
         Err(format!(
-            "attacks: {attacker_count} free riders add no noise, and mode {:?} tolerates at most {max_free_riders} of them: \
-             {remedy}",
+            "attacks: {attacker_count} free riders add no noise, and mode {:?} tolerates at most {max_free_riders} of \
+             them: {remedy}",
             mode.name()
         ))
     }

@@ -89,8 +89,8 @@ pub(crate) fn account_notes(ledger: &BudgetLedger, name: &str) -> Vec<String> {
     let mut lines = Vec::new();
     if status.share > 0.0 {
         lines.push(format!(
-            "{name}: {:.0} % of its privacy budget is spent or reserved; this is not a percentage of epsilon, because each \
-             further release adds less epsilon",
+            "{name}: {:.0} % of its privacy budget is spent or reserved; this is not a percentage of epsilon, because \
+             each further release adds less epsilon",
             (status.share * 100.0).max(1.0)
         ));
     }
@@ -317,7 +317,8 @@ pub(crate) async fn accept_head(dir: &DataDir, head: &str) -> anyhow::Result<()>
         (storage.ledger_head().read()?.is_none(), is_halted(&storage).await?);
     ensure!(
         is_head_file_missing || halted,
-        "{} exists: a head can be accepted only if this file is missing, or the aggregator has seen a different or longer ledger",
+        "{} exists: a head can be accepted only if this file is missing, or the aggregator has seen a different or \
+         longer ledger",
         storage.ledger_head().path().display()
     );
     let actual_head = head_text(ledger.head());

@@ -134,7 +134,8 @@ impl NodeDiagnostics<'_> {
             ),
         };
         let message = format!(
-            "jobs on {dataset} need approval by {required_approvals} of its data stewards, but only {} can approve: {cause}",
+            "jobs on {dataset} need approval by {required_approvals} of its data stewards, but only {} can approve: \
+             {cause}",
             registered.len()
         );
         report.problem("steward", message, fix).with_subject(dataset);
