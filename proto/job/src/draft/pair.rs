@@ -192,11 +192,6 @@ mod tests {
             ("status", ["2", "1"]),
             ("status", ["A", "D"]),
             ("status", ["alive", "censored"]),
-            ("status", ["alive_not_readmitted", "readmitted"]),
-            ("status", ["AliveWithoutDisease", "AliveWithDisease"]),
-            ("status", ["alive_no_relapse", "alive_with_disease"]),
-            ("status", ["died_not_in_hospital", "discharged"]),
-            ("status", ["non_fatal_stroke", "healthy"]),
             ("CNSR", ["0", "1"]),
             ("isCensored", ["yes", "no"]),
             ("alive", ["true", "false"]),
@@ -208,6 +203,21 @@ mod tests {
             assert_eq!(event(column, values, Some(values[1])).unwrap(), values[1]);
             let answered = event_pair(column, values, None, &mut |_| Some(0)).unwrap();
             assert_eq!(answered, with_positive(values, 0));
+        }
+    }
+
+    #[test]
+    fn negation_of_an_unrelated_word_does_not_decide_the_event() {
+        for [first, second] in [
+            ["alive, not readmitted", "readmitted"],
+            ["alive without disease", "alive with disease"],
+            ["alive, no relapse", "alive with disease"],
+            ["died, not in hospital", "discharged"],
+            ["non-fatal stroke", "healthy"],
+        ] {
+            for values in [[first, second], [second, first]] {
+                assert!(event("status", values, None).unwrap_err().contains("--event"));
+            }
         }
     }
 
