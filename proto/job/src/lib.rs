@@ -8,7 +8,6 @@ mod arithmetic;
 pub mod calibration;
 pub mod card;
 pub mod catalogue;
-pub mod draft;
 pub mod evaluation;
 pub mod fairness;
 pub mod family;

@@ -215,7 +215,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "tributary-sweep",
-        &["tributary-audit", "tributary-drafting", "tributary-inference"],
+        &["tributary-audit", "tributary-scaffold", "tributary-inference"],
         "a sweep only runs simulations with different settings",
     ),
     (
@@ -224,13 +224,13 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "the privacy audit uses its own records, not scenarios or results",
     ),
     (
-        "tributary-drafting",
+        "tributary-scaffold",
         &["tributary-analysis", "tributary-results"],
         "a job is drafted from a table, without training anything",
     ),
     (
         "tributary-inference",
-        &["tributary-sweep", "tributary-audit", "tributary-drafting"],
+        &["tributary-sweep", "tributary-audit", "tributary-scaffold"],
         "inference needs only a released model, not the tools that produced it",
     ),
     (
@@ -279,7 +279,7 @@ const SIMULATOR: &[&str] = &[
     "tributary-results",
     "tributary-sweep",
     "tributary-audit",
-    "tributary-drafting",
+    "tributary-scaffold",
     "tributary-inference",
     "tributary-simulator",
 ];

@@ -5,7 +5,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope, Tuning};
 use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::studies::StudyStatus;
-use tributary_job::draft::{EpsilonTarget, FAMILIES, Kind};
+use tributary_drafting::{EpsilonTarget, FAMILIES, Kind};
 use tributary_process::eprintln_hint;
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;

@@ -8,7 +8,8 @@ use tributary_ledger::canonical_json;
 use tributary_secagg::Digest;
 use tributary_value::calendar::Moment;
 
-use super::{CardError, ColumnCard, MAX_COLUMNS, Terms};
+use super::codebook::collect_column_mistakes;
+use super::{CardError, Codebook, ColumnCard, Terms};
 use crate::serde_defaults::is_default;
 use crate::spec::{ErrorCollector, check_line, check_name};
 use tributary_settings::SettingsError;
@@ -56,6 +57,9 @@ pub struct DatasetCard {
     pub contact: Contact,
     /// The terms of use.
     pub terms: Terms,
+    /// The column that identifies a person, if a person can have several rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub person: Option<String>,
     /// Column descriptions, keyed by the column names that jobs use. The dataset may have further columns that are not
     /// listed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -134,6 +138,12 @@ impl DatasetCard {
             .map_err(|error| CardError::new("card", "the card", error.to_string()))
     }
 
+    /// Returns the part of the card that describes the columns.
+    #[must_use]
+    pub fn codebook(&self) -> Codebook {
+        Codebook { person: self.person.clone(), columns: self.columns.clone() }
+    }
+
     /// Returns the canonical JSON, which is hashed, signed, stored and sent.
     ///
     /// # Errors
@@ -207,14 +217,7 @@ impl DatasetCard {
         let problem = "must be an email address such as data@nih.example";
         collected_mistakes.require(is_email(&self.contact.email), "contact.email", problem);
         self.terms.collect_mistakes(collected_mistakes);
-        collected_mistakes.require(
-            self.columns.len() <= MAX_COLUMNS,
-            "columns",
-            "at most 500 columns are allowed",
-        );
-        for (name, column) in self.columns.iter().take(MAX_COLUMNS) {
-            column.collect_mistakes(name, collected_mistakes);
-        }
+        collect_column_mistakes(self.person.as_deref(), &self.columns, collected_mistakes);
     }
 }
 

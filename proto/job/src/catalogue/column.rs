@@ -1,5 +1,7 @@
 //! Column descriptions in a dataset card, with the public bounds or values that queries use.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -43,6 +45,14 @@ pub struct ColumnCard {
     /// For a categorical column: `{ values = ["EWR", "JFK", "LGA"] }`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub category: Option<CategoryCard>,
+    /// Cell values that mean "missing" in this column, such as `["-9", "Unknown"]`. Empty cells are always missing, and
+    /// so are conventional markers such as `NA`, unless the column lists them as values.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<String>,
+    /// For an outcome, the value that means that the event happened, such as `"Died"` or `"2"`. It is also the positive
+    /// class of a classifier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub event: Option<String>,
     /// Whether use of the column is restricted. Its name is still published, but no query may read it. A training job
     /// may read it only if a data steward approves that job itself; approval of the job's study is not enough.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -50,7 +60,7 @@ pub struct ColumnCard {
 }
 
 /// Public bounds of a numeric column. Take them from public knowledge, never from the records.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NumberCard {
     /// Lower bound. Smaller values are clamped to it.
@@ -60,6 +70,16 @@ pub struct NumberCard {
     /// The unit of measurement, such as `min` (minutes), `kg` or `USD`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub unit: String,
+    /// Whether every value is a whole number.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub whole: bool,
+    /// The only numbers that occur, in ascending order, if there are few. The column can then also be used as a
+    /// category.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub values: Vec<f64>,
+    /// Texts that stand for a number, such as the top-coded age `{ "90+" = 90 }`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub coded: BTreeMap<String, f64>,
 }
 
 /// Public bounds of a date column. Take them from public knowledge, never from the records.
@@ -77,11 +97,15 @@ pub struct DateCard {
 
 /// Public values of a categorical column. Take them from a code book (the dataset's documentation of its codes), never
 /// from the records.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CategoryCard {
-    /// Up to 1000 distinct values.
+    /// Up to 1000 distinct values. Their order is the order of the levels, and the first is the reference level.
     pub values: Vec<String>,
+    /// The code of each value, in the same order, as in `values = ["Survived", "Died"], codes = ["0", "1"]`. A cell that
+    /// holds a code is read as its value.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub codes: Vec<String>,
 }
 
 impl ColumnCard {
@@ -91,7 +115,7 @@ impl ColumnCard {
         if self.hidden {
             return "hidden".to_owned();
         }
-        if let Some(NumberCard { min, max, unit }) = &self.number {
+        if let Some(NumberCard { min, max, unit, .. }) = &self.number {
             let unit = if unit.is_empty() { String::new() } else { format!("{unit}, ") };
             return format!("{unit}{min} to {max}");
         }
@@ -99,7 +123,7 @@ impl ColumnCard {
             let time_note = if *time { ", with the time of day" } else { "" };
             return format!("{min} to {max}{time_note}");
         }
-        let Some(CategoryCard { values }) = &self.category else { return String::new() };
+        let Some(CategoryCard { values, .. }) = &self.category else { return String::new() };
         let shown: Vec<&str> = values.iter().take(MAX_SHOWN_VALUES).map(String::as_str).collect();
         match values.len().saturating_sub(MAX_SHOWN_VALUES) {
             0 => shown.join(", "),
@@ -119,27 +143,104 @@ impl ColumnCard {
             &field(""),
             "set at most one of number, date, category and hidden",
         );
-        if let Some(NumberCard { min, max, unit }) = &self.number {
-            let is_valid = min.is_finite() && max.is_finite() && min < max;
-            mistakes.require(is_valid, &field(".number"), "min must be less than max, both finite");
-            mistakes.check(check_line(&field(".number.unit"), unit, MAX_UNIT_CHARS));
+        if let Some(number) = &self.number {
+            number.collect_mistakes(&field(".number"), mistakes);
         }
         if let Some(date) = &self.date {
             let problem =
                 "min and max must be dates such as \"2013-01-31\", and min must not be after max";
             mistakes.require(date.days().is_some(), &field(".date"), problem);
         }
-        if let Some(CategoryCard { values }) = &self.category {
-            let field = field(".category.values");
-            let is_valid = (1..=MAX_VALUES).contains(&values.len());
-            mistakes.require(is_valid, &field, "must list between 1 and 1000 values");
-            for value in values.iter().take(MAX_VALUES) {
-                check_required_line(mistakes, &field, value, MAX_NAME_CHARS);
-            }
-            let distinct: std::collections::BTreeSet<&str> =
-                values.iter().map(|value| value.trim()).collect();
-            mistakes.require(distinct.len() == values.len(), &field, "values must be distinct");
+        if let Some(category) = &self.category {
+            category.collect_mistakes(&field(".category"), mistakes);
         }
+        if !self.missing.is_empty() {
+            check_values(&field(".missing"), &self.missing, mistakes);
+            let is_also_value = self.missing.iter().any(|marker| self.lists(marker));
+            let problem =
+                "a marker of missing values must not also be one of the column's values or codes";
+            mistakes.require(!is_also_value, &field(".missing"), problem);
+        }
+        if let Some(event) = &self.event {
+            let problem = "must be one of the column's values, or a number within its bounds";
+            mistakes.require(self.admits(event), &field(".event"), problem);
+        }
+    }
+
+    /// Whether the card lists a text as a value, a code or a coded number.
+    fn lists(&self, text: &str) -> bool {
+        let levels = self.category.iter().flat_map(|card| card.values.iter().chain(&card.codes));
+        let coded = self.number.iter().flat_map(|card| card.coded.keys());
+        levels.chain(coded).any(|listed| listed.trim() == text.trim())
+    }
+
+    /// Whether a text is one of the column's values, or a number within its bounds.
+    fn admits(&self, text: &str) -> bool {
+        let is_level = |card: &CategoryCard| card.values.iter().any(|value| value == text);
+        let is_number = |card: &NumberCard| text.parse().is_ok_and(|number| card.contains(number));
+        self.category.as_ref().is_some_and(is_level) || self.number.as_ref().is_some_and(is_number)
+    }
+}
+
+impl NumberCard {
+    /// Creates a description that has only bounds.
+    #[must_use]
+    pub fn from_bounds(min: f64, max: f64) -> Self {
+        Self { min, max, ..Self::default() }
+    }
+
+    /// Whether a number lies within the bounds.
+    #[must_use]
+    pub fn contains(&self, number: f64) -> bool {
+        (self.min..=self.max).contains(&number)
+    }
+
+    fn collect_mistakes(&self, field: &str, mistakes: &mut ErrorCollector) {
+        let is_valid = self.min.is_finite() && self.max.is_finite() && self.min < self.max;
+        mistakes.require(is_valid, field, "min must be less than max, both finite");
+        mistakes.check(check_line(&format!("{field}.unit"), &self.unit, MAX_UNIT_CHARS));
+        let are_values_valid = self.values.len() <= MAX_VALUES
+            && self.values.is_sorted_by(|a, b| a < b)
+            && self.values.iter().all(|value| self.contains(*value));
+        let problem =
+            "must list at most 1000 distinct numbers between min and max, in ascending order";
+        mistakes.require(are_values_valid, &format!("{field}.values"), problem);
+        if !self.coded.is_empty() {
+            let field = format!("{field}.coded");
+            check_values(&field, &Vec::from_iter(self.coded.keys().cloned()), mistakes);
+            let are_in_bounds = self.coded.values().all(|number| self.contains(*number));
+            mistakes.require(are_in_bounds, &field, "every number must be between min and max");
+        }
+    }
+}
+
+impl CategoryCard {
+    /// Creates a description of values that have no codes.
+    #[must_use]
+    pub fn from_values(values: Vec<String>) -> Self {
+        Self { values, codes: Vec::new() }
+    }
+
+    fn collect_mistakes(&self, field: &str, mistakes: &mut ErrorCollector) {
+        check_values(&format!("{field}.values"), &self.values, mistakes);
+        if self.codes.is_empty() {
+            return;
+        }
+        let field = format!("{field}.codes");
+        check_values(&field, &self.codes, mistakes);
+        let problem = "must list one code for each value, in the same order";
+        mistakes.require(self.codes.len() == self.values.len(), &field, problem);
+        // A cell that is one level's code and another level's value would have two meanings.
+        let levels: BTreeSet<&str> = self.values.iter().map(|value| value.trim()).collect();
+        let is_ambiguous = |(code, value): (&String, &String)| {
+            code.trim() != value.trim() && levels.contains(code.trim())
+        };
+        let has_ambiguous_code = self.codes.iter().zip(&self.values).any(is_ambiguous);
+        mistakes.require(
+            !has_ambiguous_code,
+            &field,
+            "a code must not be the value of another level",
+        );
     }
 }
 
@@ -151,4 +252,15 @@ impl DateCard {
         let (min, max) = (day(&self.min)?, day(&self.max)?);
         (min <= max).then_some((min, max))
     }
+}
+
+/// Checks a list of cell values: its length, and that the values are distinct printable lines.
+fn check_values(field: &str, values: &[String], mistakes: &mut ErrorCollector) {
+    let is_valid = (1..=MAX_VALUES).contains(&values.len());
+    mistakes.require(is_valid, field, "must list between 1 and 1000 values");
+    for value in values.iter().take(MAX_VALUES) {
+        check_required_line(mistakes, field, value, MAX_NAME_CHARS);
+    }
+    let distinct: BTreeSet<&str> = values.iter().map(|value| value.trim()).collect();
+    mistakes.require(distinct.len() == values.len(), field, "values must be distinct");
 }

@@ -6,6 +6,7 @@
 
 mod card;
 mod card_text;
+mod codebook;
 mod column;
 mod column_access;
 mod column_names;
@@ -20,6 +21,7 @@ use crate::spec::ErrorCollector;
 use tributary_settings::{SettingError, format_mistakes};
 
 pub use card::{Contact, DatasetCard, MAX_CARD_BYTES, RegistrationFacts, card_digest};
+pub use codebook::{CARD_FILE_SUFFIX, Codebook, card_path};
 pub use column::{CategoryCard, ColumnCard, DateCard, MAX_COLUMNS, MAX_VALUES, NumberCard};
 pub use column_access::UnpublishedColumns;
 pub use fit::{InheritedTerms, TermsMatch, fit};

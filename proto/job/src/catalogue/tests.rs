@@ -55,7 +55,7 @@ fn edited_card(changes: &[(&str, &str)]) -> String {
 fn card_round_trips_through_canonical_json_and_toml() {
     let card = DatasetCard::from_toml(CARD, facts()).unwrap();
     let delay = card.columns.get("dep_delay").unwrap();
-    let bounds = NumberCard { min: -30.0, max: 180.0, unit: "min".into() };
+    let bounds = NumberCard { unit: "min".into(), ..NumberCard::from_bounds(-30.0, 180.0) };
     assert_eq!(delay.number, Some(bounds));
     // Here `min` is the unit, minutes.
     assert_eq!(delay.describe_range(), "min, -30 to 180");

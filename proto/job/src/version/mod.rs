@@ -34,7 +34,7 @@ use crate::spec::{JobSpec, LabelValues};
 pub(crate) use twelve::has_holdout_split;
 
 /// The newest supported manifest version.
-pub const MANIFEST_VERSION: u32 = 13;
+pub const MANIFEST_VERSION: u32 = 14;
 
 /// The version number that [`Version::FRESH`] has in manifests.
 pub const FRESH_VERSION: u32 = 3;

@@ -112,10 +112,10 @@ fn column_card(kind: Kind) -> ColumnCard {
         Kind::Number { min, max, values } => {
             // The column survey widens the bounds of a constant column, so restore the actual maximum.
             let max = values.and_then(|values| values.last().copied()).unwrap_or(max);
-            card.number = Some(NumberCard { min, max, unit: String::new() });
+            card.number = Some(NumberCard::from_bounds(min, max));
         }
         Kind::Boolean => {
-            card.category = Some(CategoryCard { values: vec!["false".into(), "true".into()] });
+            card.category = Some(CategoryCard::from_values(vec!["false".into(), "true".into()]));
         }
         Kind::Time(days) => {
             let day = |moment: Moment| Moment { seconds: None, ..moment }.to_string();
@@ -124,7 +124,7 @@ fn column_card(kind: Kind) -> ColumnCard {
         }
         Kind::Text { values, .. } => {
             card.category =
-                values.filter(|values| !values.is_empty()).map(|values| CategoryCard { values });
+                values.filter(|values| !values.is_empty()).map(CategoryCard::from_values);
         }
     }
     card

@@ -66,7 +66,7 @@ pub enum Command {
     /// The job file lists omitted columns with the reason. Rounds, learning rate and other hyperparameters are derived
     /// from epsilon, the number of records and the model. You can edit both files.
     #[command(after_help = NEW_EXAMPLE)]
-    New(Box<tributary_drafting::Options>),
+    New(Box<tributary_scaffold::Options>),
     /// Train one model across ten airlines with privacy, and write the report: a first look, in about a minute.
     ///
     /// Will a flight arrive more than 15 minutes late? Ten carriers that flew from New York in 2013 are ten agencies.

@@ -43,7 +43,7 @@ pub fn run(cli: Cli) -> Result<()> {
     match cli.command {
         Command::Run(args) => run::run(&args),
         Command::New(options) => {
-            let written = tributary_drafting::write(&options, &mut |question| {
+            let written = tributary_scaffold::write(&options, &mut |question| {
                 tributary_process::prompt::choose(&question.text, &question.choices)
             })?;
             written.report_lines.iter().for_each(|line| println_hint!("{line}"));

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use tributary_drafting::{DEFAULT_FAMILY, Draft, EpsilonTarget};
 use tributary_job::catalogue::Limits;
-use tributary_job::draft::{DEFAULT_FAMILY, Draft, EpsilonTarget};
 use tributary_job::spec::{FeatureSpec, PLACEHOLDER_RECORDS, SecureAggregationSpec};
 use tributary_job::{JobSpec, Operation, Plan};
 

@@ -1,7 +1,7 @@
 //! Merges several agencies' descriptions of a column, and derives a feature or target from the result.
 
+use tributary_drafting::{Ask, Kind, Target, class_pair, event_pair};
 use tributary_job::catalogue::{CategoryCard, ColumnCard, NumberCard};
-use tributary_job::draft::{Ask, Kind, Target, class_pair, event_pair};
 use tributary_job::spec::{FeatureSpec, Transform};
 
 use super::DraftRequest;
@@ -27,7 +27,7 @@ pub(super) fn merge_columns(descriptions: &[(&str, &ColumnCard)]) -> Result<Merg
             ColumnCard { number: Some(NumberCard { min, max, .. }), .. } => {
                 MergedColumn::Number { min: *min, max: *max }
             }
-            ColumnCard { category: Some(CategoryCard { values }), .. } => {
+            ColumnCard { category: Some(CategoryCard { values, .. }), .. } => {
                 MergedColumn::Category(values.clone())
             }
             _ => return Err(format!("the card of {agency} has neither bounds nor values")),

@@ -9,11 +9,11 @@ mod merged_column;
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::{ColumnCard, DatasetCard};
-use tributary_job::draft::{
+use tributary_drafting::{
     Ask, Decision, Draft, EpsilonTarget, Kind, Target, Texts, Topic, TuningDraft, default_delta,
     intervals_up_to, sanitise_name,
 };
+use tributary_job::catalogue::{ColumnCard, DatasetCard};
 use tributary_job::spec::BoundsFrom;
 use tributary_process::shell::quoted;
 use tributary_settings::nearest::nearest;

@@ -9,8 +9,8 @@ use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope};
 use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::projects;
+use tributary_drafting::FAMILIES;
 use tributary_job::catalogue::ColumnCard;
-use tributary_job::draft::FAMILIES;
 use tributary_job::spec::{MAX_DESCRIPTION_CHARS, is_printable};
 
 use super::{JobText, attribute_to_field, find_study, non_blank};

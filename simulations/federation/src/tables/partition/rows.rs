@@ -5,7 +5,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use tributary_data::source::column_key;
-use tributary_job::draft;
+use tributary_drafting::sanitise_name;
 
 use crate::error::join_truncated;
 
@@ -137,5 +137,5 @@ pub fn agency_name(text: &str) -> String {
     let umlauts = [('ä', "ae"), ('ö', "oe"), ('ü', "ue"), ('ß', "ss")];
     let name = umlauts.iter().fold(name, |name, (letter, letters)| name.replace(*letter, letters));
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    if name.chars().all(is_plain) { name } else { draft::sanitise_name(&name) }
+    if name.chars().all(is_plain) { name } else { sanitise_name(&name) }
 }

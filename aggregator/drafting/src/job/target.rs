@@ -1,0 +1,261 @@
+//! The prediction target of a draft (a generated starter job file): binary, multiclass, numeric, count or time to
+//! event.
+
+use std::str::FromStr;
+
+use super::{Decision, Topic, list_to_toml, quoted};
+
+/// Pairs of label values: the one for the positive class, then the one for the negative class.
+const YES_NO_PAIRS: [(&str, &str); 17] = [
+    ("yes", "no"),
+    ("true", "false"),
+    ("y", "n"),
+    ("t", "f"),
+    ("1", "0"),
+    ("1", "-1"),
+    ("one", "zero"),
+    ("positive", "negative"),
+    ("pos", "neg"),
+    ("dead", "alive"),
+    ("bad", "good"),
+    ("ja", "nein"),
+    ("j", "n"),
+    ("oui", "non"),
+    ("si", "no"),
+    ("s\u{ed}", "no"),
+    ("sim", "n\u{e3}o"),
+];
+
+/// The prediction target.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Target {
+    /// One of two values.
+    Pair {
+        /// The positive class.
+        positive: String,
+        /// The negative class.
+        negative: String,
+    },
+    /// One of several values.
+    Classes(Vec<String>),
+    /// A number within these bounds.
+    Number {
+        /// Lower bound.
+        min: f64,
+        /// Upper bound.
+        max: f64,
+    },
+    /// A count.
+    Count {
+        /// Maximum count per record, a whole number.
+        max: f64,
+        /// The exposure column.
+        exposure: Option<String>,
+    },
+    /// A right-censored time to event.
+    Event {
+        /// The value that marks an event.
+        positive: String,
+        /// The value that marks a censored record.
+        negative: String,
+        /// The follow-up time column.
+        duration: String,
+        /// End points of the time intervals.
+        intervals: Vec<f64>,
+    },
+}
+
+/// The user's choice of target type for an ambiguous column.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// Classes, even if the values are numbers.
+    Classes,
+    /// A continuous number.
+    Number,
+    /// A count.
+    Count,
+}
+
+impl Kind {
+    /// The accepted option values.
+    pub const NAMES: [&str; 3] = ["classes", "number", "count"];
+}
+
+impl FromStr for Kind {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "classes" => Ok(Self::Classes),
+            "number" => Ok(Self::Number),
+            "count" => Ok(Self::Count),
+            _ => Err("must be classes, number or count"),
+        }
+    }
+}
+
+/// Whether a text is the tiny number that `pandas.read_sas` returns for 0 (5.4e-79).
+fn is_sas_zero(text: &str) -> bool {
+    text.parse().is_ok_and(|number: f64| number > 0.0 && number < 1e-70)
+}
+
+/// Whether `value` means yes and `other` means no. Numbers are compared by value.
+pub(super) fn means_yes(value: &str, other: &str) -> bool {
+    let normalise = |text: &str| match text.parse::<f64>() {
+        _ if is_sas_zero(text) => "0".to_owned(),
+        Ok(number) => number.to_string(),
+        Err(_) => text.to_lowercase(),
+    };
+    YES_NO_PAIRS.contains(&(normalise(value).as_str(), normalise(other).as_str()))
+}
+
+impl Target {
+    /// Builds a binary target. The positive class is the value that means yes, or otherwise the `rarer` one.
+    #[must_use]
+    pub fn from_two_values(common: &str, rarer: &str) -> Self {
+        let (positive, negative) =
+            if means_yes(common, rarer) { (common, rarer) } else { (rarer, common) };
+        Self::Pair { positive: positive.to_owned(), negative: negative.to_owned() }
+    }
+
+    /// Converts a binary target to a time-to-event target with the follow-up time in `duration`.
+    ///
+    /// # Errors
+    /// If the target is not binary. The message is worded to follow the column's name.
+    pub fn with_duration(self, duration: &str, intervals: Vec<f64>) -> Result<Self, String> {
+        let Self::Pair { positive, negative } = self else {
+            return Err(format!(
+                "is not an event indicator: with the duration column {duration:?}, the target must have two values, \
+                 one for an event and one for a censored row"
+            ));
+        };
+        Ok(Self::Event { positive, negative, duration: duration.to_owned(), intervals })
+    }
+
+    /// Reports the kind of target and its positive class, event or exposure.
+    ///
+    /// `other_kind` is the value of `--kind` that the user is most likely to want instead, or `None` if no other kind
+    /// suits the column.
+    #[must_use]
+    pub fn decisions(&self, column: &str, other_kind: Option<&str>) -> Vec<Decision> {
+        let decision = |topic, text: String| Decision::new(topic, column, text);
+        let (kind, detail) = match self {
+            Self::Pair { positive, negative } => {
+                let text = format!("The positive class is {positive:?}, not {negative:?}.");
+                let detail = decision(Topic::Positive, text).with_option("--positive", negative);
+                ("two classes".to_owned(), Some(detail))
+            }
+            Self::Classes(classes) => (format!("{} classes", classes.len()), None),
+            Self::Number { min, max } => (format!("a number from {min} to {max}"), None),
+            Self::Count { max, exposure } => {
+                let text = match exposure {
+                    Some(exposure) => format!("The exposure is {exposure:?}."),
+                    None => "There is no exposure column: all rows are assumed to have the same observation time.".to_owned(),
+                };
+                let detail = decision(Topic::Exposure, text).with_option("--exposure", "COLUMN");
+                (format!("a count from 0 to {max}"), Some(detail))
+            }
+            Self::Event { positive, negative, duration, .. } => {
+                let text = format!("The event is {positive:?}; {negative:?} means censored.");
+                let detail = decision(Topic::Event, text).with_option("--event", negative);
+                (format!("a time to event, with the follow-up time in {duration:?}"), Some(detail))
+            }
+        };
+        let mut kind =
+            decision(Topic::Kind, format!("The target {column:?} is learned as {kind}."));
+        if let Some(other) = other_kind {
+            kind = kind.with_option("--kind", other);
+        }
+        [kind].into_iter().chain(detail).collect()
+    }
+
+    /// Returns the comment that precedes the label in the job file, if any.
+    pub(super) fn comment(&self) -> Option<String> {
+        let Self::Count { exposure, .. } = self else { return None };
+        let exposure = match exposure {
+            Some(_) => {
+                "exposure is the time or amount over which events were counted; without it all records have equal exposure"
+            }
+            None => {
+                "If observation times differ between records, add exposure = \"the column of observation times\""
+            }
+        };
+        Some(format!(
+            "# Non-negative integers are modelled as counts (Poisson regression). For a continuous target, set min and \
+             max and remove counts = true.\n\
+             # {exposure}."
+        ))
+    }
+
+    /// Formats the label as an inline TOML table.
+    pub(super) fn to_toml(&self, column: &str) -> String {
+        let column = quoted(column);
+        let fields = match self {
+            Self::Pair { positive, negative } => {
+                format!("positive = {}, negative = {}", quoted(positive), quoted(negative))
+            }
+            Self::Classes(values) => format!("classes = {}", list_to_toml(values)),
+            Self::Number { min, max } => format!("min = {min:?}, max = {max:?}"),
+            Self::Event { positive, negative, duration, .. } => {
+                let [positive, negative, duration] =
+                    [positive, negative, duration].map(|text| quoted(text));
+                format!("positive = {positive}, negative = {negative}, duration = {duration}")
+            }
+            Self::Count { max, exposure } => {
+                let exposure = exposure
+                    .as_ref()
+                    .map(|exposure_column| format!(", exposure = {}", quoted(exposure_column)));
+                format!("counts = true, max = {max:?}{}", exposure.unwrap_or_default())
+            }
+        };
+        format!("{{ column = {column}, {fields} }}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tributary_job::spec::LabelSpec;
+
+    #[test]
+    fn positive_class_is_the_affirmative_or_the_rarer_value() {
+        for (common, rarer, expected) in [
+            ("Yes", "No", "Yes"),
+            ("No", "Yes", "Yes"),
+            ("0", "1", "1"),
+            ("1.0", "0.0", "1.0"),
+            ("Ja", "Nein", "Ja"),
+            ("zero", "one", "one"),
+            ("on time", "late", "late"),
+            ("2", "1", "1"),
+            ("1.0", "5.397605346934028e-79", "1.0"),
+        ] {
+            let Target::Pair { positive, .. } = Target::from_two_values(common, rarer) else {
+                panic!()
+            };
+            assert_eq!(positive, expected);
+        }
+    }
+
+    #[test]
+    fn target_toml_parses_to_the_matching_label() {
+        let count = |exposure| Target::Count { max: 40.0, exposure };
+        let by_days = LabelSpec { exposure: Some("days".into()), ..LabelSpec::count("y", 40.0) };
+        for (target, label) in [
+            (Target::from_two_values("a", "b"), LabelSpec::binary("y", "b", "a")),
+            (Target::Classes(vec!["a".into(), "b".into()]), LabelSpec::classes("y", ["a", "b"])),
+            (Target::Number { min: -1.5, max: 2.0 }, LabelSpec::number("y", -1.5, 2.0)),
+            (count(None), LabelSpec::count("y", 40.0)),
+            (count(Some("days".into())), by_days),
+        ] {
+            let text = format!("label = {}", target.to_toml("y"));
+            let mut file: std::collections::BTreeMap<String, LabelSpec> =
+                toml::from_str(&text).unwrap();
+            assert_eq!(file.remove("label"), Some(label), "{text}");
+        }
+        let number = Target::Number { min: 0.0, max: 1.0 };
+        assert!(number.with_duration("days", Vec::new()).unwrap_err().contains("two values"));
+        assert!(count(None).comment().unwrap().contains("exposure = "));
+        assert!(Kind::NAMES.iter().all(|name| name.parse::<Kind>().is_ok()));
+    }
+}

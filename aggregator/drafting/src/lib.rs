@@ -1,0 +1,10 @@
+//! Turns dataset cards and a user's options into a job or an analysis.
+//!
+//! Local commands and real federations share this crate, so the same cards and options give the same job. It reads no
+//! table and does no IO, and must not depend on the crates that do.
+
+mod decision;
+mod job;
+
+pub use self::decision::{Ask, Decision, Question, Topic, split_words};
+pub use self::job::*;

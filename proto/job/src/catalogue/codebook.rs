@@ -1,0 +1,112 @@
+//! A codebook: the part of a dataset card that describes the columns.
+//!
+//! A federation shares one codebook for each dataset, and local commands read one from the card beside a table. This
+//! module does no IO.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tributary_value::matching::fold;
+
+use super::card::check_required_line;
+use super::column::MAX_NAME_CHARS;
+use super::{CardError, ColumnCard, MAX_COLUMNS};
+use crate::spec::ErrorCollector;
+
+/// The end of the name of a card file that lies beside its table, as in `visits.card.toml`.
+pub const CARD_FILE_SUFFIX: &str = ".card.toml";
+
+/// The keys of a dataset card that do not describe columns.
+const OTHER_CARD_KEYS: [&str; 10] = [
+    "title",
+    "description",
+    "keywords",
+    "period",
+    "collected",
+    "changed",
+    "limits",
+    "marking",
+    "contact",
+    "terms",
+];
+
+/// The meaning of a table's columns.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Codebook {
+    /// The column that identifies a person, if a person can have several rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub person: Option<String>,
+    /// Column descriptions, keyed by the column names that jobs use.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub columns: BTreeMap<String, ColumnCard>,
+}
+
+impl Codebook {
+    /// Parses and validates a codebook, or the column descriptions of a whole dataset card.
+    ///
+    /// # Errors
+    /// All mistakes in the file, with a suggestion for each unknown key.
+    pub fn from_toml(text: &str) -> Result<Self, CardError> {
+        let table = text.strip_prefix('\u{feff}').unwrap_or(text).parse::<toml::Table>();
+        let mut table =
+            table.map_err(|error| CardError::new("card", "the file", error.to_string()))?;
+        table.retain(|key, _| !OTHER_CARD_KEYS.contains(&key));
+        let codebook = tributary_settings::via_json::parse::<Self>(&table.to_string())
+            .map_err(|error| CardError::from_card_mistakes(error.mistakes))?;
+        codebook.check()?;
+        Ok(codebook)
+    }
+
+    /// Serialises the codebook as an editable file.
+    ///
+    /// # Errors
+    /// If it cannot be expressed in TOML.
+    pub fn to_toml(&self) -> Result<String, CardError> {
+        toml::to_string(self).map_err(|error| CardError::new("card", "the card", error.to_string()))
+    }
+
+    /// Validates the descriptions.
+    ///
+    /// # Errors
+    /// All mistakes.
+    pub fn check(&self) -> Result<(), CardError> {
+        let mut mistakes = ErrorCollector::default();
+        collect_column_mistakes(self.person.as_deref(), &self.columns, &mut mistakes);
+        CardError::ensure_none("card", mistakes)
+    }
+
+    /// Returns a column's name as the codebook spells it, and its description. Names match as in a table's header,
+    /// where an exact match takes precedence over one that ignores case.
+    #[must_use]
+    pub fn column(&self, name: &str) -> Option<(&str, &ColumnCard)> {
+        let found = self.columns.get_key_value(name).or_else(|| {
+            let key = fold(name);
+            self.columns.iter().find(|(listed, _)| fold(listed) == key)
+        });
+        found.map(|(listed, column)| (listed.as_str(), column))
+    }
+}
+
+/// Returns the path of the card of the table `table_name` in `folder`.
+#[must_use]
+pub fn card_path(folder: &Path, table_name: &str) -> PathBuf {
+    folder.join(format!("{table_name}{CARD_FILE_SUFFIX}"))
+}
+
+/// Collects the mistakes in the descriptions that a card and a codebook share.
+pub(super) fn collect_column_mistakes(
+    person: Option<&str>,
+    columns: &BTreeMap<String, ColumnCard>,
+    mistakes: &mut ErrorCollector,
+) {
+    if let Some(person) = person {
+        check_required_line(mistakes, "person", person, MAX_NAME_CHARS);
+    }
+    mistakes.require(columns.len() <= MAX_COLUMNS, "columns", "at most 500 columns are allowed");
+    for (name, column) in columns.iter().take(MAX_COLUMNS) {
+        column.collect_mistakes(name, mistakes);
+    }
+}
