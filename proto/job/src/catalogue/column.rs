@@ -28,8 +28,8 @@ const MAX_UNIT_CHARS: usize = 32;
 /// Maximum number of values that [`ColumnCard::describe_range`] lists.
 const MAX_SHOWN_VALUES: usize = 5;
 
-/// The description of one column. Set at most one of `number`, `date`, `category` and `hidden`. If none is set, the
-/// column has only a description.
+/// The description of one column. Set at most one of `number`, `date`, `category`, `messages` and `hidden`. If none is
+/// set, the column has only a description, which suffices for a column of texts.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ColumnCard {
@@ -45,6 +45,9 @@ pub struct ColumnCard {
     /// For a categorical column: `{ values = ["EWR", "JFK", "LGA"] }`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub category: Option<CategoryCard>,
+    /// Whether each cell is a list of chat messages, for fine-tuning a language model.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub messages: bool,
     /// Cell values that mean "missing" in this column, such as `["-9", "Unknown"]`. Empty cells are always missing, and
     /// so are conventional markers such as `NA`, unless the column lists them as values.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -115,6 +118,9 @@ impl ColumnCard {
         if self.hidden {
             return "hidden".to_owned();
         }
+        if self.messages {
+            return "lists of messages".to_owned();
+        }
         if let Some(NumberCard { min, max, unit, .. }) = &self.number {
             let unit = if unit.is_empty() { String::new() } else { format!("{unit}, ") };
             return format!("{unit}{min} to {max}");
@@ -135,13 +141,18 @@ impl ColumnCard {
         let field = |part: &str| format!("columns.{name}{part}");
         check_required_line(mistakes, "columns", name, MAX_NAME_CHARS);
         mistakes.check(check_line(&field(".about"), &self.about, MAX_ABOUT_CHARS));
-        let kinds =
-            [self.number.is_some(), self.date.is_some(), self.category.is_some(), self.hidden];
+        let kinds = [
+            self.number.is_some(),
+            self.date.is_some(),
+            self.category.is_some(),
+            self.messages,
+            self.hidden,
+        ];
         let has_at_most_one_kind = kinds.into_iter().filter(|kind| *kind).count() <= 1;
         mistakes.require(
             has_at_most_one_kind,
             &field(""),
-            "set at most one of number, date, category and hidden",
+            "set at most one of number, date, category, messages and hidden",
         );
         if let Some(number) = &self.number {
             number.collect_mistakes(&field(".number"), mistakes);
