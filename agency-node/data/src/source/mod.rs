@@ -46,7 +46,9 @@ pub use format::fixed_width::{Field, Layout};
 pub(crate) use format::folder::record_file_name;
 pub use format::folder::{Content, Folder, Shape};
 pub use format::json::JsonLines;
-pub use format::parquet::{ParquetFolder, ParquetTable, parquet_parts};
+pub use format::parquet::{
+    EMBEDDED_CARD_KEY, ParquetFolder, ParquetTable, embedded_card, parquet_parts,
+};
 
 /// The file format of a table.
 #[derive(

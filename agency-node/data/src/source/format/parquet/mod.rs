@@ -4,6 +4,7 @@
 //! Only scalar columns can be read. A field of a struct is named `struct.field`. Unselected columns are not read from
 //! disk.
 
+mod card;
 mod chunk;
 mod parts;
 mod runs;
@@ -19,6 +20,7 @@ use ::parquet::column::reader::ColumnReader;
 use ::parquet::errors::ParquetError;
 use ::parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
 
+pub use self::card::{EMBEDDED_CARD_KEY, embedded_card};
 use self::chunk::Chunk;
 pub use self::parts::{ParquetFolder, parquet_parts};
 use self::values::{ColumnClass, Kind, Values};
