@@ -3,7 +3,8 @@
 
 use std::str::FromStr;
 
-use super::{Decision, Topic, list_to_toml, quoted};
+use super::{list_to_toml, quoted};
+use crate::decision::{Decision, Topic};
 
 /// Pairs of label values: the one for the positive class, then the one for the negative class.
 const YES_NO_PAIRS: [(&str, &str); 17] = [
