@@ -137,6 +137,28 @@ impl ColumnCard {
         }
     }
 
+    /// Whether the card says more about the column than a description does: its type, or that it is hidden.
+    #[must_use]
+    pub fn has_type(&self) -> bool {
+        let has_values = self.number.is_some() || self.date.is_some() || self.category.is_some();
+        has_values || self.messages || self.hidden
+    }
+
+    /// Returns the values of a category, the listed numbers, or up to 1000 whole numbers within the bounds.
+    #[must_use]
+    pub fn levels(&self) -> Option<Vec<String>> {
+        if let Some(category) = &self.category {
+            return Some(category.values.clone());
+        }
+        let number = self.number.as_ref()?;
+        if !number.values.is_empty() {
+            return Some(number.values.iter().map(f64::to_string).collect());
+        }
+        let wholes = number.min.ceil() as i64..=number.max.floor() as i64;
+        let are_few = number.whole && number.max - number.min < MAX_VALUES as f64;
+        are_few.then(|| wholes.map(|whole| whole.to_string()).collect())
+    }
+
     pub(super) fn collect_mistakes(&self, name: &str, mistakes: &mut ErrorCollector) {
         let field = |part: &str| format!("columns.{name}{part}");
         check_required_line(mistakes, "columns", name, MAX_NAME_CHARS);
