@@ -1,9 +1,6 @@
 //! Checks the Renyi bound and the privacy-loss-distribution estimate against a table of reference values from
-//! dp-accounting 0.6. Unsupported rows are listed with a reason. The table is not part of the repository; without it
-//! the tests print a note and check only the values in `DISTRIBUTED`.
+//! dp-accounting 0.6, which `reference.py` generates.
 #![allow(clippy::unwrap_used, clippy::panic)]
-
-use std::path::Path;
 
 use serde_json::Value;
 use tributary_dp::{
@@ -17,32 +14,24 @@ struct Row {
     mechanism: String,
     params: Value,
     delta: f64,
-    /// Epsilon at dp-accounting's default Renyi orders, which include fractional ones.
+    /// Epsilon from the Renyi divergence at the same integer orders as ours.
     rdp: Option<f64>,
-    /// Epsilon at integer orders only.
-    rdp_int: Option<f64>,
     /// Epsilon from the privacy loss distribution.
     pld: Option<f64>,
 }
 
-/// Reads the reference table. If the file is absent, prints a note and returns `None`.
-fn table() -> Option<Vec<Row>> {
-    let path =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/reference/dp_reference.csv");
-    let Ok(mut table) = csv::Reader::from_path(&path) else {
-        println!("skipped: {} is absent", path.display());
-        return None;
-    };
+/// Reads the reference table.
+fn table() -> Vec<Row> {
+    let mut table = csv::Reader::from_reader(include_str!("reference.csv").as_bytes());
     let rows = table.records().map(Result::unwrap).map(|row| Row {
         id: row[0].to_owned(),
         mechanism: row[1].to_owned(),
         params: serde_json::from_str(&row[2]).unwrap(),
         delta: row[3].parse().unwrap(),
         rdp: row[4].parse().ok(),
-        rdp_int: row[5].parse().ok(),
-        pld: row[6].parse().ok(),
+        pld: row[5].parse().ok(),
     });
-    Some(rows.collect())
+    rows.collect()
 }
 
 /// Returns the numeric parameter `key`, and panics if it is missing.
@@ -93,7 +82,7 @@ fn curve(mechanism: &str, p: &Value) -> Option<RdpCurve> {
     Some(per_release.times(number(p, "steps") as u32))
 }
 
-/// Rows D1 to D5 and DG2 of the reference table, as (mechanism, parameters, delta, epsilon).
+/// Further reference values for discrete Gaussian noise, as (mechanism, parameters, delta, epsilon).
 const DISTRIBUTED: [(&str, &str, f64, f64); 6] = [
     (
         "distributed_discrete_gaussian",
@@ -175,26 +164,12 @@ fn loss(mechanism: &str, p: &Value) -> Option<(LossMechanism, u32)> {
     ))
 }
 
-/// The table's mechanisms that this accountant does not support, each with the reason. All other rows must be checked.
-const NOT_OFFERED: [(&str, &str); 3] = [
-    ("sample_wor_gaussian", "no release has a sample of a fixed size"),
-    (
-        "truncated_poisson_gaussian",
-        "the batch size limit bounds memory and is not part of sampling",
-    ),
-    ("skellam", "no release has Skellam noise"),
-];
-
 #[test]
 fn every_row_is_accounted_for() {
-    let Some(rows) = table() else { return };
+    let rows = table();
     let (mut bounds, mut estimates) = (0, 0);
     for row in &rows {
         let Row { id, mechanism, params, delta, .. } = row;
-        if let Some((_, why)) = NOT_OFFERED.iter().find(|(name, _)| name == mechanism) {
-            println!("{id}: not offered: {why}");
-            continue;
-        }
         let mut checked = false;
         if let Some(curve) = curve(mechanism, params) {
             let value = epsilon(&curve, *delta).unwrap().epsilon;
@@ -216,20 +191,14 @@ fn every_row_is_accounted_for() {
 /// Compares `value`, the epsilon from our Renyi bound, with the row's reference value.
 fn check_bound(row: &Row, value: f64) {
     let Row { id, mechanism, .. } = row;
-    let expected = row.rdp_int.or(row.rdp);
-    let Some(expected) = expected else { panic!("{id}: the table gives no bound to compare with") };
+    let Some(expected) = row.rdp else { panic!("{id}: the table gives no bound to compare with") };
     let error = value / expected - 1.0;
     match mechanism.as_str() {
         // Where the correction tau for summing discrete Gaussians is not negligible, the table uses Kairouz et al.'s
         // tighter bound for a whole vector, which cannot be combined with subsampling. Our epsilon is therefore larger.
         // The privacy mechanism rejects so little noise (`sigma_local` below 3) anyway.
-        "distributed_discrete_gaussian" if id == "D6" || id == "D7" => {
+        "distributed_discrete_gaussian" if number(&row.params, "sigma_local_int") < 3.0 => {
             assert!(error > 0.0, "{id}: {value} is below {expected}");
-        }
-        // For this mechanism the table only has epsilon at the default orders, which include fractional ones. Integer
-        // orders give an equal or slightly larger epsilon.
-        "tree_aggregation" => {
-            assert!((0.0..0.01).contains(&error), "{id}: {value} against {expected}");
         }
         _ => assert!(error.abs() < 1e-6, "{id}: {value} against {expected}"),
     }

@@ -113,7 +113,6 @@ fn largest_refuted(limit: f64, refuted: impl Fn(f64) -> bool) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::path::Path;
 
     fn score(canaries: u64, guesses: u64, correct: u64) -> Score {
         Score { canaries, guesses, correct }
@@ -140,12 +139,7 @@ mod tests {
 
     #[test]
     fn one_run_bounds_match_the_reference_table() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("../../../shared/reference/audit_reference.csv");
-        let Ok(text) = std::fs::read_to_string(&path) else {
-            println!("skipped: {} cannot be read", path.display());
-            return;
-        };
+        let text = include_str!("../tests/reference.csv");
         let mut rows = 0;
         for line in text.lines().skip(1) {
             let fields: Vec<f64> = line.split(',').map(|v| v.parse().unwrap()).collect();
