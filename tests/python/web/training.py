@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import bisect
+import csv
 import json
 import pathlib
 import re
 import struct
+import subprocess
 import tempfile
 import time
 
@@ -35,6 +38,17 @@ def wait_until_trained(person: Person) -> None:
         time.sleep(2)
         person.page.reload()
     person.inspector.look(person.page)
+
+
+def exact_auc(scene: Scene, model: pathlib.Path) -> float:
+    """Scores a model on the public test rows. The page's own readings carry too much privacy noise for a threshold."""
+    table, out = pathlib.Path(scene.description["data"]) / "test.csv", model.with_name("predictions.csv")
+    subprocess.run([scene.description["simulate"], "predict", "--model", model, table, "--out", out], check=True)
+    labels = [row["late"] for row in csv.DictReader(table.read_text().splitlines())]
+    scores = [float(row["probability"]) for row in csv.DictReader(out.read_text().splitlines())]
+    late, punctual = (sorted(s for s, label in zip(scores, labels) if label == wanted) for wanted in "10")
+    wins = sum(bisect.bisect_left(punctual, score) + bisect.bisect_right(punctual, score) for score in late) / 2
+    return wins / (len(late) * len(punctual))
 
 
 def trains_from_the_form(scene: Scene) -> None:
@@ -74,13 +88,15 @@ def trains_from_the_form(scene: Scene) -> None:
         float(row)
         for row in re.findall(r"^\d+\t(0\.\d+)", curve.inner_text(), flags=re.MULTILINE)
     ]
-    assert len(readings) >= 4 and readings[-1] > 0.6, curve.inner_text()
+    assert len(readings) >= 4, curve.inner_text()
     print("AUC by evaluation:", readings)
     ada.follow("see the model and download it")
     with tempfile.TemporaryDirectory() as folder:
-        model = ada.download("model.safetensors", pathlib.Path(folder)).read_bytes()
+        model_file = ada.download("model.safetensors", pathlib.Path(folder))
+        model, auc = model_file.read_bytes(), exact_auc(scene, model_file)
         card = ada.download("model-card.json", pathlib.Path(folder)).read_text()
         markdown = ada.download("model-card.md", pathlib.Path(folder)).read_text()
+    assert auc > 0.6, auc
     (length,) = struct.unpack("<Q", model[:8])
     assert (
         json.loads(model[8 : 8 + length]) and SCRIPT in json.loads(card)["description"]

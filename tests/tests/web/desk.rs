@@ -92,6 +92,7 @@ fn steward_sees_the_requester_and_the_denial_reason_stays_internal() {
 /// The steps are in `tests/python/web/desk.py`. They use npm's `oidc-provider`, TLS, and Chromium's virtual
 /// authenticator.
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn a_steward_signs_in_and_approves_by_passkey_in_a_browser() {
     let Some(browser_driver) = super::walk::prepare() else { return };
     let Some(provider) = super::sign_in::provider() else { return };

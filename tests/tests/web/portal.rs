@@ -11,16 +11,24 @@ use tributary_tests::binaries::{self, Program};
 use super::walk;
 
 #[test]
+fn a_request_is_approved_and_answered_in_a_browser() {
+    walk_through_showcase("web/request.py");
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn every_role_can_use_portal_and_desk_in_a_browser() {
     walk_through_showcase("portal.py");
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn a_researcher_trains_and_an_operator_watches_in_a_browser() {
     walk_through_showcase("web/training.py");
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn results_of_analyses_can_be_read_in_a_browser() {
     walk_through_showcase("web/analyses.py");
 }
@@ -42,6 +50,7 @@ pub fn walk_through_showcase(script: &str) {
     let description = json!({
         "aggregator": [binaries::path(Program::Aggregator), showcase.federation.aggregator.dir()],
         "simulate": binaries::path(Program::Simulate),
+        "data": data,
         "desk": showcase.desk_link,
         "job": showcase.job,
         "study": showcase.study,

@@ -30,6 +30,7 @@ fn people_sign_in_by_a_real_provider_for_pages_and_commands() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn people_sign_in_by_a_real_provider_in_a_browser() {
     let Some(BrowserDriver { browser, python }) = super::walk::prepare() else { return };
     run_sign_in_script(&python, &["--browser".as_ref(), browser.as_os_str()]);

@@ -35,13 +35,8 @@ pub struct BrowserDriver {
     pub python: PathBuf,
 }
 
-/// Finds Chromium and Python. Returns `None` and prints why the test is skipped if either is missing or long tests are
-/// disabled.
+/// Finds Chromium and Python. Returns `None` and prints why the test is skipped if either is missing.
 pub fn prepare() -> Option<BrowserDriver> {
-    if env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: long; `cargo xtask test --all` runs it");
-        return None;
-    }
     let Some(browser) = browser() else {
         println!("skipped: there is no Chromium on the PATH, and {BROWSER} names none");
         return None;

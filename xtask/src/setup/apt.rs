@@ -15,12 +15,22 @@ use crate::support::repo::Repo;
 /// Environment variable that names the browser for the web tests.
 const BROWSER_VARIABLE: &str = "TRIBUTARY_CHROMIUM";
 
-/// Installs the tools that only `cargo xtask test --all` needs: Chromium (for the web tests), Node.js, promtool, Helm,
-/// R and an S3 server.
-pub fn install_for_long_tests() {
+/// Installs Chromium for the tests of the web pages.
+pub fn install_browser() {
     if std::env::var_os(BROWSER_VARIABLE).is_none() && !runs("chromium", &["--version"]) {
         install_if_possible("Chromium, for the test of the web pages", &["chromium"]);
     }
+}
+
+/// Installs libfaketime for the tests that shift a daemon's clock.
+pub fn install_faketime() {
+    if !runs("dpkg", &["--status", "libfaketime"]) {
+        install_if_possible("libfaketime, for the tests of clocks", &["libfaketime"]);
+    }
+}
+
+/// Installs the tools that only `cargo xtask test --all` needs: Node.js, promtool, Helm, R and an S3 server.
+pub fn install_for_long_tests() {
     if !runs("npm", &["--version"]) {
         install_if_possible(
             "Node.js, for the identity provider in the sign-in tests",
@@ -48,7 +58,7 @@ fn install_tools(root: &Path) {
     }
 }
 
-/// Installs actionlint, which checks the release workflow, into `target/tools/bin`.
+/// Installs actionlint, which checks the workflows, into `target/tools/bin`.
 pub fn install_workflow_linter(root: &Path) {
     install_from_conda(
         &root.join("target").join("tools"),
