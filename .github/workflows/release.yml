@@ -20,6 +20,9 @@ jobs:
       - run: rustup update stable
       - run: .ci/run
 
+  slow:
+    uses: ./.github/workflows/weekly.yml
+
   package:
     # The oldest available image: the programs need at least the C library that they were built with.
     runs-on: ubuntu-22.04
@@ -48,7 +51,7 @@ jobs:
 
   draft:
     if: github.ref_type == 'tag'
-    needs: [test, package]
+    needs: [test, slow, package]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

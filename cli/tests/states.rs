@@ -186,12 +186,8 @@ fn gap_without(state: Option<&str>, job: &JobSpec, (data, tables): (&DataDir, &T
 }
 
 /// Writes census tables with the job's column names and values. Two states use variants that lack many women with a
-/// high income. Prints the reason and returns `None` if `TRIBUTARY_ALL` is not set or if the files are missing.
+/// high income. Prints the reason and returns `None` if the files are missing.
 fn write_census_tables(root: &Path, states: &[String]) -> Option<DataDir> {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: long; `cargo xtask test --all` runs it");
-        return None;
-    }
     let raw = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/data/acs_income_states");
     if !raw.is_dir() {
         println!("skipped: no public files in {}", raw.display());
@@ -227,6 +223,7 @@ fn convert_census_table(raw: &str) -> String {
 
 /// Produces the detection rates that the documentation reports.
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn attribution_finds_biased_states_in_most_census_runs() {
     let (job, folder) = (scenario().job, tempfile::tempdir().unwrap());
     let Some(data) = write_census_tables(folder.path(), &job.agencies) else { return };
@@ -256,6 +253,7 @@ fn attribution_finds_biased_states_in_most_census_runs() {
 
 /// Produces the documented results for a clip norm that clips a quarter of the gradients.
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn census_attribution_matches_leave_one_out_retraining() {
     let (mut job, folder) = (scenario().job, tempfile::tempdir().unwrap());
     // Attribution by influence functions assumes that training has converged.

@@ -1,7 +1,7 @@
 //! Tests that Hugging Face's transformers loads exported models and computes the same outputs.
 //!
 //! Needs a Python with torch and transformers: `cargo xtask check-hf` sets one up and runs these tests. Without such a
-//! Python, each test prints a note and passes, unless `TRIBUTARY_REQUIRE_HF=1` is set.
+//! Python, each test is skipped, unless `TRIBUTARY_REQUIRE_HF=1` is set.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

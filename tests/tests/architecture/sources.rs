@@ -31,6 +31,29 @@ fn source_files_are_small_and_have_module_docs() {
     assert!(found.is_empty(), "\n{}\n", found.join("\n"));
 }
 
+/// `cargo xtask test` does not run doc tests, because that would parse every crate once more.
+#[test]
+fn comments_contain_no_doc_tests() {
+    assert!(has_doc_test("/// ```\n/// assert!(true);\n/// ```\n"));
+    assert!(!has_doc_test("//! ```text\n//! a\n//! ```\n"));
+    let mut found = files(&tributary_tests::root(), "rs");
+    found.retain(|path| has_doc_test(&std::fs::read_to_string(path).unwrap()));
+    assert!(
+        found.is_empty(),
+        "mark these code blocks as `text`, or move them into tests: {found:?}"
+    );
+}
+
+/// Whether a doc comment opens a code block that rustdoc would compile.
+fn has_doc_test(text: &str) -> bool {
+    let comments = text
+        .lines()
+        .map(str::trim_start)
+        .filter_map(|line| line.strip_prefix("///").or_else(|| line.strip_prefix("//!")));
+    let fences = comments.filter_map(|comment| comment.trim().strip_prefix("```"));
+    fences.step_by(2).any(|language| !["text", "sh", "toml", "json", "sql"].contains(&language))
+}
+
 /// An unlisted migration would never be applied.
 #[test]
 fn every_database_migration_is_listed() {

@@ -34,28 +34,22 @@ fn python_federation_api_works_on_local_files() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn the_notebook_goes_from_the_catalogue_to_a_published_table_and_figure() {
-    if !is_full_test_run() {
-        return println!("skipped: starts a kernel and daemons; `cargo xtask test --all` runs it");
-    }
     let Some(python) = interpreter(KERNEL) else { return };
     Clinics::start(&python, true).run(&python, "test_notebook.py");
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn python_reattaches_to_jobs_and_studies_at_real_agencies() {
-    if !is_full_test_run() {
-        return println!("skipped: trains at real agencies; `cargo xtask test --all` runs it");
-    }
     let Some(python) = interpreter(PANDAS) else { return };
     Clinics::start(&python, true).run(&python, "test_remote.py");
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn the_r_guide_runs_at_real_agencies() {
-    if !is_full_test_run() {
-        return println!("skipped: needs R; `cargo xtask test --all` runs it");
-    }
     let (Some(rscript), Some(python)) = (tool::find("Rscript"), interpreter(PANDAS)) else {
         return;
     };
@@ -126,10 +120,6 @@ impl Clinics {
         }
         call_within(&mut command, SCRIPT_TIMEOUT).ok();
     }
-}
-
-fn is_full_test_run() -> bool {
-    env::var_os("TRIBUTARY_ALL").is_some()
 }
 
 fn folder() -> PathBuf {

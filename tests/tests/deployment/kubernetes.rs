@@ -10,11 +10,8 @@ use tributary_tests::call::call;
 use tributary_tests::{python, root};
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn the_schema_of_kubernetes_accepts_a_sweep() {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: this test is slow; `cargo xtask test --all` runs it");
-        return;
-    }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let python = python::interpreter_with("kubernetes_validate", "kubernetes.txt", temporary);
     let Some(python) = python else { return };

@@ -108,11 +108,8 @@ fn find_pid(folder: &Path, ending: &str) -> Option<String> {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: this test is slow; `cargo xtask test --all` runs it");
-        return;
-    }
     // Search the `PATH` instead of running the programs: without a configuration, even `sbatch -V` looks for a cluster
     // on the network.
     let path = std::env::var_os("PATH").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Checks that actionlint accepts the release workflow, and that the `cargo xtask` commands in it exist.
+//! Checks that actionlint accepts the workflows, and that the `cargo xtask` commands in them exist.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -10,11 +10,16 @@ use tributary_tests::call::call;
 use tributary_tests::{root, tool};
 
 const WORKFLOW: &str = ".github/workflows/release.yml";
+const SCHEDULED_WORKFLOW: &str = ".github/workflows/weekly.yml";
 
 #[test]
 fn actionlint_accepts_the_workflow_and_rejects_a_broken_copy() {
     let Some(actionlint) = tool::find_installed("actionlint") else { return };
-    call(Command::new(&actionlint).arg(root().join(WORKFLOW))).ok();
+    call(
+        Command::new(&actionlint)
+            .args([WORKFLOW, SCHEDULED_WORKFLOW].map(|file| root().join(file))),
+    )
+    .ok();
     let folder = tempfile::tempdir().unwrap();
     let broken = folder.path().join("release.yml");
     let text = fs::read_to_string(root().join(WORKFLOW)).unwrap();
@@ -24,11 +29,14 @@ fn actionlint_accepts_the_workflow_and_rejects_a_broken_copy() {
 }
 
 #[test]
-fn the_workflow_packages_with_existing_xtask_commands() {
-    let text = fs::read_to_string(root().join(WORKFLOW)).unwrap();
+fn the_workflows_use_existing_xtask_commands() {
+    let read = |file| fs::read_to_string(root().join(file)).unwrap();
+    let text = read(WORKFLOW) + &read(SCHEDULED_WORKFLOW);
     let commands: Vec<&str> =
         text.lines().filter_map(|line| line.trim().strip_prefix("- run: cargo xtask ")).collect();
-    assert!(commands.contains(&"package"), "{commands:?}");
+    for expected in ["package", "test --all", "check-hf"] {
+        assert!(commands.contains(&expected), "{commands:?}");
+    }
     for command in commands {
         // Appending `--help` validates the command without running it, because an unknown command or option is
         // reported first.

@@ -87,11 +87,8 @@ fn every_control_has_tests_that_exist() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn trestle_reads_the_component_definition() {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: this test is slow; `cargo xtask test --all` runs it");
-        return;
-    }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let Some(python) = python::interpreter_with("trestle", "oscal.txt", temporary) else { return };
     let script = python::folder().join("schemas/check_oscal.py");

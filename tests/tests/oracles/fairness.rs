@@ -25,11 +25,8 @@ const CHANGES: [(&str, &str); 3] = [
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn group_metrics_match_fairlearn() {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: this test is slow; `cargo xtask test --all` runs it");
-        return;
-    }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let python = python::interpreter_with("fairlearn", "fairness.txt", temporary);
     let Some(python) = python else { return };

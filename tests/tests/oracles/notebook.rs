@@ -63,10 +63,8 @@ fn custom_model_guide_produces_a_learning_curve() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn dask_cluster_trains_the_same_model_as_one_machine() {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        return println!("skipped: starts a Dask cluster; `cargo xtask test --all` runs it");
-    }
     if trainer_is_built() {
         run_python_tests(&["test_cluster.py"], ("distributed", "cluster.txt"));
     }
@@ -90,6 +88,14 @@ fn run_python_tests(scripts: &[&str], (modules, requirements): (&str, &str)) {
         let mut command = Command::new(&python);
         command.arg(package.join("tests").join(script)).env("PYTHONPATH", package.join("src"));
         command.env("TRIBUTARY_SIMULATE", binaries::path(Program::Simulate));
-        call_within(&mut command, TIMEOUT).ok();
+        let outcome = call_within(&mut command, TIMEOUT);
+        // unittest ends with a line such as `OK (skipped=2)`.
+        if let Some((_, count)) = outcome.stderr.rsplit_once("OK (skipped=") {
+            println!(
+                "skipped in part: {} of the tests in {script}",
+                count.trim().trim_end_matches(')')
+            );
+        }
+        outcome.ok();
     }
 }

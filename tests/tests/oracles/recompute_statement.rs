@@ -24,7 +24,7 @@ fn folder() -> PathBuf {
 /// to install, so only `cargo xtask test --all` uses it.
 pub(crate) fn python() -> Option<PathBuf> {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: this test is slow; `cargo xtask test --all` runs it");
+        println!("skipped: only `cargo xtask test --all` installs dp-accounting");
         return None;
     }
     match find_python() {

@@ -63,11 +63,8 @@ fn verify_prints_the_lineage_or_the_defects_of_a_release() {
 
 /// Uses the formats' reference validators, whose dependencies take minutes to install.
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn reference_validators_accept_a_release() {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: this test is slow; `cargo xtask test --all` runs it");
-        return;
-    }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let Some(python) = python::interpreter_with(MODULES, "release.txt", temporary) else { return };
     let folder = tempfile::tempdir().unwrap();

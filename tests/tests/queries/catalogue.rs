@@ -116,7 +116,7 @@ fn published_dataset_card_is_found_in_the_catalogue() {
 fn assert_valid_dcat(file: &Path) {
     let schema = tributary_tests::root().join("../shared/reference/dcat-us-3.0");
     if !schema.is_dir() {
-        println!("skipped: there is no schema at {}", schema.display());
+        println!("skipped in part: there is no DCAT-US schema at {}", schema.display());
         return;
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
@@ -131,7 +131,7 @@ fn assert_valid_dcat(file: &Path) {
 /// take minutes to install.
 fn assert_valid_croissant(file: &Path) {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: this check is slow; `cargo xtask test --all` runs it");
+        println!("skipped in part: only `cargo xtask test --all` installs mlcroissant");
         return;
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));

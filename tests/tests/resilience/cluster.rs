@@ -145,10 +145,8 @@ fn jobs_are_spread_handed_over_and_taken_from_a_process_that_is_frozen() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn job_survives_a_database_outage_and_the_loss_of_its_process() {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        return println!("skipped: waits for several leases to end; TRIBUTARY_ALL=1 runs it");
-    }
     let Some(mut cluster) = TestCluster::start() else { return };
     let job = cluster.submit(&AGENCIES[..3], 900);
     cluster.wait_for_progress(&job);

@@ -86,11 +86,8 @@ fn new_data_reach_the_catalogue_and_the_running_job_loses_no_attempt() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn node_fails_over_to_the_second_address_when_the_first_stalls() {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        eprintln!("skipped: waits 12 s for a connection timeout; set TRIBUTARY_ALL=1");
-        return;
-    }
     let mut federation = Federation::enrolled(&["north", "east", "isle"]);
     let relays = [(); 2].map(|()| LossyRelay::to(federation.aggregator.address()));
     relays.iter().for_each(|relay| relay.delay(Duration::from_millis(10)));

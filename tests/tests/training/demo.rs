@@ -94,11 +94,8 @@ fn demo_survives_a_killed_node_and_writes_verifiable_results() {
 
 /// The federation started by `--open` runs until SIGINT, and then leaves no processes, keys or databases behind.
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn demo_open_serves_a_federation_until_interrupted() {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: long; `cargo xtask test --all` runs it");
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     let out = folder.path().join("demo");
     let mut demo = Command::new(binaries::path(Program::Simulate));

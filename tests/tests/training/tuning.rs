@@ -138,9 +138,9 @@ fn train_on(
 
 /// This test downloads 350 MB and takes minutes, because the development profile does not optimise the trainer program.
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn nodes_tune_a_decoder_to_generate_text() {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() || !trainer_is_built() {
-        println!("skipped: TRIBUTARY_ALL=1 runs this");
+    if !trainer_is_built() {
         return;
     }
     let mut federation = Federation::enrolled(&AGENCIES);

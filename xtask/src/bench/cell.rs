@@ -13,9 +13,10 @@ use serde_json::{Value, json};
 use tributary_flights::files;
 
 use super::build::Program;
+use super::child;
 use super::figures::{self, matching_lines, time};
-use super::{child, machine};
 use crate::support::command::describe;
+use crate::support::machine;
 use crate::support::repo::Repo;
 use crate::support::{interrupt, ui};
 

@@ -10,7 +10,6 @@ mod data;
 mod dp;
 mod figures;
 mod load;
-mod machine;
 mod peers;
 mod secagg;
 mod train;

@@ -6,22 +6,31 @@ mod programs;
 mod python;
 mod runner;
 mod selection;
+mod timings;
 
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail, ensure};
 use clap::Args;
 
 use self::changes::Changes;
+use self::runner::Summary;
 use self::selection::{Selection, Workspace};
+use self::timings::Timings;
 use crate::docs::SiteTools;
 use crate::setup::{self, Plan};
 use crate::support::command::{build, capture, cargo, describe};
 use crate::support::interrupt;
 use crate::support::repo::Repo;
 use crate::support::ui;
+
+/// The time after which a test counts as hung. It is several times the longest test's duration on two busy cores.
+const TEST_TIMEOUT: Duration = Duration::from_secs(20 * 60);
+
+/// The same limit for `--all`.
+const SLOW_TEST_TIMEOUT: Duration = Duration::from_secs(90 * 60);
 
 /// Options of `cargo xtask test`.
 #[derive(Debug, Default, Args)]
@@ -48,7 +57,8 @@ struct Step {
     command: Command,
 }
 
-/// Sets up and runs every check; stops at the first that fails.
+/// Sets up and runs every check, and stops at the first that fails. The times and the test totals are printed in
+/// either case.
 pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     for (tool, component) in [("fmt", "rustfmt"), ("clippy", "clippy")] {
         if !is_installed(cargo(repo, [tool, "--version"])) {
@@ -57,59 +67,77 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
             );
         }
     }
+    let (mut timings, mut summary) = (Timings::default(), None);
+    let outcome = build_and_test(repo, args, &mut timings).and_then(|tests| {
+        let failed = summary.insert(tests).failed();
+        ensure!(failed == 0, "tests failed; their output is above");
+        check_after_tests(repo, args, &mut timings)
+    });
+    println!("\n{timings}");
+    if outcome.is_ok() {
+        println!("\n{} checks passed.", if args.quick { "The quick" } else { "All" });
+    }
+    if let Some(summary) = summary {
+        let reasons = summary.skip_reasons();
+        if !reasons.is_empty() {
+            println!("\nSkipped tests, by reason:\n{}", reasons.join("\n"));
+        }
+        println!("\ntests: {}", summary.totals());
+    }
+    outcome
+}
+
+/// Runs the set-up, the lints, the build and the tests.
+fn build_and_test(repo: &Repo, args: &TestArgs, timings: &mut Timings) -> Result<Summary> {
     let selection = args.quick.then(|| select(repo, args.base.as_deref())).transpose()?;
-    setup::run(repo, &Plan { libtorch: !args.no_torch, data: true })?;
-    let mut elapsed = Vec::new();
+    timings
+        .measure("set-up", || setup::run(repo, &Plan { libtorch: !args.no_torch, data: true }))?;
     // Install the programs that tests start (such as databases) in the background: the lints and the build do not need
     // them, and installation is mostly waiting.
     let (programs, has_databases) = std::thread::scope(|scope| -> Result<_> {
         let installed = scope.spawn(|| install(repo, args));
-        let site = if args.quick { Vec::new() } else { site_steps(repo)? };
-        for mut step in python::steps(repo)?
-            .into_iter()
-            .chain(site)
-            .chain(steps_before_tests(repo, args.no_torch))
-        {
-            elapsed.push((step.title, run_step(&mut step)?));
+        let python_steps = timings.measure("Python tools", || -> Result<_> {
+            let site = if args.quick { Vec::new() } else { site_steps(repo)? };
+            Ok(python::steps(repo)?.into_iter().chain(site))
+        })?;
+        for step in python_steps.chain(steps_before_tests(repo, args.no_torch)) {
+            run_step(step, timings)?;
         }
-        let (start, mut command) = (Instant::now(), all_programs(repo, args.no_torch));
+        let mut command = all_programs(repo, args.no_torch);
         ui::heading(&format!("programs: {}", describe(&command)));
-        let programs = programs::parse_cargo_messages(&build(&mut command)?)?;
-        elapsed.push(("programs", start.elapsed()));
+        let messages = timings.measure("programs", || build(&mut command))?;
         let failed = |_| anyhow!("installing the tools for the tests failed");
-        Ok((programs, installed.join().map_err(failed)?))
+        Ok((programs::parse_cargo_messages(&messages)?, installed.join().map_err(failed)?))
     })?;
-    let start = Instant::now();
     let includes = |package: &str, test: &str| {
         selection.as_ref().is_none_or(|selection| selection.includes(package, test))
     };
-    let passed = runner::run(&programs, &variables(args, has_databases), &includes)?;
-    elapsed.push(("tests", start.elapsed()));
-    for mut step in steps_after_tests(repo, args) {
-        elapsed.push((step.title, run_step(&mut step)?));
-    }
+    let settings = runner::Settings {
+        variables: &variables(args, has_databases),
+        includes_slow: args.all,
+        timeout: if args.all { SLOW_TEST_TIMEOUT } else { TEST_TIMEOUT },
+    };
+    let start = Instant::now();
+    let summary = timings.measure("tests", || runner::run(&programs, &settings, &includes))?;
+    println!("\n{}", summary.details(start.elapsed()));
+    Ok(summary)
+}
+
+/// Builds the crates' documentation and runs the checks that need further tools.
+fn check_after_tests(repo: &Repo, args: &TestArgs, timings: &mut Timings) -> Result<()> {
     if args.quick {
-        println!(
-            "\n== other tests, doc tests, documentation and licences: skipped (run `cargo xtask test`)"
-        );
-    } else if is_installed(cargo(repo, ["deny", "--version"])) {
-        let title = "licences and advisories";
-        let mut step = Step { title, command: cargo(repo, ["deny", "check"]) };
-        elapsed.push((title, run_step(&mut step)?));
-    } else {
+        println!("\n== other tests, documentation and licences: skipped (run `cargo xtask test`)");
+        return Ok(());
+    }
+    for step in steps_after_tests(repo, args) {
+        run_step(step, timings)?;
+    }
+    if !is_installed(cargo(repo, ["deny", "--version"])) {
         println!("\n== licences and advisories: skipped (cargo-deny is not installed)");
+        return Ok(());
     }
-    println!("\n{} checks passed:", if args.quick { "The quick" } else { "All" });
-    for (title, duration) in &elapsed {
-        println!("  {title:26} {}", ui::format_duration(*duration));
-    }
-    println!(
-        "  {:26} {}",
-        "total",
-        ui::format_duration(elapsed.iter().map(|(_, elapsed)| *elapsed).sum::<Duration>())
-    );
-    println!("tests: {passed} passed, 0 failed");
-    Ok(())
+    let command = cargo(repo, ["deny", "check"]);
+    run_step(Step { title: "licences and advisories", command }, timings)
 }
 
 /// Chooses the tests of a quick run and prints them. The run still builds the whole workspace: building only some
@@ -132,6 +160,8 @@ fn select(repo: &Repo, base: Option<&str>) -> Result<Selection> {
 fn install(repo: &Repo, args: &TestArgs) -> bool {
     let has_databases = setup::apt::install_databases();
     setup::apt::install_syslog();
+    setup::apt::install_faketime();
+    setup::apt::install_browser();
     setup::apt::install_workflow_linter(repo.root());
     if args.all {
         setup::apt::install_for_long_tests();
@@ -183,18 +213,11 @@ fn all_programs(repo: &Repo, no_torch: bool) -> Command {
 }
 
 fn steps_after_tests(repo: &Repo, args: &TestArgs) -> Vec<Step> {
-    if args.quick {
-        return Vec::new();
-    }
-    let workspace =
-        |leading_arguments: &[&str]| workspace(repo, args.no_torch, leading_arguments, &[]);
-    let mut doc = workspace(&["doc", "--no-deps"]);
+    let mut doc = workspace(repo, args.no_torch, &["doc", "--no-deps"], &[]);
     doc.env("RUSTDOCFLAGS", "-D warnings");
     reuse_clippy_artefacts(&mut doc);
-    let mut steps = vec![
-        Step { title: "doc tests", command: workspace(&["test", "--doc"]) },
-        Step { title: "documentation", command: doc },
-    ];
+    // There is no step for doc tests, because an architecture test ensures that comments contain none.
+    let mut steps = vec![Step { title: "documentation", command: doc }];
     if args.all {
         // opendp, the oracle for samplers and conversions, has its own workspace. The target folder is shared with
         // `bench dp`, so opendp is built once.
@@ -241,16 +264,15 @@ fn variables(args: &TestArgs, has_databases: bool) -> Vec<(&'static str, &'stati
     variables
 }
 
-fn run_step(step: &mut Step) -> Result<Duration> {
+fn run_step(mut step: Step, timings: &mut Timings) -> Result<()> {
     ui::heading(&format!("{}: {}", step.title, describe(&step.command)));
     let start = Instant::now();
-    let outcome = step.command.status();
+    let outcome = timings.measure(step.title, || step.command.status());
     interrupt::check()?;
     match outcome {
         Ok(status) if status.success() => {
-            let duration = start.elapsed();
-            println!("-- {}: passed in {}", step.title, ui::format_duration(duration));
-            Ok(duration)
+            println!("-- {}: passed in {}", step.title, ui::format_duration(start.elapsed()));
+            Ok(())
         }
         Ok(_) => bail!("{} failed; to repeat it:\n  {}", step.title, describe(&step.command)),
         Err(error) => bail!("cannot start `{}`: {error}", describe(&step.command)),
@@ -284,13 +306,12 @@ mod step_tests {
                 "fmt --all --check",
                 "clippy --all-targets --workspace --locked -- -D warnings",
                 "build --bins --tests --message-format=json-render-diagnostics --workspace --locked",
-                "test --doc --workspace --locked",
                 "doc --no-deps --workspace --locked",
                 "test --locked --manifest-path dp/oracle/Cargo.toml --target-dir target/oracle",
                 "run --locked --manifest-path proto/wire/generate/Cargo.toml -- --check",
             ]
         );
-        assert!(lines[4].contains("RUSTDOCFLAGS='-D warnings'"));
+        assert!(lines[3].contains("RUSTDOCFLAGS='-D warnings'"));
     }
 
     #[test]
@@ -305,7 +326,10 @@ mod step_tests {
     fn a_failed_check_says_how_to_repeat_it() {
         let mut command = Command::new("sh");
         command.args(["-c", "exit 1"]);
-        let error = run_step(&mut Step { title: "lints", command }).unwrap_err().to_string();
+        let mut timings = Timings::default();
+        let error =
+            run_step(Step { title: "lints", command }, &mut timings).unwrap_err().to_string();
+        assert!(timings.to_string().contains("\n  lints "), "{timings}");
         assert!(error.contains("lints failed") && error.contains("sh -c 'exit 1'"), "{error}");
     }
 }

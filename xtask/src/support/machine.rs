@@ -1,4 +1,4 @@
-//! Describes the machine and the commit of a benchmark run.
+//! Describes the machine and the commit of a benchmark or a test run.
 
 use std::fs;
 use std::process::Command;
@@ -13,11 +13,17 @@ use crate::support::repo::Repo;
 pub fn describe() -> Value {
     let read = |path| fs::read_to_string(path).unwrap_or_else(|_| unknown());
     json!({
-        "cpu_model": field(&read("/proc/cpuinfo"), "model name").unwrap_or("unknown"),
+        "cpu_model": processor_name(),
         "cores": thread::available_parallelism().map_or(0, usize::from),
         "memory_bytes": memory_bytes(&read("/proc/meminfo")),
         "kernel": read("/proc/sys/kernel/osrelease").trim(),
     })
+}
+
+/// Returns the processor's model name, or `unknown`.
+pub fn processor_name() -> String {
+    let text = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    field(&text, "model name").map_or_else(unknown, str::to_owned)
 }
 
 /// The commit that is checked out, with `-dirty` if tracked files differ from it.

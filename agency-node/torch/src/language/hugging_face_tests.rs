@@ -2,7 +2,7 @@
 //! trainer.
 //!
 //! Needs a Python with torch, transformers and peft: `cargo xtask check-hf` sets one up and runs this. Without such a
-//! Python, each test prints a note and passes, unless `TRIBUTARY_REQUIRE_HF=1` is set.
+//! Python, each test is skipped, unless `TRIBUTARY_REQUIRE_HF=1` is set.
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! A temporary local PostgreSQL server for tests, with PgBouncer in front.
 //!
-//! If either is not installed, the tests print a note and pass, or fail if `TRIBUTARY_REQUIRE_POSTGRES` is set. Both
+//! If either is not installed, the tests are skipped, or fail if `TRIBUTARY_REQUIRE_POSTGRES` is set. Both
 //! are reached through sockets in the test's folder.
 
 use std::path::PathBuf;

@@ -1,0 +1,38 @@
+# Runs the slow tests and the checks against transformers and PEFT, every week and before a release.
+name: weekly
+
+on:
+  schedule:
+    - cron: "17 3 * * 0"
+  workflow_call:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  all:
+    runs-on: ubuntu-24.04
+    # As root on Debian, `cargo xtask test` installs the databases, the browser and the other programs that tests start.
+    container: rust:bookworm
+    timeout-minutes: 360
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: apt-get update && apt-get install -y --no-install-recommends python3-pip python3-venv
+      - run: rustup component add clippy rustfmt
+      - uses: mamba-org/setup-micromamba@v2
+      - run: cargo xtask test --all
+
+  transformers:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup update stable
+      - run: cargo xtask setup
+      - run: cargo xtask check-hf
