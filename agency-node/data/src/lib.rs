@@ -5,6 +5,7 @@
 //! privacy budgets. Errors name lines and columns but never include a cell's value.
 
 pub mod assets;
+pub mod card_file;
 pub mod dataset;
 pub mod dropout;
 pub mod language;

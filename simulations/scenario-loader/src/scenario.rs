@@ -270,11 +270,11 @@ impl Scenario {
     #[must_use]
     pub fn table_format(&self) -> Option<TableFormat> {
         let format = match &self.source {
-            DataSource::Folder(own_tables) => own_tables.format(),
-            DataSource::Partition(partition) => &partition.format,
+            DataSource::Folder(own_tables) => own_tables.test_format(&self.job.agencies),
+            DataSource::Partition(partition) => partition.format_with_card(),
             _ => return None,
         };
-        (*format != TableFormat::default()).then(|| format.clone())
+        (format != TableFormat::default()).then_some(format)
     }
 
     /// Returns the paths of the user's original tables; empty if the data are synthetic.

@@ -6,6 +6,7 @@
 //! other and sensitivity bounds still hold. This module knows nothing about a job except its column names, and does no
 //! file access.
 
+mod card_rules;
 mod declared;
 mod expression;
 mod fields;
@@ -16,14 +17,18 @@ mod unchanged;
 mod units;
 
 #[cfg(test)]
+mod card_tests;
+#[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use encoding_rs::Encoding;
+use tributary_job::catalogue::Codebook;
 use tributary_job::spec::DataSpec;
 
+pub use self::card_rules::CardRules;
 use self::expression::Expression;
 pub use self::fields::Unmapped;
 use self::fields::{DetectedFormat, DetectedPart, Fields};
@@ -64,6 +69,8 @@ pub struct Mapping {
     missing: MissingCodes,
     row_filter: Option<Expression>,
     columns: BTreeMap<String, Rule>,
+    /// The rules of the dataset's card, which apply to the mapped cells.
+    card_rules: CardRules,
 }
 
 impl Mapping {
@@ -154,9 +161,27 @@ impl Mapping {
             missing: MissingCodes::new(fields.missing),
             row_filter: rows.map_err(|problem| MappingError::new("rows", problem))?,
             columns,
+            card_rules: CardRules::default(),
         };
         mapping.types = mapping.effective_types();
         Ok(mapping)
+    }
+
+    /// Applies a dataset card after the mapping's own rules, in place of any earlier card.
+    #[must_use]
+    pub fn with_codebook(self, codebook: &Codebook) -> Self {
+        self.with_card_rules(CardRules::new(codebook))
+    }
+
+    /// Like [`Mapping::with_codebook`], for rules that have been extracted already.
+    #[must_use]
+    pub fn with_card_rules(self, card_rules: CardRules) -> Self {
+        Self { card_rules, ..self }
+    }
+
+    /// Returns the rules of the dataset's card.
+    pub fn card_rules(&self) -> &CardRules {
+        &self.card_rules
     }
 
     /// Returns the options for reading a file. If the mapping does not determine the file format, the format is
@@ -234,10 +259,12 @@ impl Mapping {
         rule.unwrap_or_else(|| vec![column.to_owned()])
     }
 
-    /// Returns all missing-value codes, both global and per column.
+    /// Returns all missing-value codes, both global and per column, and the texts that the card reads as missing or as
+    /// numbers. Format detection ignores them.
     pub fn missing(&self) -> Vec<String> {
         let from_rules = self.columns.values().flat_map(Rule::missing);
-        self.missing.texts().iter().chain(from_rules).cloned().collect()
+        let declared = self.missing.texts().iter().chain(from_rules).cloned();
+        declared.chain(self.card_rules.special_texts()).collect()
     }
 
     /// Returns whether the mapping declares a time zone.

@@ -7,8 +7,8 @@ use super::Mapping;
 use super::expression::Expression;
 
 impl Mapping {
-    /// Returns a column's missing-value codes if the mapping does nothing to the column except rename it and apply
-    /// those codes.
+    /// Returns a column's missing-value codes if the mapping and the card do nothing to the column except rename it
+    /// and apply those codes.
     pub(crate) fn codes_if_unchanged(&self, column: &str) -> Option<Vec<String>> {
         let rule = self.rule(column).map(|(_, rule)| rule);
         let inputs: Vec<String> = self.inputs(column).iter().map(|input| fold(input)).collect();
@@ -18,7 +18,9 @@ impl Mapping {
             return None;
         }
         let rule_codes = rule.into_iter().flat_map(|rule| rule.missing());
-        Some(self.missing.texts().iter().chain(rule_codes).cloned().collect())
+        let card_rule = self.card_rules.rule(column);
+        let markers = card_rule.map_or(Some(Vec::new()), |(_, rule)| rule.plain_markers())?;
+        Some(self.missing.texts().iter().chain(rule_codes).cloned().chain(markers).collect())
     }
 
     /// Returns a copy of the mapping whose row filter accepts every row.

@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rand_core::{CryptoRng, RngCore};
+use tributary_job::catalogue::Codebook;
 use tributary_job::query::{Grid, QuerySpec};
 use tributary_job::spec::DataSpec;
 
@@ -23,7 +24,7 @@ pub use self::changes::{Extent, FormatChanges};
 pub use self::columns::ColumnContent;
 pub use self::inspection::Inspection;
 pub use self::registration::{Registration, RegistrationError};
-use crate::mapping::{MappedTable, Mapping};
+use crate::mapping::{CardRules, MappedTable, Mapping};
 use crate::query::pushdown::Database;
 use crate::query::{QuerySums, check_hidden, compute_sums};
 use crate::report::Report;
@@ -89,6 +90,26 @@ impl Records {
     ) -> Result<Self, String> {
         let mapping = mapping.map(Mapping::parse).transpose().map_err(|e| e.to_string())?;
         Ok(Self { path, source: source.into(), mapping: mapping.unwrap_or_default() })
+    }
+
+    /// Applies a dataset card to every read, in place of any earlier card.
+    #[must_use]
+    pub fn with_codebook(self, codebook: &Codebook) -> Self {
+        self.with_card_rules(CardRules::new(codebook))
+    }
+
+    /// Like [`Records::with_codebook`], for rules that have been extracted already.
+    #[must_use]
+    pub fn with_card_rules(self, rules: CardRules) -> Self {
+        Self { mapping: self.mapping.with_card_rules(rules), ..self }
+    }
+
+    /// Opens the table as jobs see it, with the mapping and the card applied.
+    ///
+    /// # Errors
+    /// If it cannot be opened.
+    pub fn open_mapped(&self) -> Result<MappedTable<'_>, DataError> {
+        Ok(MappedTable::new(self.open()?, &self.mapping))
     }
 
     /// Returns a snapshot for repeated reading, so that a database runs its query only once. Files are not copied.

@@ -93,7 +93,7 @@ impl Event {
             }
             Self::DatasetMapped { dataset, is: new_version, by, .. } => {
                 format!(
-                    "{by} changed the mapping of {dataset}: the dataset is now version {new_version}"
+                    "{by} changed the mapping or the card of {dataset}: the dataset is now version {new_version}"
                 )
             }
             Self::DatasetWithdrawn { dataset, reason, by } => {

@@ -232,7 +232,7 @@ pub enum Event {
         /// The new version.
         is: String,
     },
-    /// A dataset's mapping was replaced, which changes how its file is read.
+    /// A dataset's mapping or card was replaced, which changes how its file is read.
     DatasetMapped {
         /// The dataset's name.
         dataset: String,

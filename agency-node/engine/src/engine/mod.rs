@@ -494,9 +494,14 @@ impl Engine {
         datasets: BTreeMap<String, DatasetSource>,
     ) -> Result<(), BudgetError> {
         self.ledger.catch_up(entries)?;
+        self.replace_datasets(datasets);
+        Ok(())
+    }
+
+    /// Adds these datasets, or replaces the readers of those that the engine has.
+    pub fn replace_datasets(&mut self, datasets: BTreeMap<String, DatasetSource>) {
         self.setup.datasets.extend(datasets);
         self.study_replies.invalidate();
-        Ok(())
     }
 
     /// Ends a query that was running when the process stopped. Queries are not resumed.

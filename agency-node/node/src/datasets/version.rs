@@ -40,7 +40,8 @@ struct FileStamp {
 }
 
 impl VersionTracker {
-    /// Creates the tracker of a registered dataset. A different mapping gives a different version.
+    /// Creates the tracker of a registered dataset. A different mapping gives a different version, and so does a card
+    /// that reads cells differently.
     pub fn for_dataset(row: &DatasetRow, salt: &[u8]) -> Self {
         Self::shared(Path::new(&row.path), &source_salt(&row.source, salt))
     }
@@ -100,10 +101,19 @@ impl VersionTracker {
     }
 }
 
-/// Derives a dataset's salt from the node's `salt` and the dataset's format and mapping, so that the format and mapping
-/// affect the dataset's version.
+/// Derives a dataset's salt from the node's `salt` and the dataset's format, mapping and card rules, so that these affect
+/// the dataset's version.
 pub fn source_salt(source: &Source, salt: &[u8]) -> Vec<u8> {
-    if *source == Source::default() {
+    let salt = mapping_salt(source, salt);
+    if source.card_rules.is_empty() {
+        return salt;
+    }
+    let rules = source.card_rules.to_canonical();
+    tributary_secagg::hash("tributary/dataset-card-rules/v1", &[&salt, rules.as_bytes()]).0.to_vec()
+}
+
+fn mapping_salt(source: &Source, salt: &[u8]) -> Vec<u8> {
+    if source.kind.is_empty() && source.mapping.is_none() {
         return salt.to_owned();
     }
     let mapping = source.mapping.as_deref().unwrap_or_default();

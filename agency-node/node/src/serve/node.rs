@@ -49,7 +49,7 @@ impl Node {
         storage.check_audit().await?;
         storage.close_ended_requests().await?;
         let policy = PolicyWatcher::new(dir.path().join(&config.policy));
-        let mut operator = OperatorState::open(&storage, policy).await?;
+        let mut operator = OperatorState::open(&storage, policy).await?.with_data_dir(dir);
         let mut engine =
             restore_engine(dir, config, trainer, (&storage, &operator.clock().now())).await?;
         audit_startup(dir, config, &storage, (&mut operator, &mut engine)).await?;

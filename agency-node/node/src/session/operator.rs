@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::requesters::Requesters;
 use crate::approval::hook::Hook;
+use crate::data_dir::DataDir;
 use crate::datasets::duplicates::content_hash;
 use crate::datasets::retired_datasets::RetiredDatasets;
 use crate::engine::{Engine, Now};
@@ -31,6 +32,8 @@ pub struct OperatorState {
     policy_problem: Option<String>,
     /// The database rows of the datasets that the engine was last given.
     pub(super) datasets: Vec<DatasetRow>,
+    /// The directory from which the datasets' readers are rebuilt when a card changes.
+    data_dir: Option<DataDir>,
     /// The retired and withdrawn datasets. It also tracks every other change that requires a new hello frame.
     pub(super) retired_datasets: RetiredDatasets,
     /// The number of jobs and studies that await a data steward's decision.
@@ -50,6 +53,7 @@ impl OperatorState {
         let datasets = storage.datasets().await?;
         Ok(Self {
             datasets,
+            data_dir: None,
             clock,
             last_load: None,
             policy,
@@ -65,6 +69,12 @@ impl OperatorState {
     #[must_use]
     pub fn with_hook(self, command: &[String], storage: &Storage) -> Self {
         Self { hook: Hook::new(command, storage), ..self }
+    }
+
+    /// Makes the engine's datasets follow their cards' reading rules.
+    #[must_use]
+    pub fn with_data_dir(self, dir: &DataDir) -> Self {
+        Self { data_dir: Some(dir.clone()), ..self }
     }
 
     /// The clock.
@@ -101,6 +111,7 @@ impl OperatorState {
             if engine.set_cards(storage.cards().await?) || has_new_withdrawal {
                 self.retired_datasets.mark_changed();
             }
+            self.apply_card_rules(engine, storage).await?;
             self.waiting =
                 storage.count_pending_jobs().await? + storage.count_pending_studies().await?;
             self.last_load = Some((version, Instant::now()));
@@ -112,6 +123,21 @@ impl OperatorState {
         }
         self.read_policy(engine, storage, &now).await?;
         Ok(now)
+    }
+
+    /// Gives the engine a new reader for each dataset whose card now reads cells differently. Running jobs keep the
+    /// records that they have loaded, as after a change of the mapping.
+    async fn apply_card_rules(&mut self, engine: &mut Engine, storage: &Storage) -> Result<(), StorageError> {
+        let Some(dir) = &self.data_dir else { return Ok(()) };
+        for stored in storage.datasets().await? {
+            let known = self.datasets.iter_mut().find(|known| known.name == stored.name);
+            let Some(row) = known.filter(|row| row.source.card_rules != stored.source.card_rules) else { continue };
+            row.source.card_rules = stored.source.card_rules;
+            engine.replace_datasets(dir.sources(std::slice::from_ref(row), &storage.salt().await?));
+            self.retired_datasets.mark_replaced(&row.name);
+            tracing::info!(dataset = %row.name, "the dataset is read with its new card from now on");
+        }
+        Ok(())
     }
 
     /// Applies a policy as soon as it is saved. While the policy file is unusable all jobs pause, because the previous

@@ -61,6 +61,11 @@ impl<'a> TextTable<'a> {
         Ok(Self { file, table, names, derived, row: Row::default() })
     }
 
+    /// Returns the mapped table, for its time zone and cell types.
+    pub fn table(&self) -> &dyn Table {
+        &self.table
+    }
+
     /// Returns the column names in order.
     pub fn names(&self) -> &[String] {
         &self.names

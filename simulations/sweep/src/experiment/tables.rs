@@ -19,7 +19,7 @@ use tributary_federation::conditions::attacks::Attack;
 use tributary_federation::error::{SimulationError, make_folder};
 use tributary_federation::tables::data::DataDir;
 use tributary_federation::tables::digest::{contents, digest, digest_files};
-use tributary_federation::tables::user_tables::{UserTables, is_table};
+use tributary_federation::tables::user_tables::{TableFormat, UserTables, is_table};
 use tributary_scenario_loader::scenario::{DataSource, Scenario};
 
 /// The scenario sections that do not affect the data tables.
@@ -119,6 +119,10 @@ impl<'a> Sources<'a> {
         if let DataSource::Folder(own_tables) = &parsed.source {
             hashes.push(digest_files(own_tables.paths(&parsed.job.agencies))?);
         }
+        // A card changes the derived tables if it changes how cells are read.
+        let with_cards = parsed.inputs().into_iter().map(|table| TableFormat::default().with_card_of(&[table]));
+        let formats = with_cards.chain(parsed.table_format().map(TableFormat::only_card));
+        hashes.extend(formats.filter_map(|format| format.section()));
         Ok(())
     }
 }

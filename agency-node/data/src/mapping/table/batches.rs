@@ -74,6 +74,11 @@ impl MappedTable<'_> {
                 write_mapped_cell(source.rule, (row, positions), cell, |_| {})
             });
         }
+        for card_column in &self.card_columns {
+            if let Some(EncodedColumn { new_cells, .. }) = batch.columns.get_mut(card_column.position) {
+                (0..new_cells.len()).for_each(|at| card_column.apply(new_cells, at));
+            }
+        }
         if let (Some(row_filter), Some(derived)) = (&self.mapping.row_filter, derived.last_mut()) {
             derived.compute(&input, verdicts, |row, positions, (verdicts, at)| {
                 verdicts.set_integer(at, row_filter.holds(row, positions, &self.zone).into());

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use self::batches::Batches;
 use super::Mapping;
+use super::card_rules::CellRule;
 use super::fields::Unmapped;
 use super::rule::Rule;
 use crate::error::{DataError, MappingError};
@@ -27,6 +28,8 @@ pub struct MappedTable<'a> {
     filter_positions: Vec<usize>,
     /// The position and format of each source column that the mapping's `[written]` section declares.
     formats: Vec<(usize, &'a ColumnFormat)>,
+    /// The selected columns for which the card has a rule.
+    card_columns: Vec<CardColumn<'a>>,
     /// The positions, in a source row, of the columns from which the person identifier is derived.
     person_inputs: Option<Vec<usize>>,
     input: Row,
@@ -37,6 +40,20 @@ pub struct MappedTable<'a> {
     records_unlisted_codes: bool,
     /// The person identifier column. Its cells are never reformatted, because that could merge two people.
     person_column: Option<String>,
+}
+
+/// A selected column with a rule of the dataset's card.
+struct CardColumn<'a> {
+    /// The column's position in a mapped row.
+    position: usize,
+    rule: &'a CellRule,
+    is_person: bool,
+}
+
+impl CardColumn<'_> {
+    fn apply(&self, cells: &mut Row, at: usize) {
+        if self.is_person { self.rule.apply_to_person(cells, at) } else { self.rule.apply(cells, at) }
+    }
 }
 
 /// The source of one selected column.
@@ -60,6 +77,7 @@ impl<'a> MappedTable<'a> {
             sources: Vec::new(),
             filter_positions: Vec::new(),
             formats: Vec::new(),
+            card_columns: Vec::new(),
             person_inputs: None,
             input: Row::default(),
             batches: Batches::default(),
@@ -100,6 +118,20 @@ impl<'a> MappedTable<'a> {
                 Err(DataError::MissingColumn { column: column.to_owned(), nearest: near })
             }
         }
+    }
+
+    /// Returns the card's rule for the column that is selected at `position`, if it has one.
+    fn card_column(&self, position: usize, column: &str) -> Option<CardColumn<'a>> {
+        let (mapping, column) = (self.mapping, column.trim());
+        let (name, rule) = mapping.card_rules.rule(column)?;
+        let has_both = |names: Vec<String>| {
+            [name, column].iter().all(|wanted| names.iter().any(|name| name.trim() == *wanted))
+        };
+        // A table may have two columns whose names differ only in case.
+        if name != column && self.names().is_some_and(has_both) {
+            return None;
+        }
+        Some(CardColumn { position, rule, is_person: Some(column) == self.person_column.as_deref() })
     }
 
     /// Rejects a rule that matched only by case-insensitive name comparison if the file has a distinct column of the
@@ -178,6 +210,7 @@ impl<'a> MappedTable<'a> {
                     },
                 );
             }
+            self.card_columns.iter().for_each(|column| column.apply(row, column.position));
             return Ok(true);
         }
         Ok(false)
@@ -226,6 +259,8 @@ impl Table for MappedTable<'_> {
             let source = self.source(column, &mut needed)?;
             self.sources.push(source);
         }
+        let card_columns = columns.iter().enumerate();
+        self.card_columns = card_columns.filter_map(|(at, name)| self.card_column(at, name)).collect();
         let filter = self.mapping.row_filter.iter().flat_map(|row_filter| row_filter.columns());
         self.filter_positions = filter.map(|column| needed.position(column)).collect();
         let is_person_column =

@@ -10,13 +10,13 @@ use tributary_job::JobSpec;
 use tributary_job::catalogue::DatasetCard;
 use tributary_process::{eprintln_hint, println_hint};
 
+use super::new_version::NewReading;
 use super::table_location::inherit_table_location;
 use crate::budget_ledger::ProtectedUnit;
 use crate::commands::support::context;
 use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
-use crate::datasets::{duplicates, format_changes, version};
-use crate::state::audit::{self, Event};
+use crate::datasets::{duplicates, format_changes};
 use crate::state::storage::{Change, DatasetRow, Source};
 
 /// The options of a dataset check.
@@ -160,32 +160,10 @@ async fn store_mapping(
         if *find_dataset(&storage.datasets().await?, name)? != *before {
             anyhow::bail!("another process has just changed {name}; nothing was changed");
         }
-        let (salt, at) = (storage.salt().await?, context::now(&storage).await?.0);
-        let version_with =
-            |source| version::from_content_hash(&content, &version::source_salt(source, &salt));
-        let (version_with_old_mapping, new_version) =
-            (version_with(&before.source), version_with(&row.source));
-        let lines = storage.audit_lines_with(&[audit::DATASET_EVENT_MARKER]).await?;
-        let audited_version = audit::dataset_versions(&lines)?.remove(name);
-        // Log a change of the data file as a separate audit event. Otherwise a replaced data file would appear as only
-        // a new mapping.
-        if let Some(old_version) = audited_version
-            .clone()
-            .filter(|audited_version| *audited_version != version_with_old_mapping)
-        {
-            let (dataset, new_version) = (name.to_owned(), version_with_old_mapping.clone());
-            let event = Event::DatasetChanged { dataset, was: old_version, is: new_version };
-            storage.record(&at, &event, Change::None).await?;
-        }
-        let event = Event::DatasetMapped {
-            dataset: name.to_owned(),
-            was: audited_version
-                .map_or_else(|| audit::NOT_RECORDED.to_owned(), |_| version_with_old_mapping),
-            is: new_version,
-            by: audit::describe_account(),
-        };
+        let at = context::now(&storage).await?.0;
         let change = Change::Map { dataset: name, mapping: row.source.mapping.as_deref() };
-        storage.record(&at, &event, change).await?;
+        let reading = NewReading { before, source: &row.source, content: &content };
+        reading.record(&storage, &at, change).await?;
     }
     println!("{name}: {}, {rows} rows", records.description());
     if let Some(text) = storage.cards().await?.get(name) {
@@ -231,6 +209,7 @@ fn describe_usage(seconds: f64) -> String {
 mod tests {
     use super::*;
     use crate::datasets::version::VersionTracker;
+    use crate::state::audit::{self, Event};
     use tributary_ledger::Entry;
 
     fn registered(path: &Path, source: Source) -> [DatasetRow; 1] {

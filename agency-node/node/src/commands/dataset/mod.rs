@@ -6,6 +6,7 @@ mod check;
 mod declare;
 mod extremes;
 mod format_detection;
+mod new_version;
 mod retire;
 mod share;
 pub(super) mod table_location;

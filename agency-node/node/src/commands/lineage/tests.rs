@@ -79,7 +79,7 @@ async fn lineage_lists_each_dataset_version_with_its_charges() {
         path: path.to_str().unwrap().into(),
         declared_records: 10,
         content: None,
-        source: Source { kind: String::new(), mapping },
+        source: Source { kind: String::new(), mapping, ..Default::default() },
     };
     let storage = dir.storage().await.unwrap();
     storage.add_dataset(&row, None).await.unwrap();

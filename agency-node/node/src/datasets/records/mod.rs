@@ -13,7 +13,7 @@ pub use self::kind::Kind;
 use crate::state::storage::{DatasetRow, Source};
 
 impl DatasetRow {
-    /// Returns a reader for the dataset's records, with the registered format and mapping.
+    /// Returns a reader for the dataset's records, with the registered format and mapping and the published card.
     ///
     /// # Errors
     /// Fails if this software version does not support the stored kind or mapping.
@@ -23,12 +23,13 @@ impl DatasetRow {
 }
 
 impl Source {
-    /// Returns a reader for a file's records, with this source's format and mapping.
+    /// Returns a reader for a file's records, with this source's format, mapping and card.
     ///
     /// # Errors
     /// As [`DatasetRow::records`].
     pub fn records(&self, path: &Path) -> Result<Records, String> {
-        Records::new(path.to_owned(), Kind::parse(&self.kind)?, self.mapping.as_deref())
+        let records = Records::new(path.to_owned(), Kind::parse(&self.kind)?, self.mapping.as_deref())?;
+        Ok(records.with_card_rules(self.card_rules.clone()))
     }
 }
 

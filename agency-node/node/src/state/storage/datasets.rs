@@ -1,6 +1,8 @@
 //! Stores the paths, formats and mappings of registered datasets, without interpreting them.
 
+use tributary_data::mapping::CardRules;
 use tributary_files::Flush;
+use tributary_job::catalogue::DatasetCard;
 use tributary_ledger::Entry;
 
 use super::ledger::insert_entry;
@@ -29,6 +31,8 @@ pub struct Source {
     pub kind: String,
     /// Text of the mapping.
     pub mapping: Option<String>,
+    /// The rules by which the dataset's published card reads cells. They are stored with the card.
+    pub card_rules: CardRules,
 }
 
 impl Storage {
@@ -67,10 +71,10 @@ impl Storage {
     /// # Errors
     /// Fails on database errors.
     pub async fn datasets(&self) -> Result<Vec<DatasetRow>, StorageError> {
-        let select = "SELECT name, path, declared_records, content, source, mapping FROM dataset \
-                      ORDER BY name";
+        let select = "SELECT name, path, declared_records, content, source, mapping, card.text FROM dataset \
+                      LEFT JOIN card ON card.dataset = name ORDER BY name";
         let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
-        let dataset = |(name, path, declared, content, kind, mapping): (_, _, i64, _, _, _)| {
+        let dataset = |(name, path, declared, content, kind, mapping, card): (_, _, i64, _, _, _, _)| {
             let corrupt = |_| StorageError::Corrupt("declared records".into());
             let declared_records = u64::try_from(declared).map_err(corrupt)?;
             Ok(DatasetRow {
@@ -78,9 +82,15 @@ impl Storage {
                 path,
                 declared_records,
                 content,
-                source: Source { kind, mapping },
+                source: Source { kind, mapping, card_rules: card_rules(card) },
             })
         };
         rows.into_iter().map(dataset).collect()
     }
+}
+
+/// Returns the reading rules of a stored card. An unreadable card has none, and the engine refuses jobs on its dataset.
+fn card_rules(text: Option<String>) -> CardRules {
+    let card = text.and_then(|text| DatasetCard::from_canonical(&text).ok());
+    card.map(|card| CardRules::new(&card.codebook())).unwrap_or_default()
 }

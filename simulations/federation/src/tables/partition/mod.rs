@@ -248,7 +248,7 @@ impl Partition {
         let test_output = match &self.test {
             TestRecords::Share(_) => vec![root.test()],
             TestRecords::Table(path) => {
-                write_plain(&self.format.detect_file_format(path, &numbers)?, &root.test())?;
+                write_plain(&self.format_with_card().detect_file_format(path, &numbers)?, &root.test())?;
                 Vec::new()
             }
         };
@@ -284,7 +284,12 @@ impl Partition {
     /// Looks for an error in the source tables. Call this when the partitioned files fail to load, so that the error
     /// cites the user's own file and line.
     pub fn find_error(&self, spec: &DataSpec, assets: &Assets) -> Option<SimulationError> {
-        self.format.find_error(&self.tables(), spec, assets)
+        self.format_with_card().find_error(&self.tables(), spec, assets)
+    }
+
+    /// Returns the format of a test table, which is read with the source table's card unless it has its own.
+    pub fn format_with_card(&self) -> TableFormat {
+        self.format.clone().with_card_of(std::slice::from_ref(&self.table))
     }
 
     /// Returns the paths of the source table and of the separate test table, if any.

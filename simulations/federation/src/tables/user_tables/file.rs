@@ -5,9 +5,11 @@ use std::collections::HashSet;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
+use tributary_data::card_file::CardFile;
 use tributary_data::mapping::{MappedTable, Mapping};
 use tributary_data::source::{self, Container, CsvDialect, Format, ReadOptions, Table, column_key};
 use tributary_data::{Assets, DataError, Dataset};
+use tributary_job::catalogue::Codebook;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec};
 
 use crate::error::SimulationError;
@@ -45,6 +47,7 @@ pub struct TableFile {
     pub(super) path: PathBuf,
     pub(super) read_options: ReadOptions,
     pub(super) mapping: Mapping,
+    card: Option<CardFile>,
     is_plain: bool,
 }
 
@@ -59,12 +62,29 @@ impl TableFile {
 
     /// Describes a file that needs the given read options and mapping.
     pub(super) fn new(path: &Path, read_options: ReadOptions, mapping: Mapping) -> Self {
-        Self { path: path.to_owned(), read_options, mapping, is_plain: false }
+        Self { path: path.to_owned(), read_options, mapping, card: None, is_plain: false }
     }
 
-    /// Replaces the mapping.
+    /// Replaces the mapping, and keeps the card's rules.
     pub(super) fn with_mapping(self, mapping: Mapping) -> Self {
-        Self { mapping, ..self }
+        Self { mapping: mapping.with_card_rules(self.mapping.card_rules().clone()), ..self }
+    }
+
+    /// Records the card that was found beside the file.
+    pub(super) fn with_card(self, card: Option<CardFile>) -> Self {
+        Self { card, ..self }
+    }
+
+    /// Returns the card beside the file, if there is one.
+    pub fn card(&self) -> Option<&CardFile> {
+        self.card.as_ref()
+    }
+
+    /// Reads the cells by these column descriptions, in place of the card beside the file.
+    #[must_use]
+    pub fn with_codebook(self, codebook: &Codebook) -> Self {
+        let mapping = self.mapping.with_codebook(codebook);
+        Self { is_plain: self.is_plain && mapping.card_rules().is_empty(), mapping, ..self }
     }
 
     /// Sets the detected CSV dialect. As during detection, a quoted cell extends to its closing quote, even across
@@ -95,7 +115,8 @@ impl TableFile {
         let has_rules = !has_no_formats
             || has_derived_columns
             || mapping.has_row_filter()
-            || mapping.has_time_zone();
+            || mapping.has_time_zone()
+            || !mapping.card_rules().is_empty();
         has_rules || !mapping.missing().is_empty()
     }
 

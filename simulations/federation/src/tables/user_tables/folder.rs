@@ -10,6 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use tributary_data::Assets;
+use tributary_data::card_file::is_card_file;
 use tributary_data::source::parquet_parts;
 use tributary_job::JobSpec;
 use tributary_job::spec::DataSpec;
@@ -50,9 +51,22 @@ impl UserTables {
         tables.iter().any(|path| is_table(path)).then_some(tables)
     }
 
-    /// Returns the format settings of the tables.
-    pub fn format(&self) -> &TableFormat {
-        &self.format
+    /// Returns the format of the common test table, in which new tables for the trained model are expected too.
+    pub fn test_format(&self, agencies: &[String]) -> TableFormat {
+        self.format_of(&self.root.join("test.csv"), agencies)
+    }
+
+    /// Returns the format of the table at `path`. If that table has no card, it is read with the card of the dataset or
+    /// of the training table. The common test table can also use the first agency's card.
+    fn format_of(&self, path: &Path, agencies: &[String]) -> TableFormat {
+        let names = self.dataset.iter().map(String::as_str).chain(["train"]);
+        let mut tables: Vec<PathBuf> =
+            names.map(|name| path.with_file_name(format!("{name}.csv"))).collect();
+        if let Some(first) = agencies.first().filter(|_| path.parent() == Some(&self.root)) {
+            let names = tables.iter().filter_map(|table| table.file_name());
+            tables.extend(names.map(|name| self.root.join(first).join(name)).collect::<Vec<_>>());
+        }
+        self.format.clone().with_card_of(&tables)
     }
 
     /// Returns the user's folder, as opposed to the folder of converted copies.
@@ -89,7 +103,7 @@ impl UserTables {
     pub fn are_plain(&self, job: &JobSpec) -> bool {
         let numbers = NumberColumns::from_spec(&job.data);
         let is_plain = |path: &Path| {
-            self.format.detect_file_format(path, &numbers).is_ok_and(|file| file.is_plain())
+            self.format_of(path, &job.agencies).detect_file_format(path, &numbers).is_ok_and(|file| file.is_plain())
         };
         let files = self.copy_paths(&job.agencies, &self.original_dir());
         let is_split = self.unsplit_tables(&job.agencies).is_none();
@@ -111,7 +125,7 @@ impl UserTables {
         self.check(&job.agencies)?;
         let (numbers, copies) =
             (NumberColumns::from_spec(&job.data), self.copy_paths(&job.agencies, &to));
-        let files = copies.iter().map(|(from, _)| self.format.detect_file_format(from, &numbers));
+        let files = copies.iter().map(|(from, _)| self.format_of(from, &job.agencies).detect_file_format(from, &numbers));
         let files = files.collect::<Result<Vec<TableFile>, _>>()?;
         let is_split = self.unsplit_tables(&job.agencies).is_none();
         if is_split && !will_be_poisoned && files.iter().all(TableFile::is_plain) {
@@ -152,7 +166,10 @@ impl UserTables {
         spec: &DataSpec,
         assets: &Assets,
     ) -> Option<SimulationError> {
-        self.format.find_error(&self.paths(agencies), spec, assets)
+        let error_in = |path: &PathBuf| {
+            self.format_of(path, agencies).find_error(std::slice::from_ref(path), spec, assets)
+        };
+        self.paths(agencies).iter().find_map(error_in)
     }
 
     /// Returns the path of every table and the path of its copy. Test tables in the agencies' own folders are included.
@@ -182,7 +199,7 @@ fn find_table(folder: &Path, name: &str) -> PathBuf {
 
 /// Whether a path is a file, or a folder of Parquet files that are one table.
 pub fn is_table(path: &Path) -> bool {
-    path.is_file() || !parquet_parts(path).is_empty()
+    (path.is_file() && !is_card_file(path)) || !parquet_parts(path).is_empty()
 }
 
 /// Copies a file without its permissions, unlike `fs::copy`, because the original may be read-only.

@@ -14,13 +14,15 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use toml::Value;
-use tributary_data::mapping::{Mapping, MappingError};
+use tributary_data::card_file::find_card;
+use tributary_data::mapping::{CardRules, Mapping, MappingError};
 use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::survey::{Ambiguity, Findings, Setting, survey_columns};
 use tributary_data::source::{
     CsvDialect, Format, Layout, Part, Table, column_key, open_unpacked, unpacked_name,
 };
 use tributary_data::{Assets, DataError};
+use tributary_job::catalogue::Codebook;
 use tributary_job::spec::DataSpec;
 
 use self::encoding::is_utf8;
@@ -70,6 +72,9 @@ pub struct TableFormat {
     /// Derived columns, defined by rules as in an agency's mapping.
     #[arg(skip)]
     columns: toml::Table,
+    /// The column descriptions for tables that have no card beside them.
+    #[arg(skip)]
+    card: Option<Codebook>,
 }
 
 impl TableFormat {
@@ -80,6 +85,9 @@ impl TableFormat {
     pub fn check(&self) -> Result<(), String> {
         if self.decimal.is_some_and(|mark| !matches!(mark, '.' | ',')) {
             return Err("tables.decimal: must be \".\" or \",\"".into());
+        }
+        if let Some(Err(error)) = self.card.as_ref().map(Codebook::check) {
+            return Err(format!("tables.{error}"));
         }
         let describe_error = |MappingError { rule, problem }| match rule.as_str() {
             // The error is about an unknown key. Omit its location, which refers to the mapping text generated from
@@ -103,6 +111,26 @@ impl TableFormat {
         self
     }
 
+    /// Reads tables that have no card of their own with the first card found beside one of `tables`, as a test table is
+    /// read like the training table.
+    #[must_use]
+    pub fn with_card_of(self, tables: &[PathBuf]) -> Self {
+        // An invalid card is reported when its own table is read.
+        let found = tables.iter().find_map(|table| find_card(table).ok().flatten());
+        let found = found.map(|card| {
+            let mut columns = card.codebook.columns;
+            columns.retain(|_, column| CardRules::changes_cells(column));
+            Codebook { columns, ..Codebook::default() }
+        });
+        Self { card: found.filter(|card| !card.columns.is_empty()).or(self.card), ..self }
+    }
+
+    /// Drops every setting except the card.
+    #[must_use]
+    pub fn only_card(self) -> Self {
+        Self { card: self.card, ..Self::default() }
+    }
+
     /// Returns the settings as a scenario's `[tables]` section, or `None` if all are defaults.
     pub fn section(&self) -> Option<String> {
         let mut section = toml::Table::try_from(self).unwrap_or_default();
@@ -120,13 +148,13 @@ impl TableFormat {
     }
 
     /// Returns the formats to try, in order, for a new table that is used with a run's model. Derived columns come from
-    /// `run_format`. So do missing-value codes and the time zone, unless `self` sets them. The other file settings of
-    /// `run_format` apply only in the second candidate, and only where `self` leaves them unset.
+    /// `run_format`. So do missing-value codes, the time zone and the card, unless the table has its own. The other
+    /// file settings of `run_format` apply only in the second candidate, and only where `self` leaves them unset.
     pub fn candidates_from_run(&self, run_format: &Self) -> [Self; 3] {
         let missing = if self.missing.is_empty() { &run_format.missing } else { &self.missing };
         let timezone = self.timezone.as_ref().or(run_format.timezone.as_ref());
         let without_derived =
-            Self { missing: missing.clone(), timezone: timezone.cloned(), ..self.clone() };
+            Self { missing: missing.clone(), timezone: timezone.cloned(), card: run_format.card.clone(), ..self.clone() };
         let with_derived = Self { columns: run_format.columns.clone(), ..without_derived.clone() };
         let with_run_settings = Self {
             encoding: self.encoding.as_ref().or(run_format.encoding.as_ref()).cloned(),
@@ -160,10 +188,10 @@ impl TableFormat {
         Mapping::parse(&(text + found))
     }
 
-    /// Describes a file by these settings alone, before its format is detected.
+    /// Describes a file by these settings and its card alone, before its format is detected.
     ///
     /// # Errors
-    /// If the file cannot be read.
+    /// If the file cannot be read, or its card is invalid.
     pub(crate) fn file_from_settings(&self, path: &Path) -> Result<TableFile, SimulationError> {
         let mapping =
             self.mapping("").map_err(|e| TableFile::plain(path).explain_error(&e.into()))?;
@@ -190,7 +218,10 @@ impl TableFormat {
                 read_options.encoding = None;
             }
         }
-        Ok(TableFile::new(path, read_options, mapping))
+        let card = find_card(path).map_err(|error| SimulationError::Data(error.to_string()))?;
+        let codebook = card.as_ref().map(|card| &card.codebook).or(self.card.as_ref());
+        let mapping = mapping.with_card_rules(codebook.map(CardRules::new).unwrap_or_default());
+        Ok(TableFile::new(path, read_options, mapping).with_card(card))
     }
 
     /// Detects a file's format for a job with these numeric columns, by inspecting all of their cells.
@@ -210,8 +241,9 @@ impl TableFormat {
         {
             return Err(file.ambiguity_error(ambiguous));
         }
-        if found.column_formats.is_empty() && *self == Self::default() {
-            return Ok(TableFile::plain(path));
+        let has_card_rules = !file.mapping.card_rules().is_empty();
+        if found.column_formats.is_empty() && *self == Self::default() && !has_card_rules {
+            return Ok(TableFile::plain(path).with_card(file.card().cloned()));
         }
         self.apply_findings(file, &found)
     }

@@ -164,8 +164,9 @@ pub(crate) async fn publish_card(
     let (name, version, text) = (&card.facts.dataset, card.facts.version, card.to_canonical()?);
     let outcome = format!("{name}: card {version} is published, {}", short_hash(&text));
     audit_card_change(storage, outcome.clone(), now).await?;
+    let remark = super::new_version::record_card_change(storage, name, Some(card), &now.0).await?;
     storage.publish_card(name, version, &text).await?;
-    Ok(outcome)
+    Ok(outcome + remark)
 }
 
 /// Removes a dataset's card from the catalogue, and returns a one-line confirmation.
@@ -176,8 +177,9 @@ pub(crate) async fn withdraw_card(
 ) -> anyhow::Result<String> {
     let outcome = format!("{name} no longer has a card");
     audit_card_change(storage, outcome.clone(), now).await?;
+    let remark = super::new_version::record_card_change(storage, name, None, &now.0).await?;
     storage.withdraw_card(name).await?;
-    Ok(outcome)
+    Ok(outcome + remark)
 }
 
 /// Returns a card template for a table.

@@ -237,3 +237,32 @@ fn card_bound_equal_to_the_columns_minimum_or_maximum_gives_a_warning() {
     let error = warnings("t.jsonl", lines, "[columns.sex]\n").unwrap_err();
     assert!(error.contains("columns.sex"), "{error}");
 }
+
+#[tokio::test]
+async fn card_that_reads_cells_differently_gives_a_new_version() {
+    let (root, dir) = node_with_table("age,sex\n-9,1\n90+,2\n40,1\n").await;
+    let storage = dir.storage().await.unwrap();
+    let current = async || {
+        let row = storage.datasets().await.unwrap().remove(0);
+        let tracker = crate::datasets::version::VersionTracker::for_dataset(&row, b"salt");
+        let ages = row.records().unwrap().column_contents(&["age".to_owned()]).unwrap();
+        (tracker.current().unwrap(), ages[0].range)
+    };
+    let without_card = current().await;
+    assert_eq!(without_card.1, Some((-9.0, 40.0)));
+    let bounds = format!("{CARD}[columns.age]\nnumber = {{ min = 0, max = 120 }}\n");
+    publish_text(&root, &dir, &bounds).await.unwrap();
+    assert_eq!(current().await, without_card);
+    let rules = bounds.replace("120 }", "120, coded = { \"90+\" = 90 } }\nmissing = [\"-9\"]");
+    publish_text(&root, &dir, &rules).await.unwrap();
+    let with_rules = current().await;
+    assert_ne!(with_rules.0, without_card.0);
+    assert_eq!(with_rules.1, Some((40.0, 90.0)));
+    publish_text(&root, &dir, &rules.replace("120", "110")).await.unwrap();
+    assert_eq!(current().await, with_rules);
+    let withdraw = CardAction { withdraw: true, ..CardAction::default() };
+    run_card_action(&dir, "d", &withdraw).await.unwrap();
+    assert_eq!(current().await, without_card);
+    let events = storage.audit_lines_with(&[crate::state::audit::DATASET_EVENT_MARKER]).await.unwrap();
+    assert_eq!(events.len(), 2, "{events:?}");
+}

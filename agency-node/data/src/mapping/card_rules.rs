@@ -1,0 +1,249 @@
+//! The rules of a dataset card that change how cells are read: markers of missing values, category codes, and texts
+//! that stand for numbers.
+//!
+//! They apply after the mapping's own rules, to each cell on its own. A cell matches a listed text in any letter case,
+//! and a listed number in any notation. This module infers nothing from the cells.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use tributary_job::catalogue::{Codebook, ColumnCard};
+use tributary_value::matching::{ValueIndex, canonical_key, exact_number, fold};
+
+use crate::source::{Cell, Number, Row};
+
+/// Texts of more bytes than this match only exactly. A card's texts have at most 256 characters.
+const MAX_VARIANT_BYTES: usize = 1024;
+
+/// The reading rules of all columns of a card. Two values are equal if they read every cell alike.
+#[derive(Debug, Clone, Default)]
+pub struct CardRules {
+    /// The columns that have a rule, and those without one whose names differ from these only in case.
+    columns: Arc<BTreeMap<String, Option<CellRule>>>,
+}
+
+/// The reading rule of one column.
+#[derive(Debug)]
+pub(super) struct CellRule {
+    /// Every text that has a meaning, including the listed values, which stay unchanged.
+    by_text: HashMap<Box<[u8]>, Reading>,
+    /// The readings of the texts that are not numbers, by their canonical key.
+    by_key: HashMap<String, Reading>,
+    /// The readings of the numbers, in ascending order.
+    by_number: Vec<(f64, Reading)>,
+    /// The category's values, if they have codes.
+    values: Vec<String>,
+    /// Indexes for reading a boolean such as `TRUE` as the value with the code 1.
+    value_index: ValueIndex,
+    code_index: ValueIndex,
+}
+
+/// What a cell is read as.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Reading {
+    Unchanged,
+    Missing,
+    /// The category's value with this index.
+    Value(usize),
+    Number(f64),
+}
+
+impl CardRules {
+    /// Extracts the reading rules from a card's column descriptions.
+    pub fn new(codebook: &Codebook) -> Self {
+        let rules = codebook.columns.iter().map(|(name, card)| (name.clone(), CellRule::new(card)));
+        let mut columns: BTreeMap<String, Option<CellRule>> = rules.collect();
+        let with_rule = columns.iter().filter(|(_, rule)| rule.is_some());
+        let keys: BTreeSet<String> = with_rule.map(|(name, _)| fold(name)).collect();
+        columns.retain(|name, _| keys.contains(&fold(name)));
+        Self { columns: Arc::new(columns) }
+    }
+
+    /// Whether a column's description changes how any cell is read.
+    pub fn changes_cells(column: &ColumnCard) -> bool {
+        CellRule::new(column).is_some()
+    }
+
+    /// Whether the card changes no cell.
+    pub fn is_empty(&self) -> bool {
+        self.columns.is_empty()
+    }
+
+    /// Returns a text that identifies the rules and nothing else on the card. Dataset versions are derived from it, so
+    /// its form must never change.
+    pub fn to_canonical(&self) -> String {
+        let columns = self.columns.iter();
+        let columns = columns.map(|(name, rule)| (name, rule.as_ref().map(CellRule::entries)));
+        serde_json::json!(columns.collect::<Vec<_>>()).to_string()
+    }
+
+    /// Whether a text stands for a number in some column, as `90+` does for 90.
+    pub fn is_coded_number(&self, text: &[u8]) -> bool {
+        self.rules().any(|rule| matches!(rule.find_text(text), Some(Reading::Number(_))))
+    }
+
+    /// Returns the missing-value markers and coded numbers of all columns. They are no evidence of a column's format.
+    pub(super) fn special_texts(&self) -> impl Iterator<Item = String> {
+        let texts = self.rules().flat_map(|rule| &rule.by_text);
+        let special =
+            texts.filter(|(_, reading)| matches!(reading, Reading::Missing | Reading::Number(_)));
+        special.map(|(text, _)| String::from_utf8_lossy(text).into_owned())
+    }
+
+    /// Returns a column's rule, and its name on the card. Names match as in a table's header.
+    pub(super) fn rule(&self, column: &str) -> Option<(&str, &CellRule)> {
+        let by_folded_name = || self.columns.iter().find(|(name, _)| fold(name) == fold(column));
+        let (name, rule) = self.columns.get_key_value(column.trim()).or_else(by_folded_name)?;
+        Some((name, rule.as_ref()?))
+    }
+
+    fn rules(&self) -> impl Iterator<Item = &CellRule> {
+        self.columns.values().flatten()
+    }
+}
+
+impl PartialEq for CardRules {
+    fn eq(&self, other: &Self) -> bool {
+        self.to_canonical() == other.to_canonical()
+    }
+}
+
+impl Eq for CardRules {}
+
+impl CellRule {
+    /// Returns `None` if the card changes no cell of the column.
+    fn new(card: &ColumnCard) -> Option<Self> {
+        let codes = card.category.as_ref().map_or(&[][..], |category| &category.codes);
+        let coded = card.number.iter().flat_map(|number| &number.coded);
+        let changed: Vec<(&String, Reading)> = (card.missing.iter())
+            .map(|marker| (marker, Reading::Missing))
+            .chain(codes.iter().enumerate().map(|(index, code)| (code, Reading::Value(index))))
+            .chain(coded.map(|(text, number)| (text, Reading::Number(*number))))
+            .collect();
+        if changed.is_empty() {
+            return None;
+        }
+        let values = card.category.as_ref().map_or(&[][..], |category| &category.values);
+        let unchanged = values.iter().map(|value| (value, Reading::Unchanged));
+        let mut by_text = HashMap::new();
+        for (text, reading) in changed.into_iter().chain(unchanged) {
+            by_text.entry(text.trim()).or_insert(reading);
+        }
+        // Another spelling of two texts with different meanings is ambiguous, and is left as it is.
+        let mut by_key: HashMap<String, Reading> = HashMap::new();
+        for (text, reading) in &by_text {
+            let known = by_key.entry(canonical_key(text)).or_insert(*reading);
+            if known != reading {
+                *known = Reading::Unchanged;
+            }
+        }
+        let numbers = by_key.iter().filter_map(|(key, reading)| Some((exact_number(key)?, *reading)));
+        let mut by_number: Vec<(f64, Reading)> = numbers.collect();
+        by_number.sort_by(|a, b| a.0.total_cmp(&b.0));
+        by_key.retain(|key, reading| exact_number(key).is_none() && *reading != Reading::Unchanged);
+        let values = if codes.is_empty() { Vec::new() } else { values.to_vec() };
+        let index = |texts: &[String]| ValueIndex::new((0..).zip(texts.iter().map(String::as_str)));
+        let by_text = by_text.into_iter().map(|(text, reading)| (text.as_bytes().into(), reading));
+        Some(Self {
+            by_text: by_text.collect(),
+            by_key,
+            by_number,
+            value_index: index(&values),
+            code_index: index(codes),
+            values,
+        })
+    }
+
+    /// Applies the rule to the cell `at`. A coded number keeps its text, so that a condition can still name it.
+    pub(super) fn apply(&self, row: &mut Row, at: usize) {
+        match self.find(row, at) {
+            None | Some(Reading::Unchanged) => {}
+            Some(Reading::Missing) => row.set_cell(at, Cell::Missing),
+            Some(Reading::Value(index)) => {
+                row.set_text(at, self.values.get(index).map_or(&[], |value| value.as_bytes()));
+            }
+            Some(Reading::Number(number)) if matches!(row.cell(at), Cell::Text(_)) => {
+                row.override_number(at, Number::Finite(number));
+            }
+            Some(Reading::Number(number)) => row.set_real(at, number),
+        }
+    }
+
+    /// Applies only the missing-value markers. The other rules could give two persons the same identifier.
+    pub(super) fn apply_to_person(&self, row: &mut Row, at: usize) {
+        if self.find(row, at) == Some(Reading::Missing) {
+            row.set_cell(at, Cell::Missing);
+        }
+    }
+
+    /// Returns the markers of missing values if the rule does nothing else to a column of numbers or timestamps than
+    /// clear the cells that equal one of these numbers.
+    pub(super) fn plain_markers(&self) -> Option<Vec<String>> {
+        let markers = self.by_text.iter().filter(|(_, reading)| **reading != Reading::Unchanged);
+        let plain = |(text, reading): (&[u8], Reading)| {
+            let text = String::from_utf8_lossy(text).into_owned();
+            let is_plain = exact_number(&text).is_some() || !text.contains(char::is_numeric);
+            (reading == Reading::Missing && is_plain).then_some(text)
+        };
+        markers.map(|(text, reading)| plain((text, *reading))).collect()
+    }
+
+    fn find(&self, row: &Row, at: usize) -> Option<Reading> {
+        let text = match row.cell(at) {
+            Cell::Missing => return None,
+            Cell::Integer(number) => return self.find_number(number as f64),
+            Cell::Real(number) => return self.find_number(number),
+            Cell::Text(text) => text,
+        };
+        if let Some(reading) = self.by_text.get(text) {
+            return Some(*reading);
+        }
+        // The digit excludes `yes` and `no`, which also parse as numbers.
+        if text.iter().any(u8::is_ascii_digit)
+            && let Number::Finite(number) = row.number(at)
+        {
+            return self.find_number(number);
+        }
+        self.find_text(text)
+    }
+
+    fn find_number(&self, number: f64) -> Option<Reading> {
+        let at = self.by_number.partition_point(|(listed, _)| *listed < number);
+        self.by_number.get(at).filter(|(listed, _)| *listed == number).map(|(_, reading)| *reading)
+    }
+
+    /// Looks up a text that is not a number.
+    fn find_text(&self, text: &[u8]) -> Option<Reading> {
+        if let Some(reading) = self.by_text.get(text) {
+            return Some(*reading);
+        }
+        if text.len() > MAX_VARIANT_BYTES {
+            return None;
+        }
+        if !self.by_key.is_empty()
+            && let Some(reading) = self.by_key.get(&canonical_key(std::str::from_utf8(text).ok()?))
+        {
+            return Some(*reading);
+        }
+        if self.values.is_empty() || self.value_index.find(text).is_some() {
+            return None;
+        }
+        self.code_index.find(text).map(|index| Reading::Value(index as usize))
+    }
+
+    /// Lists each text that affects how cells are read, with its meaning. A listed value does so only if it is another
+    /// spelling of a text that is changed.
+    fn entries(&self) -> BTreeMap<String, String> {
+        let texts = || self.by_text.iter().map(|(text, how)| (String::from_utf8_lossy(text), *how));
+        let changed = texts().filter(|(_, reading)| *reading != Reading::Unchanged);
+        let changed_keys: BTreeSet<String> = changed.map(|(text, _)| canonical_key(&text)).collect();
+        let entries = texts().filter(|(text, _)| changed_keys.contains(&canonical_key(text)));
+        let meaning = |reading| match reading {
+            Reading::Unchanged => "unchanged".to_owned(),
+            Reading::Missing => "missing".to_owned(),
+            Reading::Value(at) => format!("value {}", self.values.get(at).map_or("", String::as_str)),
+            Reading::Number(number) => format!("number {number}"),
+        };
+        entries.map(|(text, reading)| (text.into_owned(), meaning(reading))).collect()
+    }
+}
