@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use tributary_job::catalogue::{CARD_FILE_SUFFIX, Codebook, card_path};
+use tributary_job::catalogue::{CARD_FILE_SUFFIX, Codebook, FROM_RECORDS_KEY, card_path};
 
 use crate::source::{embedded_card, table_name};
 
@@ -15,6 +15,9 @@ pub struct CardFile {
     pub path: PathBuf,
     /// The card's column descriptions.
     pub codebook: Codebook,
+    /// Whether the card states, by `from_records = true`, that its bounds and values were read from the records. They
+    /// are then not public.
+    pub is_from_records: bool,
 }
 
 /// A card file that cannot be used.
@@ -50,7 +53,10 @@ fn parse(path: &Path, text: std::io::Result<String>) -> Result<CardFile, CardFil
     let error = |problem: String| CardFileError { path: path.to_owned(), problem };
     let text = text.map_err(|cause| error(cause.to_string()))?;
     let codebook = Codebook::from_toml(&text).map_err(|cause| error(cause.to_string()))?;
-    Ok(CardFile { path: path.to_owned(), codebook })
+    let keys = text.trim_start_matches('\u{feff}').parse::<toml::Table>().unwrap_or_default();
+    let is_from_records =
+        keys.get(FROM_RECORDS_KEY).is_some_and(|value| value.as_bool() != Some(false));
+    Ok(CardFile { path: path.to_owned(), codebook, is_from_records })
 }
 
 #[cfg(test)]

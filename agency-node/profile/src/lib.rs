@@ -2,3 +2,18 @@
 //!
 //! This is the only crate that infers what a column means from its cells. Its results describe the records, so they
 //! never leave the agency. It must not depend on the node, the aggregator or the simulator.
+//!
+//! [`survey()`] reads a table into a [`Profile`] of each column, and [`Profile::propose`] describes the column by the
+//! [`rules`]. Proposals for training also need the rows and persons of each value, which [`counts`] collects.
+
+pub mod counts;
+pub mod numbers;
+mod proposal;
+pub mod rules;
+mod survey;
+pub mod wording;
+
+pub use self::proposal::{
+    Note, NoteTopic, Proposal, Proposals, Purpose, is_typed, propose_codebook,
+};
+pub use self::survey::{DistinctLimits, Profile, Profiler, Survey, survey};

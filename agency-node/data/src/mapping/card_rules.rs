@@ -137,7 +137,8 @@ impl CellRule {
                 *known = Reading::Unchanged;
             }
         }
-        let numbers = by_key.iter().filter_map(|(key, reading)| Some((exact_number(key)?, *reading)));
+        let numbers =
+            by_key.iter().filter_map(|(key, reading)| Some((exact_number(key)?, *reading)));
         let mut by_number: Vec<(f64, Reading)> = numbers.collect();
         by_number.sort_by(|a, b| a.0.total_cmp(&b.0));
         by_key.retain(|key, reading| exact_number(key).is_none() && *reading != Reading::Unchanged);
@@ -236,12 +237,15 @@ impl CellRule {
     fn entries(&self) -> BTreeMap<String, String> {
         let texts = || self.by_text.iter().map(|(text, how)| (String::from_utf8_lossy(text), *how));
         let changed = texts().filter(|(_, reading)| *reading != Reading::Unchanged);
-        let changed_keys: BTreeSet<String> = changed.map(|(text, _)| canonical_key(&text)).collect();
+        let changed_keys: BTreeSet<String> =
+            changed.map(|(text, _)| canonical_key(&text)).collect();
         let entries = texts().filter(|(text, _)| changed_keys.contains(&canonical_key(text)));
         let meaning = |reading| match reading {
             Reading::Unchanged => "unchanged".to_owned(),
             Reading::Missing => "missing".to_owned(),
-            Reading::Value(at) => format!("value {}", self.values.get(at).map_or("", String::as_str)),
+            Reading::Value(at) => {
+                format!("value {}", self.values.get(at).map_or("", String::as_str))
+            }
             Reading::Number(number) => format!("number {number}"),
         };
         entries.map(|(text, reading)| (text.into_owned(), meaning(reading))).collect()

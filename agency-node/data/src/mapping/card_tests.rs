@@ -46,14 +46,16 @@ fn read(mut table: MappedTable<'_>, column: &str) -> Vec<String> {
 #[test]
 fn markers_codes_and_coded_numbers_match_in_any_spelling() {
     let mapping = mapping("", CARD);
-    let text = "AGE;status;ward\n-9.0;0;9\nunknown;1.0;09\n90+;01;9.0\n998;TRUE;None\n9;died;x\n-9;9;\n";
+    let text =
+        "AGE;status;ward\n-9.0;0;9\nunknown;1.0;09\n90+;01;9.0\n998;TRUE;None\n9;died;x\n-9;9;\n";
     let column = |name| read(MappedTable::new(csv(text), &mapping), name);
     assert_eq!(column("AGE"), ["", "", "90+=90", "998=95", "9", ""]);
     assert_eq!(column("status"), ["Survived", "Died", "Died", "Died", "died", ""]);
     // `9.0` could be the marker 9 or the value 09.
     assert_eq!(column("ward"), ["", "09", "9.0", "None", "x", ""]);
     let typed = "{\"age\": -9, \"status\": 1}\n{\"age\": 998.0, \"status\": 2}\n";
-    let column = |name| read(MappedTable::new(Box::new(JsonLines::new(typed.as_bytes())), &mapping), name);
+    let column =
+        |name| read(MappedTable::new(Box::new(JsonLines::new(typed.as_bytes())), &mapping), name);
     assert_eq!([column("age"), column("status")], [["", "95"], ["Died", "2"]]);
 }
 
@@ -112,7 +114,9 @@ fn only_changes_of_the_reading_change_the_rules() {
 
 #[test]
 fn database_interprets_only_columns_whose_rule_is_a_list_of_plain_markers() {
-    let card = format!("{CARD}[columns.cost]\nmissing = [\"-1\"]\n[columns.day]\nmissing = [\"1900-01-01\"]");
+    let card = format!(
+        "{CARD}[columns.cost]\nmissing = [\"-1\"]\n[columns.day]\nmissing = [\"1900-01-01\"]"
+    );
     let mapping = mapping("", &card);
     assert_eq!(mapping.codes_if_unchanged("cost"), Some(vec!["-1".to_owned()]));
     assert_eq!(mapping.codes_if_unchanged("other"), Some(Vec::new()));

@@ -94,7 +94,7 @@ impl Zone {
     }
 
     /// Parses a cell of a date column, and converts it to this zone if it has a UTC offset.
-    pub(crate) fn parse_moment(&self, text: &[u8]) -> Option<Moment> {
+    pub fn parse_moment(&self, text: &[u8]) -> Option<Moment> {
         let (moment, offset) = Moment::parse_date_with_offset(std::str::from_utf8(text).ok()?)?;
         Some(self.to_local(moment, offset))
     }

@@ -127,11 +127,18 @@ impl OperatorState {
 
     /// Gives the engine a new reader for each dataset whose card now reads cells differently. Running jobs keep the
     /// records that they have loaded, as after a change of the mapping.
-    async fn apply_card_rules(&mut self, engine: &mut Engine, storage: &Storage) -> Result<(), StorageError> {
+    async fn apply_card_rules(
+        &mut self,
+        engine: &mut Engine,
+        storage: &Storage,
+    ) -> Result<(), StorageError> {
         let Some(dir) = &self.data_dir else { return Ok(()) };
         for stored in storage.datasets().await? {
             let known = self.datasets.iter_mut().find(|known| known.name == stored.name);
-            let Some(row) = known.filter(|row| row.source.card_rules != stored.source.card_rules) else { continue };
+            let Some(row) = known.filter(|row| row.source.card_rules != stored.source.card_rules)
+            else {
+                continue;
+            };
             row.source.card_rules = stored.source.card_rules;
             engine.replace_datasets(dir.sources(std::slice::from_ref(row), &storage.salt().await?));
             self.retired_datasets.mark_replaced(&row.name);

@@ -18,8 +18,13 @@ use crate::spec::ErrorCollector;
 /// The end of the name of a card file that lies beside its table, as in `visits.card.toml`.
 pub const CARD_FILE_SUFFIX: &str = ".card.toml";
 
-/// The keys of a dataset card that do not describe columns.
-const OTHER_CARD_KEYS: [&str; 10] = [
+/// The key by which a card beside a table states that it was read from the records. A dataset card does not have it, so
+/// such a file cannot be published by accident.
+pub const FROM_RECORDS_KEY: &str = "from_records";
+
+/// The keys of a card file that do not describe columns.
+const OTHER_CARD_KEYS: [&str; 11] = [
+    FROM_RECORDS_KEY,
     "title",
     "description",
     "keywords",

@@ -21,7 +21,7 @@ use crate::spec::ErrorCollector;
 use tributary_settings::{SettingError, format_mistakes};
 
 pub use card::{Contact, DatasetCard, MAX_CARD_BYTES, RegistrationFacts, card_digest};
-pub use codebook::{CARD_FILE_SUFFIX, Codebook, card_path};
+pub use codebook::{CARD_FILE_SUFFIX, Codebook, FROM_RECORDS_KEY, card_path};
 pub use column::{CategoryCard, ColumnCard, DateCard, MAX_COLUMNS, MAX_VALUES, NumberCard};
 pub use column_access::UnpublishedColumns;
 pub use fit::{InheritedTerms, TermsMatch, fit};

@@ -120,7 +120,8 @@ impl<'a> Sources<'a> {
             hashes.push(digest_files(own_tables.paths(&parsed.job.agencies))?);
         }
         // A card changes the derived tables if it changes how cells are read.
-        let with_cards = parsed.inputs().into_iter().map(|table| TableFormat::default().with_card_of(&[table]));
+        let with_cards =
+            parsed.inputs().into_iter().map(|table| TableFormat::default().with_card_of(&[table]));
         let formats = with_cards.chain(parsed.table_format().map(TableFormat::only_card));
         hashes.extend(formats.filter_map(|format| format.section()));
         Ok(())

@@ -75,7 +75,9 @@ impl MappedTable<'_> {
             });
         }
         for card_column in &self.card_columns {
-            if let Some(EncodedColumn { new_cells, .. }) = batch.columns.get_mut(card_column.position) {
+            if let Some(EncodedColumn { new_cells, .. }) =
+                batch.columns.get_mut(card_column.position)
+            {
                 (0..new_cells.len()).for_each(|at| card_column.apply(new_cells, at));
             }
         }

@@ -52,7 +52,11 @@ struct CardColumn<'a> {
 
 impl CardColumn<'_> {
     fn apply(&self, cells: &mut Row, at: usize) {
-        if self.is_person { self.rule.apply_to_person(cells, at) } else { self.rule.apply(cells, at) }
+        if self.is_person {
+            self.rule.apply_to_person(cells, at)
+        } else {
+            self.rule.apply(cells, at)
+        }
     }
 }
 
@@ -131,7 +135,11 @@ impl<'a> MappedTable<'a> {
         if name != column && self.names().is_some_and(has_both) {
             return None;
         }
-        Some(CardColumn { position, rule, is_person: Some(column) == self.person_column.as_deref() })
+        Some(CardColumn {
+            position,
+            rule,
+            is_person: Some(column) == self.person_column.as_deref(),
+        })
     }
 
     /// Rejects a rule that matched only by case-insensitive name comparison if the file has a distinct column of the
@@ -260,7 +268,8 @@ impl Table for MappedTable<'_> {
             self.sources.push(source);
         }
         let card_columns = columns.iter().enumerate();
-        self.card_columns = card_columns.filter_map(|(at, name)| self.card_column(at, name)).collect();
+        self.card_columns =
+            card_columns.filter_map(|(at, name)| self.card_column(at, name)).collect();
         let filter = self.mapping.row_filter.iter().flat_map(|row_filter| row_filter.columns());
         self.filter_positions = filter.map(|column| needed.position(column)).collect();
         let is_person_column =

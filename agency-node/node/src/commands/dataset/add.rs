@@ -107,7 +107,8 @@ impl AddArgs {
             .with_context(|| format!("dataset file {}", self.path.display()))?;
         let mapping = self.mapping.as_deref().map(check::read_mapping).transpose()?;
         let mapping = self.part.add_to_mapping(mapping)?;
-        let mut source = Source { kind: self.format.unwrap_or_default(), mapping, ..Source::default() };
+        let mut source =
+            Source { kind: self.format.unwrap_or_default(), mapping, ..Source::default() };
         let failure_context = || format!("{} could not be registered", path.display());
         let unit = match &budget {
             BudgetSource::SharedWith(other) => {

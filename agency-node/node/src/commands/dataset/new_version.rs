@@ -62,7 +62,8 @@ pub(super) async fn record_card_change(
 ) -> anyhow::Result<&'static str> {
     let card_rules = card.map(|card| CardRules::new(&card.codebook())).unwrap_or_default();
     let datasets = storage.datasets().await?;
-    let changed = datasets.iter().find(|row| row.name == name && row.source.card_rules != card_rules);
+    let changed =
+        datasets.iter().find(|row| row.name == name && row.source.card_rules != card_rules);
     let Some(before) = changed else { return Ok("") };
     // The version of an unreadable table is unknown. The daemon logs it at its next start.
     if let Ok(content) = duplicates::content_hash(Path::new(&before.path)) {

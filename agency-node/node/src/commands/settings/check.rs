@@ -172,7 +172,11 @@ mod tests {
                      client_cert = \"client.pem\"\nclient_key = \"client.key\"\n";
         std::fs::write(&file, query).unwrap();
         tributary_files::save(&key, b"key", true).unwrap();
-        let source = crate::state::storage::Source { kind: "postgres".into(), mapping: None, ..Default::default() };
+        let source = crate::state::storage::Source {
+            kind: "postgres".into(),
+            mapping: None,
+            ..Default::default()
+        };
         let path = file.to_str().unwrap().to_owned();
         let row = DatasetRow { name: "d".into(), path, declared_records: 1, content: None, source };
         assert_eq!(exposed_key(&row), None);

@@ -28,7 +28,8 @@ impl Source {
     /// # Errors
     /// As [`DatasetRow::records`].
     pub fn records(&self, path: &Path) -> Result<Records, String> {
-        let records = Records::new(path.to_owned(), Kind::parse(&self.kind)?, self.mapping.as_deref())?;
+        let records =
+            Records::new(path.to_owned(), Kind::parse(&self.kind)?, self.mapping.as_deref())?;
         Ok(records.with_card_rules(self.card_rules.clone()))
     }
 }

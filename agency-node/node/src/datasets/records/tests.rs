@@ -23,7 +23,8 @@ fn a_registered_table_is_read_through_its_mapping() {
     // Rows 1 and 2 are usable. Row 3 has a label that the mapping lacks, and row 4 is not a JSON object.
     let text = "{\"Wert\":2,\"krank\":\"ja\"}\n{\"Wert\":\"NA\",\"krank\":\"nein\"}\n{\"Wert\":\"?\",\"krank\":\"weiß nicht\"}\n7\n";
     std::fs::write(&path, text).unwrap();
-    let source = Source { kind: String::new(), mapping: Some(MAPPING.into()), ..Default::default() };
+    let source =
+        Source { kind: String::new(), mapping: Some(MAPPING.into()), ..Default::default() };
     let row = DatasetRow {
         name: "d".into(),
         path: path.to_str().unwrap().into(),
@@ -55,7 +56,8 @@ fn invalid_stored_kind_or_mapping_is_an_error() {
     };
     assert!(row.records().unwrap_err().contains("unknown kind of source \"tape\""));
     let mapping = Some("[columns.x]\nunit = \"ell -> m\"".to_owned());
-    let row = DatasetRow { source: Source { kind: String::new(), mapping, ..Default::default() }, ..row };
+    let row =
+        DatasetRow { source: Source { kind: String::new(), mapping, ..Default::default() }, ..row };
     assert!(row.records().unwrap_err().contains("columns.x"));
 }
 

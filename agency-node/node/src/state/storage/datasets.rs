@@ -74,17 +74,18 @@ impl Storage {
         let select = "SELECT name, path, declared_records, content, source, mapping, card.text FROM dataset \
                       LEFT JOIN card ON card.dataset = name ORDER BY name";
         let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
-        let dataset = |(name, path, declared, content, kind, mapping, card): (_, _, i64, _, _, _, _)| {
-            let corrupt = |_| StorageError::Corrupt("declared records".into());
-            let declared_records = u64::try_from(declared).map_err(corrupt)?;
-            Ok(DatasetRow {
-                name,
-                path,
-                declared_records,
-                content,
-                source: Source { kind, mapping, card_rules: card_rules(card) },
-            })
-        };
+        let dataset =
+            |(name, path, declared, content, kind, mapping, card): (_, _, i64, _, _, _, _)| {
+                let corrupt = |_| StorageError::Corrupt("declared records".into());
+                let declared_records = u64::try_from(declared).map_err(corrupt)?;
+                Ok(DatasetRow {
+                    name,
+                    path,
+                    declared_records,
+                    content,
+                    source: Source { kind, mapping, card_rules: card_rules(card) },
+                })
+            };
         rows.into_iter().map(dataset).collect()
     }
 }

@@ -26,7 +26,8 @@ async fn jobs_and_datasets_survive_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
     let (name, path) = ("d".into(), "/x.csv".into());
-    let source = Source { kind: "jsonl".into(), mapping: Some("missing = []".into()), ..Default::default() };
+    let source =
+        Source { kind: "jsonl".into(), mapping: Some("missing = []".into()), ..Default::default() };
     let row = DatasetRow { name, path, declared_records: 9, content: Some("0".into()), source };
     storage.add_dataset(&row, Some(&entry(0))).await.unwrap();
     assert!(

@@ -248,7 +248,10 @@ impl Partition {
         let test_output = match &self.test {
             TestRecords::Share(_) => vec![root.test()],
             TestRecords::Table(path) => {
-                write_plain(&self.format_with_card().detect_file_format(path, &numbers)?, &root.test())?;
+                write_plain(
+                    &self.format_with_card().detect_file_format(path, &numbers)?,
+                    &root.test(),
+                )?;
                 Vec::new()
             }
         };

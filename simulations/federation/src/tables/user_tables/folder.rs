@@ -103,7 +103,9 @@ impl UserTables {
     pub fn are_plain(&self, job: &JobSpec) -> bool {
         let numbers = NumberColumns::from_spec(&job.data);
         let is_plain = |path: &Path| {
-            self.format_of(path, &job.agencies).detect_file_format(path, &numbers).is_ok_and(|file| file.is_plain())
+            self.format_of(path, &job.agencies)
+                .detect_file_format(path, &numbers)
+                .is_ok_and(|file| file.is_plain())
         };
         let files = self.copy_paths(&job.agencies, &self.original_dir());
         let is_split = self.unsplit_tables(&job.agencies).is_none();
@@ -125,7 +127,9 @@ impl UserTables {
         self.check(&job.agencies)?;
         let (numbers, copies) =
             (NumberColumns::from_spec(&job.data), self.copy_paths(&job.agencies, &to));
-        let files = copies.iter().map(|(from, _)| self.format_of(from, &job.agencies).detect_file_format(from, &numbers));
+        let files = copies.iter().map(|(from, _)| {
+            self.format_of(from, &job.agencies).detect_file_format(from, &numbers)
+        });
         let files = files.collect::<Result<Vec<TableFile>, _>>()?;
         let is_split = self.unsplit_tables(&job.agencies).is_none();
         if is_split && !will_be_poisoned && files.iter().all(TableFile::is_plain) {

@@ -153,8 +153,12 @@ impl TableFormat {
     pub fn candidates_from_run(&self, run_format: &Self) -> [Self; 3] {
         let missing = if self.missing.is_empty() { &run_format.missing } else { &self.missing };
         let timezone = self.timezone.as_ref().or(run_format.timezone.as_ref());
-        let without_derived =
-            Self { missing: missing.clone(), timezone: timezone.cloned(), card: run_format.card.clone(), ..self.clone() };
+        let without_derived = Self {
+            missing: missing.clone(),
+            timezone: timezone.cloned(),
+            card: run_format.card.clone(),
+            ..self.clone()
+        };
         let with_derived = Self { columns: run_format.columns.clone(), ..without_derived.clone() };
         let with_run_settings = Self {
             encoding: self.encoding.as_ref().or(run_format.encoding.as_ref()).cloned(),

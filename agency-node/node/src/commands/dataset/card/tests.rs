@@ -263,6 +263,7 @@ async fn card_that_reads_cells_differently_gives_a_new_version() {
     let withdraw = CardAction { withdraw: true, ..CardAction::default() };
     run_card_action(&dir, "d", &withdraw).await.unwrap();
     assert_eq!(current().await, without_card);
-    let events = storage.audit_lines_with(&[crate::state::audit::DATASET_EVENT_MARKER]).await.unwrap();
+    let events =
+        storage.audit_lines_with(&[crate::state::audit::DATASET_EVENT_MARKER]).await.unwrap();
     assert_eq!(events.len(), 2, "{events:?}");
 }

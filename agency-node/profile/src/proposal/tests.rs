@@ -1,0 +1,250 @@
+//! Tests of the proposed types, bounds, values and notes.
+
+use tributary_data::mapping::{MappedTable, Mapping};
+use tributary_data::source::{CsvDialect, CsvTable, JsonLines};
+
+use super::*;
+
+const ANALYSIS: Purpose = Purpose::Analysis { max_codes: 100 };
+
+/// Returns the profile of a column that has these cells in each table.
+fn profile(tables: &[&[&str]]) -> Profile {
+    let mut all = Profile::new(DistinctLimits::CARD);
+    for cells in tables {
+        let text: String = cells.iter().map(|cell| format!("{cell};a\n")).collect();
+        let text = format!("x;other\n{text}");
+        let mut table = CsvTable::new(text.as_bytes(), b';').unwrap();
+        all.merge(
+            survey(&mut table, &["x".to_owned()], DistinctLimits::CARD).unwrap().columns.remove(0),
+        );
+    }
+    all
+}
+
+/// Returns the proposal for a column with each of `numbers` and `others` five times.
+fn propose(numbers: impl IntoIterator<Item = i64>, others: &[&str], purpose: Purpose) -> Proposal {
+    let numbers: Vec<String> = numbers.into_iter().map(|number| number.to_string()).collect();
+    let cells: Vec<&str> =
+        numbers.iter().map(String::as_str).chain(others.iter().copied()).collect();
+    profile(&[&cells.repeat(5)]).propose("x", purpose)
+}
+
+fn values(proposal: &Proposal) -> Vec<&str> {
+    proposal
+        .card
+        .category
+        .iter()
+        .flat_map(|category| &category.values)
+        .map(String::as_str)
+        .collect()
+}
+
+fn bounds(proposal: &Proposal) -> Option<(f64, f64)> {
+    proposal.card.number.as_ref().map(|number| (number.min, number.max))
+}
+
+fn topics(proposal: &Proposal) -> Vec<NoteTopic> {
+    assert!(proposal.notes.iter().all(|note| note.text.split([' ', ',']).any(|word| word == "x")));
+    proposal.notes.iter().map(|note| note.topic).collect()
+}
+
+#[test]
+fn plain_columns_get_their_type_without_a_note() {
+    let card = |cells: &[&str]| {
+        let proposal = profile(&[cells]).propose("x", Purpose::Card);
+        assert_eq!(proposal.notes, [], "{cells:?}");
+        proposal.card
+    };
+    let numbers = NumberCard { values: vec![-2.5, 1.0], ..NumberCard::from_bounds(-2.5, 1.0) };
+    assert_eq!(card(&["1", "-2.5", "NA", "1.0"]).number, Some(numbers));
+    let constant =
+        NumberCard { whole: true, values: vec![7.0], ..NumberCard::from_bounds(7.0, 8.0) };
+    assert_eq!(card(&["7", "7"]).number, Some(constant));
+    assert_eq!(card(&["true", "FALSE", ""]), category(vec!["false".into(), "true".into()]));
+    assert_eq!(card(&["yes", "NA", "no"]), category(vec!["no".into(), "yes".into()]));
+    assert_eq!(card(&["", "NA"]), ColumnCard::default());
+    let dates = DateCard { min: "2013-02-10".into(), max: "2013-02-12".into(), time: true };
+    assert_eq!(card(&["2013-02-12 08:30", "NA", "10.2.2013"]).date, Some(dates));
+}
+
+#[test]
+fn marker_is_a_value_only_where_it_fits_the_other_values() {
+    for (cells, expected, is_noted) in [
+        (&["male", "female", "NA"][..], &["female", "male"][..], false),
+        (&["airbag", "none"], &["airbag", "none"], false),
+        (&["Mild", "None", "NA"], &["Mild", "None"], false),
+        (&["Mild", "None"], &["Mild", "None"], true),
+        (&["mild", "None"], &["mild"], true),
+        (&["ZA", "BW", "NA"], &["BW", "NA", "ZA"], true),
+        (&["NY", "CA", "NA"], &["CA", "NY"], true),
+        (&["Yes", "No", "N/A"], &["No", "Yes"], true),
+    ] {
+        for purpose in [Purpose::Card, ANALYSIS, Purpose::Query] {
+            let proposal = propose([], cells, purpose);
+            assert_eq!(values(&proposal), expected);
+            assert_eq!(topics(&proposal) == [NoteTopic::Marker], is_noted, "{cells:?}");
+        }
+    }
+    assert_eq!(topics(&propose(1..4, &["None"], ANALYSIS)), [NoteTopic::Marker]);
+}
+
+#[test]
+fn top_coded_and_suppressed_values_are_numbers() {
+    for (numbers, limit, expected) in [
+        (20..90, "90+", (20.0, 90.0)),
+        (18..90, ">89", (18.0, 89.0)),
+        (11..26, "<11", (11.0, 25.0)),
+    ] {
+        for purpose in [Purpose::Card, ANALYSIS, Purpose::Query] {
+            let proposal = propose(numbers.clone(), &[limit], purpose);
+            assert_eq!(
+                (bounds(&proposal), topics(&proposal)),
+                (Some(expected), vec![NoteTopic::Limit])
+            );
+            assert!(proposal.card.number.as_ref().unwrap().coded.contains_key(limit));
+            assert_eq!(values(&proposal).contains(&limit), purpose == Purpose::Query);
+        }
+    }
+    assert_eq!(values(&propose(5..7, &["<5", ">6"], ANALYSIS)), ["5", "6", "<5", ">6"]);
+}
+
+#[test]
+fn words_are_missing_among_many_numbers_and_levels_among_few() {
+    let many = propose(1..40, &["unknown", "?"], ANALYSIS);
+    assert_eq!((bounds(&many), topics(&many)), (Some((1.0, 39.0)), vec![NoteTopic::Words]));
+    assert_eq!(many.card.missing, ["?", "unknown"]);
+    assert!(many.notes[0].text.contains("\"?\", \"unknown\" in 10 rows"), "{:?}", many.notes);
+    let few = propose(1..4, &["unknown"], ANALYSIS);
+    assert_eq!(
+        (values(&few), topics(&few)),
+        (vec!["1", "2", "3", "unknown"], vec![NoteTopic::Type])
+    );
+    assert_eq!(topics(&propose(1..4, &["4a"], ANALYSIS)), []);
+    let in_sql = propose(1..4, &["unknown"], Purpose::Query);
+    assert_eq!((bounds(&in_sql), values(&in_sql).len()), (Some((1.0, 3.0)), 4));
+}
+
+#[test]
+fn sentinels_are_noted_and_stay_numbers() {
+    for (numbers, sentinel) in
+        [(0..26, "-9"), (18..90, "999"), (0..60, "-99"), (1..3, "9"), (18..90, "-1"), (1..6, "99")]
+    {
+        let proposal = propose(numbers, &[sentinel], Purpose::Query);
+        assert_eq!(topics(&proposal), [NoteTopic::Sentinel], "{sentinel}");
+        assert!(proposal.notes[0].remedy.contains(&format!("--missing {sentinel},")));
+        assert!(proposal.card.number.unwrap().contains(sentinel.parse().unwrap()));
+    }
+    for (numbers, other) in
+        [(-12..30, "31"), (0..99, "99"), (0..9, "9"), (0..2, "-1"), (1..40, "5000")]
+    {
+        assert_eq!(topics(&propose(numbers, &[other], Purpose::Query)), [], "{other}");
+    }
+    let dates = propose([], &["2020-01-05", "2020-03-01", "9999-12-31"], ANALYSIS);
+    assert_eq!(topics(&dates), [NoteTopic::Sentinel]);
+}
+
+#[test]
+fn codes_keep_their_leading_and_trailing_zeros() {
+    for codes in [&["01001", "1001"][..], &["038.9", "401.9"], &["250.00", "345.1", "345.10"]] {
+        let proposal = propose([], codes, ANALYSIS);
+        assert_eq!((values(&proposal), bounds(&proposal)), (codes.to_vec(), None));
+        let in_sql = propose([], codes, Purpose::Query);
+        assert_eq!((values(&in_sql), bounds(&in_sql).is_some()), (codes.to_vec(), true));
+    }
+    let measured = propose([], &["2.5", "2.50", "12"], ANALYSIS);
+    assert_eq!(
+        (bounds(&measured), topics(&measured)),
+        (Some((2.5, 12.0)), vec![NoteTopic::Spelling])
+    );
+    // Two agencies may write the same number with different precision.
+    let apart = profile(&[&["345.1", "120.5"], &["345.10", "120.50"]]).propose("x", ANALYSIS);
+    assert_eq!((bounds(&apart), topics(&apart)), (Some((120.5, 345.1)), vec![]));
+}
+
+#[test]
+fn spellings_are_merged_across_tables() {
+    let merged = |tables: &[&[&str]]| profile(tables).propose("x", Purpose::Query);
+    assert_eq!(
+        values(&merged(&[&["male"], &["Male", "female"], &["MALE", "male"]])),
+        ["female", "male"]
+    );
+    assert_eq!(values(&merged(&[&["NA", "EU"], &["EU", "AS"]])), ["AS", "EU", "NA"]);
+    assert_eq!(values(&merged(&[&["yes", "no"], &["TRUE", "FALSE"]])), ["false", "true"]);
+    assert_eq!(bounds(&merged(&[&["5", "6"], &["7", "8"]])), Some((5.0, 8.0)));
+}
+
+#[test]
+fn dates_are_recognised_whatever_the_other_tables_and_the_row_order() {
+    let merged = |tables: &[&[&str]]| profile(tables).propose("x", Purpose::Query);
+    let digits = merged(&[&["20130210", "20130211"], &["2013-02-10T00:00:00"]]);
+    assert_eq!(
+        (values(&digits), digits.card.date.is_some()),
+        (vec!["2013-02-10", "2013-02-11"], true)
+    );
+    // These numbers are Excel's serial day numbers.
+    assert!(merged(&[&["41315", "41316", "41317"], &["2013-02-10"]]).card.date.is_some());
+    assert_eq!(merged(&[&["20130210", "5"]]).card.date, None);
+    let (gaps, days) = (["unknown"; 1200].to_vec(), ["2013-02-10"; 1300].to_vec());
+    let [first, last] =
+        [[&gaps[..], &days], [&days, &gaps]].map(|parts| merged(&[&parts.concat()]));
+    assert!(first.card.date.is_some() && first == last, "{first:?}");
+    assert_eq!(topics(&propose(20_130_201..20_130_228, &[], ANALYSIS)), [NoteTopic::Type]);
+}
+
+#[test]
+fn counts_stay_exact_beyond_the_limit_on_distinct_values() {
+    let numbers: Vec<String> = (0..40_000).map(|row| (row / 2).to_string()).collect();
+    let mut cells = vec!["n.d.", "n.d."];
+    cells.extend(numbers.iter().map(String::as_str).chain(["n.d.", "NA"]));
+    let profile = profile(&[&cells]);
+    let proposal = profile.propose("x", ANALYSIS);
+    assert_eq!((profile.numbers.count, bounds(&proposal)), (40_000, Some((0.0, 19_999.0))));
+    assert!(proposal.notes[0].text.contains("\"n.d.\" in 3 rows"), "{:?}", proposal.notes);
+    assert!(proposal.card.number.is_some_and(|number| number.whole && number.values.is_empty()));
+}
+
+#[test]
+fn json_cells_are_codes_if_reading_them_as_numbers_would_merge_values() {
+    let propose = |cells: [&str; 2]| {
+        let text = cells.map(|cell| format!("{{\"x\": {cell}}}\n")).concat();
+        let found =
+            survey(&mut JsonLines::new(text.as_bytes()), &["x".to_owned()], DistinctLimits::CARD);
+        found.unwrap().columns[0].propose("x", Purpose::Card).card
+    };
+    for (cells, is_code) in [
+        (["\"01001\"", "\"1001\""], true),
+        (["\"1E2\"", "\"100\""], true),
+        (["\"1.10\"", "\"1.1\""], true),
+        (["\"100\"", "\"1.5\""], false),
+        // 2^53 + 1 and 2^53 are the same number in f64.
+        (["9007199254740993", "9007199254740992"], true),
+        (["1.10", "1.1"], false),
+    ] {
+        assert_eq!(propose(cells).category.is_some(), is_code, "{cells:?}");
+    }
+    assert!(propose(["[{\"role\": \"user\"}]"; 2]).messages);
+}
+
+#[test]
+fn codebook_is_completed_after_its_own_rules_apply() {
+    let card = "[columns.Age]\nabout = \"Years\"\nmissing = [\"-9\"]\n[columns.sex]\ncategory = { values = [\"m\", \"f\"] }";
+    let described = Codebook::from_toml(card).unwrap();
+    let mapping = Mapping::default().with_codebook(&described);
+    let text = "age,sex,note\n-9,f,\"two\nlines\"\n30,x,a\n41,m,b\n";
+    let table = CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None).unwrap();
+    let names = ["age", "sex", "note"].map(str::to_owned);
+    let codebook =
+        propose_codebook(&mut MappedTable::new(Box::new(table), &mapping), &described, &names)
+            .unwrap()
+            .codebook;
+    let age = &codebook.columns["Age"];
+    assert_eq!(
+        (age.describe_range().as_str(), age.about.as_str(), age.missing.len()),
+        ("30 to 41", "Years", 1)
+    );
+    assert_eq!(
+        (&codebook.columns["sex"], &codebook.columns["note"]),
+        (&described.columns["sex"], &ColumnCard::default())
+    );
+    assert_eq!(Codebook::from_toml(&codebook.to_toml().unwrap()), Ok(codebook));
+}

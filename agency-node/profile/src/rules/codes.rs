@@ -1,0 +1,55 @@
+//! Recognises numbers whose spelling shows that they are codes: `02139`, or the diagnoses `038.9` and `345.10`.
+
+use std::collections::HashMap;
+
+use tributary_value::matching::{exact_number, is_numeric_code};
+
+/// Numbers with leading zeros and equally many decimals are fixed-width amounts if they have more distinct values than
+/// this.
+const MAX_ALIGNED_CODES: usize = 100;
+
+/// Whether a text is a whole number with leading zeros, such as `007`.
+pub fn is_zero_padded(text: &str) -> bool {
+    text.starts_with('0') && is_numeric_code(text)
+}
+
+/// Returns whether the text of a number marks it as a code: it has leading zeros or too many digits. If the file
+/// distinguishes texts from numbers (`is_typed`), so does any notation other than the shortest.
+pub(crate) fn is_written_as_code(text: &[u8], number: f64, is_typed: bool) -> bool {
+    // Fast path for the most common cells. A number with fewer than 16 digits is exact in an f64.
+    if text.len() < 16 && matches!(text.first(), Some(b'1'..=b'9')) && !is_typed {
+        return false;
+    }
+    let text = std::str::from_utf8(text).unwrap_or_default();
+    is_numeric_code(text) || (is_typed && number.to_string() != text)
+}
+
+/// Finds two of a table's distinct texts that differ only in zeros at the end of their decimals, as `345.1` and `345.10`
+/// do. A program writes each number in one way, so the difference is probably meant.
+pub(crate) fn find_trailing_zero_pair(texts: &[String]) -> Option<[&str; 2]> {
+    let mut by_digits: HashMap<&str, &str> = HashMap::new();
+    let decimals = texts.iter().filter(|text| text.contains('.') && exact_number(text).is_some());
+    decimals
+        .map(String::as_str)
+        .find_map(|text| Some([by_digits.insert(text.trim_end_matches('0'), text)?, text]))
+}
+
+/// Whether a table's distinct texts are ICD-9 diagnoses or similar codes: three digits and at most two decimals, with
+/// zeros that would be lost in a number.
+pub(crate) fn are_decimal_codes(texts: &[String]) -> bool {
+    let numbers = texts.iter().filter(|text| exact_number(text).is_some());
+    let parts: Vec<(&str, &str)> =
+        numbers.map(|text| text.split_once('.').unwrap_or((text, ""))).collect();
+    let has_form = |(whole, decimals): &&(&str, &str)| {
+        whole.len() == 3 && decimals.len() <= 2 && whole.bytes().all(|byte| byte.is_ascii_digit())
+    };
+    if parts.iter().filter(has_form).count() * 10 < parts.len() * 9 {
+        return false;
+    }
+    let has_leading_zero = parts.iter().any(|(whole, decimals)| {
+        whole.len() == 3 && whole.starts_with('0') && !decimals.is_empty()
+    });
+    let are_amounts = parts.len() > MAX_ALIGNED_CODES
+        && parts.windows(2).all(|pair| matches!(pair, [a, b] if a.1.len() == b.1.len()));
+    (has_leading_zero && !are_amounts) || find_trailing_zero_pair(texts).is_some()
+}
