@@ -3,8 +3,11 @@
 //! Local commands and real federations share this crate, so the same cards and options give the same job. It reads no
 //! table and does no IO, and must not depend on the crates that do.
 
+pub mod columns;
 mod decision;
+pub mod event;
 mod job;
 
 pub use self::decision::{Ask, Decision, Question, Topic, split_words};
+pub use self::event::find_value;
 pub use self::job::*;

@@ -6,6 +6,7 @@ use std::iter::once;
 use serde_json::Value;
 use tributary_job::query::{Answer, AnswerValue, Figure, Label};
 use tributary_value::number::format_thousands;
+use tributary_value::spreadsheet::escape_formula;
 use tributary_value::terminal::align_columns;
 
 use crate::Forecast;
@@ -276,13 +277,6 @@ impl Cells {
     }
 }
 
-/// Prefixes an apostrophe to text that a spreadsheet would evaluate as a formula.
-fn escape_formula(text: &str) -> String {
-    let formula =
-        text.starts_with(['=', '+', '-', '@', '\t', '\r']) && text.parse::<f64>().is_err();
-    if formula { format!("'{text}") } else { text.to_owned() }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -344,7 +338,6 @@ JFK               41,210  41,138 - 41,282           9.4  9.2 - 9.6
         assert_eq!(json[0].get("warnings"), None);
         assert_eq!((&json[0]["n"], &json[1]["port"]), (&Value::from(41_210), &Value::from("=1+1")));
         assert_eq!((&json[2]["n"], &json[2]["n_high"]), (&Value::Null, &Value::from(1110)));
-        assert_eq!(escape_formula("-5"), "-5", "a number is not a formula");
     }
 
     #[test]

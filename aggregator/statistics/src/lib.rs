@@ -6,6 +6,8 @@
 
 mod default_report;
 mod descriptive;
+#[cfg(test)]
+mod meaning_tests;
 mod options;
 mod outcome;
 mod output;
@@ -18,9 +20,11 @@ mod synthetic;
 pub use descriptive::survival::SurvivalArgs;
 pub use descriptive::table1::Table1Args;
 pub use options::{Epsilon, Options, OutputFormat};
-pub use outcome::{Figure, Forecast, Outcome, Report};
+pub use outcome::{Forecast, Outcome, Report};
 pub use output::AnalysisOutput;
-pub use question::{AnalysisQuery, unknown_column};
+pub use plot::Figure;
+pub use question::AnalysisQuery;
 pub use regression::RegressArgs;
-pub use request::{ColumnInfo, ColumnKind, Request, Schema};
+pub use request::Request;
 pub use synthetic::SynthesizeArgs;
+pub use tributary_drafting::columns::{ColumnInfo, ColumnKind, Schema};

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use tributary_drafting::columns::Schema;
 use tributary_job::query::Person;
 use tributary_job::spec::MAX_RECORDS_PER_PERSON;
 
@@ -23,7 +24,7 @@ pub struct Options {
     #[arg(long = "where", value_name = "CONDITION")]
     pub condition: Option<String>,
     /// The column with the person identifier. The person then becomes the privacy unit, and standard errors are
-    /// clustered by person.
+    /// clustered by person [default: the `person` of the dataset cards].
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
     /// Use at most N rows of each person, chosen at random if the person has more [default: 1]. Not allowed with
@@ -66,13 +67,13 @@ impl Options {
         self.epsilon.map_or(Some(DEFAULT_EPSILON), |epsilon| epsilon.0)
     }
 
-    /// Returns the person column and the limit on records per person, or `None` for record-level privacy.
-    pub fn privacy_unit(&self) -> Option<Person> {
+    /// Returns the schema's person column and the limit on records per person, or `None` for record-level privacy.
+    pub fn privacy_unit(&self, schema: &Schema) -> Option<Person> {
         let records = match self.epsilon() {
             Some(_) => self.records_per_person.unwrap_or(1),
             None => u32::MAX,
         };
-        self.person.clone().map(|column| Person { column, records })
+        schema.person_column.clone().map(|column| Person { column, records })
     }
 
     /// Checks the options against each other and the file system, before any privacy budget is spent.

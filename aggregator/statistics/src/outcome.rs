@@ -3,6 +3,8 @@
 use tributary_analyses::{Analysis, Context, PublishedSum};
 use tributary_render::Section;
 
+use crate::plot::Figure;
+
 /// An analysis with the published sums of all its rounds. The result is a function of these alone.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Outcome {
@@ -40,15 +42,20 @@ pub struct Report {
     pub figure: Option<Figure>,
     /// Warnings in whole sentences. They go to the standard error stream, and into the JSON as `warnings`.
     pub warnings: Vec<String>,
+    /// The warnings about what the columns mean. A Markdown table and a plot repeat them, because both are copied into
+    /// documents.
+    pub cautions: Vec<String>,
 }
 
-/// A plot of a result.
-#[derive(Debug, Clone)]
-pub struct Figure {
-    /// A standalone SVG document, in which all text is escaped.
-    pub svg: String,
-    /// A text alternative for screen readers.
-    pub description: String,
+impl Report {
+    /// Adds warnings about what the columns mean, in every output format.
+    #[must_use]
+    pub fn with_cautions(mut self, cautions: Vec<String>) -> Self {
+        self.figure = self.figure.map(|figure| figure.with_captions(&cautions));
+        self.warnings.extend(cautions.iter().cloned());
+        self.cautions.extend(cautions);
+        self
+    }
 }
 
 impl Outcome {

@@ -110,7 +110,13 @@ impl AnalysisOutput {
                 println!("{}\n\n{footer}", format_sections(&report.sections).trim_end())
             }
             OutputFormat::Markdown => {
-                report.sections.iter().for_each(|section| println!("{}", section.markdown()))
+                report.sections.iter().for_each(|section| println!("{}", section.markdown()));
+                if !report.cautions.is_empty() {
+                    println!(
+                        "{}",
+                        Section::new("Warnings").paragraphs(report.cautions.clone()).markdown()
+                    );
+                }
             }
             OutputFormat::Csv => print!("{}", show::csv_rows(&report.csv)),
             OutputFormat::Json => println!("{:#}", self.to_json()),

@@ -1,9 +1,9 @@
 //! Compiles an analysis request and its `--where` condition into the typed query that agencies receive.
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, bail, ensure};
+use tributary_drafting::columns::Columns;
 use tributary_job::query::{Column, MAX_VALUES, QuerySpec, Selection, TimePart, TimeUnit};
-use tributary_settings::nearest::nearest;
-use tributary_sql::{Kind, ParsedQuery, Refusal};
+use tributary_sql::{ParsedQuery, Refusal};
 
 use crate::{ColumnInfo, ColumnKind, Options, Request, Schema};
 
@@ -57,58 +57,85 @@ impl<'a> AnalysisQuery<'a> {
         names
     }
 
-    /// Converts the SQL schema to the analysis schema, and returns it with a note that lists any unusable columns.
-    /// `agencies` has each agency's name and declared number of rows.
+    /// Returns the schema of the analysis, with notes on the columns that it leaves out. `agencies` has each agency's
+    /// name and declared number of rows.
+    ///
+    /// A request for all columns gets those that every agency can read, so that no agency is left out for a column that
+    /// was not explicitly requested.
     ///
     /// # Errors
     /// If the request names a column that is unknown or unusable.
     pub fn schema(
         &self,
-        columns: &tributary_sql::Schema,
+        columns: &Columns,
         agencies: Vec<(String, u64)>,
     ) -> anyhow::Result<(Schema, Vec<String>)> {
-        let (dataset, person) = (self.request.dataset(), self.options.person.as_ref());
+        let person = self.options.person.as_deref().or(columns.person());
+        let is_person =
+            |name: &str| person.is_some_and(|person| person.to_lowercase() == name.to_lowercase());
         let max_listed =
             if self.request.needs_long_lists() { MAX_VALUES } else { MAX_LISTED_NUMBERS };
-        let (mut usable, mut unusable) = (Vec::new(), Vec::new());
-        for (name, kind) in columns.columns().iter().filter(|(name, _)| Some(name) != person) {
-            match column_kind(kind, max_listed) {
-                Some(kind) => usable.push(ColumnInfo { name: name.clone(), kind }),
-                None => unusable.push(name.as_str()),
+        let (mut usable, mut unusable, mut inconsistent) = (Vec::new(), Vec::new(), Vec::new());
+        for column in columns.visible().filter(|column| !is_person(column.name())) {
+            match ColumnInfo::from_card(
+                column.name(),
+                column.card(),
+                column.is_proposed(),
+                max_listed,
+            ) {
+                _ if self.takes_all_columns() && !column.is_available_everywhere() => {
+                    inconsistent.push(column.name());
+                }
+                Some(info) => usable.push(info),
+                None => unusable.push(column.name()),
             }
         }
+        let schema = Schema {
+            dataset: self.request.dataset().to_owned(),
+            columns: usable,
+            agencies,
+            person_column: person.map(str::to_owned),
+            is_exact: self.options.epsilon().is_none(),
+            seed: None,
+        };
         for name in self.named_columns.iter().flatten() {
             ensure!(
-                Some(name) != person,
+                !is_person(name),
                 "{name} identifies persons (--person), so it cannot also be analysed"
             );
             ensure!(
-                !unusable.contains(&name.as_str()),
+                columns.find(name).is_none_or(|column| !unusable.contains(&column.name())),
                 "{name} is empty, or has neither numeric bounds nor a list of at most 1,000 values, so it cannot be analysed"
             );
-            if !usable.iter().any(|column| column.name == *name) {
-                return Err(unknown_column(
-                    dataset,
-                    name,
-                    usable.iter().map(|column| column.name.as_str()),
-                ));
-            }
+            schema.column(name)?;
         }
-        let notes = (self.takes_all_columns() && !unusable.is_empty()).then(|| {
-            let names = unusable.join(", ");
-            format!("these columns are omitted, because they are empty or have neither bounds nor a list of at most \
-                1,000 values: {names}")
-        });
-        let schema = Schema {
-            dataset: dataset.to_owned(),
-            columns: usable,
-            agencies,
-            person_column: person.cloned(),
-            is_exact: self.options.epsilon().is_none(),
-            is_local: false,
-            seed: None,
-        };
-        Ok((schema, notes.into_iter().collect()))
+        let mut notes = Vec::new();
+        if let (None, Some(person)) = (&self.options.person, person) {
+            notes.push(format!(
+                "the cards say that {person} identifies persons, so the analysis runs as with --person {person}"
+            ));
+        }
+        if self.takes_all_columns() && !unusable.is_empty() {
+            notes.push(format!(
+                "these columns are omitted, because they are empty or have neither bounds nor a list of at most \
+                 1,000 values: {}",
+                unusable.join(", ")
+            ));
+        }
+        if !inconsistent.is_empty() {
+            notes.push(format!(
+                "columns left out, because the agencies' cards describe them inconsistently: {}",
+                inconsistent.join(", ")
+            ));
+        }
+        if !self.request.needs_rounds() {
+            // There will be no query, with whose answer these warnings otherwise come.
+            let names = schema.columns.iter().map(|column| column.name.as_str());
+            notes.extend(
+                columns.disagreements(names).into_iter().map(|disagreement| disagreement.text),
+            );
+        }
+        Ok((schema, notes))
     }
 
     /// Returns the typed query, whose noise is not calibrated yet, and remarks about its condition.
@@ -117,12 +144,13 @@ impl<'a> AnalysisQuery<'a> {
     /// If the request or the condition does not fit the columns.
     pub fn compile(
         &self,
-        columns: &tributary_sql::Schema,
+        columns: &Columns,
         schema: &Schema,
     ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
         let analysis = self.request.compile(schema)?;
         let compiled_condition = self.condition.as_ref().map(|condition| {
-            condition.compile_with_remarks(columns, &tributary_sql::Options::default())
+            condition
+                .compile_with_remarks(&columns.sql_schema(), &tributary_sql::Options::default())
         });
         let (mut query_columns, filter, remarks) =
             match compiled_condition.transpose().map_err(locate_in_condition).context("--where")? {
@@ -143,28 +171,12 @@ impl<'a> AnalysisQuery<'a> {
             groups: Vec::new(),
             tables: Vec::new(),
             answer: Selection::default(),
-            person: self.options.privacy_unit(),
+            person: self.options.privacy_unit(schema),
             noise_multiplier: if schema.is_exact { 0.0 } else { UNCALIBRATED_NOISE },
             analysis: Some(analysis),
         };
         query.validate()?;
         Ok((query, remarks))
-    }
-}
-
-/// Returns the error for a column that the dataset lacks, which suggests the most similar column name or else lists all
-/// column names.
-pub fn unknown_column<'a>(
-    dataset: &str,
-    name: &str,
-    column_names: impl Iterator<Item = &'a str> + Clone,
-) -> anyhow::Error {
-    match nearest(name, column_names.clone()) {
-        Some(suggestion) => anyhow!("{dataset} has no column {name}; did you mean {suggestion}?"),
-        None => anyhow!(
-            "{dataset} has no column {name}; its columns are: {}",
-            column_names.collect::<Vec<_>>().join(", ")
-        ),
     }
 }
 
@@ -193,36 +205,6 @@ fn check_compatible_definitions(
 /// That SQL has one extra line before the condition.
 fn locate_in_condition(refusal: Refusal) -> Refusal {
     Refusal { line: refusal.line.saturating_sub(1), ..refusal }
-}
-
-/// Converts an SQL column type to an analysis column type. Returns `None` if the column cannot be analysed.
-fn column_kind(kind: &Kind, max_listed: usize) -> Option<ColumnKind> {
-    match kind {
-        Kind::Number { min, max, values } => Some(ColumnKind::Number {
-            min: *min,
-            max: *max,
-            is_whole: values.as_ref().map(|values| values.iter().all(|value| value.fract() == 0.0)),
-            values: values.clone().filter(|values| values.len() <= max_listed),
-        }),
-        Kind::Boolean => {
-            Some(ColumnKind::Category { values: vec!["false".to_owned(), "true".to_owned()] })
-        }
-        Kind::Time(days) => {
-            let (min, max) = TimePart::Unit(TimeUnit::Day).bounds(days.first, days.last);
-            Some(ColumnKind::Date { min: min as f64, max: max.max(min + 1) as f64 })
-        }
-        // A text column with numeric bounds is analysed as numbers unless it has a list of at most `max_listed` values.
-        // Its non-numeric cells count as missing, which a note reports.
-        Kind::Text { numbers: Some((min, max)), values, .. }
-            if min < max && values.as_ref().is_none_or(|values| values.len() > max_listed) =>
-        {
-            Some(ColumnKind::Number { min: *min, max: *max, is_whole: None, values: None })
-        }
-        Kind::Text { values, .. } => values
-            .clone()
-            .filter(|values| !values.is_empty())
-            .map(|values| ColumnKind::Category { values }),
-    }
 }
 
 fn query_column(column: &ColumnInfo) -> Column {

@@ -10,4 +10,5 @@ pub mod money;
 mod normalization;
 pub mod number;
 pub mod spellings;
+pub mod spreadsheet;
 pub mod terminal;

@@ -22,6 +22,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "tributary-statistics",
         &[
             "tributary-analyses",
+            "tributary-drafting",
             "tributary-job",
             "tributary-render",
             "tributary-settings",

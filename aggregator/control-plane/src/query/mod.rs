@@ -16,11 +16,11 @@ mod repeated;
 mod subject;
 #[cfg(test)]
 mod tests;
-mod units;
 mod verified_answer;
 mod wait_outcome;
 mod waiting;
 
+pub use columns::card_warnings;
 pub use earlier_query::{EarlierQuery, find_earlier_query, is_manifest_of};
 pub use example::example;
 pub use prepared::{
@@ -29,7 +29,6 @@ pub use prepared::{
 };
 pub use refusals::{OUTSIDE_PROJECT, QueryRefusal};
 pub use subject::{Subject, analysis_schema};
-pub use units::mixed_units;
 pub use verified_answer::{AnswerContent, VerifiedAnswer};
 pub use wait_outcome::{RECONNECT_GRACE, WaitOutcome};
 pub use waiting::{MissingAgencies, ProgressMessages};

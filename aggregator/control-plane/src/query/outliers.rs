@@ -1,9 +1,8 @@
 //! Detects dataset cards whose column bounds are far wider than those of the other agencies. A column's widest bounds
 //! determine the noise, and extreme bounds make every query impossible, so one agency must not be able to impose them.
 
+use tributary_drafting::columns::find_bounds;
 use tributary_job::catalogue::DatasetCard;
-
-use super::columns::bounds;
 
 /// How far a card's bounds may lie outside the median range, as a multiple of that range's width. The median range runs
 /// from the median of the cards' minima to the median of their maxima. If most agencies measure a column in minutes,
@@ -40,4 +39,11 @@ impl AcceptedBounds {
         };
         self.0.iter().find(exceeded).map(|(name, ..)| name.as_str())
     }
+}
+
+/// Returns the bounds of a column on one card, preferring an exact match of its name to one that ignores case.
+fn bounds(card: &DatasetCard, name: &str) -> Option<(f64, f64)> {
+    let lower = name.to_lowercase();
+    let variant = || card.columns.iter().find(|(on_card, _)| on_card.to_lowercase() == lower);
+    find_bounds(card.columns.get_key_value(name).or_else(variant)?.1)
 }

@@ -11,7 +11,7 @@ use tributary_job::{JobSpec, Plan};
 use tributary_settings::nearest::nearest;
 use tributary_sql::{DELTA, Forecast, Options};
 
-use super::columns::Columns;
+use super::columns::merge_cards;
 use super::outliers::AcceptedBounds;
 use super::subject::Subject;
 use crate::catalogue::Entry;
@@ -204,17 +204,18 @@ impl PreparedQuery {
             exceeded.is_none()
         });
 
-        let columns = Columns::from_cards(cards.iter().map(|(_, card)| *card));
+        let columns = merge_cards(&cards);
         let noise_multiplier = match noise {
             Noise::Multiplier(multiplier) => multiplier,
             Noise::CountAccuracy(_) | Noise::Epsilon(_) => DEFAULT_NOISE,
         };
         let options = Options { noise_multiplier, person, ..Options::default() };
-        let (query, remarks) = subject.compile(&cards, &options)?;
+        let (query, remarks) = subject.compile(&columns, &cards, &options)?;
         let mut agencies = Vec::new();
-        for (entry, card) in cards {
+        for (entry, _) in cards {
+            let agency = entry.report.agency.as_str();
             let exclusion =
-                query.sources().into_iter().find_map(|name| columns.exclusion_reason(card, name));
+                query.sources().into_iter().find_map(|name| columns.exclusion_reason(agency, name));
             match exclusion {
                 Some(why) => left_out.push(OmittedAgency::new(entry, why)),
                 None => agencies.push(Agency {

@@ -1,11 +1,12 @@
 //! The subject of a [`PreparedQuery`](super::PreparedQuery): an SQL query or a statistical analysis.
 
+use tributary_drafting::columns::Columns;
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::query::QuerySpec;
 use tributary_sql::{Options, ParsedQuery};
 use tributary_statistics::{AnalysisQuery, Schema};
 
-use super::columns::Columns;
+use super::columns::merge_cards;
 use super::prepared::unknown_table_message;
 use crate::catalogue::Entry;
 
@@ -17,12 +18,13 @@ pub trait Subject: Sync {
     /// Returns the columns that the request refers to.
     fn columns(&self) -> Vec<String>;
 
-    /// Returns the typed query, with notes for the researcher.
+    /// Returns the typed query, with notes for the researcher. `columns` is the merge of `cards`.
     ///
     /// # Errors
     /// Fails if the request does not match the dataset cards.
     fn compile(
         &self,
+        columns: &Columns,
         cards: &[(&Entry, &DatasetCard)],
         options: &Options,
     ) -> anyhow::Result<(QuerySpec, Vec<String>)>;
@@ -39,11 +41,11 @@ impl Subject for ParsedQuery {
 
     fn compile(
         &self,
-        cards: &[(&Entry, &DatasetCard)],
+        columns: &Columns,
+        _: &[(&Entry, &DatasetCard)],
         options: &Options,
     ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
-        let columns = Columns::from_cards(cards.iter().map(|(_, card)| *card));
-        Ok(self.compile_with_remarks(&columns.schema(), options)?)
+        Ok(self.compile_with_remarks(&columns.sql_schema(), options)?)
     }
 }
 
@@ -59,11 +61,12 @@ impl Subject for AnalysisQuery<'_> {
     /// Ignores the SQL options, because an analysis has its own options.
     fn compile(
         &self,
+        columns: &Columns,
         cards: &[(&Entry, &DatasetCard)],
         _: &Options,
     ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
-        let (sql_schema, schema, mut notes) = schemas(self, cards)?;
-        let (query, remarks) = Self::compile(self, &sql_schema, &schema)?;
+        let (schema, mut notes) = self.schema(columns, declared_sizes(cards))?;
+        let (query, remarks) = Self::compile(self, columns, &schema)?;
         notes.extend(remarks);
         Ok((query, notes))
     }
@@ -91,35 +94,13 @@ pub fn analysis_schema(
         !cards.is_empty(),
         "no agency has published a card of {table}, so its columns are unknown"
     );
-    schemas(question, &cards).map(|(_, schema, notes)| (schema, notes))
+    question.schema(&merge_cards(&cards), declared_sizes(&cards))
 }
 
-/// Returns the SQL schema for the row filter, the schema for the analysis, and notes. A request for all columns gets
-/// those that every dataset card lists with a compatible type and values, so that no agency is left out for a column
-/// that was not explicitly requested.
-fn schemas(
-    question: &AnalysisQuery<'_>,
-    cards: &[(&Entry, &DatasetCard)],
-) -> anyhow::Result<(tributary_sql::Schema, Schema, Vec<String>)> {
-    let columns = Columns::from_cards(cards.iter().map(|(_, card)| *card));
-    let sql_schema = columns.schema();
-    let is_usable = |name: &str| {
-        !question.takes_all_columns()
-            || cards.iter().all(|(_, card)| columns.exclusion_reason(card, name).is_none())
-    };
-    let (usable, inconsistent): (Vec<_>, Vec<_>) =
-        sql_schema.columns().iter().cloned().partition(|(name, _)| is_usable(name));
-    let agencies = cards
+/// Returns each agency's name and declared number of rows.
+fn declared_sizes(cards: &[(&Entry, &DatasetCard)]) -> Vec<(String, u64)> {
+    cards
         .iter()
-        .map(|(entry, _)| (entry.report.agency.to_string(), entry.report.declared_records));
-    let (schema, mut notes) =
-        question.schema(&tributary_sql::Schema::new(usable), agencies.collect())?;
-    if !inconsistent.is_empty() {
-        let names: Vec<String> = inconsistent.into_iter().map(|(name, _)| name).collect();
-        notes.push(format!(
-            "columns left out, because the agencies' cards describe them inconsistently: {}",
-            names.join(", ")
-        ));
-    }
-    Ok((sql_schema, schema, notes))
+        .map(|(entry, _)| (entry.report.agency.to_string(), entry.report.declared_records))
+        .collect()
 }

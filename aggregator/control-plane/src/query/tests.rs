@@ -120,15 +120,15 @@ fn mixed_measurement_units_cause_a_warning() {
     entries.push(entry("hp", Some(&columns_with_unit(", unit = \"s\"")), "record"));
     entries.push(entry("zz", Some(&columns_with_unit("")), "record"));
     let mut job = job_for_connected(&prepare("SELECT AVG(delay) FROM flights", &entries).unwrap());
-    let message = mixed_units(&job, &entries).join("\n");
+    let message = card_warnings(&job, &entries).join("\n");
     let units =
         "delay has inconsistent units: according to the agencies' cards it is s at hp; min at ";
     assert!(message.starts_with(units) && message.contains("with a column mapping"), "{message}");
     // A different unit causes no warning if the query does not read that column or does not include that agency.
     let count = job_for_connected(&prepare("SELECT COUNT(*) FROM flights", &entries).unwrap());
-    assert!(mixed_units(&count, &entries).is_empty());
+    assert!(card_warnings(&count, &entries).is_empty());
     job.agencies.retain(|agency| agency != "hp");
-    assert!(mixed_units(&job, &entries).is_empty());
+    assert!(card_warnings(&job, &entries).is_empty());
 }
 
 #[test]

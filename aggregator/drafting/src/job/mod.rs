@@ -15,7 +15,7 @@ use toml::Value;
 
 pub use self::defaults::{default_delta, sanitise_name};
 pub use self::intervals::{intervals_from_events, intervals_up_to};
-pub use self::pair::{class_pair, event_pair, find_value};
+pub use self::pair::{class_pair, event_pair};
 pub use self::target::{Kind, Target};
 pub use self::tuning::{Texts, TuningDraft};
 use tributary_job::spec::{BoundsFrom, FeatureSpec, JobSpec, SpecError, Transform};

@@ -5,27 +5,7 @@ use std::str::FromStr;
 
 use super::{list_to_toml, quoted};
 use crate::decision::{Decision, Topic};
-
-/// Pairs of label values: the one for the positive class, then the one for the negative class.
-const YES_NO_PAIRS: [(&str, &str); 17] = [
-    ("yes", "no"),
-    ("true", "false"),
-    ("y", "n"),
-    ("t", "f"),
-    ("1", "0"),
-    ("1", "-1"),
-    ("one", "zero"),
-    ("positive", "negative"),
-    ("pos", "neg"),
-    ("dead", "alive"),
-    ("bad", "good"),
-    ("ja", "nein"),
-    ("j", "n"),
-    ("oui", "non"),
-    ("si", "no"),
-    ("s\u{ed}", "no"),
-    ("sim", "n\u{e3}o"),
-];
+use crate::event::means_yes;
 
 /// The prediction target.
 #[derive(Debug, Clone, PartialEq)]
@@ -93,21 +73,6 @@ impl FromStr for Kind {
             _ => Err("must be classes, number or count"),
         }
     }
-}
-
-/// Whether a text is the tiny number that `pandas.read_sas` returns for 0 (5.4e-79).
-fn is_sas_zero(text: &str) -> bool {
-    text.parse().is_ok_and(|number: f64| number > 0.0 && number < 1e-70)
-}
-
-/// Whether `value` means yes and `other` means no. Numbers are compared by value.
-pub(super) fn means_yes(value: &str, other: &str) -> bool {
-    let normalise = |text: &str| match text.parse::<f64>() {
-        _ if is_sas_zero(text) => "0".to_owned(),
-        Ok(number) => number.to_string(),
-        Err(_) => text.to_lowercase(),
-    };
-    YES_NO_PAIRS.contains(&(normalise(value).as_str(), normalise(other).as_str()))
 }
 
 impl Target {

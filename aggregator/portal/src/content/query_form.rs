@@ -12,7 +12,7 @@ use tributary_control_plane::query::driver::{
     self, JobSource, NextStep, QueryBackend, QueryError, QueryRequest, Reuse,
 };
 use tributary_control_plane::query::{
-    DEFAULT_NOISE, Noise, PreparedQuery, UnreachableAccuracy, mixed_units, protects_persons,
+    DEFAULT_NOISE, Noise, PreparedQuery, UnreachableAccuracy, card_warnings, protects_persons,
 };
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_control_plane::submission;
@@ -170,7 +170,7 @@ pub async fn preview_query(
     let forecast = prepared.forecast(&spec.agencies).map_err(query_field_error)?;
     let omitted = prepared.omission_reasons(&spec.agencies).collect();
     let remarks = prepared.remarks.iter().cloned();
-    let warnings = remarks.chain(mixed_units(&spec, entries)).collect();
+    let warnings = remarks.chain(card_warnings(&spec, entries)).collect();
     Ok(QueryPreview::New(Box::new(NewQuery { spec, forecast, omitted, warnings })))
 }
 

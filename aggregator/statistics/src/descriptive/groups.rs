@@ -20,14 +20,14 @@ pub(super) struct GroupName {
 
 /// Returns a column as a factor, with its number of levels.
 pub(super) fn compile_factor(schema: &Schema, name: &str) -> Result<(Factor, usize)> {
-    let numbers = match &schema.column(name)?.kind {
+    let column = schema.column(name)?;
+    let numbers = match &column.kind {
         ColumnKind::Category { values } => {
             ensure!(!values.is_empty(), "no values are listed for {name}; choose another column");
             return Ok((Factor { column: name.to_owned(), numbers: Vec::new() }, values.len()));
         }
         ColumnKind::Number { values: Some(values), .. } => values.clone(),
-        // `is_whole` is known only for local files, so this column is described by a dataset card.
-        ColumnKind::Number { min, max, is_whole: None, .. }
+        ColumnKind::Number { min, max, is_whole: None | Some(true), .. }
             if min.fract() == 0.0 && max.fract() == 0.0 && max - min < MAX_INTEGER_LEVELS =>
         {
             (0..=(max - min) as u32).map(|step| min + f64::from(step)).collect()

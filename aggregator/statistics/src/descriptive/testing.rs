@@ -6,6 +6,7 @@ use clap::{Args, Command, FromArgMatches};
 use tributary_analyses::{
     Context, PublishedSum, Sensitivity, Table, Variable, VariableKind, sum_units,
 };
+use tributary_job::catalogue::Codebook;
 
 use crate::{ColumnInfo, ColumnKind, Outcome, Request, Schema};
 
@@ -14,10 +15,8 @@ use crate::{ColumnInfo, ColumnKind, Outcome, Request, Schema};
 pub(crate) type Row = [f64; 5];
 
 pub(crate) fn schema(is_exact: bool) -> Schema {
-    let number = |max| ColumnKind::Number { min: 0.0, max, is_whole: None, values: None };
-    let category = |values: &[&str]| ColumnKind::Category {
-        values: values.iter().map(|value| (*value).into()).collect(),
-    };
+    let number = |max: f64| format!("number = {{ min = 0, max = {max} }}");
+    let category = |values: &[&str]| format!("category = {{ values = {values:?} }}");
     let columns = [
         ("time", number(40.0)),
         ("event", number(1.0)),
@@ -27,13 +26,18 @@ pub(crate) fn schema(is_exact: bool) -> Schema {
     ];
     Schema {
         dataset: "trial".into(),
-        columns: columns.map(|(name, kind)| ColumnInfo { name: name.into(), kind }).into(),
+        columns: columns.map(|(name, card)| column(name, &card)).into(),
         agencies: vec![("north".into(), 2000)],
         person_column: None,
         is_exact,
-        is_local: false,
         seed: None,
     }
+}
+
+/// Returns the column that a card describes in TOML.
+pub(crate) fn column(name: &str, card: &str) -> ColumnInfo {
+    let codebook = Codebook::from_toml(&format!("[columns.{name}]\n{card}")).unwrap();
+    ColumnInfo::from_card(name, &codebook.columns[name], false, 100).unwrap()
 }
 
 /// Parses command-line options, after appending the test table's name.
@@ -55,7 +59,7 @@ pub(crate) fn run(
     let schema = schema(noise == 0.0);
     request.columns()?;
     let analysis = request.compile(&schema)?;
-    let variable = |ColumnInfo { name, kind }| match kind {
+    let variable = |ColumnInfo { name, kind, .. }| match kind {
         ColumnKind::Number { min, max, .. } | ColumnKind::Date { min, max } => {
             Variable { name, kind: VariableKind::Number { min, max } }
         }

@@ -5,8 +5,6 @@ use std::fmt::Write as _;
 use tributary_render::svg::escape;
 use tributary_value::terminal::printable;
 
-use crate::Figure;
-
 /// The colours of series, which stay distinct with the common colour vision deficiencies.
 const SERIES_COLOURS: [&str; 6] =
     ["#1f5fd0", "#c26a00", "#14866d", "#b53c8c", "#6f55c4", "#5a6675"];
@@ -20,6 +18,10 @@ const CHARACTER_WIDTH: f64 = 8.0;
 
 /// Maximum label length. Longer labels are truncated, and appear in full in the accompanying tables.
 const MAX_LABEL_CHARACTERS: usize = 44;
+
+/// The margin beside a caption and the distance between its lines, in pixels.
+const CAPTION_MARGIN: f64 = 12.0;
+const CAPTION_LINE_HEIGHT: f64 = 18.0;
 
 /// The style of a straight line.
 #[derive(Debug, Clone, Copy)]
@@ -37,8 +39,41 @@ pub(super) enum Anchor {
     End,
 }
 
+/// A plot of a result.
+#[derive(Debug, Clone)]
+pub struct Figure {
+    /// A standalone SVG document, in which all text is escaped.
+    pub svg: String,
+    /// A text alternative for screen readers.
+    pub description: String,
+    canvas: Canvas,
+    size: (f64, f64),
+    title: String,
+}
+
+impl Figure {
+    /// Writes warnings below the plot.
+    #[must_use]
+    pub fn with_captions(self, warnings: &[String]) -> Self {
+        let Self { mut description, mut canvas, size: (width, mut height), title, .. } = self;
+        for warning in warnings {
+            let caption = format!("Warning: {warning}");
+            for line in wrap_text(&caption, width - 2.0 * CAPTION_MARGIN) {
+                canvas.text(
+                    (CAPTION_MARGIN, height + CAPTION_LINE_HEIGHT / 2.0),
+                    Anchor::Start,
+                    &line,
+                );
+                height += CAPTION_LINE_HEIGHT;
+            }
+            description = format!("{description} {caption}");
+        }
+        canvas.finish((width, height), &title, description)
+    }
+}
+
 /// A figure in progress. Positions are `(x, y)` from the top left.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Canvas {
     body: String,
 }
@@ -104,7 +139,7 @@ impl Canvas {
             xml_text(&description),
             self.body
         );
-        Figure { svg, description }
+        Figure { svg, description, canvas: self, size: (width, height), title: title.to_owned() }
     }
 
     fn series_path(&mut self, series: usize, style: &str, points: &[(f64, f64)]) {
@@ -148,6 +183,21 @@ pub(super) fn max_text_width<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) 
         text.as_ref().chars().map(|letter| 1 + usize::from(letter >= '\u{2e80}')).sum::<usize>()
     };
     texts.into_iter().map(columns).max().unwrap_or(0) as f64 * CHARACTER_WIDTH
+}
+
+/// Breaks text at spaces into lines that fit a width in pixels.
+fn wrap_text(text: &str, width: f64) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        match lines.last_mut() {
+            Some(line) if max_text_width([format!("{line} {word}")]) <= width => {
+                line.push(' ');
+                line.push_str(word);
+            }
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines
 }
 
 fn shorten(text: &str, max_characters: usize) -> String {

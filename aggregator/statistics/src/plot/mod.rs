@@ -8,6 +8,7 @@ mod canvas;
 mod forest;
 mod survival;
 
+pub use canvas::Figure;
 pub use forest::{Forest, ForestRow, forest};
 pub use survival::{SurvivalPlot, SurvivalSeries, survival_curves};
 

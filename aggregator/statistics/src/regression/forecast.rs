@@ -56,5 +56,6 @@ pub(super) fn report(model: &Regression, forecast: &Forecast) -> Result<Report> 
         })),
         figure: None,
         warnings: is_noisy.then(|| warning.to_owned()).into_iter().collect(),
+        ..Report::default()
     })
 }

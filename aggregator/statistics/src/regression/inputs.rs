@@ -2,17 +2,13 @@
 
 use anyhow::{Result, bail, ensure};
 use tributary_analyses::regression::{Input, MAX_EXACT_TERMS, Quantity, Transformation};
-use tributary_value::matching::parse_bool;
+use tributary_drafting::event::{FormulaEvent, Model};
 
 use super::syntax::{Expression, Node};
-use crate::{ColumnKind, Schema, unknown_column};
+use crate::{ColumnKind, Schema};
 
 pub(super) fn column_kind<'a>(schema: &'a Schema, name: &str) -> Result<&'a ColumnKind> {
-    let known = schema.columns.iter().map(|column| column.name.as_str());
-    schema
-        .column(name)
-        .map(|column| &column.kind)
-        .map_err(|_| unknown_column(&schema.dataset, name, known))
+    Ok(&schema.column(name)?.kind)
 }
 
 fn numeric_constant(expression: &Expression) -> Option<f64> {
@@ -125,52 +121,69 @@ pub(super) fn resolve_quantity(expression: &Expression, schema: &Schema) -> Resu
     }
 }
 
-/// Resolves the outcome. For a categorical column with two values, the value that means "yes" is coded as 1. If neither
-/// means "yes", the alphabetically later value is coded as 1, as in R. If `is_binary` is set, and a numeric column has
-/// exactly two values and a bound outside 0 to 1, the larger value is coded as 1.
+/// Resolves the outcome, and adds a warning to `cautions` if its event is only a default. `rewrite` returns the formula
+/// with the outcome compared to a literal.
 pub(super) fn resolve_outcome(
     expression: &Expression,
     schema: &Schema,
-    is_binary: bool,
+    model: Model,
+    rewrite: &dyn Fn(&str) -> String,
+    cautions: &mut Vec<String>,
 ) -> Result<Quantity> {
     let mut quantity = resolve_quantity(expression, schema)?;
-    let name = &quantity.column;
-    let operation = match column_kind(schema, name)? {
-        _ if !quantity.operations.is_empty() => None,
-        ColumnKind::Category { values } => {
-            let event = values
-                .iter()
-                .max_by_key(|value| (parse_bool(value.as_bytes()) == Some(true), *value));
-            let example = event.map_or("", String::as_str);
-            ensure!(
-                values.len() == 2,
-                "{name} must be numeric or binary, but its number of distinct values is {}; name the event, as in \
-                 I({name} == {example:?})",
-                values.len()
-            );
-            event.cloned().map(Transformation::Is)
-        }
-        ColumnKind::Number { min, max, values: Some(values), .. }
-            if is_binary && (*min < 0.0 || *max > 1.0) =>
-        {
-            match values[..] {
-                [_, larger] => Some(Transformation::Equals(larger)),
-                _ => None,
-            }
-        }
-        _ => None,
+    if !quantity.operations.is_empty() {
+        return Ok(quantity);
+    }
+    let column = schema.column(&quantity.column)?;
+    let Some(FormulaEvent { value, warning }) =
+        FormulaEvent::choose(column, model, rewrite).map_err(anyhow::Error::msg)?
+    else {
+        return Ok(quantity);
     };
-    quantity.operations.extend(operation);
+    cautions.extend(warning);
+    quantity.operations.extend(match column.kind {
+        ColumnKind::Number { min, max, .. } => {
+            let event: f64 = value.trim().parse()?;
+            let is_indicator = event == 1.0 && min >= 0.0 && max <= 1.0;
+            (!is_indicator).then_some(Transformation::Equals(event))
+        }
+        _ => Some(Transformation::Is(value)),
+    });
     Ok(quantity)
 }
 
-/// Resolves a numeric or categorical predictor on the right side of a formula.
-pub(super) fn resolve_input(expression: &Expression, schema: &Schema) -> Result<Input> {
+/// Whether an operation gives 1 or 0.
+pub(super) fn is_comparison(operation: &Transformation) -> bool {
+    use Transformation::{Above, AtLeast, AtMost, Below, Differs, Equals, Is, IsNot};
+    matches!(
+        operation,
+        Above(_) | AtLeast(_) | AtMost(_) | Below(_) | Differs(_) | Equals(_) | Is(_) | IsNot(_)
+    )
+}
+
+/// Resolves a numeric or categorical predictor on the right side of a formula. `cautions` receives a warning if R would
+/// read the predictor differently.
+pub(super) fn resolve_input(
+    expression: &Expression,
+    schema: &Schema,
+    cautions: &mut Vec<String>,
+) -> Result<Input> {
     if let Node::Call(function, arguments) = &expression.node
         && matches!(function.as_str(), "C" | "factor" | "as.factor" | "relevel")
         && let Some(((None, inner), options)) = arguments.split_first()
     {
-        return apply_category_options(resolve_input(inner, schema)?, options, schema);
+        let input = resolve_input(inner, schema, cautions)?;
+        if let ("relevel", [(name, Expression { node: Node::Number(number), .. })]) =
+            (function.as_str(), options)
+            && matches!(name.as_deref(), None | Some("ref"))
+        {
+            return relevel_by_number(
+                apply_category_options(input, &[], schema)?,
+                *number,
+                cautions,
+            );
+        }
+        return apply_category_options(input, options, schema);
     }
     let quantity = resolve_quantity(expression, schema)?;
     let levels = match column_kind(schema, &quantity.column)? {
@@ -178,6 +191,27 @@ pub(super) fn resolve_input(expression: &Expression, schema: &Schema) -> Result<
         _ => Vec::new(),
     };
     Ok(Input { quantity, levels })
+}
+
+/// Applies `relevel(x, ref = number)`. The number names the level with that value, or else, as in R, the level at that
+/// position.
+fn relevel_by_number(mut input: Input, number: f64, cautions: &mut Vec<String>) -> Result<Input> {
+    let label = input.quantity.label();
+    let by_position = (0..input.levels.len()).find(|index| (index + 1) as f64 == number);
+    let index = match (find_level(&input.levels, &number.to_string(), &label), by_position) {
+        (Ok(by_value), Some(by_position)) if by_value != by_position => {
+            let in_r = &input.levels[by_position];
+            cautions.push(format!(
+                "The reference level of {label} is the value {number}, but R would take level number {number}, which is \
+                 {in_r}. Write ref='{number}' or ref='{in_r}'."
+            ));
+            by_value
+        }
+        (Err(_), Some(by_position)) => by_position,
+        (by_value, _) => by_value?,
+    };
+    input.levels[..=index].rotate_right(1);
+    Ok(input)
 }
 
 /// Applies the options of `C(...)`: a list of levels, and a reference level.
@@ -229,9 +263,13 @@ fn apply_category_options(
 /// Returns the values that the schema lists for a numeric column, or else the whole numbers within its bounds.
 fn numeric_levels(quantity: &Quantity, schema: &Schema) -> Result<Vec<String>> {
     let label = quantity.label();
-    let values = match column_kind(schema, &quantity.column)? {
+    let column = schema.column(&quantity.column)?;
+    let values = match &column.kind {
+        ColumnKind::Number { .. } if quantity.operations.last().is_some_and(is_comparison) => {
+            vec![0.0, 1.0]
+        }
         _ if !quantity.operations.is_empty() => Vec::new(),
-        ColumnKind::Number { values: Some(values), .. } => values.clone(),
+        ColumnKind::Number { values: Some(_), .. } => column.numeric_levels().unwrap_or_default(),
         ColumnKind::Number { min, max, is_whole: None | Some(true), .. }
             if max - min <= MAX_EXACT_TERMS as f64 =>
         {

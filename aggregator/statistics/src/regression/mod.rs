@@ -12,6 +12,7 @@ mod tests;
 use anyhow::{Result, bail, ensure};
 use tributary_analyses::Analysis;
 use tributary_analyses::regression::{Quantity, Regression, Response};
+use tributary_drafting::event::Model;
 
 pub(crate) use self::report::report;
 use self::syntax::{Expression, Node};
@@ -97,6 +98,74 @@ impl RegressArgs {
         Ok(Formula { family, outcome, time, right_side: right })
     }
 
+    /// Resolves the formula against the schema. `cautions` receives the warnings about its meaning.
+    fn resolve(&self, schema: &Schema, cautions: &mut Vec<String>) -> Result<Regression> {
+        let mut formula = self.parse_formula()?;
+        for side in formula.time.iter_mut().chain([&mut formula.outcome, &mut formula.right_side]) {
+            side.respell_columns(schema);
+        }
+        let model = match formula.family {
+            FamilyOption::Linear | FamilyOption::Poisson => Model::Mean,
+            FamilyOption::Logistic => Model::Logistic,
+            FamilyOption::Cox => Model::Cox,
+        };
+        let rewrite = |literal: &str| {
+            syntax::replace_token(&self.formula, formula.outcome.column_position(), |column| {
+                let comparison = format!("{column} == {literal}");
+                if model == Model::Cox { comparison } else { format!("I({comparison})") }
+            })
+        };
+        let outcome = inputs::resolve_outcome(&formula.outcome, schema, model, &rewrite, cautions)?;
+        let reserved: Vec<String> =
+            self.reserved_columns(&formula).iter().map(|name| schema.spelling(name)).collect();
+        let time =
+            formula.time.as_ref().map(|time| inputs::resolve_quantity(time, schema)).transpose()?;
+        let right = terms::expand(&formula.right_side, schema, &reserved, time.is_some())?;
+        cautions.extend(right.cautions);
+        for response_column in time.iter().chain([&outcome]).map(|quantity| &quantity.column) {
+            let is_input =
+                right.inputs.iter().any(|input| input.quantity.column == *response_column);
+            ensure!(
+                !is_input,
+                "{response_column} is on both sides of ~; remove it from the right side"
+            );
+        }
+        ensure!(
+            self.exposure.is_none() || right.exposure.is_none(),
+            "give either --exposure or offset(), not both"
+        );
+        let exposure = right
+            .exposure
+            .or(self.exposure.as_ref().map(|name| Quantity::from_column(&schema.spelling(name))));
+        ensure!(
+            exposure.is_none() || formula.family == FamilyOption::Poisson,
+            "an exposure or offset needs --family poisson"
+        );
+        let response = match (formula.family, time) {
+            (_, Some(time)) => Response::Cox { time, event: outcome },
+            (FamilyOption::Poisson, None) => Response::Poisson { outcome, exposure },
+            (FamilyOption::Logistic, None) => Response::Logistic { outcome },
+            (FamilyOption::Linear | FamilyOption::Cox, None) => Response::Linear { outcome },
+        };
+        Ok(Regression {
+            response,
+            inputs: right.inputs,
+            terms: right.terms,
+            intercept: right.intercept,
+            weight: self.weight.as_ref().map(|name| schema.spelling(name)),
+            agency_effects: self.agency_effects,
+        })
+    }
+
+    /// Returns the warnings about the meaning of a model that has been compiled.
+    fn cautions(&self, model: &Regression, schema: &Schema) -> Vec<String> {
+        let mut cautions = Vec::new();
+        // The formula has already compiled, and a finished result must not be lost for the sake of its warnings.
+        let _ = self.resolve(schema, &mut cautions);
+        cautions.extend(preflight::warn_about_codes(model, schema));
+        cautions
+    }
+
     /// Returns the outcome, time, exposure and weight columns, which `.` in a formula excludes.
     fn reserved_columns(&self, formula: &Formula) -> Vec<String> {
         let mut names: Vec<String> = self.exposure.iter().chain(&self.weight).cloned().collect();
@@ -121,64 +190,19 @@ impl Request for RegressArgs {
     }
 
     fn compile(&self, schema: &Schema) -> Result<Analysis> {
-        let formula = self.parse_formula()?;
-        let is_binary = matches!(formula.family, FamilyOption::Logistic | FamilyOption::Cox);
-        let outcome = inputs::resolve_outcome(&formula.outcome, schema, is_binary)?;
-        let time =
-            formula.time.as_ref().map(|time| inputs::resolve_quantity(time, schema)).transpose()?;
-        let right = terms::expand(
-            &formula.right_side,
-            schema,
-            &self.reserved_columns(&formula),
-            time.is_some(),
-        )?;
-        for response_column in time.iter().chain([&outcome]).map(|quantity| &quantity.column) {
-            let is_input =
-                right.inputs.iter().any(|input| input.quantity.column == *response_column);
-            ensure!(
-                !is_input,
-                "{response_column} is on both sides of ~; remove it from the right side"
-            );
-        }
-        ensure!(
-            self.exposure.is_none() || right.exposure.is_none(),
-            "give either --exposure or offset(), not both"
-        );
-        let exposure = right.exposure.or(self.exposure.as_deref().map(Quantity::from_column));
-        ensure!(
-            exposure.is_none() || formula.family == FamilyOption::Poisson,
-            "an exposure or offset needs --family poisson"
-        );
-        let response = match (formula.family, time) {
-            (_, Some(time)) => Response::Cox { time, event: outcome },
-            (FamilyOption::Poisson, None) => Response::Poisson { outcome, exposure },
-            (FamilyOption::Logistic, None) => Response::Logistic { outcome },
-            (FamilyOption::Linear | FamilyOption::Cox, None) => Response::Linear { outcome },
-        };
-        let model = Regression {
-            response,
-            inputs: right.inputs,
-            terms: right.terms,
-            intercept: right.intercept,
-            weight: self.weight.clone(),
-            agency_effects: self.agency_effects,
-        };
+        let model = self.resolve(schema, &mut Vec::new())?;
         preflight::check(&model, schema)?;
         Ok(Analysis::Regression(model))
     }
 
     fn forecast(&self, schema: &Schema, forecast: &Forecast) -> Result<Report> {
         let model = as_regression(&forecast.analysis)?;
-        let mut report = forecast::report(model, forecast)?;
-        report.warnings.extend(preflight::warn_about_codes(model, schema));
-        Ok(report)
+        Ok(forecast::report(model, forecast)?.with_cautions(self.cautions(model, schema)))
     }
 
     fn finish(&self, schema: &Schema, outcome: &Outcome) -> Result<Report> {
         let model = as_regression(&outcome.analysis)?;
-        let mut report = report(model, outcome)?;
-        report.warnings.extend(preflight::warn_about_codes(model, schema));
-        Ok(report)
+        Ok(report(model, outcome)?.with_cautions(self.cautions(model, schema)))
     }
 }
 

@@ -1,11 +1,11 @@
 //! Detects mistakes in a regression model from the public schema alone, before any privacy budget is spent.
 
 use anyhow::Result;
-use tributary_analyses::regression::{Regression, Transformation};
+use tributary_analyses::regression::Regression;
 use tributary_analyses::{Context, Method, Table, Variable, VariableKind};
 
-use super::inputs::column_kind;
-use crate::{ColumnKind, Schema};
+use super::inputs::{column_kind, is_comparison};
+use crate::{ColumnInfo, ColumnKind, Schema};
 
 /// Number of randomly generated rows for the collinearity check. Even in the largest model, each combination of
 /// category levels then has dozens of rows.
@@ -35,20 +35,6 @@ pub(super) fn check(model: &Regression, schema: &Schema) -> Result<()> {
     model.shape(&context)?;
     // Skip the collinearity check if a term contains a comparison, such as `age > 65`. Random rows can miss the narrow
     // range in which the comparison holds, and the term would then look constant.
-    let is_comparison = |operation: &Transformation| {
-        use Transformation::{Above, AtLeast, AtMost, Below, Differs, Equals, Is, IsNot};
-        matches!(
-            operation,
-            Above(_)
-                | AtLeast(_)
-                | AtMost(_)
-                | Below(_)
-                | Differs(_)
-                | Equals(_)
-                | Is(_)
-                | IsNot(_)
-        )
-    };
     if model.inputs.iter().any(|input| input.quantity.operations.iter().any(is_comparison)) {
         return Ok(());
     }
@@ -87,11 +73,11 @@ pub(super) fn check(model: &Regression, schema: &Schema) -> Result<()> {
 
 /// Warns about columns that a dataset card lists as category codes but that the model uses as numbers.
 pub(super) fn warn_about_codes(model: &Regression, schema: &Schema) -> Vec<String> {
-    let numeric_inputs = model.inputs.iter().filter(|input| {
-        !schema.is_local && input.levels.is_empty() && input.quantity.operations.is_empty()
-    });
-    // With only two codes, treating the column as a number is equivalent to treating it as a category.
-    let has_codes = |name: &&String| matches!(column_kind(schema, name), Ok(ColumnKind::Number { values: Some(codes), .. }) if codes.len() > 2);
+    let numeric_inputs = model
+        .inputs
+        .iter()
+        .filter(|input| input.levels.is_empty() && input.quantity.operations.is_empty());
+    let has_codes = |name: &&String| schema.column(name).is_ok_and(ColumnInfo::holds_codes);
     let names = numeric_inputs.map(|input| &input.quantity.column).filter(has_codes);
     names.map(|name| format!("The dataset cards list {name} as codes, but the model uses it as a number. Write C({name}) for a category.")).collect()
 }

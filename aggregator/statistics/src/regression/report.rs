@@ -225,6 +225,7 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
         csv: to_csv(&CSV_COLUMNS, &objects),
         figure: Some(figure),
         warnings: warnings(&terms, &fit, outcome),
+        ..Report::default()
     })
 }
 

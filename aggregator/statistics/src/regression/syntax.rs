@@ -1,6 +1,8 @@
-//! Parses a formula into a syntax tree, with R's operators and their precedence. Columns are not resolved here.
+//! Parses a formula into a syntax tree, with R's operators and their precedence.
 
 use anyhow::{Error, Result, anyhow, ensure};
+
+use crate::Schema;
 
 /// Maximum number of tokens. Together with `MAX_NESTING`, it bounds the recursion depth over a syntax tree.
 const MAX_TOKENS: usize = 600;
@@ -47,6 +49,32 @@ impl Expression {
         error_at(self.position, problem)
     }
 
+    /// Replaces each column name with its spelling in the schema.
+    pub fn respell_columns(&mut self, schema: &Schema) {
+        match &mut self.node {
+            Node::Name(name) => *name = schema.spelling(name),
+            Node::Number(_) | Node::Text(_) | Node::Dot => {}
+            Node::Negation(inner) => inner.respell_columns(schema),
+            Node::Binary(_, left, right) => {
+                left.respell_columns(schema);
+                right.respell_columns(schema);
+            }
+            Node::Call(_, arguments) => {
+                arguments.iter_mut().for_each(|(_, argument)| argument.respell_columns(schema));
+            }
+        }
+    }
+
+    /// Returns the position of the column that the expression names, also within `I()`.
+    pub fn column_position(&self) -> usize {
+        match &self.node {
+            Node::Call(_, arguments) => {
+                arguments.first().map_or(self.position, |(_, inner)| inner.column_position())
+            }
+            _ => self.position,
+        }
+    }
+
     /// Appends the names of the columns in the expression, and returns whether the expression contains the term `.`
     /// (all other columns).
     pub fn collect_columns(&self, names: &mut Vec<String>) -> bool {
@@ -85,6 +113,25 @@ pub(super) fn parse(formula: &str) -> Result<(Expression, Expression)> {
         (_, Token::End) => Ok((left, right)),
         _ => Err(parser.unexpected("an operator such as +")),
     }
+}
+
+/// Returns the formula with the token at a character position replaced.
+pub(super) fn replace_token(
+    formula: &str,
+    position: usize,
+    replace: impl FnOnce(&str) -> String,
+) -> String {
+    let tokens = tokenise(formula).unwrap_or_default();
+    let next = tokens.iter().map(|(start, _)| *start).find(|start| *start > position);
+    let offset = |position: usize| {
+        formula
+            .char_indices()
+            .nth(position.saturating_sub(1))
+            .map_or(formula.len(), |(offset, _)| offset)
+    };
+    let start = offset(position);
+    let token = formula[start..offset(next.unwrap_or(position))].trim_end();
+    format!("{}{}{}", &formula[..start], replace(token), &formula[start + token.len()..])
 }
 
 /// Splits a formula into tokens, each with its 1-based character position.

@@ -3,11 +3,15 @@
 use anyhow::{Result, bail, ensure};
 use tributary_analyses::regression::{
     Factor, Input, MAX_EXACT_TERMS, MAX_INTERACTION_ORDER, MAX_NOISY_TERMS, Quantity,
+    Transformation,
 };
 
 use super::inputs;
 use super::syntax::{Expression, Node};
 use crate::Schema;
+
+/// Maximum number of columns that the refusal of a large model names.
+const MAX_NAMED_COLUMNS: usize = 3;
 
 /// A main effect or an interaction: ascending indices of inputs.
 type Effect = Vec<usize>;
@@ -21,6 +25,8 @@ pub(super) struct RightSide {
     pub intercept: bool,
     /// The exposure in the term `offset(log(exposure))`, if the formula has one.
     pub exposure: Option<Quantity>,
+    /// Warnings about terms that R would read differently.
+    pub cautions: Vec<String>,
 }
 
 struct Expansion<'a> {
@@ -32,6 +38,7 @@ struct Expansion<'a> {
     summands: Vec<usize>,
     intercept: bool,
     exposure: Option<Quantity>,
+    cautions: Vec<String>,
 }
 
 /// Expands the right side of a formula. `has_baseline` is set for Cox models, whose baseline hazard absorbs a constant
@@ -49,10 +56,11 @@ pub(super) fn expand(
         summands: Vec::new(),
         intercept: true,
         exposure: None,
+        cautions: Vec::new(),
     };
     let mut effects = expansion.expand_sum(right)?;
     effects.sort_by_key(Vec::len);
-    let Expansion { inputs: all_inputs, intercept, exposure, .. } = expansion;
+    let Expansion { inputs: all_inputs, intercept, exposure, mut cautions, .. } = expansion;
     // Drop inputs that no remaining effect uses, so that their missing values do not exclude rows.
     let used_inputs: Vec<usize> = (0..all_inputs.len())
         .filter(|input| effects.iter().any(|effect| effect.contains(input)))
@@ -68,26 +76,104 @@ pub(super) fn expand(
             input.quantity.label()
         );
     }
-    let terms = encode_contrasts(&effects, &inputs, intercept || has_baseline)?;
-    Ok(RightSide { inputs, terms, intercept, exposure })
+    let has_constant = intercept || has_baseline;
+    let limit = if schema.is_exact { MAX_EXACT_TERMS } else { MAX_NOISY_TERMS };
+    let terms = encode_contrasts(&effects, &inputs, has_constant)?;
+    ensure!(terms.len() <= limit, describe_excess(&terms.len().to_string(), &inputs));
+    cautions.extend(warn_about_comparisons(&effects, &inputs));
+    cautions.dedup();
+    Ok(RightSide { inputs, terms, intercept, exposure, cautions })
 }
 
 /// Stops an expansion that is far beyond the limit on terms. The limit itself is checked once the formula is fully
 /// expanded.
-fn check_count(count: usize) -> Result<()> {
-    ensure!(
-        count <= 10 * MAX_EXACT_TERMS,
-        "the model has too many terms; at most {MAX_NOISY_TERMS} are possible with noise and {MAX_EXACT_TERMS} without. \
-         Remove interactions, or categorical columns that have many levels"
-    );
+fn check_count(count: usize, inputs: &[Input]) -> Result<()> {
+    ensure!(count <= 10 * MAX_EXACT_TERMS, describe_excess("too many", inputs));
     Ok(())
+}
+
+/// Words the refusal of a model with too many terms, and names the categorical columns that have the most levels.
+fn describe_excess(count: &str, inputs: &[Input]) -> String {
+    let mut categories: Vec<&Input> =
+        inputs.iter().filter(|input| input.levels.len() > 2).collect();
+    categories.sort_by_key(|input| std::cmp::Reverse(input.levels.len()));
+    let describe = |input: &&Input| {
+        // Among numbers, the first word shows why the column is not numeric.
+        let words: Vec<&String> =
+            input.levels.iter().filter(|level| level.parse::<f64>().is_err()).collect();
+        let cause = words.first().filter(|_| 2 * words.len() < input.levels.len());
+        let cause =
+            cause.map(|word| format!(" (it is categorical, because {word:?} is not a number)"));
+        format!(
+            "{} has {} levels{}",
+            input.quantity.label(),
+            input.levels.len(),
+            cause.unwrap_or_default()
+        )
+    };
+    let largest: Vec<String> = categories.iter().take(MAX_NAMED_COLUMNS).map(describe).collect();
+    let remedy = if largest.is_empty() {
+        "Remove columns or interactions".to_owned()
+    } else {
+        format!(
+            "Remove interactions, or categorical columns that have many levels: {}",
+            largest.join(", ")
+        )
+    };
+    format!(
+        "the model has {count} terms; at most {MAX_NOISY_TERMS} are possible with noise and {MAX_EXACT_TERMS} without. {remedy}"
+    )
+}
+
+/// Warns about each comparison in an interaction that would have other terms if the comparison were a factor, as it is
+/// in R.
+fn warn_about_comparisons(effects: &[Effect], inputs: &[Input]) -> Vec<String> {
+    let is_used_without_margin = |input: usize| {
+        effects.iter().enumerate().any(|(position, effect)| {
+            effect.len() > 1
+                && effect.contains(&input)
+                && !has_margin(&effects[..position], effect, input, inputs)
+        })
+    };
+    let comparisons = inputs.iter().enumerate().filter(|(index, input)| {
+        input.levels.is_empty()
+            && input.quantity.operations.last().is_some_and(inputs::is_comparison)
+            && is_used_without_margin(*index)
+    });
+    let warning = |(_, input): (usize, &Input)| {
+        let Quantity { column, operations } = &input.quantity;
+        let label = input.quantity.label();
+        let remedy = match operations.first() {
+            Some(Transformation::Is(_) | Transformation::IsNot(_)) => {
+                format!("{column} for a term for each of its levels")
+            }
+            _ => format!("factor({label}) for R's model"),
+        };
+        format!(
+            "{label} is used as the number 0 or 1. R treats it as a factor, and so gives its interaction more terms. Write \
+             {remedy}."
+        )
+    };
+    comparisons.map(warning).collect()
+}
+
+/// Whether the earlier effects span the margin of an interaction, which is the interaction without `input`. An earlier
+/// effect also does if it adds only categorical inputs to the margin, because their indicators add up to 1.
+fn has_margin(earlier: &[Effect], effect: &Effect, input: usize, inputs: &[Input]) -> bool {
+    let margin: Effect = effect.iter().copied().filter(|other| *other != input).collect();
+    earlier.iter().any(|other| {
+        margin.iter().all(|member| other.contains(member))
+            && other
+                .iter()
+                .all(|member| margin.contains(member) || !inputs[*member].levels.is_empty())
+    })
 }
 
 fn union(mut left: Vec<Effect>, right: Vec<Effect>) -> Result<Vec<Effect>> {
     for effect in right {
         if !left.contains(&effect) {
             left.push(effect);
-            check_count(left.len())?;
+            check_count(left.len(), &[])?;
         }
     }
     Ok(left)
@@ -211,7 +297,7 @@ impl Expansion<'_> {
     /// Returns the input's index in `inputs`, adding the input if it is new. If the formula sets a categorical column's
     /// levels in one place, they also apply wherever the column appears by its name alone.
     fn register_input(&mut self, expression: &Expression) -> Result<usize> {
-        let input = inputs::resolve_input(expression, self.schema)?;
+        let input = inputs::resolve_input(expression, self.schema, &mut self.cautions)?;
         let is_same_column = |known: &Input| {
             known.quantity == input.quantity && known.levels.is_empty() == input.levels.is_empty()
         };
@@ -224,7 +310,9 @@ impl Expansion<'_> {
                 position: expression.position,
                 node: Node::Name(input.quantity.column.clone()),
             };
-            if inputs::resolve_input(&bare_column, self.schema)? != self.inputs[index] {
+            if inputs::resolve_input(&bare_column, self.schema, &mut Vec::new())?
+                != self.inputs[index]
+            {
                 return Err(expression.error(format!(
                     "{} has different levels or a different reference level elsewhere in the formula",
                     input.quantity.label()
@@ -251,18 +339,17 @@ fn encode_contrasts(
         // these columns is redundant and is dropped.
         let mut spans_constant = true;
         for &input in effect {
-            let margin: Effect = effect.iter().copied().filter(|other| *other != input).collect();
-            let has_margin = if margin.is_empty() {
+            let has_margin = if effect.len() == 1 {
                 has_constant
             } else {
-                effects[..position].contains(&margin)
+                has_margin(&effects[..position], effect, input, inputs)
             };
             let levels: Vec<Option<usize>> = match inputs[input].levels.len() {
                 0 => vec![None],
                 count => (usize::from(has_margin)..count).map(Some).collect(),
             };
             spans_constant &= levels.first() == Some(&Some(0));
-            check_count(terms.len() + products.len() * levels.len())?;
+            check_count(terms.len() + products.len() * levels.len(), inputs)?;
             let extend = |level: Option<usize>| {
                 products.iter().map(move |product: &Vec<Factor>| {
                     [product.as_slice(), &[Factor { input, level }]].concat()

@@ -90,6 +90,13 @@ fn formulas_expand_as_in_r() {
             "(Intercept) log(time + 1) I((weight - 2)^2)",
         ),
         ("Surv(time, stage == 'III') ~ arm", "arm=b"),
+        (
+            "event ~ time:arm + time:stage",
+            "(Intercept) time:arm=a time:arm=b time:stage=II time:stage=III",
+        ),
+        ("event ~ relevel(factor(stage), ref = 2)", "(Intercept) stage=I stage=III"),
+        ("event ~ factor(time > 5)", "(Intercept) I(time > 5)=1"),
+        ("EVENT ~ Time * ARM", "(Intercept) time arm=b time:arm=b"),
     ] {
         assert_eq!(term_names(formula), expected, "{formula}");
     }
@@ -110,6 +117,7 @@ fn mistakes_are_found_before_any_round() {
         (&["event ~ event"], "both sides"),
         (&["event ~ C(arm, ref='c')"], "its levels are: a, b"),
         (&["event ~ C(time) * C(weight)"], "at most 60"),
+        (&["event ~ C(time) * C(weight)"], "time has 41 levels"),
         (&["stage ~ time", "--family=logistic"], "name the event"),
         (&["time ~ arm", "--family=logistic"], "must be 0 or 1"),
         (&["time ~ arm", "--family=cox"], "needs Surv(time, event)"),

@@ -7,6 +7,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use tributary_job::catalogue::CARD_FILE_SUFFIX;
 
 /// The file that maps each written path to the checksum of its content.
 const INDEX_FILE: &str = ".synthetic-files.json";
@@ -60,7 +61,7 @@ impl OutputFolder {
             folder.check_agency(agency)?;
             paths.push(folder.table_path(agency));
         }
-        paths.push(README.to_owned());
+        paths.extend([README.to_owned(), folder.card_path()]);
         paths.extend(has_measurement.then(|| folder.measurement_path()));
         for relative_path in paths {
             let path = root.join(&relative_path);
@@ -77,6 +78,10 @@ impl OutputFolder {
 
     pub(super) fn write_readme(&mut self, text: &str) -> anyhow::Result<PathBuf> {
         self.write(README.to_owned(), text.as_bytes())
+    }
+
+    pub(super) fn write_card(&mut self, text: &str) -> anyhow::Result<PathBuf> {
+        self.write(self.card_path(), text.as_bytes())
     }
 
     pub(super) fn write_measurement(&mut self, content: &[u8]) -> anyhow::Result<PathBuf> {
@@ -113,6 +118,10 @@ impl OutputFolder {
 
     fn table_path(&self, agency: &str) -> String {
         format!("{agency}/{}.csv", self.table)
+    }
+
+    fn card_path(&self) -> String {
+        format!("{}{CARD_FILE_SUFFIX}", self.table)
     }
 
     fn measurement_path(&self) -> String {

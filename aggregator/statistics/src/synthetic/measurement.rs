@@ -8,11 +8,13 @@ use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 use tributary_analyses::marginals::{BinnedColumn, CellValue, Counts, MAX_DECIMALS, WeightedCell};
 use tributary_analyses::{Context, VariableKind};
+use tributary_job::catalogue::ColumnCard;
 
+use super::card::describe_column;
 use crate::{ColumnInfo, ColumnKind, Schema};
 
-/// The version of the saved file's format.
-const FORMAT: u32 = 1;
+/// The version of the saved file's format. Version 1 lacks the columns' cards.
+const FORMAT: u32 = 2;
 
 /// Maximum size of a saved file. This and the next two limits guard against untrusted files; a real measurement stays
 /// below them.
@@ -38,7 +40,7 @@ pub(super) struct Measurement {
     /// Each agency's name and declared number of rows.
     pub(super) agencies: Vec<(String, u64)>,
     pub(super) person_column: Option<String>,
-    /// Whether the columns' bounds and category values were read from local files.
+    /// Whether any column's bounds or category values were read from the rows of local files.
     pub(super) is_local: bool,
     /// Whether the counts have no noise.
     pub(super) is_exact: bool,
@@ -57,6 +59,9 @@ pub(super) struct Column {
     pub(super) is_date: bool,
     /// The texts of its categories.
     pub(super) categories: Vec<String>,
+    /// Its description on the dataset cards.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) card: Option<ColumnCard>,
 }
 
 impl Measurement {
@@ -81,6 +86,7 @@ impl Measurement {
                 name: column.name.clone(),
                 is_date: matches!(column.kind, ColumnKind::Date { .. }),
                 categories,
+                card: describe_column(column),
             }
         };
         Self::new(schema, columns.iter().map(describe).collect(), counts, false)
@@ -98,6 +104,7 @@ impl Measurement {
             } else {
                 Vec::new()
             },
+            card: schema.column(&variable.name).ok().and_then(describe_column),
         });
         Self::new(schema, columns.collect(), counts, context.is_exact)
     }
@@ -108,7 +115,9 @@ impl Measurement {
             table: schema.dataset.clone(),
             agencies: schema.agencies.clone(),
             person_column: schema.person_column.clone(),
-            is_local: schema.is_local,
+            is_local: columns
+                .iter()
+                .any(|column| schema.column(&column.name).is_ok_and(|column| column.is_proposed)),
             is_exact,
             columns,
             counts,
@@ -122,7 +131,7 @@ impl Measurement {
         let measurement: Self = serde_json::from_slice(&bytes)
             .context("the file is not a TABLE.measurement.json written by `synthesize`")?;
         ensure!(
-            measurement.format == FORMAT,
+            (1..=FORMAT).contains(&measurement.format),
             "the file has format {}, which needs a newer version of Tributary",
             measurement.format
         );
@@ -206,7 +215,7 @@ fn uniform_column(kind: &ColumnKind) -> BinnedColumn {
             (None, values.iter().map(|&value| CellValue::Range(value, value)).collect())
         }
         ColumnKind::Number { min, max, is_whole, .. } => {
-            // A dataset card does not state whether a column holds integers. Assume that it holds integers if both
+            // A dataset card need not state whether a column holds integers. Assume that it holds integers if both
             // bounds are integers, because integers are valid both as continuous values and as codes or labels.
             let is_whole = is_whole.unwrap_or(true) && min.fract() == 0.0 && max.fract() == 0.0;
             (is_whole.then_some(0), vec![CellValue::Range(*min, *max)])

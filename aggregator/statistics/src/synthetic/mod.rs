@@ -1,6 +1,8 @@
 //! The `synthesize` command, which generates synthetic rows from the dataset cards alone or from a *measurement*: noisy
 //! marginal counts that the agencies compute once.
 
+mod card;
+mod dates;
 mod fit;
 mod folder;
 mod measurement;
@@ -18,13 +20,14 @@ use anyhow::{Context as _, bail, ensure};
 use tributary_analyses::Analysis;
 use tributary_analyses::marginals::{MAX_COLUMNS, MarginalColumn, Marginals};
 
+use self::card::SyntheticCard;
 use self::fit::Mixture;
 use self::folder::OutputFolder;
 use self::measurement::Measurement;
 use self::random::Random;
 pub(crate) use self::report::summary;
 use self::report::{WrittenFile, WrittenOutput};
-use self::rows::{MAX_ROWS, RowWriter};
+use self::rows::{Layout, MAX_ROWS, RowWriter};
 use crate::{ColumnInfo, ColumnKind, Forecast, Outcome, Report, Request, Schema};
 
 /// Maximum number of distinct numbers in a column that are counted individually, if the column's values were read from
@@ -38,7 +41,7 @@ pub struct SynthesizeArgs {
     /// The table for which to generate synthetic rows.
     #[arg(value_name = "TABLE", required_unless_present = "from_measurement")]
     pub table: Option<String>,
-    /// The folder in which to write AGENCY/TABLE.csv, a README and the measurement (the noisy counts).
+    /// The folder in which to write AGENCY/TABLE.csv, TABLE.card.toml, a README and the measurement (the noisy counts).
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
     /// Draw each column independently and uniformly from the values that the dataset cards allow. This reads no record
@@ -97,9 +100,9 @@ impl Request for SynthesizeArgs {
         // Everything that would prevent writing is checked before any privacy budget is spent.
         rows::row_count(self.rows, 0.0, columns.len(), schema.agencies.len())?;
         OutputFolder::open(&self.out, &schema.dataset, &schema.agencies, true, self.force)?;
-        let keeps_value_list =
-            |values: &Vec<f64>| !schema.is_local || values.len() <= MAX_LOCAL_LIST;
         let describe = |column: &ColumnInfo| {
+            let keeps_value_list =
+                |values: &Vec<f64>| !column.is_proposed || values.len() <= MAX_LOCAL_LIST;
             let (is_whole, values) = match &column.kind {
                 ColumnKind::Number { is_whole, values, .. } => (
                     *is_whole == Some(true),
@@ -163,12 +166,10 @@ impl SynthesizeArgs {
     /// Returns the columns in the schema's order, so that every order of the names in `--columns` compiles to the same
     /// analysis.
     fn chosen_columns<'a>(&self, schema: &'a Schema) -> anyhow::Result<Vec<&'a ColumnInfo>> {
-        let names = Request::columns(self)?;
-        for name in
-            names.iter().flatten().filter(|name| Some(*name) != schema.person_column.as_ref())
-        {
-            schema.column(name)?;
-        }
+        let spell = |name: &String| schema.column(name).map(|column| column.name.clone());
+        let names = Request::columns(self)?
+            .map(|names| names.iter().map(spell).collect::<Result<Vec<_>, _>>());
+        let names = names.transpose()?;
         let is_chosen =
             |column: &&ColumnInfo| names.as_ref().is_none_or(|names| names.contains(&column.name));
         let columns: Vec<&ColumnInfo> = schema.columns.iter().filter(is_chosen).collect();
@@ -201,6 +202,8 @@ impl SynthesizeArgs {
             .then(|| folder.write_measurement(&serde_json::to_vec(measurement)?))
             .transpose()?;
         folder.write_readme(report::README)?;
+        let card = SyntheticCard::new(measurement);
+        let card_path = folder.write_card(&card.to_toml()?)?;
 
         let row_seed = self.row_seed.or(default_seed).unwrap_or(0);
         let mut random = Random::new(row_seed);
@@ -208,7 +211,8 @@ impl SynthesizeArgs {
         let mixture = Mixture::fit(counts, &mut random);
         let fit_seconds = start.elapsed().as_secs_f64();
 
-        let mut writer = RowWriter::new(measurement, &mixture, rows, random);
+        let layout = Layout::new(measurement);
+        let mut writer = RowWriter::new(measurement, &card, &layout, &mixture, rows, random);
         let mut files = Vec::new();
         for ((agency, _), rows) in agencies.iter().zip(rows::allocate_rows(rows, agencies)) {
             let path = folder.write_table(agency, &writer.next_file(rows)?)?;
@@ -220,6 +224,7 @@ impl SynthesizeArgs {
         Ok(WrittenOutput {
             out: self.out.clone(),
             files,
+            card_path,
             measurement_path,
             row_seed,
             fit_seconds,

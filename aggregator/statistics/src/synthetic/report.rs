@@ -31,6 +31,9 @@ then run it on the real data. Estimates, intervals and p-values from these rows 
 
 - `AGENCY/TABLE.csv` was written by `tributary synthesize`. Use this folder as `--data`. The agencies differ only in their
   numbers of rows, and rows with the same person identifier are no more alike than any other rows.
+- `TABLE.card.toml` describes the columns as the real agencies' cards do. Keep it here: local commands take the bounds,
+  levels, event and person column from it. A value that a spreadsheet would run as a formula is written as a code, such as
+  `'=x`, which the card translates back.
 - `TABLE.measurement.json`, if present, has the counts that were measured. `tributary synthesize --from-measurement FILE
   --out DIR` makes more rows from it at no privacy cost. Rows made with `--from-cards` have independent columns instead.
 
@@ -49,6 +52,7 @@ pub(super) struct WrittenFile {
 pub(super) struct WrittenOutput {
     pub(super) out: PathBuf,
     pub(super) files: Vec<WrittenFile>,
+    pub(super) card_path: PathBuf,
     /// The path of the measurement, or `None` if the synthetic rows were generated from the dataset cards alone.
     pub(super) measurement_path: Option<PathBuf>,
     pub(super) row_seed: u64,
@@ -90,6 +94,7 @@ impl WrittenOutput {
             "rows": rows,
             "columns": columns,
             "files": files.collect::<Vec<Value>>(),
+            "card": self.card_path.display().to_string(),
             "measurement": measurement_path,
             "row_seed": self.row_seed,
             "fit_seconds": self.fit_seconds,
@@ -112,6 +117,7 @@ impl WrittenOutput {
             csv,
             figure: None,
             warnings,
+            ..Report::default()
         }
     }
 }
@@ -141,6 +147,7 @@ pub(super) fn plan(marginals: &Marginals, forecast: &Forecast) -> Report {
         ],
         figure: None,
         warnings: noise_warning(forecast.rows as f64, noise).into_iter().collect(),
+        ..Report::default()
     }
 }
 
@@ -166,6 +173,7 @@ pub(crate) fn summary(marginals: &Marginals, outcome: &Outcome) -> anyhow::Resul
         csv: [header(&["column", "bins"])].into_iter().chain(lines).collect(),
         figure: None,
         warnings: count_warnings(&counts, outcome.context.is_exact),
+        ..Report::default()
     })
 }
 

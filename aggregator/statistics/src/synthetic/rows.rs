@@ -1,10 +1,11 @@
 //! Allocates synthetic rows to agencies, and writes the rows as CSV.
 
-use std::fmt::Write as _;
-
 use anyhow::ensure;
-use tributary_value::calendar::Moment;
+use tributary_analyses::marginals::Counts;
+use tributary_value::spreadsheet::is_formula;
 
+use super::card::SyntheticCard;
+use super::dates::Notation;
 use super::fit::Mixture;
 use super::measurement::Measurement;
 use super::random::{Discrete, Random};
@@ -52,9 +53,26 @@ pub(super) fn allocate_rows(rows: u32, agencies: &[(String, u64)]) -> Vec<u32> {
     shares.collect()
 }
 
+/// The counts from which rows are drawn, and the notation of each column's numbers.
+pub(super) struct Layout {
+    counts: Counts,
+    notations: Vec<Notation>,
+}
+
+impl Layout {
+    pub(super) fn new(measurement: &Measurement) -> Self {
+        let mut counts = measurement.counts.clone();
+        let columns = measurement.columns.iter().zip(&mut counts.columns);
+        let notations = columns.map(|(column, binned)| Notation::prepare(column, binned)).collect();
+        Self { counts, notations }
+    }
+}
+
 /// Writes the rows of one table, agency by agency.
 pub(super) struct RowWriter<'a> {
     measurement: &'a Measurement,
+    card: &'a SyntheticCard,
+    notations: &'a [Notation],
     sampler: Sampler<'a>,
     /// The indices of the rows that are still to be written, in random order.
     remaining: std::vec::IntoIter<u32>,
@@ -67,13 +85,17 @@ pub(super) struct RowWriter<'a> {
 impl<'a> RowWriter<'a> {
     pub(super) fn new(
         measurement: &'a Measurement,
+        card: &'a SyntheticCard,
+        layout: &'a Layout,
         mixture: &Mixture,
         rows: u32,
         mut random: Random,
     ) -> Self {
         Self {
             measurement,
-            sampler: Sampler::new(&measurement.counts, mixture, &mut random),
+            card,
+            notations: &layout.notations,
+            sampler: Sampler::new(&layout.counts, mixture, &mut random),
             remaining: random.permutation(rows).into_iter(),
             person_sizes: Discrete::new(measurement.counts.person_sizes.iter().copied()),
             last_person_id: 0,
@@ -86,8 +108,13 @@ impl<'a> RowWriter<'a> {
     pub(super) fn next_file(&mut self, rows: u32) -> anyhow::Result<Vec<u8>> {
         let Measurement { person_column, columns, .. } = self.measurement;
         let mut file = csv::Writer::from_writer(Vec::new());
-        file.write_record(person_column.iter().chain(columns.iter().map(|column| &column.name)))?;
-        let (mut text, mut rows_left_of_person) = (String::new(), 0);
+        // A space keeps a spreadsheet from running a name as a formula, and is ignored when columns are matched.
+        let header =
+            |name: &String| if is_formula(name) { format!(" {name}") } else { name.clone() };
+        file.write_record(
+            person_column.iter().chain(columns.iter().map(|column| &column.name)).map(header),
+        )?;
+        let mut rows_left_of_person = 0;
         for number in self.remaining.by_ref().take(rows as usize) {
             if person_column.is_some() {
                 if rows_left_of_person == 0 {
@@ -97,19 +124,16 @@ impl<'a> RowWriter<'a> {
                 rows_left_of_person -= 1;
                 file.write_field(self.last_person_id.to_string())?;
             }
-            for (value, column) in self.sampler.row(number).zip(columns) {
-                text.clear();
+            for ((value, cells), notation) in
+                self.sampler.row(number).zip(&self.card.cells).zip(self.notations)
+            {
                 match value {
-                    Value::Missing => {}
+                    Value::Missing => file.write_field("")?,
                     Value::Category(index) => {
-                        text.push_str(column.categories.get(index).map_or("", String::as_str))
+                        file.write_field(cells.get(index).map_or("", String::as_str))?
                     }
-                    Value::Number(days) if column.is_date => {
-                        write!(text, "{}", Moment { days: days.floor() as i64, seconds: None })?
-                    }
-                    Value::Number(number) => write!(text, "{number}")?,
+                    Value::Number(number) => file.write_field(notation.format(number))?,
                 }
-                file.write_field(&text)?;
             }
             // Writing an empty record ends the current row.
             file.write_record(None::<&[u8]>)?;

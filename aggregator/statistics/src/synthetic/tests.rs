@@ -8,28 +8,36 @@ use std::path::Path;
 use tributary_analyses::{
     Context, PublishedSum, Sensitivity, Table, Variable, VariableKind, sum_units,
 };
+use tributary_job::catalogue::{Codebook, ColumnCard};
+use tributary_value::calendar::Moment;
 
 use super::*;
+use crate::descriptive::testing::column;
 
 /// Category labels that need quoting in CSV.
 const WARDS: [&str; 3] = ["heart, lung", "say \"ah\"", "two\nlines"];
 
 fn schema() -> Schema {
-    let number = |min, max| ColumnKind::Number { min, max, is_whole: None, values: None };
-    let kinds = [
-        ("ward", ColumnKind::Category { values: WARDS.map(str::to_owned).to_vec() }),
-        ("age", number(0.0, 120.0)),
-        // Day 18,262 is 2020-01-01.
-        ("seen", ColumnKind::Date { min: 18_262.0, max: 18_264.0 }),
-        ("dose", number(0.5, 2.5)),
+    // No card could list a value with a line break, but a proposal can.
+    let wards = ColumnKind::Category { values: WARDS.map(str::to_owned).to_vec() };
+    let columns = vec![
+        ColumnInfo {
+            name: "ward".to_owned(),
+            kind: wards,
+            card: ColumnCard::default(),
+            is_proposed: true,
+        },
+        column("age", "number = { min = 0, max = 120 }"),
+        // 2020-01-01 is day 18,262.
+        column("seen", "date = { min = '2020-01-01', max = '2020-01-03' }"),
+        column("dose", "number = { min = 0.5, max = 2.5 }"),
     ];
     Schema {
         dataset: "visits".to_owned(),
-        columns: kinds.map(|(name, kind)| ColumnInfo { name: name.to_owned(), kind }).to_vec(),
+        columns,
         agencies: vec![("north".to_owned(), 300), ("south".to_owned(), 100)],
         person_column: None,
         is_exact: false,
-        is_local: false,
         seed: None,
     }
 }
@@ -108,11 +116,9 @@ fn measure(args: &SynthesizeArgs) -> Report {
 #[test]
 fn rows_from_cards_have_only_allowed_values_and_persons_stay_at_one_agency() {
     let out = tempfile::tempdir().unwrap();
-    let report = from_cards(
-        out.path(),
-        &Schema { person_column: Some("patient".to_owned()), is_local: true, ..schema() },
-    )
-    .unwrap();
+    let report =
+        from_cards(out.path(), &Schema { person_column: Some("patient".to_owned()), ..schema() })
+            .unwrap();
     assert!(report.warnings[0].contains("not protected"));
     let (north, south) = (read_rows(out.path(), "north"), read_rows(out.path(), "south"));
     assert!(north.len() + south.len() == 400 && south.len().abs_diff(100) <= 1);
@@ -183,6 +189,67 @@ fn measured_rows_keep_relations_and_can_be_made_again_from_the_saved_counts() {
         fs::write(&saved, text.replace(old, new)).unwrap();
         assert!(repeat.answer_without_data().is_err(), "{new}");
     }
+}
+
+#[test]
+fn the_folder_carries_the_card_and_its_cells_are_valid_and_no_formulas() {
+    let out = tempfile::tempdir().unwrap();
+    let columns = vec![
+        column(
+            "status",
+            "category = { values = ['Survived', 'Died'], codes = ['0', '1'] }\nevent = 'Died'",
+        ),
+        column("icd", "category = { values = ['250.00', '038.9'] }"),
+        column("admitted", "number = { min = 20120000, max = 20130301 }"),
+        column("wave", "category = { values = ['2020-01-01', '2021-06-30'] }"),
+        column("note", "category = { values = ['=1+1', 'plain', \"'=1+1\"] }"),
+    ];
+    let schema = Schema { columns, person_column: Some("=id".to_owned()), ..schema() };
+    from_cards(out.path(), &schema).unwrap();
+    let card =
+        Codebook::from_toml(&fs::read_to_string(out.path().join("visits.card.toml")).unwrap())
+            .unwrap();
+    assert_eq!(card.person, schema.person_column);
+    for column in &schema.columns[..4] {
+        assert_eq!(card.columns[&column.name], column.card);
+    }
+    assert_eq!(card.columns["note"].category.as_ref().unwrap().codes, ["''=1+1", "plain", "'=1+1"]);
+    assert!(
+        fs::read_to_string(out.path().join("north/visits.csv"))
+            .unwrap()
+            .starts_with(" =id,status,")
+    );
+    let rows = read_rows(out.path(), "north");
+    let distinct = |column: usize| rows.iter().map(|row| &row[column]).collect::<BTreeSet<_>>();
+    assert_eq!(distinct(2), ["038.9", "250.00"].into());
+    assert_eq!(distinct(4), ["2020-01-01", "2021-06-30"].into());
+    assert_eq!(distinct(5), ["''=1+1", "'=1+1", "plain"].into());
+    assert!(distinct(3).len() > 150);
+    for date in distinct(3) {
+        let iso = format!("{}-{}-{}", &date[..4], &date[4..6], &date[6..]);
+        assert!(
+            Moment::parse(&iso).is_some() && ("20120101"..="20130301").contains(&date),
+            "{date}"
+        );
+    }
+}
+
+#[test]
+fn a_measurement_without_cards_still_gives_the_order_of_the_levels() {
+    let out = tempfile::tempdir().unwrap();
+    let sex = column("sex", "category = { values = ['male', 'female'] }");
+    let mut saved = serde_json::to_value(Measurement::from_cards(&schema(), &[&sex])).unwrap();
+    saved["format"] = 1.into();
+    saved["columns"][0].as_object_mut().unwrap().remove("card").unwrap();
+    let path = out.path().join("old.json");
+    fs::write(&path, saved.to_string()).unwrap();
+    SynthesizeArgs { from_measurement: Some(path), ..args(out.path()) }
+        .answer_without_data()
+        .unwrap();
+    let card =
+        Codebook::from_toml(&fs::read_to_string(out.path().join("visits.card.toml")).unwrap())
+            .unwrap();
+    assert_eq!(card.columns["sex"], sex.card);
 }
 
 #[test]

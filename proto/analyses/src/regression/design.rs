@@ -126,7 +126,7 @@ impl Design {
             |reader: &Option<Reader>| reader.as_ref().is_some_and(|reader| reader.range.1 <= 0.0);
         let problem = match self.family {
             Family::Logistic | Family::Cox if low < 0.0 || high > 1.0 => format!(
-                "{outcome} must be 0 or 1, but its bounds are {low} and {high}; write a comparison such as I({outcome} > 0)"
+                "{outcome} must be 0 or 1, but its bounds are {low} and {high}; write a comparison such as I({outcome} > {low})"
             ),
             Family::Poisson if high <= 0.0 => {
                 format!("{outcome} must be a count, but it is never positive")

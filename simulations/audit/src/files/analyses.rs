@@ -7,10 +7,12 @@ use clap::Parser;
 use tributary_data::query::read_analysis_table;
 use tributary_data::source::{CsvDialect, CsvTable};
 use tributary_dp::SecretRng;
+use tributary_drafting::columns::Columns;
 use tributary_federation::error::SimulationError;
 use tributary_job::analyses::Table;
+use tributary_job::catalogue::Codebook;
 use tributary_job::{JobSpec, Plan};
-use tributary_sql::{DELTA, Kind};
+use tributary_sql::DELTA;
 use tributary_statistics::{
     AnalysisQuery, Options, RegressArgs, Request, SurvivalArgs, SynthesizeArgs, Table1Args,
 };
@@ -29,6 +31,17 @@ const FIRST_RNG_STREAM: u32 = 2000;
 
 /// Maximum rows per person, when the privacy unit is the person. A planted person has one row more than this maximum.
 const RECORDS_PER_PERSON: usize = 3;
+
+/// The descriptions of the columns.
+const CODEBOOK: &str = r#"
+[columns]
+x.number = { min = -100, max = 100 }
+g.category = { values = ["a", "b", "c"] }
+y.number = { min = 0, max = 1, values = [0, 1] }
+visits.number = { min = 0, max = 50 }
+time.number = { min = 0, max = 100 }
+w.number = { min = 0, max = 5 }
+"#;
 
 /// The planted rows, with columns `x,g,y,visits,time,w`. They have values at and far beyond the bounds, a rare
 /// category, an unlisted category, and missing cells.
@@ -124,17 +137,9 @@ fn compile<R: clap::Args + Request>(
     let words =
         ["audit"].iter().chain(arguments).chain(&["table"]).copied().chain(person_arguments);
     let line = CommandLine::<R>::try_parse_from(words).map_err(SimulationError::settings)?;
-    let number = |min, max| Kind::Number { min, max, values: None };
-    let columns = [
-        ("x", number(-100.0, 100.0)),
-        ("g", Kind::texts(Some(["a", "b", "c"].map(str::to_owned).into()))),
-        ("y", Kind::Number { min: 0.0, max: 1.0, values: Some(vec![0.0, 1.0]) }),
-        ("visits", number(0.0, 50.0)),
-        ("time", number(0.0, 100.0)),
-        ("w", number(0.0, 5.0)),
-    ];
-    let columns = tributary_sql::Schema::new(columns.map(|(name, kind)| (name.to_owned(), kind)));
+    let codebook = Codebook::from_toml(CODEBOOK).map_err(SimulationError::settings)?;
     let names: Vec<String> = (0..AGENCIES).map(|agency| format!("agency{agency}")).collect();
+    let columns = Columns::merge(names.iter().map(|name| (name.as_str(), &codebook)));
     let question =
         AnalysisQuery::new(&line.request, &line.options).map_err(SimulationError::settings)?;
     let sizes = names.iter().map(|name| (name.clone(), u64::from(ROWS))).collect();

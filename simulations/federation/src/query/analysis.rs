@@ -7,12 +7,15 @@ use std::path::PathBuf;
 use tributary_data::query::survey::DistinctLimits;
 use tributary_data::source::column_key;
 use tributary_dp::{DiscreteGaussian, SecretRng};
+use tributary_drafting::columns::{Columns, UnknownColumn};
 use tributary_job::analyses::{PublishedSum, Sensitivity, Table, sum_units};
+use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard, NumberCard};
 use tributary_job::query::{MAX_VALUES, QuerySpec};
 use tributary_job::{OperationPlan, Plan};
-use tributary_sql::Cost;
-use tributary_statistics::{AnalysisOutput, AnalysisQuery, Outcome, Schema, unknown_column};
+use tributary_sql::{Cost, Kind};
+use tributary_statistics::{AnalysisOutput, AnalysisQuery, Outcome, Schema};
 
+use super::catalogue::column_card;
 use super::files::{Tables, map_agencies};
 use super::notes::omission_notes;
 use super::release::simulated_job;
@@ -71,18 +74,18 @@ impl LocalFiles {
 
         let agencies: Vec<String> =
             tables.agencies.iter().map(|table| table.agency.clone()).collect();
-        let sql_schema = tributary_sql::Schema::new(survey.columns);
+        let columns = describe_columns(survey.columns, &agencies);
         let sizes = agencies.iter().cloned().zip(survey.rows.iter().copied()).collect();
         let (schema, unusable_column_notes) =
-            question.schema(&sql_schema, sizes).map_err(with_causes)?;
-        let schema = Schema { is_local: true, seed: self.seed, ..schema };
+            question.schema(&columns, sizes).map_err(with_causes)?;
+        let schema = Schema { seed: self.seed, ..schema };
         notes.extend(unusable_column_notes);
         if let Some(report) =
             question.request.answer_without_rounds(&schema).map_err(with_causes)?
         {
             return Ok(AnalysisOutput::without_rounds(report, agencies));
         }
-        let (mut query, remarks) = question.compile(&sql_schema, &schema).map_err(with_causes)?;
+        let (mut query, remarks) = question.compile(&columns, &schema).map_err(with_causes)?;
         notes.extend(remarks);
         let plan = question
             .options
@@ -193,7 +196,7 @@ fn needed_columns(
     };
     let mut named = columns.iter().chain(&question.options.person);
     if let Some(name) = named.find(|name| !headers.iter().any(|names| contains(names, name))) {
-        return Err(with_causes(unknown_column(
+        return Err(with_causes(UnknownColumn::new(
             question.request.dataset(),
             name,
             first.iter().map(String::as_str),
@@ -215,6 +218,31 @@ fn needed_columns(
         columns.splice(0..0, shared);
     }
     Ok(columns)
+}
+
+/// Describes the surveyed columns as cards that were proposed from the rows.
+fn describe_columns(surveyed: Vec<(String, Kind)>, agencies: &[String]) -> Columns {
+    let names: Vec<String> = surveyed.iter().map(|(name, _)| name.clone()).collect();
+    let describe = |kind: Kind| match kind {
+        Kind::Number { min, max, values } => {
+            let number = NumberCard {
+                values: values.unwrap_or_default(),
+                ..NumberCard::from_bounds(min, max)
+            };
+            ColumnCard { number: Some(number), ..ColumnCard::default() }
+        }
+        Kind::Text { values, numbers: Some((min, max)), .. } => ColumnCard {
+            number: Some(NumberCard::from_bounds(min, max)),
+            category: Some(CategoryCard::from_values(values.unwrap_or_default())),
+            ..ColumnCard::default()
+        },
+        other => column_card(other),
+    };
+    let columns = surveyed.into_iter().map(|(name, kind)| (name, describe(kind)));
+    let codebook = Codebook { person: None, columns: columns.collect() };
+    let mut columns = Columns::merge(agencies.iter().map(|agency| (agency.as_str(), &codebook)));
+    columns.mark_proposed(&names);
+    columns
 }
 
 /// Calibrates the query's noise for this epsilon, and returns the plan for real agencies with these row counts.

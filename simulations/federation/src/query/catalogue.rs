@@ -106,7 +106,7 @@ fn read(
     Ok(described)
 }
 
-fn column_card(kind: Kind) -> ColumnCard {
+pub(super) fn column_card(kind: Kind) -> ColumnCard {
     let mut card = ColumnCard::default();
     match kind {
         Kind::Number { min, max, values } => {

@@ -30,6 +30,7 @@ use tributary_federation::tables::user_tables::{TableFormat, with_options};
 use tributary_federation::trainers::{self, TrainerKind};
 use tributary_results::finish::MODEL;
 use tributary_results::results_folder;
+use tributary_value::spreadsheet::escape_formula;
 
 /// The options of `simulate predict`.
 #[derive(Debug, Clone, clap::Args)]
@@ -244,7 +245,9 @@ fn write(
         return file.flush();
     }
     let mut line = Vec::new();
-    add_line(ids.iter().map(|(id, _)| *id).chain(names), &mut line);
+    // The names come from the job, which another party may have written.
+    let names = names.iter().map(|name| escape_formula(name));
+    add_line(ids.iter().map(|(id, _)| (*id).clone()).chain(names), &mut line);
     file.write_all(&line)?;
     for (at, row) in values.chunks(width).enumerate() {
         line.clear();

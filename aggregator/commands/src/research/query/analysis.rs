@@ -6,7 +6,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::query::driver::{self, QueryRequest};
 use tributary_control_plane::query::{
-    AnswerContent, Noise, VerifiedAnswer, analysis_schema, mixed_units,
+    AnswerContent, Noise, VerifiedAnswer, analysis_schema, card_warnings,
 };
 use tributary_statistics::{AnalysisOutput, AnalysisQuery, Options, Outcome, Report, Request};
 
@@ -61,7 +61,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         }
         let mut client = self.target.open().await?;
         let entries = super::find_current_entries(&mut client, question.request.dataset()).await?;
-        let (mut schema, notes) = analysis_schema(question, &entries)?;
+        let (schema, notes) = analysis_schema(question, &entries)?;
         if let Some(report) = question.request.answer_without_rounds(&schema)? {
             notes.iter().for_each(|note| eprintln!("note: {note}"));
             return Ok(AnalysisOutput::without_rounds(
@@ -75,23 +75,30 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         let request = QueryRequest {
             query: question,
             noise,
-            person: self.options.privacy_unit(),
+            person: self.options.privacy_unit(&schema),
             study,
             project,
         };
         let prepared_query =
             driver::prepare_query(&mut ask::Backend::new(&mut client), request, &entries).await?;
         prepared_query.remarks.iter().for_each(|remark| eprintln!("note: {remark}"));
+        // A study, a project or a policy may have left out agencies, whose cards then no longer count.
+        let is_eligible = |entry: &&Entry| {
+            prepared_query.agencies.iter().any(|agency| agency.name == entry.report.agency.as_str())
+        };
+        let eligible: Vec<Entry> = entries.iter().filter(is_eligible).cloned().collect();
+        let mut schema = analysis_schema(question, &eligible).map_or(schema, |(schema, _)| schema);
         if self.options.plan {
             let connected = prepared_query.connected_agencies();
             let (spec, plan) = (prepared_query.job(&connected)?, prepared_query.plan(&connected)?);
             ask::report_omitted_agencies(&prepared_query, &connected, &mut BTreeSet::new());
             ask::warn_of_few_agencies(connected.len());
-            super::warn(&mixed_units(&spec, &entries));
             schema.agencies.retain(|(name, _)| connected.contains(name));
             let query =
                 spec.query.as_ref().ok_or_else(|| anyhow::anyhow!("the job contains no query"))?;
-            return AnalysisOutput::from_plan(question, &schema, query, Some(&plan));
+            let output = AnalysisOutput::from_plan(question, &schema, query, Some(&plan))?;
+            let report = output.report.with_cautions(card_warnings(&spec, &entries));
+            return Ok(AnalysisOutput { report, ..output });
         }
         let QueryOutcome { answer: verified_answer, is_stored, agency_count } =
             ask::run_query(&mut client, &self.target.to_cli_option(), prepared_query, self.again)
@@ -139,12 +146,12 @@ pub(super) fn finish(
     let AnswerContent::Analysis(outcome) = &verified_answer.content else {
         anyhow::bail!("{job} is an SQL query: `aggregator query --job {job}` shows its answer");
     };
-    let mut report = report(outcome).map_err(|error| {
+    let report = report(outcome).map_err(|error| {
         anyhow::anyhow!(
             "{error:#}\nThe sums are stored as job {job}, so repeating the request uses no further privacy budget"
         )
     })?;
-    report.warnings.extend(mixed_units(verified_answer.spec(), catalogue));
+    let report = report.with_cautions(card_warnings(verified_answer.spec(), catalogue));
     let cost = verified_answer.cost()?;
     let privacy = cost.map_or_else(
         || "No noise was added.".to_owned(),

@@ -14,7 +14,7 @@ use clap::ValueEnum;
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::query::driver::{self, QueryRequest};
 use tributary_control_plane::query::{
-    AnswerContent, DEFAULT_NOISE, Noise, PreparedQuery, VerifiedAnswer, mixed_units,
+    AnswerContent, DEFAULT_NOISE, Noise, PreparedQuery, VerifiedAnswer, card_warnings,
 };
 use tributary_job::query::Person;
 use tributary_job::spec::MAX_RECORDS_PER_PERSON;
@@ -121,7 +121,7 @@ impl Query {
             let forecast = prepared_query.forecast(&connected)?;
             ask::report_omitted_agencies(&prepared_query, &connected, &mut BTreeSet::new());
             ask::warn_of_few_agencies(connected.len());
-            warn(&mixed_units(&prepared_query.job(&connected)?, &entries));
+            warn(&card_warnings(&prepared_query.job(&connected)?, &entries));
             match self.format {
                 AnswerFormat::Report => println!("{}", report::forecast(&forecast)),
                 _ => print!("{}", show::forecast(&forecast)),
@@ -203,7 +203,7 @@ impl Query {
                 )
             }
         }
-        let warnings = mixed_units(verified_answer.spec(), catalogue);
+        let warnings = card_warnings(verified_answer.spec(), catalogue);
         warn(&warnings);
         match self.format {
             AnswerFormat::Table => println!("{}{summary_line}", show::table(answer)),

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, anyhow, ensure};
 
+use crate::Schema;
 use crate::descriptive::groups::check_distinct;
 
 /// A parsed formula, before its columns are checked against the schema.
@@ -20,13 +21,32 @@ impl Formula {
             anyhow!("cannot read the formula {text:?}: {problem}. Write \"Surv(time, event) ~ group\", or \
                 \"Surv(time, event) ~ 1\" for one curve")
         })?;
+        formula.checked()
+    }
+
+    /// Parses a formula, and spells its column names as the schema does.
+    pub(super) fn resolve(text: &str, schema: &Schema) -> Result<Self> {
+        let Self { time, event, event_level, groups } = Self::parse(text)?;
+        let groups = groups.iter().map(|name| schema.spelling(name)).collect();
+        Self { time: schema.spelling(&time), event: schema.spelling(&event), event_level, groups }
+            .checked()
+    }
+
+    fn checked(self) -> Result<Self> {
         ensure!(
-            formula.time != formula.event,
+            self.time != self.event,
             "Surv needs two different columns: the time, and whether the event occurred"
         );
-        check_distinct(&formula.groups, "the formula")?;
-        Ok(formula)
+        check_distinct(&self.groups, "the formula")?;
+        Ok(self)
     }
+}
+
+/// Returns a valid formula with its event column compared to a literal.
+pub(super) fn name_event(text: &str, literal: &str) -> String {
+    let sides = split_unquoted(text, "~");
+    let arguments = sides.first().and_then(|left| call_argument(left, "Surv")).unwrap_or_default();
+    format!("Surv({arguments} == {literal}) ~ {}", sides.last().unwrap_or(&"1"))
 }
 
 fn parse_parts(text: &str) -> Result<Formula, String> {

@@ -7,21 +7,22 @@ mod grid;
 mod log_rank;
 mod report;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use tributary_analyses::Analysis;
 use tributary_analyses::descriptive::Survival;
+use tributary_drafting::event::{FormulaEvent, Model, find_index};
 
 use self::formula::Formula;
 use self::grid::GridArgs;
 pub(crate) use self::report::report;
 use super::groups::{check_weight, compile_groups};
-use crate::{ColumnKind, Forecast, Outcome, Report, Request, Schema};
+use crate::{ColumnInfo, ColumnKind, Forecast, Outcome, Report, Request, Schema};
 
 /// The options of `tributary survival`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct SurvivalArgs {
     /// "Surv(time, event) ~ group" for one curve per group, or "Surv(time, event) ~ 1" for a single curve, where
-    /// `time`, `event` and `group` are column names. If events are not coded as 1 or true, replace `event` with a
+    /// `time`, `event` and `group` are column names. To name the value that is the event, replace `event` with a
     /// comparison such as `status == 2` or `status == 'dead'`.
     #[arg(value_name = "FORMULA")]
     formula: String,
@@ -49,8 +50,11 @@ impl Request for SurvivalArgs {
     }
 
     fn compile(&self, schema: &Schema) -> Result<Analysis> {
-        let formula = Formula::parse(&self.formula)?;
-        let event_value = event_value(&formula, schema)?;
+        let formula = Formula::resolve(&self.formula, schema)?;
+        let event_value = encode_event(
+            schema.column(&formula.event)?,
+            &self.choose_event(&formula, schema)?.value,
+        )?;
         let (groups, group_count) = compile_groups(schema, &formula.groups)?;
         check_weight(schema, self.weight.as_deref())?;
         let intervals =
@@ -62,70 +66,66 @@ impl Request for SurvivalArgs {
             event_value,
             groups,
             intervals,
-            weight: self.weight.clone(),
+            weight: self.weight.as_ref().map(|name| schema.spelling(name)),
         }))
     }
 
-    fn forecast(&self, _schema: &Schema, forecast: &Forecast) -> Result<Report> {
+    fn forecast(&self, schema: &Schema, forecast: &Forecast) -> Result<Report> {
         let Analysis::Survival(survival) = &forecast.analysis else {
             bail!("the analysis is not a survival analysis")
         };
-        forecast::report(survival, forecast)
+        Ok(forecast::report(survival, forecast)?.with_cautions(self.cautions(schema)))
     }
 
-    fn finish(&self, _schema: &Schema, outcome: &Outcome) -> Result<Report> {
-        outcome.report()
+    fn finish(&self, schema: &Schema, outcome: &Outcome) -> Result<Report> {
+        Ok(outcome.report()?.with_cautions(self.cautions(schema)))
     }
 }
 
-/// Returns the encoded value of the event column that denotes an event: a number, or a category's index.
-fn event_value(formula: &Formula, schema: &Schema) -> Result<f64> {
-    let Formula { time, event, event_level, .. } = formula;
-    let remedy = format!("specify which value is the event, as in Surv({time}, {event} == VALUE)");
-    match (&schema.column(event)?.kind, event_level) {
-        (ColumnKind::Category { values }, level) => {
-            let position =
-                |text: &str| values.iter().position(|value| value.eq_ignore_ascii_case(text));
-            let found = match level {
-                Some(level) => {
-                    values.iter().position(|value| value == level).or_else(|| position(level))
-                }
-                // If the formula names no event value, the column must be binary, and its value `true`, `1` or `yes`
-                // denotes the event.
-                None => [("true", "false"), ("1", "0"), ("yes", "no")].into_iter().find_map(
-                    |(yes, no)| {
-                        position(yes)
-                            .filter(|_| values.len() == 1 + usize::from(position(no).is_some()))
-                    },
-                ),
-            };
-            let Some(index) = found else {
-                bail!("the values of {event} are {}; {remedy}", values.join(", "))
-            };
-            Ok(index as f64)
+impl SurvivalArgs {
+    /// Returns the event that the formula names, or else the one that the event rule chooses.
+    fn choose_event(&self, formula: &Formula, schema: &Schema) -> Result<FormulaEvent> {
+        if let Some(value) = formula.event_level.clone() {
+            return Ok(FormulaEvent { value, warning: None });
         }
-        (ColumnKind::Number { min, max, values, .. }, Some(level)) => {
-            let occurs = |number: &f64| {
-                values
-                    .as_ref()
-                    .map_or((min..=max).contains(&number), |values| values.contains(number))
-            };
-            let Some(number) = level.parse().ok().filter(occurs) else {
-                bail!("{event} is never {level}: it holds numbers from {min} to {max}; {remedy}")
-            };
-            Ok(number)
+        let rewrite = |literal: &str| formula::name_event(&self.formula, literal);
+        let event = FormulaEvent::choose(schema.column(&formula.event)?, Model::Curves, &rewrite);
+        event
+            .map_err(anyhow::Error::msg)?
+            .with_context(|| format!("{} names no event", formula.event))
+    }
+
+    /// Returns the warning, if any, about the event of a formula that has been compiled.
+    fn cautions(&self, schema: &Schema) -> Vec<String> {
+        let event = Formula::resolve(&self.formula, schema)
+            .and_then(|formula| self.choose_event(&formula, schema));
+        event.into_iter().filter_map(|event| event.warning).collect()
+    }
+}
+
+/// Returns a value of the event column as agencies encode it: a number, or a category's index.
+fn encode_event(column: &ColumnInfo, value: &str) -> Result<f64> {
+    let name = &column.name;
+    match &column.kind {
+        ColumnKind::Category { values } => {
+            find_index(values, value).map(|index| index as f64).with_context(|| {
+                format!("{name} is never {value:?}: its values are {}", values.join(", "))
+            })
         }
-        (ColumnKind::Number { min, max, values, is_whole }, None) => {
-            let is_binary = match values {
-                Some(values) => values.iter().all(|value| [0.0, 1.0].contains(value)),
-                None => (*min, *max) == (0.0, 1.0) && *is_whole != Some(false),
+        ColumnKind::Number { min, max, values, .. } => {
+            // A flag in which the event never occurs is valid.
+            let occurs = |number: &f64| match values.as_deref() {
+                Some([0.0]) | None => (min..=max).contains(&number),
+                Some(values) => values.contains(number),
             };
-            ensure!(is_binary, "{event} holds numbers other than 0 and 1; {remedy}");
-            Ok(1.0)
+            let number = value.trim().parse().ok().filter(occurs);
+            number.with_context(|| {
+                format!("{name} is never {value}: it holds numbers from {min} to {max}")
+            })
         }
-        (ColumnKind::Date { .. }, _) => bail!(
-            "{event} holds dates; the second argument of Surv says whether the event occurred"
-        ),
+        ColumnKind::Date { .. } => {
+            bail!("{name} holds dates; the second argument of Surv says whether the event occurred")
+        }
     }
 }
 

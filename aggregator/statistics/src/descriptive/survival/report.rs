@@ -86,6 +86,7 @@ pub(crate) fn report(survival: &Survival, outcome: &Outcome) -> Result<Report> {
         csv: estimates.csv(),
         figure: estimates.figure(),
         warnings: estimates.warnings(&totals),
+        ..Report::default()
     })
 }
 

@@ -12,7 +12,7 @@ use tributary_analyses::descriptive::{Characteristic, Summary};
 
 pub(crate) use self::report::report;
 use super::groups::{check_distinct, check_weight, compile_factor, compile_groups};
-use crate::{ColumnKind, Forecast, Outcome, Report, Request, Schema};
+use crate::{ColumnInfo, ColumnKind, Forecast, Outcome, Report, Request, Schema};
 
 /// The options of `tributary table1`.
 #[derive(Debug, Clone, clap::Args)]
@@ -61,6 +61,44 @@ fn parse_clip(text: &str) -> Result<Clip, String> {
 }
 
 impl Table1Args {
+    /// Returns the options with every column name spelled as in the schema.
+    fn respell(&self, schema: &Schema) -> Self {
+        let respell = |names: &[String]| names.iter().map(|name| schema.spelling(name)).collect();
+        let clip =
+            self.clip.iter().map(|clip| Clip { column: schema.spelling(&clip.column), ..*clip });
+        Self {
+            table: self.table.clone(),
+            columns: respell(&self.columns),
+            by: respell(&self.by),
+            categorical: respell(&self.categorical),
+            clip: clip.collect(),
+            weight: self.weight.as_ref().map(|name| schema.spelling(name)),
+        }
+    }
+
+    fn summary(&self, schema: &Schema) -> Result<Summary> {
+        self.columns()?;
+        let (groups, _) = compile_groups(schema, &self.by)?;
+        check_weight(schema, self.weight.as_deref())?;
+        let names = self.chosen_columns(schema);
+        let characteristics =
+            names.iter().map(|name| self.characteristic(schema, name)).collect::<Result<_>>()?;
+        if let Some(Clip { column, .. }) =
+            self.clip.iter().find(|clip| self.by.contains(&clip.column))
+        {
+            bail!(
+                "--clip cannot apply to {column}, which defines the groups (--by): select groups with --where"
+            );
+        }
+        for name in self.categorical.iter().chain(self.clip.iter().map(|clip| &clip.column)) {
+            ensure!(
+                names.contains(name) || self.by.contains(name),
+                "--categorical or --clip refers to {name}, which is not summarised: add it to --columns"
+            );
+        }
+        Ok(Summary { groups, characteristics, weight: self.weight.clone() })
+    }
+
     /// Returns the columns to summarise.
     fn chosen_columns(&self, schema: &Schema) -> Vec<String> {
         if !self.columns.is_empty() {
@@ -116,37 +154,38 @@ impl Request for Table1Args {
     }
 
     fn compile(&self, schema: &Schema) -> Result<Analysis> {
-        let (groups, _) = compile_groups(schema, &self.by)?;
-        check_weight(schema, self.weight.as_deref())?;
-        let names = self.chosen_columns(schema);
-        let characteristics =
-            names.iter().map(|name| self.characteristic(schema, name)).collect::<Result<_>>()?;
-        if let Some(Clip { column, .. }) =
-            self.clip.iter().find(|clip| self.by.contains(&clip.column))
+        self.respell(schema).summary(schema).map(Analysis::Summary)
+    }
+
+    fn forecast(&self, schema: &Schema, forecast: &Forecast) -> Result<Report> {
+        let summary = as_summary(&forecast.analysis)?;
+        Ok(forecast::report(summary, forecast)?.with_cautions(warn_about_codes(summary, schema)))
+    }
+
+    fn finish(&self, schema: &Schema, outcome: &Outcome) -> Result<Report> {
+        let summary = as_summary(&outcome.analysis)?;
+        Ok(report(summary, outcome)?.with_cautions(warn_about_codes(summary, schema)))
+    }
+}
+
+fn as_summary(analysis: &Analysis) -> Result<&Summary> {
+    let Analysis::Summary(summary) = analysis else { bail!("the analysis is not a Table 1") };
+    Ok(summary)
+}
+
+/// Warns about columns that a dataset card lists as category codes but that the table averages.
+fn warn_about_codes(summary: &Summary, schema: &Schema) -> Vec<String> {
+    let warning = |characteristic: &Characteristic| match characteristic {
+        Characteristic::Number { column, .. }
+            if schema.column(column).is_ok_and(ColumnInfo::holds_codes) =>
         {
-            bail!(
-                "--clip cannot apply to {column}, which defines the groups (--by): select groups with --where"
-            );
+            Some(format!(
+                "The dataset cards list {column} as codes, but the table shows their mean. Add --categorical {column} to count each code."
+            ))
         }
-        for name in self.categorical.iter().chain(self.clip.iter().map(|clip| &clip.column)) {
-            ensure!(
-                names.contains(name) || self.by.contains(name),
-                "--categorical or --clip refers to {name}, which is not summarised: add it to --columns"
-            );
-        }
-        Ok(Analysis::Summary(Summary { groups, characteristics, weight: self.weight.clone() }))
-    }
-
-    fn forecast(&self, _schema: &Schema, forecast: &Forecast) -> Result<Report> {
-        let Analysis::Summary(summary) = &forecast.analysis else {
-            bail!("the analysis is not a Table 1")
-        };
-        forecast::report(summary, forecast)
-    }
-
-    fn finish(&self, _schema: &Schema, outcome: &Outcome) -> Result<Report> {
-        outcome.report()
-    }
+        _ => None,
+    };
+    summary.characteristics.iter().filter_map(warning).collect()
 }
 
 #[cfg(test)]

@@ -76,6 +76,7 @@ pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
         csv: rows,
         figure: None,
         warnings: warnings(&statistics, &totals),
+        ..Report::default()
     })
 }
 

@@ -1,0 +1,315 @@
+//! Finds where the agencies' cards contradict each other about a column, and words the warnings for researchers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tributary_job::analyses::Analysis;
+use tributary_job::query::QuerySpec;
+use tributary_value::terminal::printable;
+
+use super::Columns;
+use super::column_type::{ColumnType, list_numbers, list_values};
+use super::merged::{Description, Levels, MergedColumn};
+
+/// Maximum number of agencies, values or variants in one list of a warning.
+const MAX_NAMED: usize = 5;
+
+/// Maximum length of the proposed lists that are compared. Agencies share few of their many counties or products.
+const MAX_COMPARED_PROPOSED_VALUES: usize = 12;
+
+/// A point on which the cards of a dataset differ.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Disagreement {
+    /// The column concerned.
+    pub column: String,
+    /// What the cards differ about.
+    pub subject: Subject,
+    /// The warning, on one line, with the agencies concerned and the remedy.
+    pub text: String,
+}
+
+/// What cards differ about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Subject {
+    /// Whether the column holds numbers, dates or text.
+    Type,
+    /// The listed values.
+    Values,
+    /// The value for which a code stands.
+    Codes,
+    /// The number for which a text such as `90+` stands.
+    CodedNumbers,
+    /// The value that is the event.
+    Event,
+    /// The first level.
+    Reference,
+    /// The unit of measurement.
+    Unit,
+    /// The column that identifies a person.
+    Person,
+}
+
+impl Columns {
+    /// Returns the points on which the cards differ about these columns, and about the person column.
+    pub fn disagreements<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> Vec<Disagreement> {
+        let mut seen = BTreeSet::new();
+        let columns = names.into_iter().filter_map(|name| self.find(name));
+        let columns = columns.filter(|column| seen.insert(column.name()));
+        columns.flat_map(compare_cards).chain(self.compare_persons()).collect()
+    }
+
+    /// Returns a warning for each disagreement that can affect the answer to a query or an analysis.
+    #[must_use]
+    pub fn warnings(&self, query: &QuerySpec) -> Vec<String> {
+        let affects_answer = |Disagreement { column, subject, .. }: &Disagreement| match (
+            subject,
+            &query.analysis,
+        ) {
+            (Subject::Reference, Some(Analysis::Regression(model))) => {
+                let inputs = model.inputs.iter().filter(|input| !input.levels.is_empty());
+                inputs.map(|input| &input.quantity.column).any(|name| name == column)
+            }
+            (Subject::Event, Some(Analysis::Regression(_) | Analysis::Survival(_))) => true,
+            (Subject::Reference | Subject::Event, _) => false,
+            _ => true,
+        };
+        let disagreements = self.disagreements(query.sources()).into_iter();
+        disagreements.filter(affects_answer).map(|disagreement| disagreement.text).collect()
+    }
+
+    fn compare_persons(&self) -> Option<Disagreement> {
+        let column = self.persons.values().next().filter(|_| self.person().is_none())?;
+        let variants = self.persons.iter().map(|(agency, name)| (agency.as_str(), name.clone()));
+        let text = format!(
+            "The agencies' cards name different person columns: {}. An agency can rename its column with a column mapping",
+            describe_variants(variants)?
+        );
+        Some(Disagreement {
+            column: column.clone(),
+            subject: Subject::Person,
+            text: printable(&text),
+        })
+    }
+}
+
+fn compare_cards(column: &MergedColumn) -> Vec<Disagreement> {
+    if column.descriptions.iter().all(|own| own.card == *column.card()) {
+        return Vec::new();
+    }
+    let levels = Levels::new(column.card());
+    let lists = list_levels(column, &levels);
+    let values = compare_values(column, &lists);
+    let reference = if values.is_none() { compare_references(column, &lists) } else { None };
+    let texts = [
+        (Subject::Type, compare_types(column)),
+        (Subject::Values, values),
+        (Subject::Codes, compare_codes(column, &levels)),
+        (Subject::CodedNumbers, compare_coded_numbers(column)),
+        (Subject::Event, compare_events(column, &levels)),
+        (Subject::Reference, reference),
+        (Subject::Unit, compare_units(column)),
+    ];
+    let disagreement = |(subject, text): (Subject, Option<String>)| {
+        Some(Disagreement { column: column.name().to_owned(), subject, text: printable(&text?) })
+    };
+    texts.into_iter().filter_map(disagreement).collect()
+}
+
+/// The levels that one agency lists, in its order and in the spelling of the merged column.
+struct ListedLevels<'a> {
+    agency: &'a str,
+    levels: Vec<String>,
+}
+
+fn list_levels<'a>(column: &'a MergedColumn, levels: &Levels) -> Vec<ListedLevels<'a>> {
+    // Two-valued codes are often described by their bounds alone, as 0 to 1 or as 1 to 2.
+    let bounds_as_pair = |own: &Description| {
+        let number = own.card.number.as_ref().filter(|number| number.values.is_empty())?;
+        let is_pair = matches!((number.min, number.max), (0.0, 1.0) | (1.0, 2.0));
+        is_pair.then(|| vec![number.min, number.max])
+    };
+    let numbers =
+        |own: &Description| bounds_as_pair(own).unwrap_or_else(|| list_numbers(&own.card));
+    let are_pairs = column.fitting().all(|own| numbers(own).len() == 2);
+    let list = |own: &Description| -> Vec<String> {
+        match column.majority {
+            ColumnType::Numbers if are_pairs => numbers(own).iter().map(f64::to_string).collect(),
+            ColumnType::Numbers => list_numbers(&own.card).iter().map(f64::to_string).collect(),
+            ColumnType::Days => Vec::new(),
+            _ => {
+                let values = list_values(&own.card).into_iter();
+                values.map(|value| levels.find(&value).unwrap_or(&value).to_owned()).collect()
+            }
+        }
+    };
+    let lists = column.fitting().map(|own| ListedLevels { agency: &own.agency, levels: list(own) });
+    lists.filter(|list| !list.levels.is_empty()).collect()
+}
+
+fn compare_values(column: &MergedColumn, lists: &[ListedLevels<'_>]) -> Option<String> {
+    let sets: BTreeSet<BTreeSet<&str>> =
+        lists.iter().map(|list| list.levels.iter().map(String::as_str).collect()).collect();
+    if sets.len() < 2 || (column.is_proposed() && !suggest_other_spellings(column, &sets)) {
+        return None;
+    }
+    let mut agencies_by_level: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for ListedLevels { agency, levels } in lists {
+        levels
+            .iter()
+            .for_each(|level| _ = agencies_by_level.entry(level).or_default().insert(agency));
+    }
+    let mut levels_by_agencies: BTreeMap<BTreeSet<&str>, Vec<String>> = BTreeMap::new();
+    for (level, agencies) in agencies_by_level.into_iter().filter(|(_, at)| at.len() < lists.len())
+    {
+        levels_by_agencies.entry(agencies).or_default().push(format!("{level:?}"));
+    }
+    let mut groups: Vec<_> = levels_by_agencies.into_iter().collect();
+    groups.sort_by_key(|(agencies, _)| agencies.len());
+    let clauses = groups.iter().map(|(agencies, levels)| {
+        let levels = join_some(levels, ", ");
+        if 2 * agencies.len() <= lists.len() {
+            return format!("{levels} only at {}", join_some(agencies, ", "));
+        }
+        let others =
+            lists.iter().map(|list| list.agency).filter(|agency| !agencies.contains(agency));
+        format!("{levels} not at {}", join_some(others, ", "))
+    });
+    let source = if column.is_proposed() { "tables" } else { "cards" };
+    Some(format!(
+        "{} has different values in the agencies' {source}: {}. If some of them mean the same, a filter, group or \
+         model counts them separately. An agency can translate its values with a column mapping",
+        column.name(),
+        join_some(clauses, "; ")
+    ))
+}
+
+/// Whether lists that were read from the rows differ as `F, M` does from `female, male`, or `0, 1` from `1, 2`. An
+/// agency that merely has no row with some value is no reason for a warning.
+fn suggest_other_spellings(column: &MergedColumn, sets: &BTreeSet<BTreeSet<&str>>) -> bool {
+    if column.majority == ColumnType::Numbers {
+        let has = |pair: [&str; 2]| sets.iter().any(|set| set.iter().copied().eq(pair));
+        return has(["0", "1"]) && has(["1", "2"]) && sets.iter().all(|set| set.len() <= 2);
+    }
+    let differ = |a: &BTreeSet<&str>, b: &BTreeSet<&str>| {
+        let shared = a.intersection(b).count();
+        a.len().min(b.len()) - shared > shared.max(1)
+    };
+    let short = || sets.iter().filter(|set| set.len() <= MAX_COMPARED_PROPOSED_VALUES);
+    short().any(|a| short().any(|b| differ(a, b)))
+}
+
+fn compare_types(column: &MergedColumn) -> Option<String> {
+    let typed = column.descriptions.iter().filter(|own| own.column_type != ColumnType::Unknown);
+    let variants = typed.map(|own| {
+        let read_as =
+            if own.column_type.fits(column.majority) { column.majority } else { own.column_type };
+        (own.agency.as_str(), read_as.label().to_owned())
+    });
+    Some(format!(
+        "{} has different types: it holds {}. An agency can convert its column with a column mapping",
+        column.name(),
+        describe_variants(variants)?
+    ))
+}
+
+fn compare_codes(column: &MergedColumn, levels: &Levels) -> Option<String> {
+    let mut meanings: BTreeMap<&str, Vec<(&str, String)>> = BTreeMap::new();
+    for own in column.fitting() {
+        for (level, code) in levels.find_codes(&own.card) {
+            meanings.entry(code).or_default().push((&own.agency, format!("{level:?}")));
+        }
+    }
+    let (code, variants) = meanings
+        .into_iter()
+        .find_map(|(code, meanings)| Some((code, describe_variants(meanings)?)))?;
+    Some(format!(
+        "{} has different codes in the agencies' cards: {code} stands for {variants}. Each agency's rows are read with \
+         its own codes; ask the contacts on the cards whether these are right",
+        column.name()
+    ))
+}
+
+fn compare_coded_numbers(column: &MergedColumn) -> Option<String> {
+    let mut meanings: BTreeMap<&str, Vec<(&str, String)>> = BTreeMap::new();
+    for own in column.fitting() {
+        for (text, number) in own.card.number.iter().flat_map(|number| &number.coded) {
+            meanings.entry(text).or_default().push((&own.agency, number.to_string()));
+        }
+    }
+    let (text, variants) = meanings
+        .into_iter()
+        .find_map(|(text, meanings)| Some((text, describe_variants(meanings)?)))?;
+    Some(format!(
+        "{} has different coded numbers in the agencies' cards: {text:?} stands for {variants}. Each agency's rows are \
+         read with its own number",
+        column.name()
+    ))
+}
+
+fn compare_events(column: &MergedColumn, levels: &Levels) -> Option<String> {
+    let variants = column.fitting().filter_map(|own| {
+        Some((own.agency.as_str(), format!("{:?}", levels.find_event(&own.card)?)))
+    });
+    Some(format!(
+        "{} has different events in the agencies' cards: {}. None of these statements is used, and one value is the \
+         event at all agencies; ask the contacts on the cards whether the values mean the same everywhere",
+        column.name(),
+        describe_variants(variants)?
+    ))
+}
+
+fn compare_references(column: &MergedColumn, lists: &[ListedLevels<'_>]) -> Option<String> {
+    let category = column.card().category.as_ref().filter(|_| !column.is_proposed())?;
+    // The reference level of a boolean is always `false`.
+    let is_boolean = category.values.iter().all(|value| value == "true" || value == "false");
+    let reference = category.values.first().filter(|_| !is_boolean)?;
+    let variants =
+        lists.iter().filter_map(|list| Some((list.agency, format!("{:?}", list.levels.first()?))));
+    Some(format!(
+        "{} has different reference levels in the agencies' cards: {}. The default is {reference:?}, and may change if \
+         other agencies take part",
+        column.name(),
+        describe_variants(variants)?
+    ))
+}
+
+fn compare_units(column: &MergedColumn) -> Option<String> {
+    let units = column.fitting().filter_map(|own| {
+        let unit = own.card.number.as_ref()?.unit.trim();
+        (!unit.is_empty()).then(|| (own.agency.as_str(), unit.to_owned()))
+    });
+    Some(format!(
+        "{} has inconsistent units: according to the agencies' cards it is {}. The answer uses the numbers \
+         unconverted. An agency can convert to the others' unit with a column mapping; each agency's dataset card \
+         says whom to contact",
+        column.name(),
+        describe_variants(units)?
+    ))
+}
+
+/// Lists what the agencies state, the rarest statement first, as in `s at hp; min at aa, dl`. Returns `None` if they
+/// all state the same.
+fn describe_variants<'a>(
+    statements: impl IntoIterator<Item = (&'a str, String)>,
+) -> Option<String> {
+    let mut agencies_by_variant: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for (agency, variant) in statements {
+        agencies_by_variant.entry(variant).or_default().push(agency);
+    }
+    let mut variants: Vec<(String, Vec<&str>)> = agencies_by_variant.into_iter().collect();
+    variants.sort_by_key(|(_, agencies)| agencies.len());
+    let describe = |(variant, agencies): &(String, Vec<&str>)| {
+        format!("{variant} at {}", join_some(agencies, ", "))
+    };
+    (variants.len() > 1).then(|| join_some(variants.iter().map(describe), "; "))
+}
+
+/// Joins the first `MAX_NAMED` items, and counts the others.
+fn join_some<T: AsRef<str>>(items: impl IntoIterator<Item = T>, separator: &str) -> String {
+    let mut items = items.into_iter();
+    let named: Vec<String> =
+        items.by_ref().take(MAX_NAMED).map(|item| item.as_ref().to_owned()).collect();
+    match items.count() {
+        0 => named.join(separator),
+        others => format!("{} and {others} more", named.join(separator)),
+    }
+}
