@@ -15,6 +15,7 @@ use super::error::BudgetError;
 use super::grant::{DeltaCost, Grant};
 use super::limits::{BudgetLimit, BudgetStatus};
 use super::reservation::Reservation;
+use super::unit::ProtectedUnit;
 
 /// The privacy budget of one dataset, or of several that share it.
 #[derive(Debug, Clone)]
@@ -101,6 +102,12 @@ impl BudgetAccount {
     /// Returns whether anything has been charged.
     pub(super) fn has_spent(&self) -> bool {
         self.charged() != Spent::default()
+    }
+
+    /// Returns whether the account has spent budget, was written off, or has accepted a job without differential
+    /// privacy.
+    pub(super) fn has_released(&self) -> bool {
+        self.has_spent() || self.written_off || !self.unprotected.is_empty()
     }
 
     /// Returns the spent and remaining epsilon.
@@ -294,6 +301,23 @@ impl BudgetAccount {
             limit: self.limit.epsilon,
             min_epsilon: self.limit.terms().min_epsilon(),
         })?;
+        Ok(())
+    }
+
+    /// Changes the privacy unit, unless anything is charged or reserved.
+    pub(super) fn change_unit(
+        &mut self,
+        dataset: &str,
+        unit: ProtectedUnit,
+    ) -> Result<(), BudgetError> {
+        let dataset = dataset.to_owned();
+        if self.has_released() {
+            return Err(BudgetError::UnitFixed { dataset, unit: self.limit.unit });
+        }
+        if let Some(job) = self.open.keys().next() {
+            return Err(BudgetError::UnitReserved { dataset, job: job.clone() });
+        }
+        self.limit = self.limit.for_unit(unit);
         Ok(())
     }
 

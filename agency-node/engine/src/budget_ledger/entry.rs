@@ -10,6 +10,7 @@ use tributary_ledger::Head;
 
 use super::grant::{DeltaCost, Grant};
 use super::limits::BudgetLimit;
+use super::unit::ProtectedUnit;
 
 /// A budget ledger entry. Ledgers are kept for years, so every kind that was ever written must stay readable.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -28,6 +29,13 @@ pub enum BudgetEntry {
         dataset: String,
         /// The new epsilon limit.
         epsilon: f64,
+    },
+    /// An account to which nothing is reserved or charged gets another privacy unit.
+    UnitChanged {
+        /// A dataset of the account.
+        dataset: String,
+        /// The new privacy unit.
+        unit: ProtectedUnit,
     },
     /// Spending from another ledger of this agency is added to this ledger. The other ledger is that of a concurrently
     /// running copy of the node directory, or of an earlier enrolment.
@@ -184,6 +192,7 @@ impl BudgetEntry {
         match self {
             Self::Registered { .. } => "budget-registered",
             Self::Tightened { .. } => "budget-tightened",
+            Self::UnitChanged { .. } => "budget-unit-changed",
             Self::Absorbed { .. } => "budget-absorbed",
             Self::Shared { .. } => "budget-shared",
             Self::Joined { .. } => "budget-joined",

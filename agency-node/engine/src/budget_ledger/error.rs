@@ -37,8 +37,8 @@ pub enum BudgetError {
     /// The ledger whose spending is being imported has incompatible accounting terms for this dataset.
     #[error(
         "dataset {0} was registered in the other ledger with other settings, so its spending cannot be added to this \
-         ledger: register it here with that ledger's --epsilon-limit, --delta and --unit. If it shares a budget in \
-         that ledger, share the same budget here (`agency-node dataset share-budget`)"
+         ledger: register it here with that ledger's --epsilon-limit, --delta and --unit (`agency-node dataset unit` \
+         changes the unit of an unused budget). If it shares a budget in that ledger, share the same budget here (`agency-node dataset share-budget`)"
     )]
     IncompatibleTerms(String),
     /// The new epsilon limit is not below the current one, or leaves nothing to spend.
@@ -65,6 +65,28 @@ pub enum BudgetError {
         registered: ProtectedUnit,
         /// The job's privacy unit.
         job: ProtectedUnit,
+    },
+    /// The privacy unit cannot change, because the account has been used.
+    #[error(
+        "dataset {dataset}: its budget has been used with the privacy unit {unit}, and costs cannot be converted \
+         between privacy units, so the unit can no longer change. `agency-node dataset retire` bars further jobs"
+    )]
+    UnitFixed {
+        /// The dataset.
+        dataset: String,
+        /// The account's privacy unit.
+        unit: ProtectedUnit,
+    },
+    /// The privacy unit cannot change while a job holds a reservation.
+    #[error(
+        "dataset {dataset}: job {job} has reserved part of its budget, so the privacy unit cannot change. End the job \
+         here before it is charged (`agency-node job abandon`)"
+    )]
+    UnitReserved {
+        /// The dataset.
+        dataset: String,
+        /// The job's hash, hex.
+        job: String,
     },
     /// A charge exceeds the job's reservation, or the job has no reservation.
     #[error("job {0}: no budget reservation covers another attempt")]

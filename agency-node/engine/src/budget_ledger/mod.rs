@@ -1,8 +1,9 @@
 //! The privacy budget ledger, which tracks the privacy loss of this agency's records and decides whether more may be
 //! spent.
 //!
-//! One ledger covers all jobs and restarts. Each account's privacy unit, delta and accounting method are fixed at
-//! registration, which makes the limit a valid privacy filter for adaptively chosen jobs. Spending is accounted both by
+//! One ledger covers all jobs and restarts. Each account's delta and accounting method are fixed at registration,
+//! and its privacy unit by the first charge, which makes the limit a valid privacy filter for adaptively chosen jobs.
+//! Spending is accounted both by
 //! each job's privacy loss distribution ([`tributary_dp::GaussianLimit`]) and by Renyi divergence at one order (Feldman
 //! and Zrnic 2021); see [`tributary_dp::account`]. Datasets about the same people share an account. A node first
 //! reserves a job's cost. For each attempt at a round, the node then charges the cost, persists the charge, sends the
@@ -177,10 +178,7 @@ impl BudgetLedger {
     /// Returns whether any account has spent budget, was written off, or has accepted a job without differential
     /// privacy.
     pub fn has_released(&self) -> bool {
-        let released = |account: &BudgetAccount| {
-            account.has_spent() || account.written_off || !account.unprotected.is_empty()
-        };
-        self.accounts.values().any(released)
+        self.accounts.values().any(BudgetAccount::has_released)
     }
 
     /// Creates a budget account for a dataset. The returned ledger entry must be durable before the dataset is used.
@@ -217,6 +215,22 @@ impl BudgetLedger {
     ) -> Result<Entry, BudgetError> {
         let dataset = dataset.to_owned();
         self.write(BudgetEntry::Tightened { dataset, epsilon }, timestamp, identity)
+    }
+
+    /// Changes the privacy unit of a dataset's account, and thus of every dataset that shares it.
+    ///
+    /// # Errors
+    /// If the dataset has no account, a job holds a reservation, or the account has been used. Costs cannot be
+    /// converted between units.
+    pub fn change_unit(
+        &mut self,
+        dataset: &str,
+        unit: ProtectedUnit,
+        timestamp: &str,
+        identity: &Identity,
+    ) -> Result<Entry, BudgetError> {
+        let dataset = dataset.to_owned();
+        self.write(BudgetEntry::UnitChanged { dataset, unit }, timestamp, identity)
     }
 
     /// Lets a dataset share another dataset's account, under that account's terms (its `BudgetLimit`). This is for
@@ -399,6 +413,9 @@ impl BudgetLedger {
             }
             BudgetEntry::Tightened { dataset, epsilon } => {
                 self.account_mut(dataset)?.tighten(*epsilon)?;
+            }
+            BudgetEntry::UnitChanged { dataset, unit } => {
+                self.account_mut(dataset)?.change_unit(dataset, *unit)?;
             }
             BudgetEntry::Absorbed {
                 dataset,

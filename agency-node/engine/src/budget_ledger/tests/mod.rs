@@ -6,6 +6,7 @@ mod merging;
 mod queries;
 mod sharing;
 mod studies;
+mod unit_change;
 mod year;
 
 use proptest::prelude::*;
