@@ -103,6 +103,11 @@ enum Command {
     /// Agencies that are already enrolled are skipped, and unexpired invitation files are kept, so the command can be
     /// repeated.
     Invite(members::invite::Invite),
+    /// Publish or show a dataset's codebook: the names, bounds and values of its columns, which all agencies share.
+    ///
+    /// A codebook has the `[columns]` of a dataset card, and optionally its `person`, `title` and `description`.
+    /// Invitations carry it to the agencies, where `agency-node setup` compares it with the agency's table.
+    Codebook(members::codebook::CodebookCommand),
     /// List the agencies' public keys. The last line is the roster's fingerprint, with which an agency pins all of the
     /// keys.
     Roster(members::invite::ShowRoster),
@@ -245,6 +250,7 @@ impl Cli {
             }
             Command::Doctor(doctor) => doctor.run().await,
             Command::Invite(invite) => invite.run().await,
+            Command::Codebook(codebook) => codebook.run(),
             Command::Roster(roster) => roster.run().await,
             Command::Enrol(group) => group.command.run(&group.target).await,
             Command::Node(group) => group.command.run(&group.target).await,

@@ -13,6 +13,10 @@ use crate::client::Client;
 /// The heading of these options in every command's help.
 const HEADING: &str = "Connection options";
 
+/// The error if neither option is given.
+const NO_TARGET: &str = "give --data-dir DIR on the aggregator's machine, or --identity DIR elsewhere (`aggregator \
+    connect` creates one)";
+
 /// A group of commands that work with a local or a remote aggregator.
 #[derive(Debug, clap::Args)]
 pub(super) struct WithTarget<C: clap::Subcommand> {
@@ -72,10 +76,16 @@ impl TargetArgs {
         match (&self.identity, &self.data_dir) {
             (Some(folder), _) => Client::open(folder).await,
             (None, Some(dir)) => Client::open_local(DataDir::open(dir)?).await,
-            (None, None) => bail!(
-                "give --data-dir DIR on the aggregator's machine, or --identity DIR elsewhere (`aggregator connect` \
-                 creates one)"
-            ),
+            (None, None) => bail!(NO_TARGET),
+        }
+    }
+
+    /// Returns the identity folder or the data directory, whichever the command addresses.
+    pub(super) fn folder(&self) -> anyhow::Result<PathBuf> {
+        match (&self.identity, &self.data_dir) {
+            (Some(folder), _) => Ok(folder.clone()),
+            (None, Some(dir)) => Ok(DataDir::open(dir)?.path().to_owned()),
+            (None, None) => bail!(NO_TARGET),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The `aggregator invite` command, which writes invitation files, and the `aggregator roster` command, which lists the
 //! public keys that agencies verify and pin.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -15,6 +15,7 @@ use tributary_transport::{EnrolmentToken, Invitation, Member, PersonName, Role};
 use tributary_wire::AgencyName;
 use tributary_wire::control::IssuedToken;
 
+use super::codebook::Codebooks;
 use crate::target::TargetArgs;
 
 // The options of `invite`.
@@ -35,6 +36,10 @@ pub(crate) struct Invite {
     /// Invite this auditor too. May be given several times.
     #[arg(long, value_name = "NAME", group = "members")]
     auditor: Vec<String>,
+    /// Publish this codebook for the dataset that the file's name gives, as `aggregator codebook --set` does. These and
+    /// all later invitations of agencies carry it. May be given several times.
+    #[arg(long, value_name = "DATASET.card.toml")]
+    codebook: Vec<PathBuf>,
     /// The folder for the files NAME.invitation.
     #[arg(long, value_name = "DIR", default_value = "invitations")]
     out: PathBuf,
@@ -61,37 +66,55 @@ impl Invite {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         admission::check_token_validity(self.valid_hours)?;
         let members = self.members().context("no invitation was written")?;
+        let mut codebooks = Codebooks::load(&self.target)?;
+        for file in &self.codebook {
+            codebooks.insert(file, None).context("no invitation was written")?;
+        }
         let mut client = self.target.open().await?;
         let aggregator = self.address.clone().unwrap_or_else(|| client.aggregator.clone());
         address::check(&aggregator)?;
         let enrolled = client.agencies().await?.into_iter().filter(|agency| !agency.revoked);
         let enrolled: BTreeSet<AgencyName> = enrolled.map(|agency| agency.agency).collect();
         tributary_files::create_folder(&self.out)?;
+        if !self.codebook.is_empty() {
+            codebooks.save()?;
+        }
         let mut written_count = 0;
         for (member, path) in members {
             if !self.again && member.agency().is_some_and(|agency| enrolled.contains(agency)) {
                 println!("{member} is already enrolled; use --again to invite it anyway");
                 continue;
             }
-            let existing_token = earlier_token(&path, &member)?;
-            if !self.again
-                && existing_token.is_some_and(|token| token.check_expiry(SystemTime::now()).is_ok())
-            {
-                println!(
-                    "{} is kept because it has not expired; --again writes a new one",
-                    path.display()
-                );
+            let (command, codebooks) = match member {
+                Member::Agency(_) => {
+                    ("tributary node setup THIS-FILE --data-dir DIR", codebooks.texts.clone())
+                }
+                Member::Person(..) => {
+                    ("tributary connect --invitation THIS-FILE --identity DIR", BTreeMap::new())
+                }
+            };
+            let is_kept = |earlier: &Invitation| {
+                !self.again && earlier.token.check_expiry(SystemTime::now()).is_ok()
+            };
+            if let Some(earlier) = earlier_invitation(&path, &member)?.filter(is_kept) {
+                if earlier.codebooks == codebooks {
+                    println!(
+                        "{} is kept because it has not expired; --again writes a new one",
+                        path.display()
+                    );
+                } else {
+                    let updated = Invitation { codebooks, ..earlier };
+                    tributary_files::save(&path, updated.to_text(command).as_bytes(), true)?;
+                    println!("{} keeps its token and has the current codebooks", path.display());
+                }
                 continue;
             }
-            let command = match member {
-                Member::Agency(_) => "tributary node setup THIS-FILE --data-dir DIR",
-                Member::Person(..) => "tributary connect --invitation THIS-FILE --identity DIR",
-            };
             let IssuedToken { token, notes } = client.issue_token(member, self.valid_hours).await?;
             notes.iter().for_each(|note| eprintln_hint!("note: {note}"));
             let invitation = Invitation {
                 aggregator: aggregator.clone(),
                 token: EnrolmentToken::parse(&token)?,
+                codebooks,
             };
             tributary_files::save(&path, invitation.to_text(command).as_bytes(), true)?;
             println!("{}", path.display());
@@ -103,6 +126,12 @@ impl Invite {
                  securely. An agency runs `agency-node setup` with its file, and a user runs `aggregator connect \
                  --invitation`.",
                 self.valid_hours
+            );
+        }
+        for dataset in codebooks.texts.keys() {
+            println_hint!(
+                "Invitations of agencies carry the codebook of {dataset}. An agency that is already enrolled applies it \
+                 with `agency-node dataset card {dataset} --codebook FILE`."
             );
         }
         Ok(())
@@ -142,21 +171,20 @@ impl Invite {
     }
 }
 
-/// Returns the token of the member's existing invitation at `path`. Fails if the file holds anything else, so that it
-/// is not overwritten.
-fn earlier_token(path: &Path, member: &Member) -> anyhow::Result<Option<EnrolmentToken>> {
+/// Returns the member's existing invitation at `path`. Fails if the file holds anything else, so that it is not
+/// overwritten.
+fn earlier_invitation(path: &Path, member: &Member) -> anyhow::Result<Option<Invitation>> {
     if !path.exists() {
         return Ok(None);
     }
     let invitation = Invitation::parse(&tributary_files::read_text(path)?).ok();
-    let token =
-        invitation.map(|invitation| invitation.token).filter(|token| token.member() == member);
+    let invitation = invitation.filter(|invitation| invitation.token.member() == member);
     ensure!(
-        token.is_some(),
+        invitation.is_some(),
         "{} is not an invitation for {member}: move the file, or choose another --out",
         path.display()
     );
-    Ok(token)
+    Ok(invitation)
 }
 
 impl ShowRoster {

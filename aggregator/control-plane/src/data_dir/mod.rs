@@ -15,6 +15,9 @@ use tributary_store::{CopySummary, Destination, Objects, Store};
 
 use crate::config::{Config, PortalConfig, StoreConfig};
 
+/// The name of the file with the codebooks that invitations carry.
+pub const CODEBOOKS_FILE: &str = "codebooks.toml";
+
 /// The path of a data directory, with accessors for its contents.
 #[derive(Debug, Clone)]
 pub struct DataDir(PathBuf);

@@ -18,7 +18,7 @@ use tributary_settings::SettingsError;
 pub const MAX_CARD_BYTES: usize = 128 * 1024;
 
 /// Maximum characters in a title or contact name.
-const MAX_TITLE_CHARS: usize = 120;
+pub(super) const MAX_TITLE_CHARS: usize = 120;
 
 /// Maximum characters in a description or other free text.
 pub(super) const MAX_DESCRIPTION_CHARS: usize = 2000;

@@ -12,6 +12,7 @@ mod column_access;
 mod column_names;
 mod fit;
 mod limits;
+mod shared_codebook;
 mod study;
 mod terms;
 #[cfg(test)]
@@ -26,6 +27,7 @@ pub use column::{CategoryCard, ColumnCard, DateCard, MAX_COLUMNS, MAX_VALUES, Nu
 pub use column_access::UnpublishedColumns;
 pub use fit::{InheritedTerms, TermsMatch, fit};
 pub use limits::{Budget, Limits, Remaining, Violation, is_publishable_name};
+pub use shared_codebook::SharedCodebook;
 pub use study::{Research, Study, StudyRequester, study_digest};
 pub use terms::{Terms, UseTerm};
 
@@ -33,7 +35,7 @@ pub use terms::{Terms, UseTerm};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{what}: {}", format_mistakes(.mistakes))]
 pub struct CardError {
-    /// The document type: `card` or `study`.
+    /// The document type: `card`, `codebook` or `study`.
     what: &'static str,
     /// The errors; never empty.
     pub mistakes: Vec<SettingError>,

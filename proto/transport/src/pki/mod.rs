@@ -1,5 +1,6 @@
 //! The public key infrastructure: certificate authorities, identities, revocation and TLS settings.
 
+pub mod attachment;
 pub mod ca;
 pub mod certificate;
 pub mod credentials;

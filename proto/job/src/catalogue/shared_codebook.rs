@@ -1,0 +1,112 @@
+//! The codebook that a federation's central team publishes for a dataset, from which every agency makes its card.
+//!
+//! A node treats it as untrusted input. It can describe columns and suggest a title and a description, but it cannot
+//! set an agency's contact or terms of use. This module does no IO.
+
+use std::path::Path;
+
+use tributary_value::terminal::printable;
+
+use super::card::{MAX_DESCRIPTION_CHARS, MAX_TITLE_CHARS};
+use super::{CARD_FILE_SUFFIX, CardError, Codebook, MAX_CARD_BYTES};
+use crate::spec::{ErrorCollector, check_line};
+
+/// A published codebook. All of its texts are printable lines.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct SharedCodebook {
+    /// The default title of the agencies' cards; may be empty.
+    pub title: String,
+    /// The default description of the agencies' cards; may be empty.
+    pub description: String,
+    /// The descriptions of the columns.
+    pub codebook: Codebook,
+}
+
+impl SharedCodebook {
+    /// Parses and validates a codebook. Of a whole dataset card, it takes the title, the description and the columns.
+    ///
+    /// # Errors
+    /// If the text is too long or has mistakes. The messages contain no control characters.
+    pub fn from_toml(text: &str) -> Result<Self, CardError> {
+        Self::parse(text).map_err(|mut error| {
+            error.what = "codebook";
+            for mistake in &mut error.mistakes {
+                mistake.field = printable(&mistake.field);
+                mistake.problem = printable(&mistake.problem);
+            }
+            error
+        })
+    }
+
+    /// Serialises the codebook as an editable file.
+    ///
+    /// # Errors
+    /// If it cannot be expressed in TOML.
+    pub fn to_toml(&self) -> Result<String, CardError> {
+        let texts = [("title", &self.title), ("description", &self.description)];
+        let lines = texts
+            .into_iter()
+            .filter(|(_, text)| !text.is_empty())
+            .map(|(key, text)| format!("{key} = {}\n", toml::Value::from(text.as_str())));
+        Ok(format!("{}{}", lines.collect::<String>(), self.codebook.to_toml()?))
+    }
+
+    /// Returns the dataset that a codebook's file name states, such as `visits` for `visits.card.toml`.
+    #[must_use]
+    pub fn dataset_of_file(path: &Path) -> Option<&str> {
+        path.file_name()?.to_str()?.strip_suffix(CARD_FILE_SUFFIX)
+    }
+
+    fn parse(text: &str) -> Result<Self, CardError> {
+        if text.len() > MAX_CARD_BYTES {
+            let problem =
+                format!("has {} bytes, but at most {MAX_CARD_BYTES} are allowed", text.len());
+            return Err(CardError::new("codebook", "the file", problem));
+        }
+        let codebook = Codebook::from_toml(text)?;
+        let table: toml::Table = text.trim_start_matches('\u{feff}').parse().unwrap_or_default();
+        let mut mistakes = ErrorCollector::default();
+        let mut read_line = |key: &str, max_chars: usize| {
+            let text = table.get(key).map_or(Some(""), toml::Value::as_str);
+            mistakes.require(text.is_some(), key, "must be a string");
+            mistakes.check(check_line(key, text.unwrap_or_default(), max_chars));
+            text.unwrap_or_default().trim().to_owned()
+        };
+        let title = read_line("title", MAX_TITLE_CHARS);
+        let description = read_line("description", MAX_DESCRIPTION_CHARS);
+        mistakes.require(!codebook.columns.is_empty(), "columns", "must describe a column");
+        CardError::ensure_none("codebook", mistakes)?;
+        Ok(Self { title, description, codebook })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const COLUMNS: &str = "[columns.sex]\ncategory = { values = ['female', 'male'] }\n";
+
+    #[test]
+    fn a_whole_card_passes_on_its_title_but_not_its_terms() {
+        let text = format!("title = 'A \"stay\"'\nterms = {{ permission = 'NRES' }}\n{COLUMNS}");
+        let shared = SharedCodebook::from_toml(&text).unwrap();
+        let written = shared.to_toml().unwrap();
+        assert!(shared.title == "A \"stay\"" && !written.contains("NRES"), "{written}");
+        assert_eq!(SharedCodebook::from_toml(&written).unwrap(), shared);
+    }
+
+    #[test]
+    fn bad_codebooks_are_refused_without_printing_control_characters() {
+        for (text, expected) in [
+            (format!("title = \"\\u001b[2J\"\n{COLUMNS}"), "title"),
+            (format!("title = 3\n{COLUMNS}"), "must be a string"),
+            ("[columns.\"\\u001b[2J\"]\nnumber = { min = 1, max = 0 }".to_owned(), "min must"),
+            ("\u{1b}[2J".to_owned(), "the file"),
+            ("title = 't'".to_owned(), "must describe a column"),
+            (format!("{COLUMNS}{}", "#".repeat(MAX_CARD_BYTES)), "bytes"),
+        ] {
+            let error = SharedCodebook::from_toml(&text).unwrap_err().to_string();
+            assert!(error.contains(expected) && !error.contains('\u{1b}'), "{error:?}");
+        }
+    }
+}
