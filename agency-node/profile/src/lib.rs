@@ -6,6 +6,7 @@
 //! [`survey()`] reads a table into a [`Profile`] of each column, and [`Profile::propose`] describes the column by the
 //! [`rules`]. Proposals for training also need the rows and persons of each value, which [`counts`] collects.
 
+pub mod conformance;
 pub mod counts;
 pub mod numbers;
 mod proposal;

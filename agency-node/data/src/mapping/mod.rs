@@ -259,6 +259,11 @@ impl Mapping {
         rule.unwrap_or_else(|| vec![column.to_owned()])
     }
 
+    /// Returns whether a column's rule reads the codes that its code table does not list as missing values.
+    pub fn drops_unlisted_codes(&self, column: &str) -> bool {
+        self.rule(column).is_some_and(|(_, rule)| rule.drops_unlisted_codes())
+    }
+
     /// Returns all missing-value codes, both global and per column, and the texts that the card reads as missing or as
     /// numbers. Format detection ignores them.
     pub fn missing(&self) -> Vec<String> {

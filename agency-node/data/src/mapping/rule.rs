@@ -188,6 +188,12 @@ impl Rule {
         self.codes.is_some()
     }
 
+    /// Returns whether codes that the code table does not list become missing values.
+    pub(super) fn drops_unlisted_codes(&self) -> bool {
+        let codes = self.codes.as_ref();
+        codes.is_some_and(|codes| matches!(codes.unlisted, UnlistedCodePolicy::Missing))
+    }
+
     /// Applies the rule to the cells of `row` at `positions`, which hold the rule's input columns, and writes the
     /// result to `out`, which is the output row and a cell position in that row. Calls `on_unlisted` with a code that
     /// is not in the code table.

@@ -355,6 +355,11 @@ impl Records {
         &self.path
     }
 
+    /// Returns the mapping with which jobs read the table.
+    pub fn mapping(&self) -> &Mapping {
+        &self.mapping
+    }
+
     /// Opens the raw table, without the mapping.
     ///
     /// # Errors

@@ -1,0 +1,148 @@
+//! Counts the missing, unlisted and out-of-bounds cells of one column, by the rules with which queries read cells.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tributary_data::source::{Cell, Number, Row, UnmappedCodes, Zone};
+use tributary_job::catalogue::{ColumnCard, NumberCard};
+use tributary_value::matching::{ValueIndex, is_missing};
+
+/// Maximum number of distinct unlisted texts that are kept for a column.
+const MAX_SPELLINGS: usize = 2000;
+
+/// Maximum length of a kept text in bytes.
+const MAX_SPELLING_BYTES: usize = 256;
+
+const SECONDS_PER_DAY: f64 = 86_400.0;
+
+/// How the cells of a column fit its description.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct ColumnCounts {
+    /// The column's name in the codebook.
+    pub name: String,
+    /// Number of rows.
+    pub rows: u64,
+    /// Number of empty cells and markers of missing values.
+    pub missing: u64,
+    /// Number of cells that are not among the listed values, or are not numbers or dates where those are described.
+    pub unlisted: u64,
+    /// Number of numbers or dates beyond the bounds.
+    pub out_of_bounds: u64,
+    /// The first distinct unlisted texts of a categorical column, each with its number of cells.
+    pub spellings: BTreeMap<String, u64>,
+    /// The positions of the listed values that occur.
+    pub levels: BTreeSet<u32>,
+    /// The smallest and the largest number of a numeric column.
+    pub range: Option<(f64, f64)>,
+}
+
+/// Accumulates the [`ColumnCounts`] of rows that were read with the codebook's rules.
+#[derive(Debug, Clone)]
+pub struct ColumnCounter {
+    kind: Kind,
+    counts: ColumnCounts,
+    scratch: Vec<u8>,
+}
+
+/// What a column's cells should hold.
+#[derive(Debug, Clone)]
+enum Kind {
+    Numbers(NumberCard),
+    /// Dates from the first to the last day, which count from 1970-01-01.
+    Days(std::ops::RangeInclusive<f64>),
+    Values(Box<ValueIndex>),
+    Anything,
+}
+
+impl ColumnCounts {
+    /// Counts the codes that a mapping's code table turned into missing values as unlisted instead.
+    pub(super) fn count_as_unlisted(&mut self, codes: &UnmappedCodes) {
+        self.missing = self.missing.saturating_sub(codes.cells);
+        self.unlisted += codes.cells;
+        for (code, cells) in &codes.codes {
+            *self.spellings.entry(code.clone()).or_default() += cells;
+        }
+    }
+
+    fn add_unlisted(&mut self, text: &[u8]) {
+        self.unlisted += 1;
+        let Ok(text) = std::str::from_utf8(text) else { return };
+        if let Some(cells) = self.spellings.get_mut(text) {
+            *cells += 1;
+        } else if self.spellings.len() < MAX_SPELLINGS && text.len() <= MAX_SPELLING_BYTES {
+            self.spellings.insert(text.to_owned(), 1);
+        }
+    }
+}
+
+impl ColumnCounter {
+    /// Creates the counter of a column.
+    #[must_use]
+    pub fn new(name: &str, card: &ColumnCard) -> Self {
+        let days = card.date.as_ref().and_then(|date| date.days());
+        let kind = match (&card.category, &card.number, days) {
+            (Some(category), ..) => {
+                let values = category.values.iter().map(String::as_str);
+                Kind::Values(Box::new(ValueIndex::new((0..).zip(values))))
+            }
+            (None, Some(number), _) => Kind::Numbers(number.clone()),
+            (None, None, Some((first, last))) => Kind::Days(first.days as f64..=last.days as f64),
+            (None, None, None) => Kind::Anything,
+        };
+        let counts = ColumnCounts { name: name.to_owned(), ..ColumnCounts::default() };
+        Self { kind, counts, scratch: Vec::new() }
+    }
+
+    /// Counts cell `at` of a row. Timestamps with a UTC offset are converted to `zone`.
+    pub fn observe(&mut self, row: &Row, at: usize, zone: &Zone) {
+        let Self { kind, counts, scratch } = self;
+        let cell = row.cell(at);
+        counts.rows += 1;
+        match kind {
+            Kind::Numbers(card) => match row.number(at) {
+                Number::Missing => counts.missing += 1,
+                Number::Invalid => counts.unlisted += 1,
+                Number::Finite(number) => {
+                    let (min, max) = counts.range.unwrap_or((number, number));
+                    counts.range = Some((min.min(number), max.max(number)));
+                    if !card.contains(number) {
+                        counts.out_of_bounds += 1;
+                    } else if !card.values.is_empty() && !card.values.contains(&number) {
+                        counts.unlisted += 1;
+                    }
+                }
+            },
+            Kind::Days(days) => match zone.cell_seconds(cell) {
+                Number::Missing => counts.missing += 1,
+                Number::Invalid => counts.unlisted += 1,
+                Number::Finite(seconds) => {
+                    let day = (seconds / SECONDS_PER_DAY).floor();
+                    counts.out_of_bounds += u64::from(!days.contains(&day));
+                }
+            },
+            Kind::Values(listed) => {
+                let text = cell.text(scratch);
+                // In a column with a decimal comma, `1,5` matches the listed value `1.5`.
+                let by_number = || match row.number_override(at)? {
+                    Number::Finite(number) => listed.find(Cell::Real(number).text(&mut Vec::new())),
+                    _ => None,
+                };
+                match listed.find(text).or_else(by_number) {
+                    Some(level) => _ = counts.levels.insert(level),
+                    None if cell.is_invalid() => counts.unlisted += 1,
+                    None if text.is_empty() || is_missing(text) => counts.missing += 1,
+                    None => counts.add_unlisted(text),
+                }
+            }
+            Kind::Anything => {
+                let is_empty = row.number(at) == Number::Missing && row.list(at).is_none();
+                counts.missing += u64::from(is_empty);
+            }
+        }
+    }
+
+    /// Returns the counts.
+    #[must_use]
+    pub fn finish(self) -> ColumnCounts {
+        self.counts
+    }
+}

@@ -1,0 +1,141 @@
+//! Words the result of a comparison: a table of shares, and a sentence for each mismatch. Neither contains a cell.
+
+use tributary_job::catalogue::Codebook;
+use tributary_value::number::format_thousands;
+
+use super::{ColumnCounts, Conformance, propose_values};
+
+/// From this share of the rows on, unlisted values and unreadable rows are serious.
+const SERIOUS_SHARE: f64 = 0.05;
+
+/// From this share of the rows on, values beyond the bounds are serious. Bounds often cut off a long tail on purpose,
+/// whereas a large share suggests another unit.
+const SERIOUS_SHARE_OUT_OF_BOUNDS: f64 = 0.25;
+
+/// A way in which a table does not fit its codebook.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    /// The column, unless the finding concerns the whole table.
+    pub column: Option<String>,
+    /// Whether results are probably wrong until the table, its mapping or its card is corrected.
+    pub is_serious: bool,
+    /// A sentence that names the column and states the effect on results.
+    pub text: String,
+}
+
+impl Conformance {
+    /// The headings of [`Conformance::shares`].
+    pub const HEADINGS: [&'static str; 4] = ["column", "missing", "unlisted", "out of bounds"];
+
+    /// Returns a row of shares for each counted column.
+    #[must_use]
+    pub fn shares(&self) -> Vec<[String; 4]> {
+        let row = |column: &ColumnCounts| {
+            let [missing, unlisted, out_of_bounds] =
+                [column.missing, column.unlisted, column.out_of_bounds]
+                    .map(|cells| format_share(cells, self.rows));
+            [column.name.clone(), missing, unlisted, out_of_bounds]
+        };
+        self.columns.iter().filter(|_| self.rows > 0).map(row).collect()
+    }
+
+    /// Returns the mismatches with the codebook that the table was compared with.
+    #[must_use]
+    pub fn findings(&self, codebook: &Codebook) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        if self.unreadable_rows > 0 {
+            let all_rows = self.rows + self.unreadable_rows;
+            let text = format!(
+                "{} of the rows cannot be read, and jobs skip them",
+                describe_part(self.unreadable_rows, all_rows)
+            );
+            let is_serious = reaches(self.unreadable_rows, all_rows, SERIOUS_SHARE);
+            findings.push(Finding { column: None, is_serious, text });
+        } else if self.rows == 0 {
+            let text = "the table has no rows, so it adds only noise to every result".to_owned();
+            findings.push(Finding { column: None, is_serious: true, text });
+        }
+        findings.extend(self.absent.iter().map(|name| Finding {
+            column: Some(name.clone()),
+            is_serious: true,
+            text: format!("{name}: the table has no such column"),
+        }));
+        for column in self.columns.iter().filter(|_| self.rows > 0) {
+            findings.extend(column.findings(codebook));
+        }
+        findings
+    }
+}
+
+impl ColumnCounts {
+    /// Returns the column's mismatches with its description in the codebook.
+    #[must_use]
+    pub fn findings(&self, codebook: &Codebook) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        let mut add = |is_serious: bool, problem: String| {
+            let text = format!("{}: {problem}", self.name);
+            findings.push(Finding { column: Some(self.name.clone()), is_serious, text });
+        };
+        if self.missing == self.rows && self.rows > 0 {
+            add(true, "every value is missing".to_owned());
+        }
+        let card = codebook.column(&self.name).map(|(_, card)| card);
+        let Some(card) = card else { return findings };
+        if self.unlisted > 0 {
+            let problem = match (&card.category, &card.number) {
+                (Some(_), _) => "are not listed on the card, so they count as none of its values",
+                (None, Some(number)) if !number.values.is_empty() => {
+                    "are not among the numbers that the card lists"
+                }
+                (None, Some(_)) => {
+                    "are not read as a number, so they count as missing. The card's `coded` can give a text a \
+                     number, and the mapping's `decimal` sets the decimal mark"
+                }
+                (None, None) => {
+                    "are not read as a date, so they count as missing. The mapping's `date`, such as \
+                     \"DD.MM.YYYY\", sets the format"
+                }
+            };
+            let has_other_spellings = card
+                .category
+                .as_ref()
+                .is_some_and(|category| !propose_values(self, category).is_empty());
+            add(
+                has_other_spellings || reaches(self.unlisted, self.rows, SERIOUS_SHARE),
+                format!("{} of the values {problem}", describe_part(self.unlisted, self.rows)),
+            );
+        }
+        if self.out_of_bounds > 0 {
+            add(
+                reaches(self.out_of_bounds, self.rows, SERIOUS_SHARE_OUT_OF_BOUNDS),
+                format!(
+                    "{} of the values are beyond the bounds ({}), and sums and models use the nearest bound instead",
+                    describe_part(self.out_of_bounds, self.rows),
+                    card.describe_range()
+                ),
+            );
+        }
+        findings
+    }
+}
+
+/// Formats a share as a percentage, which is 0 only for none and 100 only for all.
+#[must_use]
+pub fn format_share(part: u64, whole: u64) -> String {
+    let percent = 100.0 * part as f64 / whole.max(1) as f64;
+    if part == 0 || part == whole {
+        format!("{percent:.0} %")
+    } else if percent < 0.1 {
+        "<0.1 %".to_owned()
+    } else {
+        format!("{:.1} %", percent.min(99.9))
+    }
+}
+
+fn describe_part(part: u64, whole: u64) -> String {
+    format!("{} ({})", format_thousands(part), format_share(part, whole))
+}
+
+fn reaches(part: u64, whole: u64, share: f64) -> bool {
+    part as f64 >= share * whole as f64
+}

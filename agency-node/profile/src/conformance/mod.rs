@@ -1,0 +1,111 @@
+//! Compares a table with the descriptions of its columns, as jobs would read it, and proposes a mapping for names and
+//! values that the table spells differently.
+//!
+//! The results are exact facts about the records. They are for the table's owner only, and must never decide whether a
+//! node answers a job. This module prints nothing and changes no mapping.
+
+mod counter;
+mod findings;
+mod renames;
+mod spelling;
+#[cfg(test)]
+mod tests;
+
+use tributary_data::DataError;
+use tributary_data::mapping::MappedTable;
+use tributary_data::records::Records;
+use tributary_data::source::{Names, Row, Table as _};
+use tributary_job::catalogue::{Codebook, ColumnCard};
+
+pub use self::counter::{ColumnCounter, ColumnCounts};
+pub use self::findings::{Finding, format_share};
+pub use self::renames::{Renames, propose_renames};
+pub use self::spelling::{match_spelling, propose_values};
+
+/// How well a table fits a codebook.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Conformance {
+    /// Number of readable rows that pass the mapping's filter.
+    pub rows: u64,
+    /// Number of malformed rows, which jobs skip.
+    pub unreadable_rows: u64,
+    /// The counts of the person column and of each column that has bounds or values, sorted by name.
+    pub columns: Vec<ColumnCounts>,
+    /// The columns that the codebook names and the table lacks.
+    pub absent: Vec<String>,
+}
+
+/// Reads the whole table once, with its mapping and the codebook's rules, and counts the cells that do not fit.
+///
+/// # Errors
+/// If the table cannot be read.
+pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, DataError> {
+    let records = records.clone().with_codebook(codebook);
+    let source = records.open()?;
+    let header = source.names();
+    let person = codebook.person.as_deref();
+    let person = person.map(|name| codebook.column(name).map_or(name, |(listed, _)| listed));
+    let mut table = MappedTable::new(source, records.mapping())
+        .with_person_column(person)
+        .recording_unlisted_codes();
+    let mut described = codebook.columns.clone();
+    if let Some(person) = person {
+        described.entry(person.to_owned()).or_default();
+    }
+    let is_counted = |name: &str, card: &ColumnCard| {
+        card.number.is_some()
+            || card.date.is_some()
+            || card.category.is_some()
+            || person == Some(name)
+    };
+    let mapped = table.names();
+    let has_column = |name: &str| {
+        has_name(mapped.as_deref(), name)
+            && records.source_columns(name).iter().all(|input| has_name(header.as_deref(), input))
+    };
+    let mut conformance = Conformance::default();
+    let (present, absent): (Vec<_>, Vec<_>) =
+        described.iter().partition(|(name, _)| has_column(name));
+    conformance.absent = absent.into_iter().map(|(name, _)| name.clone()).collect();
+    // Without a header, only its cells show that a column exists.
+    let read =
+        present.into_iter().filter(|(name, card)| header.is_none() || is_counted(name, card));
+    let (names, mut counters): (Vec<String>, Vec<ColumnCounter>) =
+        read.map(|(name, card)| (name.clone(), ColumnCounter::new(name, card))).unzip();
+    let with_file = |error: DataError| error.with_file(records.path());
+    table.select(&names).map_err(with_file)?;
+    let (zone, mut row) = (table.zone(), Row::default());
+    while table.next(&mut row).map_err(with_file)? {
+        if row.defect().is_some() {
+            conformance.unreadable_rows += 1;
+            continue;
+        }
+        conformance.rows += 1;
+        for (at, counter) in counters.iter_mut().enumerate() {
+            counter.observe(&row, at, &zone);
+        }
+    }
+    let unmapped = table.notes().unmapped;
+    for mut counts in counters.into_iter().map(ColumnCounter::finish) {
+        let rule = records.mapping().mapped_name(&counts.name);
+        let codes = unmapped.iter().find(|codes| Some(codes.column.as_str()) == rule);
+        if let Some(codes) = codes.filter(|_| records.mapping().drops_unlisted_codes(&counts.name))
+        {
+            counts.count_as_unlisted(codes);
+        }
+        if header.is_none() && conformance.rows > 0 && counts.missing == conformance.rows {
+            conformance.absent.push(counts.name);
+        } else if described.get(&counts.name).is_some_and(|card| is_counted(&counts.name, card)) {
+            conformance.columns.push(counts);
+        }
+    }
+    Ok(conformance)
+}
+
+/// Whether a header has a column, by the rules of the readers. A table without a header may have any column.
+fn has_name(header: Option<&[String]>, name: &str) -> bool {
+    header.is_none_or(|header| {
+        let found = Names::new(header.iter().map(String::as_bytes)).find(name);
+        !matches!(found, Err(DataError::MissingColumn { .. }))
+    })
+}

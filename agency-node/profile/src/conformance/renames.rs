@@ -1,0 +1,189 @@
+//! Finds the columns of a table that hold a codebook's columns under other names.
+//!
+//! A column is proposed only if its name or its values identify it, and no other pairing competes with it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tributary_data::DataError;
+use tributary_data::records::Records;
+use tributary_data::source::{Row, column_key};
+use tributary_job::catalogue::{Codebook, ColumnCard};
+use tributary_value::matching::{exact_number, parse_bool};
+
+use super::spelling::Words;
+use super::{ColumnCounter, ColumnCounts, propose_values};
+
+/// Number of rows that are examined.
+const EXAMINED_ROWS: usize = 1000;
+
+/// Maximum number of a table's columns that are examined.
+const MAX_CANDIDATES: usize = 500;
+
+/// Words that a column's name may have or lack without changing its meaning.
+const FILLERS: [&str; 18] = [
+    "id",
+    "identifier",
+    "no",
+    "nr",
+    "num",
+    "number",
+    "code",
+    "cd",
+    "name",
+    "label",
+    "desc",
+    "value",
+    "in",
+    "of",
+    "date",
+    "dt",
+    "years",
+    "yrs",
+];
+
+/// The proposed sources of the columns that a table lacks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Renames {
+    /// The table's column for each of the codebook's columns that has one.
+    pub sources: BTreeMap<String, String>,
+    /// The table's columns from which no described column is read, including the proposed ones.
+    pub candidates: Vec<String>,
+}
+
+/// Proposes a source for the `absent` columns of a codebook. The columns named in `reserved`, such as hidden ones, are
+/// never a source.
+///
+/// # Errors
+/// If the table cannot be read.
+pub fn propose_renames(
+    records: &Records,
+    codebook: &Codebook,
+    absent: &[String],
+    reserved: &[String],
+) -> Result<Renames, DataError> {
+    if absent.is_empty() {
+        return Ok(Renames::default());
+    }
+    let present = codebook.columns.keys().chain(&codebook.person);
+    let present = present.filter(|name| !absent.contains(name)).chain(reserved);
+    let used = present.flat_map(|name| records.source_columns(name));
+    let used: BTreeSet<String> = used.map(|name| column_key(&name)).collect();
+    let mut candidates = source_names(records)?;
+    let keys: Vec<String> = candidates.iter().map(|name| column_key(name)).collect();
+    candidates.retain(|name| {
+        let key = column_key(name);
+        let is_unique = keys.iter().filter(|other| **other == key).count() == 1;
+        !key.is_empty() && is_unique && !used.contains(&key)
+    });
+    // A column of a type that cannot be read, such as a nested one, is no candidate.
+    if records.open()?.select(&candidates).is_err() {
+        candidates.retain(|name| {
+            records.open().is_ok_and(|mut table| table.select(std::slice::from_ref(name)).is_ok())
+        });
+    }
+    let mut table = records.open()?;
+    table.select(&candidates)?;
+    let (mut rows, mut row) = (Vec::new(), Row::default());
+    while rows.len() < EXAMINED_ROWS && table.next(&mut row)? {
+        rows.push(std::mem::take(&mut row));
+    }
+    rows.retain(|row| row.defect().is_none());
+    let (zone, undescribed) = (table.zone(), ColumnCard::default());
+    let (mut by_name, mut by_values) = (Vec::new(), Vec::new());
+    for name in absent {
+        let card = codebook.columns.get(name).unwrap_or(&undescribed);
+        let mut known_names = records.source_columns(name);
+        known_names.push(name.clone());
+        for (at, candidate) in candidates.iter().enumerate() {
+            if known_names.iter().any(|known| is_same_name(known, candidate, card)) {
+                by_name.push((name, candidate));
+            } else if card.category.is_some() {
+                let mut counter = ColumnCounter::new(name, card);
+                rows.iter().for_each(|row| counter.observe(row, at, &zone));
+                if is_identified_by_values(&counter.finish(), card) {
+                    by_values.push((name, candidate));
+                }
+            }
+        }
+    }
+    by_values.retain(|(name, candidate)| {
+        !by_name.iter().any(|(named, taken)| named == name || taken == candidate)
+    });
+    let sources = unrivalled(&by_name).chain(unrivalled(&by_values)).collect();
+    Ok(Renames { sources, candidates })
+}
+
+/// Returns the table's own column names. Without a header, these are the keys of the texts in the first rows.
+fn source_names(records: &Records) -> Result<Vec<String>, DataError> {
+    let mut table = records.open()?;
+    let mut names = table.names().unwrap_or_default();
+    if names.is_empty() {
+        let mut keys = BTreeSet::new();
+        for _ in 0..EXAMINED_ROWS {
+            if table.next_texts(&mut |key, _| _ = keys.insert(key.to_owned()))?.is_none() {
+                break;
+            }
+        }
+        names.extend(keys);
+    }
+    Ok(names.iter().take(MAX_CANDIDATES).map(|name| name.trim().to_owned()).collect())
+}
+
+/// Whether two names differ only in punctuation, filler words or the column's unit, or one is the other's initials.
+fn is_same_name(one: &str, other: &str, card: &ColumnCard) -> bool {
+    let unit = Words::new(card.number.as_ref().map_or("", |number| &number.unit));
+    let [one, other] = [one, other].map(|name| Words::new(&split_camel_case(name)));
+    let without_fillers = |name: &Words| {
+        let is_filler = |word: &&String| FILLERS.contains(&word.as_str()) || unit.0.contains(word);
+        Words(name.0.iter().filter(|word| !is_filler(word)).cloned().collect())
+    };
+    let has_initials = |long: &Words, short: &Words| {
+        let initials: String = long.0.iter().filter_map(|word| word.chars().next()).collect();
+        long.0.len() >= 3 && short.0 == [initials]
+    };
+    let essence = without_fillers(&one);
+    (!one.0.is_empty() && one.is_same_as(&other))
+        || (!essence.0.is_empty() && essence.is_same_as(&without_fillers(&other)))
+        || has_initials(&one, &other)
+        || has_initials(&other, &one)
+}
+
+fn split_camel_case(name: &str) -> String {
+    let (mut split, mut last) = (String::new(), ' ');
+    for character in name.chars() {
+        if character.is_uppercase() && last.is_lowercase() {
+            split.push(' ');
+        }
+        split.push(character);
+        last = character;
+    }
+    split
+}
+
+/// Whether nine in ten cells spell listed values, of which at least two are words. Many columns hold numbers, or yes and
+/// no, so such values identify none.
+fn is_identified_by_values(counts: &ColumnCounts, card: &ColumnCard) -> bool {
+    let Some(category) = &card.category else { return false };
+    let is_word = |text: &str| {
+        exact_number(text).is_none() && (text.len() == 1 || parse_bool(text.as_bytes()).is_none())
+    };
+    let mut proposed = propose_values(counts, category);
+    proposed.retain(|text, _| is_word(text));
+    let matched_cells: u64 = proposed.keys().filter_map(|text| counts.spellings.get(text)).sum();
+    let listed = counts.levels.iter().filter_map(|level| category.values.get(*level as usize));
+    let words: BTreeSet<&String> = listed.chain(proposed.values()).filter(|v| is_word(v)).collect();
+    let is_yes_or_no = words.iter().all(|word| parse_bool(word.as_bytes()).is_some());
+    words.len() >= 2
+        && !is_yes_or_no
+        && 10 * (counts.unlisted - matched_cells) <= counts.rows - counts.missing
+}
+
+/// Returns the pairs of a described column and a source in which neither occurs in another pair.
+fn unrivalled<'a>(
+    pairs: &'a [(&'a String, &'a String)],
+) -> impl Iterator<Item = (String, String)> + 'a {
+    let is_unrivalled = |(name, source): &&(&String, &String)| {
+        pairs.iter().filter(|(other, taken)| other == name || taken == source).count() == 1
+    };
+    pairs.iter().filter(is_unrivalled).map(|(name, source)| ((*name).clone(), (*source).clone()))
+}

@@ -1,0 +1,156 @@
+//! Tests the counts of a comparison and the proposed spellings and columns.
+
+use tributary_data::records::Source;
+use tributary_job::catalogue::CategoryCard;
+
+use super::*;
+
+const CODEBOOK: &str = r#"
+person = "patient"
+[columns.age]
+number = { min = 0, max = 120, coded = { "90+" = 90 } }
+missing = ["-9"]
+[columns.day]
+date = { min = "2020-01-01", max = "2020-12-31" }
+[columns.sex]
+category = { values = ["female", "male"], codes = ["2", "1"] }
+"#;
+
+fn with_table<T>(file: &str, text: &str, mapping: &str, read: impl Fn(&Records) -> T) -> T {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join(file);
+    std::fs::write(&path, text).unwrap();
+    read(&Records::new(path, Source::File, Some(mapping)).unwrap())
+}
+
+fn compared(file: &str, text: &str, mapping: &str) -> Conformance {
+    let codebook = Codebook::from_toml(CODEBOOK).unwrap();
+    with_table(file, text, mapping, |records| compare(records, &codebook).unwrap())
+}
+
+fn serious(conformance: &Conformance) -> Vec<String> {
+    let findings = conformance.findings(&Codebook::from_toml(CODEBOOK).unwrap());
+    findings.into_iter().filter(|found| found.is_serious).map(|found| found.text).collect()
+}
+
+fn category(values: &[&str]) -> CategoryCard {
+    CategoryCard::from_values(values.iter().map(|value| (*value).to_owned()).collect())
+}
+
+#[test]
+fn cells_are_counted_as_jobs_read_them() {
+    let table = "AGE,day,Sex,patient\n90+,2020-12-31 23:59,FEMALE,a\n-9,2021-01-01,1,b\n130,soon,F,\n\
+                 old,NA,NA,d\nshort\n";
+    let found = compared("t.csv", table, "");
+    assert_eq!((found.rows, found.unreadable_rows, found.absent.len()), (4, 1, 0));
+    let expected = [
+        ["age", "25.0 %", "25.0 %", "25.0 %"],
+        ["day", "25.0 %", "25.0 %", "25.0 %"],
+        ["patient", "25.0 %", "0 %", "0 %"],
+        ["sex", "25.0 %", "25.0 %", "0 %"],
+    ];
+    assert_eq!(found.shares(), expected);
+    assert_eq!(found.columns[0].range, Some((90.0, 130.0)));
+    assert_eq!(Vec::from_iter(found.columns[3].spellings.keys()), ["F"]);
+    assert!(!serious(&found).concat().contains("soon"));
+}
+
+#[test]
+fn a_rare_spelling_of_a_listed_value_is_serious_but_a_rare_other_value_is_not() {
+    let table = |last: &str| {
+        format!(
+            "age,day,sex,patient\n{}1,2020-01-01,{last},b\n",
+            "1,2020-01-01,male,a\n".repeat(2000)
+        )
+    };
+    assert_eq!(serious(&compared("t.csv", &table("diverse"), "")), [""; 0]);
+    let found = serious(&compared("t.csv", &table("F"), ""));
+    assert!(found[0].starts_with("sex: 1 (<0.1 %) of the values are not listed"), "{found:?}");
+}
+
+#[test]
+fn codes_that_a_mapping_drops_count_as_unlisted() {
+    let table = "age,day,gender,patient\n1,2020-01-01,w,a\n1,2020-01-01,Male,b\n";
+    let mapping = "[columns.sex]\nfrom = 'gender'\nvalues = { w = 'female', m = 'male' }\n";
+    for others in ["", "keep_others = true"] {
+        let found = compared("t.csv", table, &format!("{mapping}{others}"));
+        let sex = &found.columns[3];
+        assert_eq!((sex.missing, sex.unlisted), (0, u64::from(others.is_empty())), "{others}");
+    }
+}
+
+#[test]
+fn absent_columns_and_empty_tables_are_found() {
+    let header_only = serious(&compared("t.csv", "age,day,sex,patient\n", ""));
+    assert_eq!(header_only, ["the table has no rows, so it adds only noise to every result"]);
+    let renamed = compared("t.csv", "age,day,sex\n1,,male\n", "[columns.sex]\nfrom = 'gender'");
+    assert_eq!(renamed.absent, ["patient", "sex"]);
+    assert!(serious(&renamed).contains(&"day: every value is missing".to_owned()));
+    let lines = compared("t.jsonl", "{\"age\": 3}\n{\"sex\": \"male\"}\n", "");
+    assert_eq!(lines.absent, ["day", "patient"]);
+}
+
+#[test]
+fn spellings_match_only_where_they_are_unambiguous() {
+    let states = ["Maine", "Minnesota", "Missouri", "Montana", "New York"];
+    for (values, text, expected) in [
+        (&["female", "male"][..], "F", Some("female")),
+        (&["female", "male"], "m.", Some("male")),
+        (&["female", "male"], "Women", Some("female")),
+        (&["female", "male"], "Females", Some("female")),
+        (&["F", "M"], "Male", Some("M")),
+        (&["F", "M"], "Missing", None),
+        (&["female", "male"], "1", None),
+        (&["female", "male", "missing"], "M", None),
+        (&["no", "yes"], "Y", Some("yes")),
+        (&["normal", "high"], "no", None),
+        (&["heart", "lung"], "HRT", Some("heart")),
+        (&["heart", "lung"], "heat", None),
+        (&["cardiology", "oncology"], "cardio", Some("cardiology")),
+        (&["non-Hispanic", "Hispanic"], "NON_HISPANIC", Some("non-Hispanic")),
+        (&["São Paulo"], "sao paulo", Some("São Paulo")),
+        (&["18-24", "25-34"], "18 - 24", Some("18-24")),
+        (&["1-5", "6-9"], "1.5", None),
+        (&["<5", "5-9"], ">5", None),
+        (&["A+", "B+"], "A-", None),
+        (&["II", "V"], "I", None),
+        (&["Nigeria", "Australia"], "Niger", None),
+        (&["Nigeria", "Australia"], "Austria", None),
+        (&states, "MO", None),
+        (&states, "NY", Some("New York")),
+    ] {
+        assert_eq!(match_spelling(text, &category(values)), expected, "{text} in {values:?}");
+    }
+    let coded = CategoryCard { codes: vec!["2".into(), "1".into()], ..category(&["f", "m"]) };
+    assert_eq!(match_spelling("1.0", &coded), Some("m"));
+}
+
+#[test]
+fn initials_are_not_proposed_if_another_letter_shows_that_they_are_codes() {
+    let proposed = |letters: &[&str]| {
+        let spellings = letters.iter().map(|letter| ((*letter).to_owned(), 10)).collect();
+        let counts = ColumnCounts { rows: 30, spellings, ..ColumnCounts::default() };
+        Vec::from_iter(propose_values(&counts, &category(&["female", "male"])).into_keys())
+    };
+    assert_eq!(proposed(&["F", "M", "U"]), ["F", "M"]);
+    assert_eq!(proposed(&["H", "M"]), [""; 0]);
+}
+
+#[test]
+fn columns_are_renamed_by_name_or_by_values_unless_another_competes() {
+    let codebook = format!("{CODEBOOK}[columns.smoker]\ncategory = {{ values = ['no', 'yes'] }}\n");
+    let codebook = Codebook::from_toml(&codebook).unwrap();
+    let renames = |table: &str, reserved: &[String]| {
+        with_table("t.csv", table, "", |records| {
+            let absent = compare(records, &codebook).unwrap().absent;
+            let sources = propose_renames(records, &codebook, &absent, reserved).unwrap().sources;
+            Vec::from_iter(sources.iter().map(|(name, source)| format!("{name}={source}")))
+                .join(" ")
+        })
+    };
+    let table = "Age (years),PatientID,gender,insured,mother_age\n1,a,F,Y,30\n2,b,M,N,31\n";
+    assert_eq!(renames(table, &[]), "age=Age (years) patient=PatientID sex=gender");
+    assert_eq!(renames(table, &["Gender".to_owned()]), "age=Age (years) patient=PatientID");
+    assert_eq!(renames("gender,doctor,visits,mother_age\nF,M,1,30\nM,F,2,31\n", &[]), "");
+    assert_eq!(renames("visits\n1\n2\n", &[]), "");
+}
