@@ -179,6 +179,8 @@ impl PreparedQuery {
             // a misleading unknown column.
             bail!(too_few_message(0, &dataset, left_out.iter().map(OmittedAgency::to_string)));
         }
+        let person_of_cards = PrivacyUnit::person_of_cards(&cards).filter(|_| person.is_none());
+        let person = person.or(person_of_cards.clone());
         let privacy_unit = PrivacyUnit::from_cards(&dataset, &cards, person.is_some())?;
         cards.retain(|(entry, card)| {
             let has_same_unit = card.facts.unit == privacy_unit.unit();
@@ -191,6 +193,19 @@ impl PreparedQuery {
             }
             has_same_unit
         });
+        cards.retain(|(entry, card)| {
+            let columns = card.person.as_ref().zip(person.as_ref().map(|person| &person.column));
+            let Some((own, wanted)) = columns.filter(|(own, wanted)| own != wanted) else {
+                return true;
+            };
+            let why =
+                format!("it identifies persons by the column {own}, but this query by {wanted}");
+            left_out.push(OmittedAgency::new(entry, why));
+            false
+        });
+        if cards.is_empty() {
+            bail!(too_few_message(0, &dataset, left_out.iter().map(OmittedAgency::to_string)));
+        }
         let all: Vec<&DatasetCard> = cards.iter().map(|(_, card)| *card).collect();
         let accepted_bounds = AcceptedBounds::from_cards(&all, subject.columns());
         cards.retain(|(entry, card)| {
@@ -210,7 +225,13 @@ impl PreparedQuery {
             Noise::CountAccuracy(_) | Noise::Epsilon(_) => DEFAULT_NOISE,
         };
         let options = Options { noise_multiplier, person, ..Options::default() };
-        let (query, remarks) = subject.compile(&columns, &cards, &options)?;
+        let (query, mut remarks) = subject.compile(&columns, &cards, &options)?;
+        remarks.extend(person_of_cards.map(|Person { column, .. }| {
+            format!(
+                "these agencies protect persons, so the query uses one row of each person; `--person {column} \
+                 --records-per-person N` uses up to N rows"
+            )
+        }));
         let mut agencies = Vec::new();
         for (entry, _) in cards {
             let agency = entry.report.agency.as_str();
@@ -384,6 +405,17 @@ impl PrivacyUnit {
             );
         }
         Ok(if has_person_column { Self::Persons } else { Self::Rows })
+    }
+
+    /// Returns the person column that most cards name, with one row for each person, if most cards protect persons.
+    fn person_of_cards(cards: &[(&Entry, &DatasetCard)]) -> Option<Person> {
+        let cards = cards.iter().map(|(_, card)| *card);
+        let protecting = cards.clone().filter(|card| card.facts.unit == Self::Persons.unit());
+        let columns: Vec<&String> = protecting.filter_map(|card| card.person.as_ref()).collect();
+        let count = |column: &&&String| columns.iter().filter(|other| other == column).count();
+        let column =
+            columns.iter().max_by_key(count).filter(|_| Self::are_mostly_persons(cards))?;
+        Some(Person { column: (*column).clone(), records: 1 })
     }
 
     /// Returns whether more of these cards have the person than the record as their privacy unit.

@@ -55,7 +55,8 @@ pub struct Query {
     /// Choose the noise so that a count differs from the true count by at most this many rows with 95 % probability.
     #[arg(long, value_name = "ROWS", conflicts_with = "noise")]
     within: Option<f64>,
-    /// The column that identifies a person, for agencies that require person-level privacy.
+    /// The column that identifies a person, for agencies that require person-level privacy. If left out, it is the
+    /// column that their dataset cards name.
     #[arg(long, value_name = "COLUMN")]
     person: Option<String>,
     /// Maximum number of rows used per person. Doubling it doubles the noise.
