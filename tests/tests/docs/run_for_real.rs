@@ -1,6 +1,6 @@
 //! Runs the commands of the README's section "Run it for real": each party works in a folder of its own, and each
-//! agency answers the questions of `node setup` on a terminal. No file is edited, and the commands of all parties are
-//! counted to check the number that the README states.
+//! agency answers the questions of `node setup` on a terminal. The five tables spell their names and values in five
+//! ways. No file is edited, and the commands and prompts are counted to check the numbers that the README states.
 
 #![allow(clippy::unwrap_used)]
 
@@ -10,25 +10,69 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use tributary_tests::call::{call, call_within};
+use tributary_tests::call::{call, call_within, expect_words};
 use tributary_tests::{JOB_TIMEOUT, Process, SHORT_TIMEOUT, eventually};
 
-use crate::identity::setup::{free_port, shell};
+use crate::identity::setup::{SetupFixture, free_port, shell};
 
-const AGENCIES: [&str; 5] = ["nih", "va", "doe", "hhs", "usda"];
+/// An agency's table and its answers about it.
+struct Agency {
+    name: &'static str,
+    header: &'static str,
+    /// A woman and a man in the heart ward, and a woman in the lung ward.
+    rows: &'static str,
+    /// The answers to the prompts about the mapping. An empty answer accepts the default.
+    mapping: &'static [&'static str],
+}
 
-/// The prompts of `node setup` that precede the roster confirmation, each with its answer. An empty answer accepts the
-/// default.
-const DIALOGUE: [(&str, &str); 20] = [
+const AGENCIES: [Agency; 5] = [
+    Agency {
+        name: "nih",
+        header: "ward,sex,days,name",
+        rows: "heart,female,4,a\nheart,male,20,b\nlung,female,12,c\n",
+        mapping: &[],
+    },
+    Agency {
+        name: "va",
+        header: "WARD,Sex,Days",
+        rows: "Heart,F,4\nHeart,M,20\nLung,F,12\n",
+        mapping: &[""],
+    },
+    Agency {
+        name: "doe",
+        header: "ward_name;gender;NumDays",
+        rows: "HRT;Woman;4,0\nHRT;Man;20,5\nLNG;Woman;12,0\n",
+        mapping: &[""],
+    },
+    Agency {
+        name: "hhs",
+        header: "days,unit,SEX_CD",
+        rows: "4,heart,fem.\n20,heart,m\n12,lung,f\n",
+        mapping: &[""],
+    },
+    // Neither the codes nor the last column's name can be guessed.
+    Agency {
+        name: "usda",
+        header: "ward,sex,los",
+        rows: "heart,2,4\nheart,1,20\nlung,2,12\n",
+        mapping: &["days = los; sex: 1 = male, 2 = female", ""],
+    },
+];
+
+const ROSTER_PROMPT: &str = "The fingerprint that all agencies have confirmed";
+
+/// The prompts of `node setup` without a codebook that precede the roster confirmation, each with its answer.
+const INTERVIEW: [(&str, &str); 21] = [
     ("Path of the table file", "visits.csv"),
     ("[visits]", ""),
+    // The prompt is repeated until the answer names a column.
+    ("identifies a person, or no", "yes"),
+    ("identifies a person, or no", "patient"),
     ("never be raised [4]", ""),
     ("Preset [standard]", ""),
     ("so that their jobs fit [yes]", ""),
     ("Name of the data steward", "jane"),
-    ("create on this machine", "jane.key"),
-    ("The steward's passphrase", PASSPHRASE),
-    ("Repeat the passphrase", PASSPHRASE),
+    ("create on this machine", ""),
     ("Describe the dataset now", ""),
     ("Title", "Hospital stays"),
     ("Description", "Made-up stays."),
@@ -36,11 +80,12 @@ const DIALOGUE: [(&str, &str); 20] = [
     ("Contact's email", "data@agency.example"),
     // GRU is the Data Use Ontology's code for general research use.
     ("Permitted use", "GRU"),
-    ("Column ward", "heart, lung"),
+    ("Column sex (values)", "female, male"),
     // This range has the wrong syntax, so the prompt is repeated.
-    ("Column days", "0-30"),
+    ("Column days (numbers)", "0-30"),
     ("Column days", "0..30"),
-    ("Column name", ""),
+    ("Column admitted (dates)", "2020-01-01..2024-12-31"),
+    ("Use this mapping", ""),
     ("to all researchers", "yes"),
 ];
 
@@ -52,6 +97,8 @@ struct Terminal {
     log: PathBuf,
     /// The byte offset in the log at which the last match of `expect` ended.
     seen: usize,
+    /// Number of lines typed so far.
+    answers: usize,
 }
 
 impl Terminal {
@@ -61,7 +108,7 @@ impl Terminal {
         command.env("LINE", line).env("SHELL", "/bin/sh");
         let child =
             command.stdin(Stdio::piped()).stdout(File::create(&log).unwrap()).spawn().unwrap();
-        Self { child, log, seen: 0 }
+        Self { child, log, seen: 0, answers: 0 }
     }
 
     /// Waits until `words` appear on the terminal, and returns the output between the previous match and them.
@@ -74,7 +121,13 @@ impl Terminal {
         shown
     }
 
+    fn answer(&mut self, question: &str, answer: &str) {
+        self.expect(question);
+        self.type_line(answer);
+    }
+
     fn type_line(&mut self, line: &str) {
+        self.answers += 1;
         writeln!(self.child.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
 }
@@ -92,10 +145,51 @@ impl Drop for Terminal {
     }
 }
 
-#[test]
-fn five_agencies_give_a_first_answer_after_eleven_commands() {
-    if Command::new("script").arg("--version").output().is_err() {
+fn has_script() -> bool {
+    let has_script = Command::new("script").arg("--version").output().is_ok();
+    if !has_script {
         println!("skipped: the program `script` of util-linux is not installed");
+    }
+    has_script
+}
+
+#[test]
+fn without_a_codebook_the_prompts_describe_persons_dates_and_spellings() {
+    if !has_script() {
+        return;
+    }
+    let fixture = SetupFixture::new();
+    let _aggregator = fixture.serve();
+    fixture.write(
+        "visits.csv",
+        "patient,sex,days,admitted\np1,F,4,1/31/2021\np1,F,5,2/1/2021\np2,M,9,3/4/2026\n",
+    );
+    let mut terminal = Terminal::start(
+        "tributary node setup a.invitation --data-dir a --no-serve",
+        fixture.path(),
+    );
+    for (question, answer) in INTERVIEW {
+        terminal.answer(question, answer);
+    }
+    terminal.expect("admitted: 1 (33.3 %) of the values are beyond the bounds");
+    terminal.answer(ROSTER_PROMPT, "later");
+    terminal.expect("next: ");
+    let card = fixture.run("tributary node dataset card visits --show --data-dir a").ok();
+    expect_words(
+        "card",
+        &card,
+        &["person = \"patient\"", "[columns.patient]\nhidden = true", "2024-12-31"],
+    );
+    let checks = fixture.failed_checks("node", "a");
+    assert!(
+        checks.starts_with("values steward "),
+        "only the late date and the key remain: {checks}"
+    );
+}
+
+#[test]
+fn five_differently_spelled_tables_give_the_true_count_after_eleven_commands() {
+    if !has_script() {
         return;
     }
     let readme = fs::read_to_string(tributary_tests::root().join("README.md")).unwrap();
@@ -111,9 +205,11 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
         root.path().join(name)
     };
     let central = folder("central");
+    let codebook = section.split_once("```toml\n").unwrap().1.split("```").next().unwrap();
+    fs::write(central.join("visits.card.toml"), codebook).unwrap();
     let deliver_invitation = |name: &str| {
         let file = format!("{name}.invitation");
-        fs::rename(central.join("invitations").join(&file), folder(name).join(&file)).unwrap();
+        fs::rename(central.join(&file), folder(name).join(&file)).unwrap();
         folder(name)
     };
     let mut commands = 0;
@@ -132,28 +228,37 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
     call(&mut shell(&count_command(invite), &central)).ok();
     aggregator.wait_for_log("aggregator serves", SHORT_TIMEOUT);
 
-    let mut terminals = AGENCIES.map(|agency| {
-        let folder = deliver_invitation(agency);
-        let rows = "heart,4,a\nlung,12,b\n".repeat(1000);
-        fs::write(folder.join("visits.csv"), format!("ward,days,name\n{rows}")).unwrap();
-        Terminal::start(&count_command(&setup.replace("nih", agency)), &folder)
+    let mut terminals = AGENCIES.map(|Agency { name, header, rows, .. }| {
+        let folder = deliver_invitation(name);
+        fs::write(folder.join("export.csv"), format!("{header}\n{}", rows.repeat(1000))).unwrap();
+        let mut terminal = Terminal::start(&count_command(&setup.replace("nih", name)), &folder);
+        terminal.expect("Path of the table file");
+        terminal
     });
-    for (question, answer) in DIALOGUE {
-        for terminal in &mut terminals {
-            terminal.expect(question);
-            terminal.type_line(answer);
+    for (agency, terminal) in AGENCIES.iter().zip(&mut terminals) {
+        terminal.type_line("export.csv");
+        for answer in agency.mapping {
+            terminal.answer("Use this mapping", answer);
         }
+        terminal.answer("Can a person have several rows", "no");
+        terminal.answer("Name and email of the data steward", "jane <jane@agency.example>");
+        terminal.answer("Apply these settings and publish the card", "");
+        terminal.expect("visits as jobs read it");
+        terminal.answer("create on this machine", "jane.key");
+        terminal.answer("The steward's passphrase", PASSPHRASE);
+        terminal.answer("Repeat the passphrase", PASSPHRASE);
     }
     // Simulate the out-of-band check in which all parties compare the roster's fingerprint.
     let confirmed = call(&mut shell(&count_command(roster), &central)).last_line();
     assert!(confirmed.starts_with("5:"), "{confirmed}");
     for terminal in &mut terminals {
-        let shown = terminal.expect("The fingerprint that all agencies have confirmed");
+        let shown = terminal.expect(ROSTER_PROMPT);
         assert!(shown.trim_end().ends_with(&confirmed), "{shown}");
         terminal.type_line(&confirmed);
     }
     for terminal in &mut terminals {
         terminal.expect("the set-up is complete");
+        assert!(terminal.answers <= 10 && section.contains("at most ten prompts"));
         assert!(!fs::read_to_string(&terminal.log).unwrap().contains(PASSPHRASE));
     }
     // `doctor` is read-only, so poll it until the party is ready. Human operators would be slow enough not to need
@@ -174,10 +279,12 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
     call(&mut shell(&count_command(connect), &researcher)).ok();
     let answer = call_within(&mut shell(&count_command(query), &researcher), JOB_TIMEOUT).ok();
     assert!(answer.contains("5 agencies. Cost to each agency"), "{answer}");
-    let heart = answer.lines().find_map(|line| line.trim_start().strip_prefix("heart")).unwrap();
-    let count: f64 = heart.split_whitespace().next().unwrap().replace(',', "").parse().unwrap();
-    // Each of the five agencies has 1,000 such rows, and the noise has a standard deviation of about 25.
-    assert!((count - 5000.0).abs() < 500.0, "{answer}");
+    for ward in ["heart", "lung"] {
+        let row = answer.lines().find_map(|line| line.trim_start().strip_prefix(ward)).unwrap();
+        let count: f64 = row.split_whitespace().next().unwrap().replace(',', "").parse().unwrap();
+        // Each of the five agencies has 1,000 such rows, and the noise has a standard deviation of about 25.
+        assert!((count - 5000.0).abs() < 250.0, "{answer}");
+    }
     assert_eq!(commands, 11);
     assert!(section.contains("eleven commands"));
 }

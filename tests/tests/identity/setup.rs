@@ -40,10 +40,10 @@ pub(crate) fn free_port() -> u16 {
 
 /// A folder with an aggregator that has invited the agencies a, b and c, and with the table, dataset card and answers
 /// file for their set-up.
-struct SetupFixture(tempfile::TempDir);
+pub(crate) struct SetupFixture(tempfile::TempDir);
 
 impl SetupFixture {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let fixture = Self(tempfile::tempdir().unwrap());
         for (name, text) in
             [("visits.csv", "x\n1\n2\n"), ("card.toml", CARD), ("setup.toml", ANSWERS)]
@@ -60,19 +60,23 @@ impl SetupFixture {
         fixture
     }
 
-    fn write(&self, name: &str, text: &str) {
+    pub(crate) fn path(&self) -> &Path {
+        self.0.path()
+    }
+
+    pub(crate) fn write(&self, name: &str, text: &str) {
         fs::write(self.0.path().join(name), text).unwrap();
     }
 
-    fn read(&self, name: &str) -> String {
+    pub(crate) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.0.path().join(name)).unwrap()
     }
 
-    fn run(&self, line: &str) -> Outcome {
+    pub(crate) fn run(&self, line: &str) -> Outcome {
         call(&mut shell(line, self.0.path()))
     }
 
-    fn spawn(&self, name: &str, line: &str) -> Process {
+    pub(crate) fn spawn(&self, name: &str, line: &str) -> Process {
         Process::spawn(
             name,
             &mut shell(line, self.0.path()),
@@ -80,14 +84,14 @@ impl SetupFixture {
         )
     }
 
-    fn serve(&self) -> Process {
+    pub(crate) fn serve(&self) -> Process {
         let mut aggregator =
             self.spawn("aggregator", "tributary aggregator serve --data-dir central");
         aggregator.wait_for_log("aggregator serves", SHORT_TIMEOUT);
         aggregator
     }
 
-    fn setup(&self, agency: &str, folder: &str, extra_options: &str) -> Outcome {
+    pub(crate) fn setup(&self, agency: &str, folder: &str, extra_options: &str) -> Outcome {
         self.run(&format!(
             "tributary node setup {agency}.invitation --data-dir {folder} --file setup.toml --steward-key {folder}.key \
              --no-serve {extra_options}"
@@ -95,7 +99,7 @@ impl SetupFixture {
     }
 
     /// Runs `doctor` and returns each problem as the name of the failed check and the suggested fix.
-    fn problems(&self, party: &str, folder: &str) -> Vec<(String, String)> {
+    pub(crate) fn problems(&self, party: &str, folder: &str) -> Vec<(String, String)> {
         let outcome =
             self.run(&format!("tributary {party} doctor --data-dir {folder} --format json"));
         let report: serde_json::Value = serde_json::from_str(&outcome.stdout).unwrap();
@@ -105,7 +109,7 @@ impl SetupFixture {
         problems.iter().map(|problem| (text(&problem["check"]), text(&problem["fix"]))).collect()
     }
 
-    fn failed_checks(&self, party: &str, folder: &str) -> String {
+    pub(crate) fn failed_checks(&self, party: &str, folder: &str) -> String {
         let checks: Vec<String> =
             self.problems(party, folder).into_iter().map(|(check, _)| check).collect();
         checks.join(" ")

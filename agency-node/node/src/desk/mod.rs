@@ -6,6 +6,7 @@
 //! functions decide whether an approval or a dataset card is valid.
 
 pub(crate) mod audit_verifier;
+mod fit_cache;
 mod gate;
 mod link;
 mod pages;
@@ -58,6 +59,8 @@ struct Desk {
     authentication: Authentication,
     /// The verified prefix of the audit log.
     audit_verifier: tokio::sync::Mutex<audit_verifier::AuditVerifier>,
+    /// How the tables fit their cards.
+    fits: fit_cache::FitCache,
 }
 
 /// The owner of a browser session: a steward in service mode, or `None` for the user of a local desk's one-time link.
@@ -114,6 +117,7 @@ impl DeskServer {
             sessions,
             authentication: Authentication::Link(link),
             audit_verifier: Default::default(),
+            fits: Default::default(),
         };
         Ok((Self { listener, tls: None, desk: Arc::new(desk) }, link_url))
     }
@@ -138,6 +142,7 @@ impl DeskServer {
             sessions,
             authentication,
             audit_verifier: Default::default(),
+            fits: Default::default(),
         };
         Ok(Self { listener, tls, desk: Arc::new(desk) })
     }

@@ -535,3 +535,25 @@ async fn a_project_is_joined_for_every_version_and_left() {
     site.form(&address, &[("what", "revoke"), ("reason", "other plans")]).await;
     assert_eq!(state().await, "denied");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shares_of_unfitting_values_follow_the_file_and_the_card_and_show_no_cell() {
+    let (_root, dir, _) = node_with_pending_job().await;
+    let (site, storage) = (DeskClient::enter(&dir, None).await, dir.storage().await.unwrap());
+    let table = storage.datasets().await.unwrap().remove(0).path;
+    for (version, values, rows, expected) in [
+        (1, "'a', 'b'", "1,a\n2,b\n3,a\n4,secret\n", "y: 1 (25.0 %)"),
+        (2, "'a', 'b'", "1,a\n2,b\n3,secret\n4,secret\n", "y: 2 (50.0 %)"),
+        (3, "'a'", "1,a\n2,b\n3,secret\n4,secret\n", "y: 3 (75.0 %)"),
+        (4, "'a'", "", "the table has no rows"),
+    ] {
+        let card = queries::card(&format!("y = {{ category = {{ values = [{values}] }} }}"));
+        storage.publish_card("d", version, &card["d"]).await.unwrap();
+        std::fs::write(&table, format!("x,y\n{rows}")).unwrap();
+        for path in ["/datasets", "/cards/d"] {
+            let page = site.get(path).await;
+            assert!(page.contains(expected) && !page.contains("secret"), "{page}");
+            check_accessibility(&page, path);
+        }
+    }
+}

@@ -43,7 +43,7 @@ pub struct AddArgs {
     /// A TOML file that maps the table's columns to those that jobs use. It is validated and stored; you can replace it
     /// later with `dataset map`.
     #[arg(long, value_name = "MAPPING.toml")]
-    pub(crate) mapping: Option<PathBuf>,
+    mapping: Option<PathBuf>,
     /// The public record count, a constant that scales averages. The default is the smallest of 100, 150, 200, 300,
     /// 400, 600, 800, 1000, 1500 and so on that is at least 1.1 times the table's row count, which leaves room for
     /// growth. The count is published without noise and is not charged to any privacy budget: if even the table's
@@ -57,9 +57,9 @@ pub struct AddArgs {
     #[arg(long, default_value_t = DEFAULT_DELTA)]
     delta: f64,
     /// The privacy unit that the budget protects: one record, all records of a person, or all of this agency's data.
-    /// Jobs with a different unit are refused.
+    /// Jobs with a different unit are refused. `dataset unit` changes it until the first job.
     #[arg(long, value_enum, default_value_t)]
-    unit: ProtectedUnit,
+    pub(crate) unit: ProtectedUnit,
     /// Charge the new dataset to the privacy budget of the registered dataset NAME. Use this for copies, parts and
     /// extracts of that dataset, and whenever the two datasets may contain the same people.
     #[arg(
@@ -72,19 +72,13 @@ pub struct AddArgs {
 
 impl AddArgs {
     /// Creates the options for a table with its own record-level budget.
-    pub(crate) fn new(
-        dir: &DataDir,
-        name: &str,
-        path: PathBuf,
-        part: TableLocationArgs,
-        epsilon_limit: f64,
-    ) -> Self {
+    pub(crate) fn new(dir: &DataDir, name: &str, path: PathBuf, epsilon_limit: f64) -> Self {
         Self {
             dir: DataDirArg { data_dir: dir.path().to_owned() },
             name: DatasetArgument::new(name),
             path,
             format: None,
-            part,
+            part: TableLocationArgs::default(),
             mapping: None,
             declared_records: None,
             epsilon_limit,
@@ -95,6 +89,12 @@ impl AddArgs {
     }
 
     pub(crate) async fn run(self) -> anyhow::Result<()> {
+        let mapping = self.mapping.as_deref().map(check::read_mapping).transpose()?;
+        self.run_with(mapping).await
+    }
+
+    /// Registers the table with the text of a mapping.
+    pub(crate) async fn run_with(self, mapping: Option<String>) -> anyhow::Result<()> {
         let name = DatasetName::new(self.name.as_str())?;
         let budget = match self.shares_budget_with {
             Some(other) => BudgetSource::SharedWith(other),
@@ -105,7 +105,6 @@ impl AddArgs {
         let dir = self.dir.open()?;
         let path = std::fs::canonicalize(&self.path)
             .with_context(|| format!("dataset file {}", self.path.display()))?;
-        let mapping = self.mapping.as_deref().map(check::read_mapping).transpose()?;
         let mapping = self.part.add_to_mapping(mapping)?;
         let mut source =
             Source { kind: self.format.unwrap_or_default(), mapping, ..Source::default() };

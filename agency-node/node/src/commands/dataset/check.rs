@@ -46,13 +46,10 @@ pub(super) fn check_dataset(
     if spec.dataset != name {
         bail!("job {} asks for dataset {}, not {name}", spec.name, spec.dataset);
     }
-    let error_context = || format!("{}, read as job {} describes it", row.path, spec.name);
+    let path = row.path.clone();
+    let error_context = || format!("{path}, read as job {} describes it", spec.name);
     if let Some(file) = check.mapping {
-        row.source.mapping =
-            inherit_table_location(Some(read_mapping(file)?), row.source.mapping.as_deref())?;
-        // Add the detected file format settings to the mapping, as `dataset map` would.
-        super::format_detection::detect_format(check.unit, Path::new(&row.path), &mut row.source)
-            .with_context(error_context)?;
+        try_mapping(&mut row, file, check.unit).with_context(error_context)?;
     }
     let records = row.records().map_err(anyhow::Error::msg).with_context(error_context)?;
     for warning in format_changes::warnings(name, &records, Extent::Full) {
@@ -97,6 +94,17 @@ pub(super) fn check_dataset(
     Ok(())
 }
 
+/// Gives `row` the mapping in `file` with the detected file format, as `dataset map` would. Nothing is stored.
+pub(super) fn try_mapping(
+    row: &mut DatasetRow,
+    file: &Path,
+    unit: ProtectedUnit,
+) -> anyhow::Result<()> {
+    row.source.mapping =
+        inherit_table_location(Some(read_mapping(file)?), row.source.mapping.as_deref())?;
+    super::format_detection::detect_format(unit, Path::new(&row.path), &mut row.source).map(drop)
+}
+
 /// Reads a mapping from `file` and stores it for a registered dataset, together with an audit event, if the mapping
 /// fits the dataset's table. `None` removes the mapping that the owner wrote.
 pub(super) async fn replace_mapping(
@@ -135,7 +143,8 @@ pub(super) async fn redetect(dir: &DataDir, name: &str) -> anyhow::Result<()> {
     stored
 }
 
-async fn store_mapping(
+/// Stores the mapping that the owner wrote, with the detected format and an audit event, if it fits the table.
+pub(super) async fn store_mapping(
     dir: &DataDir,
     before: &DatasetRow,
     mapping: Option<String>,
@@ -188,7 +197,7 @@ fn removed_mapping_warning(name: &str, before: &Source) -> Option<String> {
 }
 
 /// The text of a mapping file.
-pub(super) fn read_mapping(file: &Path) -> anyhow::Result<String> {
+pub(crate) fn read_mapping(file: &Path) -> anyhow::Result<String> {
     std::fs::read_to_string(file).with_context(|| format!("reading the mapping {}", file.display()))
 }
 

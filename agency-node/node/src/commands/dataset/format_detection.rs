@@ -18,7 +18,7 @@ use crate::state::storage::Source;
 const DETECTED_MARKER: &str = "\n# Found in the file when it was registered.\n";
 
 /// Returns the settings that the dataset's owner gave: the file format, and the mapping without its detected part.
-pub(super) fn owner_settings(source: &Source) -> (&str, &str) {
+pub(crate) fn owner_settings(source: &Source) -> (&str, &str) {
     let mapping = source.mapping.as_deref().unwrap_or_default();
     (
         &source.kind,
@@ -28,9 +28,16 @@ pub(super) fn owner_settings(source: &Source) -> (&str, &str) {
 
 /// Returns the privacy unit of a dataset's budget. Defaults to `Record` for a dataset without a budget, which a
 /// separate check refuses.
-pub(super) async fn protected_unit(dir: &DataDir, dataset: &str) -> anyhow::Result<ProtectedUnit> {
-    let ledger = BudgetLedger::replay(&dir.storage().await?.ledger_entries().await?)?;
+pub(crate) async fn protected_unit(dir: &DataDir, dataset: &str) -> anyhow::Result<ProtectedUnit> {
+    let ledger = BudgetLedger::replay(&dir.storage_unchecked().await?.ledger_entries().await?)?;
     Ok(ledger.account(dataset).map_or(ProtectedUnit::Record, |account| account.limit.unit))
+}
+
+/// Returns a source with the detected format and prints nothing, so that a table can be read before it is registered.
+pub(crate) fn preview(path: &Path, source: Source) -> anyhow::Result<Source> {
+    let detected = source.records(path).map_err(anyhow::Error::msg)?.register()?.stored;
+    let mapping = source.mapping.clone().unwrap_or_default();
+    Ok(Source { mapping: Some(format!("{mapping}{DETECTED_MARKER}{detected}")), ..source })
 }
 
 /// Maximum number of a folder's unusable files that are listed.

@@ -2,22 +2,28 @@
 
 pub(super) mod add;
 pub(crate) mod card;
-mod check;
+pub(super) mod check;
 mod declare;
 mod extremes;
-mod format_detection;
+pub(crate) mod fit;
+pub(super) mod format_detection;
 mod new_version;
 mod retire;
 mod share;
 pub(super) mod table_location;
+pub(super) mod unit;
 mod withdraw;
 
 use std::path::PathBuf;
 
 use clap::Subcommand;
 
+use self::fit::Confirmation;
 use super::DataDirArg;
+use crate::budget_ledger::ProtectedUnit;
+use crate::commands::support::context::find_dataset;
 use crate::commands::support::names::DatasetArgument;
+use crate::commands::support::terminal::Terminal;
 
 /// Register and list the datasets that jobs may ask for.
 #[derive(Debug, Subcommand)]
@@ -38,9 +44,12 @@ pub enum Dataset {
     /// Value labels replace their codes, dates are written as calendar dates, and special and user-defined missing
     /// values become ordinary missing values. Needs Python with the package pyreadstat (`pip install pyreadstat`).
     Convert(tributary_convert::Options),
-    /// Check a registered table against a job file, cell by cell. Nothing is sent.
+    /// Check a registered table against its card or a job file, cell by cell. Nothing is sent.
     ///
-    /// Prints a confidential report, without noise, of how many cells in each column were read, missing, not numeric,
+    /// Without --job, prints each column's shares of missing, unlisted and out-of-bounds values, and fails if they make
+    /// results wrong. Run it after each refresh of the table.
+    ///
+    /// With --job, prints a confidential report, without noise, of how many cells in each column were read, missing, not numeric,
     /// out of bounds or not among the values that the job lists, and which rows would be skipped. It then gives the
     /// line and column of the first error: an unreadable row, text that is not UTF-8, a number that is not finite, or
     /// an invalid label. The daemon does not stop at such errors, because whether it accepts a job must not depend on
@@ -51,12 +60,12 @@ pub enum Dataset {
         dataset: DatasetArgs,
         /// The TOML job file from the central team.
         #[arg(long, value_name = "JOB.toml")]
-        job: PathBuf,
+        job: Option<PathBuf>,
         /// Use this mapping for the check instead of the stored one, which stays unchanged. As with `dataset map`, the
         /// column formats that are detected in the table are added to the mapping.
         #[arg(long, value_name = "MAPPING.toml")]
         mapping: Option<PathBuf>,
-        /// Also show the cell values that are not among the job's categories or labels, and those that have no entry in
+        /// Also show the cell values that are not among the card's or the job's values, and those that have no entry in
         /// the mapping's code tables.
         #[arg(long)]
         codes: bool,
@@ -70,7 +79,7 @@ pub enum Dataset {
     Map {
         #[command(flatten)]
         dataset: DatasetArgs,
-        /// The new mapping. If neither this option nor --redetect is given, the stored mapping that you wrote earlier
+        /// The new mapping. If none of this option, --redetect and --propose is given, the stored mapping that you wrote earlier
         /// is printed and removed.
         #[arg(long, value_name = "MAPPING.toml")]
         mapping: Option<PathBuf>,
@@ -78,6 +87,27 @@ pub enum Dataset {
         /// intended change of that format.
         #[arg(long, conflicts_with = "mapping")]
         redetect: bool,
+        /// Compare the table with its card, and propose rules for renamed columns and for other spellings of the card's
+        /// values. After your confirmation, they are added to the stored mapping.
+        #[arg(long, conflicts_with_all = ["mapping", "redetect"])]
+        propose: bool,
+        /// Add the proposed rules without asking.
+        #[arg(long, requires = "propose")]
+        accept_mapping: bool,
+    },
+    /// Change the privacy unit of a dataset's budget, while nothing is charged or reserved. The daemon may keep running.
+    ///
+    /// The change applies to all datasets that share the budget. The command also updates their cards, and lets the
+    /// policy allow jobs with the new unit.
+    Unit {
+        #[command(flatten)]
+        dataset: DatasetArgs,
+        /// What the budget protects.
+        #[arg(value_enum, value_name = "UNIT")]
+        unit: ProtectedUnit,
+        /// The column that identifies a person, unless the policy or the card names it already.
+        #[arg(long, value_name = "COLUMN")]
+        person: Option<String>,
     },
     /// Correct the declared number of records after a mistake. The daemon may keep running.
     ///
@@ -142,6 +172,9 @@ pub enum Dataset {
         dataset: DatasetArgs,
         #[command(flatten)]
         action: card::CardAction,
+        /// With --codebook, accept the proposed mapping and the new card without asking.
+        #[arg(long, requires = "codebook")]
+        accept_mapping: bool,
     },
     /// List the datasets.
     List(DataDirArg),
@@ -166,11 +199,27 @@ impl Dataset {
                 let (storage, assets) = (dir.storage().await?, dir.assets());
                 let (name, mapping) = (name.as_str(), mapping.as_deref());
                 let unit = format_detection::protected_unit(&dir, name).await?;
+                let Some(job) = job else {
+                    let mut row = find_dataset(&storage.datasets().await?, name)?.clone();
+                    if let Some(file) = mapping {
+                        check::try_mapping(&mut row, file, unit)?;
+                    }
+                    return fit::check_card(&dir, &row, codes).await;
+                };
                 let check = check::CheckOptions { name, job: &job, mapping, unit, codes, assets };
                 check::check_dataset(&storage.datasets().await?, &check)
             }
             Self::Map { dataset: DatasetArgs { dir, name }, redetect: true, .. } => {
                 check::redetect(&dir.open()?, name.as_str()).await
+            }
+            Self::Map {
+                dataset: DatasetArgs { dir, name }, propose: true, accept_mapping, ..
+            } => {
+                let confirmation = Confirmation::new(accept_mapping, Terminal::open());
+                fit::propose(&dir.open()?, name.as_str(), confirmation).await
+            }
+            Self::Unit { dataset: DatasetArgs { dir, name }, unit, person } => {
+                unit::change(&dir.open()?, name.as_str(), unit, person.as_deref()).await
             }
             Self::Map { dataset: DatasetArgs { dir, name }, mapping, .. } => {
                 check::replace_mapping(&dir.open()?, name.as_str(), mapping.as_deref()).await
@@ -188,8 +237,8 @@ impl Dataset {
                 let (dir, _lock) = dir.lock_ledger("dataset share-budget").await?;
                 share::share_budget(&dir, (name.as_str(), &with), leave_nothing).await
             }
-            Self::Card { dataset: DatasetArgs { dir, name }, action } => {
-                card::run_card_action(&dir.open()?, name.as_str(), &action).await
+            Self::Card { dataset: DatasetArgs { dir, name }, action, accept_mapping } => {
+                card::run_card_action(&dir.open()?, name.as_str(), &action, accept_mapping).await
             }
             Self::List(dir) => {
                 let storage = dir.open()?.storage().await?;

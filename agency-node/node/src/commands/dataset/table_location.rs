@@ -4,7 +4,7 @@ use tributary_data::mapping::Mapping;
 use tributary_data::source::{Layout, Part};
 
 // Options of `dataset add`.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(crate) struct TableLocationArgs {
     /// The worksheet to read, if the Excel workbook has several worksheets.
     #[arg(long, value_name = "NAME")]
@@ -23,7 +23,7 @@ pub(crate) struct TableLocationArgs {
 
 impl TableLocationArgs {
     /// Returns the mapping with these options added. They override keys that the mapping already has.
-    pub(super) fn add_to_mapping(self, mapping: Option<String>) -> anyhow::Result<Option<String>> {
+    pub(crate) fn add_to_mapping(self, mapping: Option<String>) -> anyhow::Result<Option<String>> {
         let Self { sheet, member, layout, lines_above } = self;
         merge_file_settings(mapping, Part { sheet, member, layout, lines_above }.to_table())
     }

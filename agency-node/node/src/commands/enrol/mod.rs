@@ -87,10 +87,20 @@ impl Enrol {
                 .map(|own_tls| (in_data_dir(own_tls.certificate), in_data_dir(own_tls.key)));
             (self.own_certificate, self.own_key) = own_tls.unzip();
         }
-        let token = Invitation::extract_token(&read_secret(&self.token_file, "token")?)?;
+        let text = read_secret(&self.token_file, "token")?;
+        let token = Invitation::extract_token(&text)?;
         let path = self.data_dir.clone();
         self.enrol(&token, settings).await?;
         let dir = DataDir::open(&path)?;
+        match Invitation::parse(&text) {
+            Ok(invitation) => {
+                super::dataset::card::codebook::save_received(&dir, &invitation.codebooks)?
+            }
+            Err(error @ tributary_transport::InvitationError::Codebook) => {
+                eprintln!("warning: {error}")
+            }
+            Err(_) => {}
+        }
         let config = dir.config()?;
         println!(
             "compare these fingerprints with the central team, over a separate channel such as a phone call:"

@@ -1,6 +1,7 @@
 //! `agency-node policy`: print, check and extend the policy file.
 
 mod allow;
+pub(crate) mod document;
 pub(crate) mod preset;
 
 use clap::Subcommand;

@@ -1,9 +1,12 @@
 //! Named policies from which `agency-node setup` writes the policy file.
 
+use std::collections::BTreeMap;
+
 use clap::ValueEnum;
 use tributary_job::Operation;
+use tributary_job::spec::PrivacyMode;
 
-/// A named policy. All presets require pinned keys for the other agencies, record-level differential privacy, and a
+/// A named policy. All presets require pinned keys for the other agencies, differential privacy, and a
 /// steward's approval for anything but small queries. A small query has one round and an epsilon of at most 0.5.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, ValueEnum, serde::Deserialize, schemars::JsonSchema,
@@ -24,6 +27,7 @@ pub(crate) enum Preset {
 }
 
 /// The values that are inserted into a preset.
+#[derive(Default)]
 pub(crate) struct PresetValues<'a> {
     pub(crate) datasets: &'a [String],
     pub(crate) stewards: &'a [String],
@@ -31,11 +35,21 @@ pub(crate) struct PresetValues<'a> {
     pub(crate) epsilon_limit: f64,
     /// Whether researchers can see the policy's limits.
     pub(crate) publish_limits: bool,
+    /// The privacy modes that the datasets' budgets need. The mode `record` is always allowed.
+    pub(crate) modes: &'a [PrivacyMode],
+    /// The column that identifies a person, by dataset.
+    pub(crate) person_columns: BTreeMap<String, String>,
 }
 
 impl Preset {
     pub(crate) fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    /// Describes what the preset allows.
+    pub(crate) fn help(self) -> String {
+        let value = self.to_possible_value();
+        value.and_then(|value| value.get_help().map(ToString::to_string)).unwrap_or_default()
     }
 
     /// The text of `policy.toml`.
@@ -44,6 +58,15 @@ impl Preset {
         let datasets = toml::Value::from(values.datasets.to_vec());
         let stewards = values.stewards.iter().map(|name| (name.clone(), datasets.clone()));
         let stewards = toml::Value::Table(stewards.collect());
+        let is_needed =
+            |mode: &PrivacyMode| *mode == PrivacyMode::Record || values.modes.contains(mode);
+        let modes = PrivacyMode::ALL.into_iter().filter(is_needed).map(PrivacyMode::name);
+        let modes = toml::Value::from(modes.collect::<Vec<_>>());
+        let persons = if values.person_columns.is_empty() {
+            String::new()
+        } else {
+            format!("person_columns = {}\n", toml::Value::from(values.person_columns.clone()))
+        };
         let allows = |operation: &Operation| match self {
             Self::Questions => operation.is_query(),
             Self::Standard | Self::Strict => !operation.compares_groups(),
@@ -58,7 +81,8 @@ impl Preset {
             "# What may run at this agency, from the preset \"{name}\". A change applies as soon as it is saved.\n\
              # `agency-node policy example` explains every rule.\n\
              datasets = {datasets}\n\
-             modes = [\"record\"]\n\
+             modes = {modes}\n\
+             {persons}\
              model_families = {families}\n\
              operations = {operations}\n\
              max_epsilon_per_job = {per_job:?}\n\
@@ -82,7 +106,7 @@ impl Preset {
                 "\n# Small queries need no steward, until a year's spending reaches half of the budget's epsilon.\n\
                  [approval.auto]\n\
                  datasets = {datasets}\n\
-                 modes = [\"record\"]\n\
+                 modes = {modes}\n\
                  operations = [\"query\"]\n\
                  max_epsilon = 0.5\n\
                  max_rounds = 1\n\
@@ -108,6 +132,7 @@ mod tests {
             stewards: &stewards,
             epsilon_limit: 4.0,
             publish_limits: true,
+            ..PresetValues::default()
         };
         for preset in Preset::value_variants() {
             let policy = Policy::parse(&preset.policy(&values)).unwrap();

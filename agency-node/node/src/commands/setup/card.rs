@@ -1,67 +1,97 @@
 //! The step of `agency-node setup` for the dataset card, the dataset's public description. The card is published from a
 //! file or from answers on the terminal, or is left as a draft.
 //!
-//! Only the column names are read from the dataset. A draft is never published without the user's confirmation.
+//! The prompts say which type a column seems to have, but take no bound or value from the records. A draft is never
+//! published without the user's confirmation.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use toml::{Table, Value};
+use tributary_data::card_file::find_card;
+use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard, DateCard, NumberCard};
 use tributary_process::eprintln_hint;
+use tributary_profile::propose_codebook;
 
+use super::Steps;
+use super::dataset::AddedDataset;
 use super::interview::Interview;
-use super::terminal::Terminal;
-use crate::commands::dataset::card;
+use crate::commands::dataset::card::{self, codebook, draft_path};
+use crate::commands::dataset::fit::{self, Comparison, Confirmation};
+use crate::commands::support::context::find_dataset;
+use crate::commands::support::terminal::Terminal;
 use crate::data_dir::DataDir;
 use crate::state::storage::DatasetRow;
 
 /// Maximum number of columns to prompt for. Wider tables are described faster in an editor.
 const MAX_ASKED_COLUMNS: usize = 40;
 
-/// Where the draft of a dataset's card is kept.
-pub(super) fn draft_path(dir: &DataDir, dataset: &str) -> PathBuf {
-    dir.path().join(format!("{dataset}.card.toml"))
-}
-
-/// Creates a card for a dataset that has none. Publishes `card_file` if it is given; otherwise keeps a draft, which is
-/// published only if the user confirms.
-pub(super) async fn publish_or_draft(
-    dir: &DataDir,
-    row: &DatasetRow,
-    card_file: Option<&Path>,
-    terminal: Option<Terminal>,
-) -> anyhow::Result<()> {
-    let storage = dir.storage_unchecked().await?;
-    if let Some(file) = card_file {
-        return card::publish(dir, &storage, row, file).await;
-    }
-    let draft = draft_path(dir, &row.name);
-    if !draft.exists() {
-        let mut interview = Interview::open(draft.with_extension("answers"))?;
-        let answered = terminal
-            .map(|terminal| prompt_for_card(terminal, &mut interview, row))
-            .transpose()?
-            .flatten();
-        let is_answered = answered.is_some();
-        let text = answered.map_or_else(|| card::card_template(row), Ok)?;
-        tributary_files::save(&draft, text.as_bytes(), false)?;
-        if !is_answered {
-            println!("{}: a draft card to fill in; nothing is published yet", draft.display());
-            return Ok(());
+impl Steps {
+    /// Creates a card for a dataset that has none. Publishes `--card` if it is given; otherwise keeps a draft, which is
+    /// published only if the user confirms.
+    pub(super) async fn publish_or_draft(
+        &self,
+        dir: &DataDir,
+        dataset: &AddedDataset,
+    ) -> anyhow::Result<()> {
+        let (storage, person) = (dir.storage_unchecked().await?, dataset.person.as_deref());
+        let load_row =
+            async || anyhow::Ok(find_dataset(&storage.datasets().await?, &dataset.name)?.clone());
+        let row = load_row().await?;
+        if let Some(file) = &self.answers.card {
+            let text = tributary_files::read_text(file)?;
+            // A card must name the person column, so that researchers need not know it.
+            let added = person
+                .filter(|_| Codebook::from_toml(&text).is_ok_and(|card| card.person.is_none()));
+            let Some(person) = added else { return card::publish(dir, &storage, &row, file).await };
+            let text = with_person_line(Some(person), text.trim_start_matches('\u{feff}'));
+            let published = card::publish_text(dir, &storage, &row, &text).await;
+            return published.with_context(|| format!("{}: nothing was published", file.display()));
         }
-        interview.finish()?;
-    }
-    let Some(terminal) = terminal else { return Ok(()) };
-    eprintln!("\n{}", tributary_files::read_text(&draft)?);
-    while terminal.confirm(&format!("Publish {} to all researchers", draft.display()), false)? {
-        match card::publish(dir, &storage, row, &draft).await {
-            Ok(()) => break,
-            Err(error) => {
-                eprintln_hint!("{error:#}\nCorrect the file in another window, or answer no.")
+        let draft = draft_path(dir, &row.name);
+        if !draft.exists() {
+            let mut interview = Interview::open(draft.with_extension("answers"))?;
+            let ask = |terminal| prompt_for_card(terminal, &mut interview, &row, person);
+            let Some(text) = self.terminal.map(ask).transpose()?.flatten() else {
+                let text = with_person_line(person, &card::card_template(&row)?);
+                tributary_files::save(&draft, text.as_bytes(), false)?;
+                println!("{}: a draft card to fill in; nothing is published yet", draft.display());
+                return Ok(());
+            };
+            tributary_files::save(&draft, text.as_bytes(), false)?;
+            interview.finish()?;
+        }
+        let Some(terminal) = self.terminal else { return Ok(()) };
+        let text = tributary_files::read_text(&draft)?;
+        if let Ok(described) = Codebook::from_toml(&text) {
+            let comparison = Comparison {
+                path: Path::new(&row.path),
+                source: &row.source,
+                codebook: &described,
+                hidden: &fit::hidden_columns(&described),
+                asks_for_person: true,
+            };
+            let agreement =
+                comparison.agree(Confirmation::new(self.answers.accept_mapping, self.terminal))?;
+            fit::store_edits(dir, &row, &agreement.edits).await?;
+        }
+        eprintln!("\n{text}");
+        while terminal.confirm(&format!("Publish {} to all researchers", draft.display()), false)? {
+            match card::publish(dir, &storage, &load_row().await?, &draft).await {
+                Ok(()) => break,
+                Err(error) => {
+                    eprintln_hint!("{error:#}\nCorrect the file in another window, or answer no.")
+                }
             }
         }
+        Ok(())
     }
-    Ok(())
+}
+
+/// Returns a card's text below a line that names the person column, if there is one.
+fn with_person_line(person: Option<&str>, text: &str) -> String {
+    let line = person.map(|person| format!("person = {}\n", Value::from(person)));
+    line.unwrap_or_default() + text
 }
 
 /// Prompts for a card's fields and returns its TOML text, or `None` if the user will write it in an editor.
@@ -69,9 +99,11 @@ fn prompt_for_card(
     terminal: Terminal,
     interview: &mut Interview,
     row: &DatasetRow,
+    person: Option<&str>,
 ) -> anyhow::Result<Option<String>> {
-    let columns = row.records().map_err(anyhow::Error::msg)?.columns()?;
-    let Some(columns) = columns.filter(|columns| columns.len() <= MAX_ASKED_COLUMNS) else {
+    let records = row.records().map_err(anyhow::Error::msg)?;
+    let Some(columns) = records.columns()?.filter(|columns| columns.len() <= MAX_ASKED_COLUMNS)
+    else {
         return Ok(None);
     };
     eprintln!(
@@ -97,49 +129,75 @@ fn prompt_for_card(
         "Permitted use (GRU = any research, HMB = health research, NRES = no restriction)",
     )?;
     eprintln!(
-        "For each column give bounds (0..120) or values (female, male) from public knowledge, never from the records.\n\
-         `hidden` forbids the column's use, and an empty answer leaves the column off the card."
+        "For each column give bounds (0..120), dates (2020-01-01..2024-12-31) or values (female, male) from public\n\
+         knowledge, never from the records. `hidden` forbids the column's use, and an empty answer leaves the column off\n\
+         the card."
     );
-    let mut column_sections = Table::new();
+    let mut described = codebook::with_person(Codebook::default(), person, &records)?;
+    // A converted file brings the labels and missing markers that its metadata declare.
+    let beside = find_card(Path::new(&row.path))?.filter(|file| !file.is_from_records);
+    let stated = beside.map(|file| file.codebook).unwrap_or_default();
+    let records = records.with_codebook(&stated);
+    let proposals =
+        records.open_mapped().and_then(|mut table| propose_codebook(&mut table, &stated, &columns));
+    // The types are only hints, so a column that cannot be read does not stop the prompts.
+    let proposed = proposals.map(|proposals| proposals.codebook).unwrap_or_default();
     for name in columns {
-        let question = format!("Column {}", name.escape_debug());
-        column_sections.extend(
-            interview
-                .ask(terminal, &question, parse_column_answer)?
-                .map(|column| (name, column.into())),
-        );
+        if described.column(&name).is_some() {
+            continue;
+        }
+        let stated = stated.column(&name).map(|(_, card)| card.clone()).unwrap_or_default();
+        let hint = match (stated.describe_range(), proposed.column(&name)) {
+            (range, _) if !range.is_empty() => {
+                format!(" (`file` takes the file's own description: {range})")
+            }
+            (_, Some((_, ColumnCard { number: Some(_), .. }))) => " (numbers)".to_owned(),
+            (_, Some((_, ColumnCard { date: Some(_), .. }))) => " (dates)".to_owned(),
+            (_, Some((_, ColumnCard { category: Some(_), .. }))) => " (values)".to_owned(),
+            _ => String::new(),
+        };
+        let question = format!("Column {}{hint}", name.escape_debug());
+        let answer =
+            interview.ask(terminal, &question, |answer| parse_column_answer(answer, &stated))?;
+        described.columns.extend(answer.map(|column| (name, column)));
     }
     let terms = table([("permission", permission)]);
-    card.extend(table([
-        ("contact", contact.into()),
-        ("terms", terms.into()),
-        ("columns", column_sections.into()),
-    ]));
-    Ok(Some(toml::to_string(&card)?))
+    card.extend(table([("contact", contact.into()), ("terms", terms.into())]));
+    Ok(Some(codebook::card_text(card, &described)?))
 }
 
-/// Parses an answer into the column's section of the card. An empty answer gives `None`, which omits the column.
-fn parse_column_answer(answer: &str) -> anyhow::Result<Option<Table>> {
-    let (key, value) = if answer.is_empty() {
+/// Parses an answer into the column's description. An empty answer gives `None`, which omits the column.
+/// `stated` is what the card beside the table says about the column.
+fn parse_column_answer(answer: &str, stated: &ColumnCard) -> anyhow::Result<Option<ColumnCard>> {
+    let (about, missing) = (stated.about.clone(), stated.missing.clone());
+    let mut column = ColumnCard { about, missing, ..ColumnCard::default() };
+    if answer.is_empty() {
         return Ok(None);
     } else if answer == "hidden" {
-        ("hidden", true.into())
-    } else if answer.contains(',') && !answer.contains("..") {
-        let values: Vec<&str> =
-            answer.split(',').map(str::trim).filter(|value| !value.is_empty()).collect();
-        ("category", table([("values", values.into())]).into())
+        column = codebook::hidden();
+    } else if answer == "file" && !stated.describe_range().is_empty() {
+        column = stated.clone();
     } else if let Some((min, max)) = answer.split_once("..") {
-        let bound = |text: &str| {
-            let number = text.trim().parse::<f64>().ok().filter(|number| number.is_finite());
-            number.context("bounds must be two numbers, as in 0..120")
-        };
-        let (min, max) = (bound(min)?, bound(max)?);
-        ensure!(min < max, "the lower bound must come first");
-        ("number", table([("min", min.into()), ("max", max.into())]).into())
+        let (min, max) = (min.trim(), max.trim());
+        if let (Ok(min), Ok(max)) = (min.parse(), max.parse()) {
+            column.number = Some(NumberCard::from_bounds(min, max));
+        } else {
+            let dates = DateCard { min: min.to_owned(), max: max.to_owned(), time: false };
+            dates.days().context(
+                "bounds must be two numbers or dates in ascending order, as in 0..120 or 2020-01-01..2024-12-31",
+            )?;
+            column.date = Some(dates);
+        }
+    } else if answer.contains(',') {
+        let values = answer.split(',').map(str::trim).filter(|value| !value.is_empty());
+        column.category = Some(CategoryCard::from_values(values.map(str::to_owned).collect()));
     } else {
-        bail!("give bounds (0..120), comma-separated values, `hidden`, or nothing");
-    };
-    Ok(Some(table([(key, value)])))
+        bail!(
+            "give bounds (0..120), dates (2020-01-01..2024-12-31), comma-separated values, `hidden`, or nothing"
+        );
+    }
+    Codebook { person: None, columns: [("NAME".to_owned(), column.clone())].into() }.check()?;
+    Ok(Some(column))
 }
 
 fn table<const N: usize>(entries: [(&str, Value); N]) -> Table {
@@ -152,7 +210,12 @@ mod tests {
 
     #[test]
     fn column_answers_parse_and_ambiguous_ones_are_rejected() {
-        let section = |text: &str| Some(text.parse::<Table>().unwrap());
+        let stated: ColumnCard =
+            toml::from_str("missing = ['9']\ncategory.values = ['a']").unwrap();
+        assert_eq!(parse_column_answer("file", &stated).unwrap().as_ref(), Some(&stated));
+        assert_eq!(parse_column_answer("0..8", &stated).unwrap().unwrap().missing, ["9"]);
+        let parse_column_answer = |answer| parse_column_answer(answer, &ColumnCard::default());
+        let section = |text: &str| Some(toml::from_str::<ColumnCard>(text).unwrap());
         assert_eq!(
             parse_column_answer("-1.5 .. 2").unwrap(),
             section("number = { min = -1.5, max = 2.0 }")
@@ -161,9 +224,15 @@ mod tests {
             parse_column_answer("a, \"b\"").unwrap(),
             section("category = { values = ['a', '\"b\"'] }")
         );
+        assert_eq!(
+            parse_column_answer("2020-01-01..2024-12-31").unwrap(),
+            section("date = { min = '2020-01-01', max = '2024-12-31' }")
+        );
         assert_eq!(parse_column_answer("hidden").unwrap(), section("hidden = true"));
         assert_eq!(parse_column_answer("").unwrap(), None);
-        for ambiguous in ["0-120", "9..1", "0..inf", "0,5..1,5", "yes"] {
+        for ambiguous in
+            ["0-120", "9..1", "0..inf", "0,5..1,5", "yes", "a, a", "1/2/2020..3/4/2021"]
+        {
             assert!(parse_column_answer(ambiguous).is_err(), "{ambiguous}");
         }
     }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 
-use super::terminal::Terminal;
+use crate::commands::support::terminal::Terminal;
 
 /// The answers so far, by question, and their file.
 pub(super) struct Interview {

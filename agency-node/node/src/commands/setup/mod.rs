@@ -4,12 +4,16 @@
 //! exists. The data directory is the only record of progress, so the command can be interrupted anywhere and run again.
 
 mod card;
+mod dataset;
 pub(super) mod doctor;
 mod interview;
 mod options;
+mod person;
+mod review;
 mod steward;
-mod terminal;
+mod table;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
@@ -20,18 +24,18 @@ use tributary_process::{eprintln_hint, println_hint};
 use tributary_training::TrainerKind;
 use tributary_transport::roster::RosterFingerprint;
 use tributary_transport::{EnrolError, Invitation};
-use tributary_wire::DatasetName;
 
 use self::options::Answers;
-use self::terminal::Terminal;
-use super::dataset::add::{self, AddArgs};
+use super::dataset::card::codebook;
 use super::dataset::table_location::TableLocationArgs;
+use super::dataset::{add, unit};
 use super::enrol::{self, Enrol};
 use super::peers::roster::CheckedRoster;
 use super::policy::preset::{Preset, PresetValues};
 use super::status::daemon::Daemon;
 use super::support::context::{self, CommandContext};
 use super::support::io::read_secret;
+use super::support::terminal::Terminal;
 use crate::budget_ledger::BudgetLedger;
 use crate::data_dir::DataDir;
 use crate::policy::RosterTrust;
@@ -76,6 +80,7 @@ impl Setup {
             None => self.answers,
         };
         answers.check()?;
+        answers.codebook.as_deref().map(codebook::read).transpose()?;
         let roster = answers.roster.as_deref().map(str::parse).transpose().context("--roster")?;
         let mut steps = Steps { answers, terminal: Terminal::open().filter(|_| !self.no_input) };
         if steps.terminal.is_none() {
@@ -152,6 +157,8 @@ impl Steps {
                      choose another --data-dir; nothing was changed",
                     path.display()
                 );
+                self.check_codebooks(&invitation)?;
+                codebook::save_received(&dir, &invitation.codebooks)?;
             }
             enrol::pending::remove(&dir)?;
             println!("already enrolled as {agency}");
@@ -163,7 +170,8 @@ impl Steps {
                 .ask("Path of the invitation file", "", |file| read_invitation(Path::new(file)))?,
             (None, None) => bail!("give the path of the invitation file"),
         };
-        let Invitation { aggregator, token } = invitation;
+        self.check_codebooks(&invitation)?;
+        let Invitation { aggregator, token, codebooks } = invitation;
         let reinvite_command = format!("aggregator invite {} --again", token.member());
         let enrolment = Enrol::new(path, aggregator, self.answers.proxy.clone());
         enrolment.enrol(&token, None).await.map_err(|error| match error.downcast_ref() {
@@ -174,7 +182,17 @@ impl Steps {
             ),
             _ => error,
         })?;
-        DataDir::open(path)
+        let dir = DataDir::open(path)?;
+        codebook::save_received(&dir, &codebooks)?;
+        Ok(dir)
+    }
+
+    fn check_codebooks(&self, invitation: &Invitation) -> anyhow::Result<()> {
+        if self.answers.no_codebook || self.answers.codebook.is_some() {
+            return Ok(());
+        }
+        codebook::check_received(&invitation.codebooks)
+            .context("nothing was changed; --no-codebook sets up the node without a codebook")
     }
 
     /// Runs the steps that follow enrolment: dataset, policy, steward, dataset card and roster.
@@ -184,8 +202,18 @@ impl Steps {
         table_location: TableLocationArgs,
         roster: Option<RosterFingerprint>,
     ) -> anyhow::Result<()> {
-        let dataset = self.register_dataset(dir, table_location).await?;
-        self.write_policy(dir).await?;
+        let dataset = match self.choose_table(dir, table_location).await? {
+            Some(table) => Some(self.add_dataset(dir, &table).await?),
+            None => {
+                let Answers { card, codebook, person, .. } = &self.answers;
+                ensure!(
+                    card.is_none() && codebook.is_none() && person.is_none(),
+                    "--card, --codebook and --person need --dataset: this node has several datasets"
+                );
+                self.write_policy(dir, BTreeMap::new()).await?;
+                None
+            }
+        };
         let context = CommandContext::load_quietly(dir).await?;
         // When resuming an interrupted run, take the steward's name from the policy that the interrupted run wrote.
         let policy_stewards = context.policy.approval.stewards.keys();
@@ -205,102 +233,23 @@ impl Steps {
             }
             None => {}
         }
-        let row = dataset.and_then(|name| context.datasets.iter().find(|row| row.name == name));
-        match row {
-            Some(row) if context.cards.contains_key(&row.name) => {
-                println!("the card of {} is kept", row.name)
+        if let Some(dataset) = dataset.filter(|dataset| !dataset.has_codebook_card) {
+            if context.cards.contains_key(&dataset.name) {
+                println!("the card of {} is kept", dataset.name);
+            } else {
+                self.publish_or_draft(dir, &dataset).await?;
             }
-            Some(row) => {
-                card::publish_or_draft(dir, row, self.answers.card.as_deref(), self.terminal)
-                    .await?
-            }
-            None => ensure!(
-                self.answers.card.is_none(),
-                "--card needs --dataset: this node has several datasets"
-            ),
         }
         self.pin_roster(dir, roster).await
     }
 
-    /// Registers the table if necessary, and returns the dataset's name. Returns `None` if the node has several
-    /// datasets and neither `--dataset` nor `--path` selects one.
-    async fn register_dataset(
-        &self,
+    async fn write_policy(
+        &mut self,
         dir: &DataDir,
-        table_location: TableLocationArgs,
-    ) -> anyhow::Result<Option<String>> {
-        let Self { answers, terminal } = self;
-        let storage = dir.storage_unchecked().await?;
-        let datasets = storage.datasets().await?;
-        let resolve_path =
-            |text: &str| Path::new(text).canonicalize().with_context(|| format!("{text:?}"));
-        let path = match (&answers.path, terminal) {
-            (Some(path), _) => {
-                path.canonicalize().with_context(|| format!("--path {}", path.display()))?
-            }
-            (None, Some(terminal)) if datasets.is_empty() => {
-                terminal.ask("Path of the table file", "", resolve_path)?
-            }
-            (None, _) => {
-                if let Some(name) = &answers.dataset {
-                    return Ok(Some(context::find_dataset(&datasets, name)?.name.clone()));
-                }
-                return Ok(datasets
-                    .first()
-                    .filter(|_| datasets.len() == 1)
-                    .map(|row| row.name.clone()));
-            }
-        };
-        let registered = datasets.iter().find(|row| Path::new(&row.path) == path);
-        let stem = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-        let stem = stem.split('.').next().unwrap_or_default();
-        let validate_name = |name: &str| anyhow::Ok(DatasetName::new(name)?.to_string());
-        let name = match (&answers.dataset, registered, terminal) {
-            (Some(name), ..) => validate_name(name).context("--dataset")?,
-            (None, Some(row), _) => row.name.clone(),
-            (None, None, Some(terminal)) => {
-                terminal.ask("The dataset's name, the same at all agencies", stem, validate_name)?
-            }
-            (None, None, None) => validate_name(stem)
-                .context("the file name is not a valid dataset name: give --dataset")?,
-        };
-        if let Some(row) = datasets.iter().find(|row| row.name == name) {
-            let limit = BudgetLedger::replay(&storage.ledger_entries().await?)?
-                .status(&name)
-                .map(|status| status.limit);
-            ensure!(
-                Path::new(&row.path) == path
-                    && answers.epsilon_limit.is_none_or(|given| Some(given) == limit),
-                "{name} is already registered, with the file {} and a budget of epsilon {}, and the set-up replaces \
-                 neither: omit --path and --epsilon-limit, or choose another --dataset",
-                row.path,
-                limit.unwrap_or_default()
-            );
-            println!("the dataset {name} is kept");
-            return Ok(Some(name));
-        }
-        let epsilon_limit = match (answers.epsilon_limit, terminal) {
-            (Some(limit), _) => limit,
-            (None, Some(terminal)) => {
-                let question = "The dataset's privacy budget: epsilon over all jobs, which can never be raised";
-                terminal.ask(question, &add::DEFAULT_EPSILON.to_string(), |answer| {
-                    let limit = answer.parse().ok().context("expected a number, such as 4")?;
-                    add::budget_limit(limit, add::DEFAULT_DELTA).map(|_| limit)
-                })?
-            }
-            (None, None) => add::DEFAULT_EPSILON,
-        };
-        let mut add_args = AddArgs::new(dir, &name, path, table_location, epsilon_limit);
-        (add_args.mapping, add_args.declared_records) =
-            (answers.mapping.clone(), answers.declared_records);
-        add_args.run().await?;
-        Ok(Some(name))
-    }
-
-    async fn write_policy(&mut self, dir: &DataDir) -> anyhow::Result<()> {
+        person_columns: BTreeMap<String, String>,
+    ) -> anyhow::Result<()> {
         let path = dir.path().join(dir.config()?.policy);
-        // Never replace an existing policy, even if it is a broken symbolic link.
-        if path.symlink_metadata().is_ok() {
+        if has_policy(dir)? {
             let preset_note =
                 if self.answers.preset.is_some() { ", regardless of --preset" } else { "" };
             println!("the policy {} is kept{preset_note}", path.display());
@@ -323,11 +272,15 @@ impl Steps {
             storage.datasets().await?.into_iter().map(|row| row.name).collect();
         let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
         let limits = datasets.iter().filter_map(|name| Some(ledger.status(name)?.limit));
+        let modes =
+            datasets.iter().filter_map(|name| Some(unit::mode_of(ledger.status(name)?.unit)));
         let text = preset.policy(&PresetValues {
             datasets: &datasets,
             stewards: self.answers.steward.as_slice(),
             epsilon_limit: limits.reduce(f64::max).unwrap_or(add::DEFAULT_EPSILON),
             publish_limits,
+            modes: &Vec::from_iter(modes),
+            person_columns,
         });
         tributary_files::replace(&path, text.as_bytes(), Some(0o644))
             .with_context(|| format!("writing {}", path.display()))?;
@@ -385,15 +338,19 @@ impl Steps {
     }
 }
 
+/// Whether the node has a policy file. The set-up never replaces one, even if it is a broken symbolic link.
+fn has_policy(dir: &DataDir) -> anyhow::Result<bool> {
+    Ok(dir.path().join(dir.config()?.policy).symlink_metadata().is_ok())
+}
+
 fn read_invitation(file: &Path) -> anyhow::Result<Invitation> {
     Invitation::parse(&read_secret(file, "invitation")?).with_context(|| file.display().to_string())
 }
 
 fn ask_preset(terminal: Terminal) -> anyhow::Result<Preset> {
     eprintln!("\nThe policy decides what may run here. You can edit it later.");
-    for value in Preset::value_variants().iter().filter_map(Preset::to_possible_value) {
-        let help = value.get_help().map(ToString::to_string).unwrap_or_default();
-        eprintln!("  {:<10} {help}", value.get_name());
+    for preset in Preset::value_variants() {
+        eprintln!("  {:<10} {}", preset.name(), preset.help());
     }
     terminal.ask("Preset", "standard", |name| {
         Preset::from_str(name, true).ok().context("type one of the names above")

@@ -29,6 +29,23 @@ pub(super) struct Answers {
     /// A TOML file that maps the table's columns to those that jobs use, as for `dataset add`.
     #[arg(long, value_name = "MAPPING.toml")]
     pub(super) mapping: Option<PathBuf>,
+    /// The federation's codebook for the dataset, from which its card is made. If left out, the codebook that the
+    /// invitation carries is used.
+    #[arg(long, value_name = "CODEBOOK.toml")]
+    pub(super) codebook: Option<PathBuf>,
+    /// Ignore the codebook that the invitation carries.
+    #[arg(long)]
+    pub(super) no_codebook: bool,
+    /// Accept the proposed mapping from the table's names and values to those of the codebook or the card.
+    #[arg(long)]
+    pub(super) accept_mapping: bool,
+    /// The column that identifies a person, if a person can have several rows. The budget then protects persons. If
+    /// left out, it is the `person` of the codebook or the card.
+    #[arg(long, value_name = "COLUMN")]
+    pub(super) person: Option<String>,
+    /// No person has several rows, so the budget protects single records.
+    #[arg(long)]
+    pub(super) no_person: bool,
     /// Maximum total epsilon that all jobs may ever spend on the dataset; 4 if left out. It can never be raised.
     #[arg(long, value_name = "EPSILON")]
     pub(super) epsilon_limit: Option<f64>,
@@ -58,7 +75,15 @@ pub(super) struct Answers {
     /// Do not encrypt the --steward-key file. File permissions still let only its owner read it.
     #[arg(long)]
     pub(super) no_passphrase: bool,
-    /// Publish this dataset card. Without this option, a draft is written into the data directory.
+    /// The contact on a card that is made from a codebook, as in `Data office <data@nih.example>`.
+    #[arg(long, value_name = "CONTACT")]
+    pub(super) contact: Option<String>,
+    /// The permitted use on a card that is made from a codebook, such as GRU (any research). With this option and
+    /// --contact, the card is published without a prompt.
+    #[arg(long, value_name = "CODE")]
+    pub(super) permission: Option<String>,
+    /// Publish this dataset card. If it describes no column, it gets those of the codebook. If no card is published, a
+    /// draft is written into the data directory.
     #[arg(long, value_name = "CARD.toml")]
     pub(super) card: Option<PathBuf>,
     /// Pin (store as trusted) the roster with this fingerprint. First confirm the fingerprint with each agency on the
@@ -82,6 +107,13 @@ impl Answers {
             path: merge_path(self.path, file.path),
             dataset: self.dataset.or(file.dataset),
             mapping: merge_path(self.mapping, file.mapping),
+            codebook: merge_path(self.codebook, file.codebook),
+            no_codebook: self.no_codebook || file.no_codebook,
+            accept_mapping: self.accept_mapping || file.accept_mapping,
+            no_person: self.no_person || (file.no_person && self.person.is_none()),
+            person: self.person.or(file.person.filter(|_| !self.no_person)),
+            contact: self.contact.or(file.contact),
+            permission: self.permission.or(file.permission),
             epsilon_limit: self.epsilon_limit.or(file.epsilon_limit),
             declared_records: self.declared_records.or(file.declared_records),
             preset: self.preset.or(file.preset),
@@ -105,6 +137,11 @@ impl Answers {
         ensure!(
             self.passphrase_file.is_none() || !self.no_passphrase,
             "give --passphrase-file or --no-passphrase, not both"
+        );
+        ensure!(self.person.is_none() || !self.no_person, "give --person or --no-person, not both");
+        ensure!(
+            self.codebook.is_none() || !self.no_codebook,
+            "give --codebook or --no-codebook, not both"
         );
         Ok(())
     }

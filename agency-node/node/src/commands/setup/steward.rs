@@ -8,10 +8,10 @@ use tributary_secagg::{Identity, VerifyingKey};
 use zeroize::Zeroizing;
 
 use super::options::Answers;
-use super::terminal::Terminal;
 use crate::approval::steward_key::{KeyFile, MIN_PASSPHRASE_BYTES, StewardKey};
 use crate::commands::steward;
 use crate::commands::support::context::{CommandContext, Passphrase};
+use crate::commands::support::terminal::Terminal;
 use crate::consent::check_steward_name;
 use crate::data_dir::DataDir;
 

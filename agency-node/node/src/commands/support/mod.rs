@@ -3,3 +3,4 @@
 pub(crate) mod context;
 pub(crate) mod io;
 pub(crate) mod names;
+pub(crate) mod terminal;

@@ -48,6 +48,7 @@ pub async fn page(Extension(desk_request): RequestContext, Path(name): Path<Stri
             None => card_template(&row),
         };
         let locked = locked_notice(&desk_request, &name).await?;
+        let fit = super::fit::sections(&desk_request, &storage, &[&row], &card_url(&name)).await?;
         let main = html! {
             section {
                 h2 { "Published card" }
@@ -56,6 +57,7 @@ pub async fn page(Extension(desk_request): RequestContext, Path(name): Path<Stri
                     None => { p { "This dataset has no readable card." } },
                 }
             }
+            (fit)
             section {
                 h2 { @if card.is_some() { "Edit the card" } @else { "Create a card" } }
                 (locked.unwrap_or_default())
@@ -134,13 +136,14 @@ async fn apply(
     }
     let facts =
         card_facts(&desk_request.desk.dir, &storage, &row, &now).await.map_err(failure_page)?;
-    let Draft { card, warnings } = match draft_card(&text, facts, &row) {
+    let Draft { card, mut warnings, conformance } = match draft_card(&text, facts, &row) {
         Ok(draft) => draft,
         Err(error) => return Ok(errors_page(desk_request, name, &text, &error)),
     };
     let study_warning =
         study_exposure_warning(&storage, &before, &card).await.map_err(failure_page)?;
-    let warnings: Vec<String> = warnings.into_iter().chain(study_warning).collect();
+    let findings = conformance.findings(&card.codebook());
+    warnings.extend(findings.into_iter().map(|finding| finding.text).chain(study_warning));
     let unhidden = unhidden_columns(&before, Some(&card));
     if change.what == "publish" && !needs_passkey {
         let outcome = publish_card(&storage, &card, &now).await.map_err(failure_page)?;

@@ -1,4 +1,4 @@
-//! `/datasets`: the registered datasets and their status.
+//! `/datasets`: the registered datasets, their status, and how their tables fit their cards.
 
 use axum::Extension;
 use maud::html;
@@ -24,12 +24,16 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
             ["dataset", "declared records", "file", "format", "budget account", "status"];
         let table = Table::new_text("Registered datasets", headings);
         let table = table.rows(datasets.iter().map(|dataset| row(dataset, &ledger)));
+        let offered = datasets.iter().filter(|dataset| dataset.is_offered());
+        let offered = Vec::from_iter(offered.map(|dataset| &dataset.row));
+        let fits = super::fit::sections(&desk_request, &storage, &offered, "/datasets").await?;
         let main = html! {
             @if datasets.is_empty() {
                 p { "No dataset is registered: " code { "agency-node dataset add" } " registers one." }
             } @else {
                 (Table { numeric_columns: 1..2, ..table })
                 p.note { "File paths and formats are not shared with other parties." }
+                (fits)
             }
         };
         Ok(PageContent::new("Datasets", main))

@@ -8,6 +8,7 @@ pub mod cards;
 pub mod confirm;
 pub mod datasets;
 pub mod decision;
+mod fit;
 pub mod home;
 pub mod link_sign_in;
 pub mod request;

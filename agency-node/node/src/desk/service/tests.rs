@@ -185,9 +185,11 @@ async fn only_the_datasets_steward_sees_facts_about_its_records_after_a_passkey_
     let (_root, dir, job) = node_with_pending_job().await;
     // The largest x in the table is 9.
     let mut cards = crate::fixtures::queries::card("x = { number = { min = 0, max = 9 } }");
-    let card = tributary_job::catalogue::DatasetCard::from_canonical(&cards.remove("d").unwrap());
+    let canonical = cards.remove("d").unwrap();
+    let card = tributary_job::catalogue::DatasetCard::from_canonical(&canonical);
     let text = card.unwrap().to_toml().unwrap();
-    // Returns whether the pages show each of three facts that can only come from reading the dataset.
+    dir.storage().await.unwrap().publish_card("d", 1, &canonical).await.unwrap();
+    // Returns whether the pages show each of five facts that can only come from reading the dataset.
     let revealed = async |site: &DeskClient| {
         let preview = site.form("/cards/d", &[("what", "look"), ("text", &text)]).await;
         let request = site.get(&format!("/requests/{job}")).await;
@@ -196,20 +198,22 @@ async fn only_the_datasets_steward_sees_facts_about_its_records_after_a_passkey_
             preview.contains("the smallest or largest value in your records"),
             request.contains("current rows"),
             request.contains("the table has 4 rows"),
+            site.get("/datasets").await.contains("out of bounds"),
+            site.get("/cards/d").await.contains("out of bounds"),
         ]
     };
     let (jane, impostor) = (signed_in(&dir, "jane").await, signed_in(&dir, "jane").await);
-    assert_eq!(revealed(&jane).await, [false; 3]);
+    assert_eq!(revealed(&jane).await, [false; 5]);
     let (impostors_authenticator, janes_authenticator) =
         (create_passkey(&impostor).await, register_janes_passkey(&dir, &jane).await);
     let page =
         confirm(&jane, &jane.get("/unlock?next=//example.org").await, &janes_authenticator).await;
     assert!(page.contains("<a href=\"/\">Continue"), "{page}");
-    assert_eq!(revealed(&jane).await, [true; 3]);
+    assert_eq!(revealed(&jane).await, [true; 5]);
 
     let page =
         confirm(&impostor, &impostor.get(unlock::PAGE).await, &impostors_authenticator).await;
-    assert_eq!((status(&page), revealed(&impostor).await), (403, [false; 3]));
+    assert_eq!((status(&page), revealed(&impostor).await), (403, [false; 5]));
 
     // The policy does not list joe as a steward of this dataset.
     let joe = signed_in(&dir, "joe").await;
@@ -218,12 +222,12 @@ async fn only_the_datasets_steward_sees_facts_about_its_records_after_a_passkey_
         .await
         .unwrap();
     let page = confirm(&joe, &joe.get(unlock::PAGE).await, &joes_authenticator).await;
-    assert_eq!((status(&page), revealed(&joe).await), (200, [false; 3]));
+    assert_eq!((status(&page), revealed(&joe).await), (200, [false; 5]));
 
     // Replacing the passkey that unlocked the session locks the session again.
     remove_passkey(&load_context(&dir).await, "jane").await.unwrap();
     register_janes_passkey(&dir, &jane).await;
-    assert_eq!(revealed(&jane).await, [false; 3]);
+    assert_eq!(revealed(&jane).await, [false; 5]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,8 +1,9 @@
 //! The `agency-node dataset card` command, which manages a dataset's public description.
 //!
-//! A person writes the card. The table is opened to check that the columns exist, and is read to warn about bounds that
-//! equal a column's smallest or largest value, which the card would disclose.
+//! A person writes the card. The table is read to check that the columns exist, to show the agency the values that do
+//! not fit, and to warn about bounds that equal a column's smallest or largest value, which the card would disclose.
 
+pub(crate) mod codebook;
 mod template;
 
 use std::collections::BTreeSet;
@@ -11,17 +12,19 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use tributary_data::source::column_key;
 use tributary_job::catalogue::{
-    CardError, ColumnCard, DatasetCard, RegistrationFacts, Study, card_digest,
+    CardError, ColumnCard, DatasetCard, RegistrationFacts, Study, card_digest, card_path,
 };
 use tributary_process::{eprintln_hint, println_hint};
+use tributary_profile::conformance::{self, Conformance};
 use tributary_settings::SettingError;
 use tributary_settings::nearest::nearest;
 
 pub(crate) use self::template::toml_key;
+use super::fit;
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::support::context::{self, command_event};
 use crate::data_dir::DataDir;
-use crate::datasets::records::{ColumnContent, Records};
+use crate::datasets::records::Records;
 use crate::engine::Now;
 use crate::state::storage::{Change, DatasetRow, Storage};
 
@@ -35,6 +38,10 @@ pub struct CardAction {
     /// Publish this file, replacing the current card.
     #[arg(long, value_name = "CARD.toml")]
     set: Option<PathBuf>,
+    /// Put the columns of the federation's codebook on the card, after proposing a mapping for the names and values that
+    /// the table spells differently. Your contact, terms of use, other columns and hidden columns stay as they are.
+    #[arg(long, value_name = "CODEBOOK.toml")]
+    codebook: Option<PathBuf>,
     /// Print the published card as TOML, so that you can edit it and publish it again with --set.
     #[arg(long)]
     show: bool,
@@ -48,6 +55,7 @@ pub(super) async fn run_card_action(
     dir: &DataDir,
     name: &str,
     action: &CardAction,
+    accepts_mapping: bool,
 ) -> anyhow::Result<()> {
     // Skip the budget ledger's rollback check, because a running daemon may be writing the ledger.
     let storage = dir.storage_unchecked().await?;
@@ -55,6 +63,9 @@ pub(super) async fn run_card_action(
     let row = context::find_dataset(&datasets, name)?;
     if let Some(file) = &action.set {
         return publish(dir, &storage, row, file).await;
+    }
+    if let Some(file) = &action.codebook {
+        return codebook::adopt(dir, row, file, accepts_mapping).await;
     }
     if action.new {
         print!("{}{}", template::introduction(name), card_template(row)?);
@@ -90,13 +101,42 @@ pub(crate) async fn publish(
     row: &DatasetRow,
     file: &Path,
 ) -> anyhow::Result<()> {
-    let name = &row.name;
-    let now = context::now(storage).await?;
-    let facts = card_facts(dir, storage, row, &now).await?;
     let text = std::fs::read_to_string(file)
         .with_context(|| format!("reading the card {}", file.display()))?;
-    let failure_context = || format!("{}: nothing was published", file.display());
-    let Draft { card, warnings } = draft_card(&text, facts, row).with_context(failure_context)?;
+    let draft = prepare(dir, storage, row, &text).await;
+    let draft = draft.with_context(|| format!("{}: nothing was published", file.display()))?;
+    publish_draft(dir, storage, draft).await
+}
+
+/// Like [`publish`], for a card's text.
+pub(crate) async fn publish_text(
+    dir: &DataDir,
+    storage: &Storage,
+    row: &DatasetRow,
+    text: &str,
+) -> anyhow::Result<()> {
+    publish_draft(dir, storage, prepare(dir, storage, row, text).await?).await
+}
+
+/// Where the draft of a dataset's card is kept.
+pub(crate) fn draft_path(dir: &DataDir, dataset: &str) -> PathBuf {
+    card_path(dir.path(), dataset)
+}
+
+async fn prepare(
+    dir: &DataDir,
+    storage: &Storage,
+    row: &DatasetRow,
+    text: &str,
+) -> anyhow::Result<Draft> {
+    let (now, _) = context::read_clock(storage).await?;
+    draft_card(text, card_facts(dir, storage, row, &now).await?, row)
+}
+
+async fn publish_draft(dir: &DataDir, storage: &Storage, draft: Draft) -> anyhow::Result<()> {
+    let Draft { card, warnings, conformance } = draft;
+    let (name, now) = (&card.facts.dataset, context::now(storage).await?);
+    fit::print(dir, name, &conformance, &card.codebook());
     warnings.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
     let before = storage.cards().await?.remove(name).unwrap_or_default();
     println!("{}", publish_card(storage, &card, &now).await?);
@@ -118,6 +158,8 @@ pub(crate) struct Draft {
     pub(crate) card: DatasetCard,
     /// Warnings to consider before publishing.
     pub(crate) warnings: Vec<String>,
+    /// How the table fits the card.
+    pub(crate) conformance: Conformance,
 }
 
 /// Returns the fields of a dataset's next card that the node fills in, such as the declared record count and the card's
@@ -150,9 +192,7 @@ pub(crate) fn draft_card(
     facts: RegistrationFacts,
     row: &DatasetRow,
 ) -> anyhow::Result<Draft> {
-    let card = DatasetCard::from_toml(text, facts)?;
-    let warnings = check_against_table(&card, &records(row)?)?;
-    Ok(Draft { card, warnings })
+    check_against_table(DatasetCard::from_toml(text, facts)?, &records(row)?)
 }
 
 /// Publishes a card, replacing the current one, and returns a one-line confirmation.
@@ -243,50 +283,21 @@ pub(crate) async fn study_exposure_warning(
     }))
 }
 
-/// Checks a card against the table. A column of the card that the table lacks is an error. Returns warnings about
-/// bounds that equal a column's smallest or largest value, about cells of the wrong type, and about hidden columns that
-/// the mapping exposes.
-fn check_against_table(card: &DatasetCard, records: &Records) -> anyhow::Result<Vec<String>> {
-    if card.columns.is_empty() {
-        return Ok(Vec::new());
-    }
-    let needs_cell_scan = |column: &ColumnCard| column.number.is_some() || column.date.is_some();
-    let scans_cells = card.columns.values().any(needs_cell_scan);
-    let records = if scans_cells { &records.snapshot()? } else { records };
-    let header_columns = records.columns()?;
-    // Without a header, a column can be detected only by reading its cells.
-    let columns_to_read = card
-        .columns
-        .iter()
-        .filter(|(_, column)| header_columns.is_none() || needs_cell_scan(column));
-    let columns_to_read: Vec<String> = columns_to_read.map(|(name, _)| name.clone()).collect();
-    let has_column = |name: &String| {
-        header_columns.as_ref().is_none_or(|header_columns| header_columns.contains(name))
-    };
-    let present: Vec<String> = columns_to_read.into_iter().filter(has_column).collect();
-    let content =
-        if present.is_empty() { Vec::new() } else { records.column_contents(&present)? };
-    let content: Vec<(&String, ColumnContent)> = present.iter().zip(content).collect();
-
-    let is_empty_column = |name: &String| {
-        content.iter().any(|(other, content)| *other == name && !content.has_values)
-    };
-    let missing = card
-        .columns
-        .keys()
-        .filter(|name| !has_column(name) || (header_columns.is_none() && is_empty_column(name)));
-    let mistakes: Vec<SettingError> =
-        missing.map(|name| missing_column(name, header_columns.as_deref())).collect();
-    if !mistakes.is_empty() {
+/// Checks a card against the table. A column of the card that the table lacks is an error. Warns about bounds that
+/// equal a column's smallest or largest value, and about hidden columns that the mapping exposes.
+fn check_against_table(card: DatasetCard, records: &Records) -> anyhow::Result<Draft> {
+    let conformance = conformance::compare(records, &card.codebook())?;
+    if !conformance.absent.is_empty() {
+        let header_columns = records.columns()?;
+        let mistake = |name: &String| missing_column(name, header_columns.as_deref());
+        let mistakes = conformance.absent.iter().map(mistake).collect();
         return Err(CardError::from_card_mistakes(mistakes).into());
     }
-    let mut warnings = exposure_warnings(card, records)?;
-    for (name, content) in content {
-        warnings.extend(
-            card.columns.get(name).and_then(|column| unparsed_cells_warning(name, column, content)),
-        );
+    let mut warnings = exposure_warnings(&card, records)?;
+    for counts in &conformance.columns {
+        let name = &counts.name;
         let number = card.columns.get(name).and_then(|column| column.number.as_ref());
-        let Some((number, (smallest, largest))) = number.zip(content.range) else { continue };
+        let Some((number, (smallest, largest))) = number.zip(counts.range) else { continue };
         for (bound, card_bound, extreme) in
             [("min", number.min, smallest), ("max", number.max, largest)]
         {
@@ -299,29 +310,7 @@ fn check_against_table(card: &DatasetCard, records: &Records) -> anyhow::Result<
             }
         }
     }
-    Ok(warnings)
-}
-
-/// Returns a warning if most cells of a column do not have the type that the card states for it. Those cells would
-/// silently count as missing.
-fn unparsed_cells_warning(
-    name: &str,
-    column: &ColumnCard,
-    content: ColumnContent,
-) -> Option<String> {
-    let (type_name, parsed, remedy) = match (&column.number, &column.date) {
-        (Some(_), _) => ("number", content.numbers, "decimal = \",\" or \".\""),
-        (_, Some(_)) => ("date", content.dates, "date = \"DD.MM.YYYY\""),
-        _ => return None,
-    };
-    let ColumnContent { cells, .. } = content;
-    (2 * parsed < cells).then(|| {
-        format!(
-            "columns.{name}.{type_name}: of {cells} cells, only {parsed} are read as a {type_name}, and all others \
-             count as missing. Specify their format, as in {remedy} under [written.{}] of the mapping",
-            toml_key(name)
-        )
-    })
+    Ok(Draft { card, warnings, conformance })
 }
 
 /// Returns warnings about hidden columns whose values jobs can still read under another name: the mapping derives a
@@ -330,6 +319,9 @@ pub(super) fn exposure_warnings(
     card: &DatasetCard,
     records: &Records,
 ) -> anyhow::Result<Vec<String>> {
+    if !card.columns.values().any(|column| column.hidden) {
+        return Ok(Vec::new());
+    }
     // A format without a header has no known columns.
     let header_columns = records.columns()?;
     let hidden = card.columns.iter().filter(|(_, column)| column.hidden);

@@ -33,11 +33,11 @@ async fn node_with_table(table: &str) -> (tempfile::TempDir, DataDir) {
     (root, dir)
 }
 
-async fn publish_text(root: &tempfile::TempDir, dir: &DataDir, text: &str) -> Result<(), String> {
+async fn publish_file(root: &tempfile::TempDir, dir: &DataDir, text: &str) -> Result<(), String> {
     let file = root.path().join("card.toml");
     std::fs::write(&file, text).unwrap();
     let action = CardAction { set: Some(file), ..CardAction::default() };
-    run_card_action(dir, "d", &action).await.map_err(|error| format!("{error:#}"))
+    run_card_action(dir, "d", &action, false).await.map_err(|error| format!("{error:#}"))
 }
 
 async fn published_card(dir: &DataDir) -> Option<DatasetCard> {
@@ -48,22 +48,24 @@ async fn published_card(dir: &DataDir) -> Option<DatasetCard> {
 #[tokio::test]
 async fn card_gets_registration_facts_and_an_increasing_version() {
     let (root, dir) = node_with_table("age,sex\n31,f\n").await;
-    publish_text(&root, &dir, CARD).await.unwrap();
+    publish_file(&root, &dir, CARD).await.unwrap();
     let facts = published_card(&dir).await.unwrap().facts;
     let actual = (facts.agency.as_str(), facts.dataset.as_str(), facts.unit.as_str());
     assert_eq!((actual, facts.records, facts.version), (("a", "d", "record"), 300, 1));
-    publish_text(&root, &dir, &format!("{CARD}[columns.age]\nabout = \"Years\"\n")).await.unwrap();
+    publish_file(&root, &dir, &format!("{CARD}[columns.age]\nabout = \"Years\"\n")).await.unwrap();
     assert_eq!(published_card(&dir).await.unwrap().facts.version, 2);
     for show in [false, true] {
-        run_card_action(&dir, "d", &CardAction { show, ..CardAction::default() }).await.unwrap();
+        run_card_action(&dir, "d", &CardAction { show, ..CardAction::default() }, false)
+            .await
+            .unwrap();
     }
     for _ in 0..2 {
-        run_card_action(&dir, "d", &CardAction { withdraw: true, ..CardAction::default() })
+        run_card_action(&dir, "d", &CardAction { withdraw: true, ..CardAction::default() }, false)
             .await
             .unwrap();
         assert!(published_card(&dir).await.is_none());
     }
-    publish_text(&root, &dir, CARD).await.unwrap();
+    publish_file(&root, &dir, CARD).await.unwrap();
     assert_eq!(published_card(&dir).await.unwrap().facts.version, 3);
     let recorded = dir.storage().await.unwrap().audit_lines().await.unwrap();
     assert_eq!(
@@ -72,7 +74,7 @@ async fn card_gets_registration_facts_and_an_increasing_version() {
         "expected audit events for three publications and the first withdrawal"
     );
     assert!(
-        run_card_action(&dir, "e", &CardAction::default())
+        run_card_action(&dir, "e", &CardAction::default(), false)
             .await
             .unwrap_err()
             .to_string()
@@ -83,13 +85,13 @@ async fn card_gets_registration_facts_and_an_increasing_version() {
 #[tokio::test]
 async fn a_card_that_does_not_fit_the_table_changes_nothing() {
     let (root, dir) = node_with_table("age,sex\n31,f\n").await;
-    publish_text(&root, &dir, CARD).await.unwrap();
+    publish_file(&root, &dir, CARD).await.unwrap();
     let columns = "[columns.ages]\nnumber = { min = 0, max = 120 }\n[columns.city]\n";
-    let error = publish_text(&root, &dir, &format!("{CARD}{columns}")).await.unwrap_err();
+    let error = publish_file(&root, &dir, &format!("{CARD}{columns}")).await.unwrap_err();
     for part in ["nothing was published", "columns.ages", "did you mean \"age\"?", "columns.city"] {
         assert!(error.contains(part), "{part}: {error}");
     }
-    let error = publish_text(&root, &dir, &CARD.replace("title", "titel")).await.unwrap_err();
+    let error = publish_file(&root, &dir, &CARD.replace("title", "titel")).await.unwrap_err();
     assert!(error.contains("did you mean `title`?"), "{error}");
     assert_eq!(published_card(&dir).await.unwrap().facts.version, 1);
 }
@@ -98,9 +100,9 @@ async fn a_card_that_does_not_fit_the_table_changes_nothing() {
 async fn newly_unhidden_columns_are_listed() {
     let (root, dir) = node_with_table("age,sex\n31,f\n").await;
     let both = format!("{CARD}[columns.age]\nhidden = true\n[columns.sex]\nhidden = true\n");
-    publish_text(&root, &dir, &both).await.unwrap();
+    publish_file(&root, &dir, &both).await.unwrap();
     let before = published_card(&dir).await.unwrap().to_canonical().unwrap();
-    publish_text(&root, &dir, &format!("{CARD}[columns.age]\nhidden = true\n[columns.sex]\n"))
+    publish_file(&root, &dir, &format!("{CARD}[columns.age]\nhidden = true\n[columns.sex]\n"))
         .await
         .unwrap();
     let new_card = published_card(&dir).await.unwrap();
@@ -221,7 +223,9 @@ fn card_bound_equal_to_the_columns_minimum_or_maximum_gives_a_warning() {
         std::fs::write(&path, table).unwrap();
         let records = Records::new(path, crate::datasets::records::Kind::File, None).unwrap();
         let card = DatasetCard::from_toml(&format!("{CARD}{columns}"), sample_facts()).unwrap();
-        check_against_table(&card, &records).map_err(|error| error.to_string())
+        check_against_table(card, &records)
+            .map(|draft| draft.warnings)
+            .map_err(|error| error.to_string())
     };
     let table = "age,sex\n31,f\n17,m\n90,f\n";
     let age =
@@ -251,17 +255,17 @@ async fn card_that_reads_cells_differently_gives_a_new_version() {
     let without_card = current().await;
     assert_eq!(without_card.1, Some((-9.0, 40.0)));
     let bounds = format!("{CARD}[columns.age]\nnumber = {{ min = 0, max = 120 }}\n");
-    publish_text(&root, &dir, &bounds).await.unwrap();
+    publish_file(&root, &dir, &bounds).await.unwrap();
     assert_eq!(current().await, without_card);
     let rules = bounds.replace("120 }", "120, coded = { \"90+\" = 90 } }\nmissing = [\"-9\"]");
-    publish_text(&root, &dir, &rules).await.unwrap();
+    publish_file(&root, &dir, &rules).await.unwrap();
     let with_rules = current().await;
     assert_ne!(with_rules.0, without_card.0);
     assert_eq!(with_rules.1, Some((40.0, 90.0)));
-    publish_text(&root, &dir, &rules.replace("120", "110")).await.unwrap();
+    publish_file(&root, &dir, &rules.replace("120", "110")).await.unwrap();
     assert_eq!(current().await, with_rules);
     let withdraw = CardAction { withdraw: true, ..CardAction::default() };
-    run_card_action(&dir, "d", &withdraw).await.unwrap();
+    run_card_action(&dir, "d", &withdraw, false).await.unwrap();
     assert_eq!(current().await, without_card);
     let events =
         storage.audit_lines_with(&[crate::state::audit::DATASET_EVENT_MARKER]).await.unwrap();

@@ -4,6 +4,7 @@
 
 mod federation;
 mod rules;
+mod tables;
 
 use std::path::Path;
 

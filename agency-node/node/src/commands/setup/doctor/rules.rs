@@ -8,7 +8,8 @@ use tributary_process::shell::quoted;
 
 use super::{NodeDiagnostics, edit_command};
 use crate::budget_ledger::{BudgetLedger, BudgetStatus, ProtectedUnit};
-use crate::commands::setup::card::draft_path;
+use crate::commands::dataset::card::draft_path;
+use crate::commands::dataset::unit::mode_of;
 use crate::commands::status::DatasetState;
 use crate::consent::Consent;
 use crate::policy::Policy;
@@ -31,17 +32,21 @@ impl NodeDiagnostics<'_> {
         }
         for DatasetState { row, problem, excess_rows: excess_warning, budget, .. } in &datasets {
             let name = &row.name;
-            if let Some(problem) = problem {
-                let fix = self.command(&format!("dataset map {name} --redetect"));
-                report
-                    .problem("table", format!("dataset {name}: {problem}"), fix)
-                    .with_subject(name);
+            let card_text = cards.get(name).map(String::as_str);
+            let card = card_text.and_then(|text| DatasetCard::from_canonical(text).ok());
+            match problem {
+                Some(problem) => self.report_table_problem(report, row, card_text, problem),
+                None => {
+                    let codebook = card.as_ref().map(DatasetCard::codebook).unwrap_or_default();
+                    self.check_values(report, row, &codebook);
+                }
             }
             if let Some(excess_warning) = excess_warning {
                 report.note("declared-records", excess_warning).with_subject(name);
             }
             if let Some(budget) = budget {
                 self.check_budget(report, name, budget);
+                self.check_unit(report, name, budget.unit, card.as_ref());
             }
             self.check_card(report, name, cards.get(name));
             let Some(policy) = self.policy else { continue };
@@ -67,16 +72,42 @@ impl NodeDiagnostics<'_> {
                 .problem("budget", message, self.command(&format!("dataset retire {name}")))
                 .with_subject(name);
         }
-        let lacks_person_column = |policy: &Policy| {
-            !policy.person_columns.contains_key(name) && !policy.modes.contains(&PrivacyMode::Silo)
+    }
+
+    /// Checks that the policy and the card agree with the budget's privacy unit.
+    fn check_unit(
+        &self,
+        report: &mut Report,
+        name: &str,
+        unit: ProtectedUnit,
+        card: Option<&DatasetCard>,
+    ) {
+        let Some(policy) = self.policy else { return };
+        let mut fix = format!("dataset unit {name} {unit}");
+        let (listed, on_card) =
+            (policy.person_columns.get(name), card.and_then(|card| card.person.as_ref()));
+        // The other modes protect the unit that a job chooses.
+        let is_for_other_unit = |mode: &PrivacyMode| {
+            matches!(mode, PrivacyMode::Record | PrivacyMode::Person | PrivacyMode::Silo)
+                && *mode != mode_of(unit)
         };
-        if budget.unit == ProtectedUnit::Person && self.policy.is_some_and(lacks_person_column) {
-            let message = format!(
-                "the budget of {name} protects persons, and `person_columns` in the policy does not say which column \
-                 identifies them"
-            );
-            report.problem("person-column", message, self.edit_policy()).with_subject(name);
-        }
+        let (check, problem) = if unit == ProtectedUnit::Person && listed.is_none() {
+            fix += if on_card.is_none() { " --person COLUMN" } else { "" };
+            (
+                "person-column",
+                "`person_columns` in the policy does not say which column identifies them",
+            )
+        } else if !policy.modes.is_empty() && policy.modes.iter().all(is_for_other_unit) {
+            ("unit", "`modes` in the policy allows no job with that unit")
+        } else if card.is_some_and(|card| card.facts.unit != unit.to_string()) {
+            ("unit", "its card states another unit")
+        } else if unit == ProtectedUnit::Person && on_card.is_some() && on_card != listed {
+            ("person-column", "its card and the policy name different person columns")
+        } else {
+            return;
+        };
+        let message = format!("the budget of {name} protects {unit}s, but {problem}");
+        report.problem(check, message, self.command(&fix)).with_subject(name);
     }
 
     fn check_card(&self, report: &mut Report, name: &str, card: Option<&String>) {

@@ -3,21 +3,21 @@
 use std::io::{IsTerminal as _, Write as _};
 use std::process::Command;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use tributary_process::eprintln_hint;
 use zeroize::Zeroizing;
 
 /// Proof that standard input and standard error are a terminal.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Terminal(());
+pub(crate) struct Terminal(());
 
 impl Terminal {
-    pub(super) fn open() -> Option<Self> {
+    pub(crate) fn open() -> Option<Self> {
         (std::io::stdin().is_terminal() && std::io::stderr().is_terminal()).then_some(Self(()))
     }
 
     /// Reads one answer, without surrounding white space. An empty answer means `default`.
-    pub(super) fn line(self, question: &str, default: &str) -> anyhow::Result<String> {
+    pub(crate) fn line(self, question: &str, default: &str) -> anyhow::Result<String> {
         let shown = if default.is_empty() { String::new() } else { format!(" [{default}]") };
         eprint!("{question}{shown}: ");
         let line = read_line()?;
@@ -25,7 +25,7 @@ impl Terminal {
     }
 
     /// Asks until `parse` accepts the answer.
-    pub(super) fn ask<T>(
+    pub(crate) fn ask<T>(
         self,
         question: &str,
         default: &str,
@@ -39,18 +39,22 @@ impl Terminal {
         }
     }
 
-    pub(super) fn confirm(self, question: &str, default: bool) -> anyhow::Result<bool> {
+    pub(crate) fn confirm(self, question: &str, default: bool) -> anyhow::Result<bool> {
         self.ask(question, if default { "yes" } else { "no" }, |answer| {
-            match answer.to_lowercase().as_str() {
-                "y" | "yes" => Ok(true),
-                "n" | "no" => Ok(false),
-                _ => bail!("type yes or no"),
-            }
+            Self::parse_yes_or_no(answer).context("type yes or no")
         })
     }
 
+    pub(crate) fn parse_yes_or_no(answer: &str) -> Option<bool> {
+        match answer.to_lowercase().as_str() {
+            "y" | "yes" => Some(true),
+            "n" | "no" => Some(false),
+            _ => None,
+        }
+    }
+
     /// Reads a line with terminal echo disabled.
-    pub(super) fn secret(self, question: &str) -> anyhow::Result<Zeroizing<String>> {
+    pub(crate) fn secret(self, question: &str) -> anyhow::Result<Zeroizing<String>> {
         let stty = |setting| {
             Command::new("stty").arg(setting).status().is_ok_and(|status| status.success())
         };

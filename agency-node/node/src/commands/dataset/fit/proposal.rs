@@ -1,0 +1,220 @@
+//! Proposes a mapping from a table's names and values to those of a codebook, and obtains the operator's confirmation.
+
+use std::cmp::Reverse;
+use std::path::Path;
+
+use tributary_job::catalogue::Codebook;
+use tributary_profile::conformance::{
+    self, Conformance, Renames, format_share, propose_renames, propose_values,
+};
+
+use super::MappingEdits;
+use super::answers::{Corrections, SYNTAX};
+use crate::commands::support::terminal::Terminal;
+use crate::datasets::records::column_positions;
+use crate::state::storage::Source;
+
+/// Number of values or columns that an open question lists.
+const MAX_LISTED: usize = 12;
+
+/// The operator is asked about a column's remaining unlisted values if at least one in this many rows has one.
+const ROWS_PER_OPEN_VALUE: u64 = 100;
+
+/// How a proposed mapping is confirmed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Confirmation {
+    /// An option has accepted it in advance.
+    Given,
+    /// The operator is asked.
+    Asked(Terminal),
+    /// Nobody can be asked, so the mapping is only shown.
+    Unavailable,
+}
+
+/// A table and the codebook that it should fit.
+pub(crate) struct Comparison<'a> {
+    pub(crate) path: &'a Path,
+    /// The table's format and current mapping.
+    pub(crate) source: &'a Source,
+    pub(crate) codebook: &'a Codebook,
+    /// The columns that the agency hides, which are never proposed as a source.
+    pub(crate) hidden: &'a [String],
+    /// Whether to ask for the person column if the table lacks it.
+    pub(crate) asks_for_person: bool,
+}
+
+/// The outcome of a comparison.
+#[derive(Debug, Default)]
+pub(crate) struct Agreement {
+    /// The confirmed additions to the mapping.
+    pub(crate) edits: MappingEdits,
+    /// The codebook's columns that the table lacks with these additions.
+    pub(crate) absent: Vec<String>,
+    /// Whether a mapping was shown that nobody could confirm.
+    pub(crate) is_pending: bool,
+}
+
+/// A mapping, and what it leaves open.
+struct Proposal {
+    edits: MappingEdits,
+    absent: Vec<String>,
+    /// The questions that only the operator can answer. They quote cells.
+    questions: Vec<String>,
+}
+
+impl Confirmation {
+    pub(crate) fn new(is_accepted: bool, terminal: Option<Terminal>) -> Self {
+        if is_accepted { Self::Given } else { terminal.map_or(Self::Unavailable, Self::Asked) }
+    }
+}
+
+impl Comparison<'_> {
+    /// Shows the proposed mapping, and returns it if it is confirmed. Asks nothing if the table fits. Stores nothing.
+    pub(crate) fn agree(&self, confirmation: Confirmation) -> anyhow::Result<Agreement> {
+        let records = self.source.records(self.path).map_err(anyhow::Error::msg)?;
+        let unmapped = conformance::compare(&records, self.codebook)?;
+        let renames = propose_renames(&records, self.codebook, &unmapped.absent, self.hidden)?;
+        let propose = |corrections: &Corrections| self.propose(&unmapped, &renames, corrections);
+        let mut corrections = Corrections::default();
+        let mut proposal = propose(&corrections)?;
+        let declined = Agreement { absent: unmapped.absent.clone(), ..Agreement::default() };
+        let terminal = match confirmation {
+            _ if proposal.edits.is_empty() && proposal.questions.is_empty() => return Ok(declined),
+            Confirmation::Asked(terminal) => terminal,
+            _ if proposal.edits.is_empty() => return Ok(declined),
+            Confirmation::Given => {
+                print!("the accepted mapping:\n{}", proposal.edits.to_toml());
+                return Ok(proposal.accept());
+            }
+            Confirmation::Unavailable => {
+                eprint!(
+                    "warning: the table spells names or values differently from their description, so results will be \
+                     wrong or incomplete. This mapping corrects that, but is NOT applied without --accept-mapping:\n{}",
+                    proposal.edits.to_toml()
+                );
+                return Ok(Agreement { is_pending: true, ..declined });
+            }
+        };
+        loop {
+            proposal.show();
+            let default = if proposal.questions.is_empty() { "yes" } else { "" };
+            let question = "Use this mapping (yes, no, or corrections)";
+            let answer = terminal.ask(question, default, |answer| {
+                Ok(match Terminal::parse_yes_or_no(answer) {
+                    Some(is_confirmed) => Answer::Confirmed(is_confirmed),
+                    None => {
+                        anyhow::ensure!(
+                            !answer.is_empty(),
+                            "answer the open questions, or type yes or no"
+                        );
+                        let corrections = corrections.with_line(answer, self.codebook)?;
+                        Answer::Corrected(propose(&corrections)?, corrections)
+                    }
+                })
+            })?;
+            match answer {
+                Answer::Confirmed(true) => return Ok(proposal.accept()),
+                Answer::Confirmed(false) => return Ok(declined),
+                Answer::Corrected(corrected, all) => (proposal, corrections) = (corrected, all),
+            }
+        }
+    }
+
+    fn propose(
+        &self,
+        unmapped: &Conformance,
+        renames: &Renames,
+        corrections: &Corrections,
+    ) -> anyhow::Result<Proposal> {
+        let mut edits =
+            MappingEdits { sources: renames.sources.clone(), ..MappingEdits::default() };
+        corrections.apply(&mut edits);
+        edits.values.clear();
+        let renamed = if edits.is_empty() {
+            unmapped.clone()
+        } else {
+            let records = edits.applied_to(self.source)?.records(self.path);
+            let records = records.map_err(anyhow::Error::msg)?;
+            if let Some(header) = records.open()?.names() {
+                column_positions(&header, &Vec::from_iter(edits.sources.values().cloned()))?;
+            }
+            conformance::compare(&records, self.codebook)?
+        };
+        let is_person = |name: &String| self.codebook.person.as_ref() == Some(name);
+        let mut categories = Vec::new();
+        for column in renamed.columns.iter().filter(|column| !is_person(&column.name)) {
+            let card = self.codebook.columns.get(&column.name);
+            if let Some((card, category)) =
+                card.and_then(|card| Some((card, card.category.as_ref()?)))
+            {
+                edits.values.insert(column.name.clone(), propose_values(column, category));
+                categories.push((column, card));
+            }
+        }
+        corrections.apply(&mut edits);
+        edits.values.retain(|name, _| !renamed.absent.contains(name));
+
+        let mut questions = Vec::new();
+        let is_free = |name: &&String| !edits.sources.values().any(|source| source == *name);
+        let free = renames.candidates.iter().filter(is_free).map(|name| format!("{name:?}"));
+        let free = list(free.collect(), MAX_LISTED);
+        let absent = renamed.absent.iter().filter(|name| self.asks_for_person || !is_person(name));
+        for name in absent.filter(|_| !free.is_empty()) {
+            questions.push(format!("{name}: is it one of your columns {free}?"));
+        }
+        for (column, card) in categories {
+            let mapped = edits.values.get(&column.name);
+            let mut open = Vec::from_iter(column.spellings.clone());
+            open.retain(|(text, _)| !mapped.is_some_and(|mapped| mapped.contains_key(text)));
+            let cells: u64 = open.iter().map(|(_, cells)| cells).sum();
+            if cells > 0 && cells * ROWS_PER_OPEN_VALUE >= column.rows {
+                questions.push(format!(
+                    "{}: which of its values ({}) do these stand for: {}?",
+                    column.name,
+                    card.describe_range(),
+                    list_spellings(open, column.rows, MAX_LISTED)
+                ));
+            }
+        }
+        Ok(Proposal { edits, absent: renamed.absent, questions })
+    }
+}
+
+/// An answer to the question whether a proposal is to be used.
+enum Answer {
+    Confirmed(bool),
+    Corrected(Proposal, Corrections),
+}
+
+impl Proposal {
+    fn accept(self) -> Agreement {
+        Agreement { edits: self.edits, absent: self.absent, is_pending: false }
+    }
+
+    fn show(&self) {
+        eprintln!(
+            "\nYour table differs from its description. A mapping translates it, and stays at your agency."
+        );
+        self.edits.to_toml().lines().for_each(|line| eprintln!("  {line}"));
+        if !self.questions.is_empty() {
+            eprintln!("Open questions (with `yes`, these columns and values stay unmatched):");
+            self.questions.iter().for_each(|question| eprintln!("  {question}"));
+        }
+        eprintln!("{SYNTAX}");
+    }
+}
+
+/// Lists texts with their shares of the rows, the most frequent first.
+pub(super) fn list_spellings(mut spellings: Vec<(String, u64)>, rows: u64, limit: usize) -> String {
+    spellings.sort_by_key(|(_, cells)| Reverse(*cells));
+    let describe =
+        |(text, cells): &(String, u64)| format!("{text:?} ({})", format_share(*cells, rows));
+    list(spellings.iter().map(describe).collect(), limit)
+}
+
+fn list(mut items: Vec<String>, limit: usize) -> String {
+    let omitted = items.len().saturating_sub(limit);
+    items.truncate(limit);
+    let more = if omitted > 0 { format!(" and {omitted} more") } else { String::new() };
+    items.join(", ") + &more
+}

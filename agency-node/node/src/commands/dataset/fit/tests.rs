@@ -1,0 +1,98 @@
+//! Tests that proposed and corrected rules make a table fit its card, and that a codebook reveals no hidden column.
+
+use tributary_job::catalogue::SharedCodebook;
+
+use super::answers::Corrections;
+use super::*;
+use crate::commands::dataset::add::AddArgs;
+use crate::commands::dataset::card::{self, codebook};
+
+const COLUMNS: &str = "[columns.sex]\ncategory = { values = ['female', 'male'] }\n\
+                       [columns.age]\nnumber = { min = 0, max = 120 }\n";
+
+const FIELDS: &str = "title = 't'\ndescription = 'd'\ncontact = { name = 'n', email = 'n@a.example' }\n\
+                      terms = { permission = 'GRU' }\n";
+
+async fn load_row(dir: &DataDir) -> DatasetRow {
+    dir.storage().await.unwrap().datasets().await.unwrap().remove(0)
+}
+
+/// Returns a node with a table `d` and its card.
+async fn node_with(table: &str, mapping: &str, columns: &str) -> (tempfile::TempDir, DataDir) {
+    let (root, dir) = crate::fixtures::enrolled_data_dir();
+    let path = root.path().join("t.csv");
+    std::fs::write(&path, table).unwrap();
+    AddArgs::new(&dir, "d", path, 4.0).run_with(Some(mapping.to_owned())).await.unwrap();
+    let (storage, text) = (dir.storage().await.unwrap(), format!("{FIELDS}{columns}"));
+    card::publish_text(&dir, &storage, &load_row(&dir).await, &text).await.unwrap();
+    (root, dir)
+}
+
+#[tokio::test]
+async fn each_refresh_that_breaks_the_fit_is_found_and_the_proposal_repairs_it() {
+    let (root, dir) = node_with("sex,age\nF,30\nM,41\n", "# Our notes\n", COLUMNS).await;
+    for table in [
+        "sex,age\nF,30\nM,41\n",
+        "sex,age\nF,30\nman,41\n",
+        "Gender,AGE_YEARS\nWoman,30\nM,41\n",
+        "sex,age\nfem.,30\nmale,41\n",
+    ] {
+        std::fs::write(root.path().join("t.csv"), table).unwrap();
+        let before = load_row(&dir).await;
+        assert!(check_card(&dir, &before, true).await.is_err(), "{table}");
+        propose(&dir, "d", Confirmation::Unavailable).await.unwrap();
+        assert_eq!(load_row(&dir).await, before, "nothing is applied without a confirmation");
+        propose(&dir, "d", Confirmation::Given).await.unwrap();
+        let row = load_row(&dir).await;
+        check_card(&dir, &row, false).await.unwrap();
+        let found =
+            conformance::compare(&row.records().unwrap(), &Codebook::from_toml(COLUMNS).unwrap());
+        assert_eq!(found.unwrap().columns[1].levels.len(), 2, "{table}");
+    }
+    let audit_log = dir.storage().await.unwrap().audit_lines().await.unwrap().concat();
+    assert!(!audit_log.contains("Woman") && !audit_log.contains(" %"), "{audit_log}");
+}
+
+#[tokio::test]
+async fn numeric_codes_are_never_guessed() {
+    let (_root, dir) = node_with("sex,age\n1,30\n2,41\n", "", COLUMNS).await;
+    let before = load_row(&dir).await;
+    propose(&dir, "d", Confirmation::Given).await.unwrap();
+    assert_eq!(load_row(&dir).await, before);
+}
+
+#[test]
+fn corrections_override_the_proposal_and_merge_with_the_owners_rules() {
+    let codebook = Codebook::from_toml(COLUMNS).unwrap();
+    let correct = |line: &str| Corrections::default().with_line(line, &codebook);
+    let mut edits = MappingEdits::default();
+    edits.values.insert("sex".into(), [("M".to_owned(), "male".to_owned())].into());
+    let line = "AGE = \"a;b\"; sex: w = F, \"2,\u{1b}\" = male, 9 = missing, M = none";
+    correct(line).unwrap().apply(&mut edits);
+    let expected = "[columns.age]\nfrom = \"a;b\"\n[columns.sex]\n\
+                    values = { \"2,\\U0000001B\" = \"male\", \"9\" = \"\", \"w\" = \"female\" }\nkeep_others = true\n";
+    assert_eq!(edits.add_to("# Our notes").unwrap(), format!("# Our notes\n{expected}"));
+    let merged = edits.add_to("[columns.SEX]\nfrom = 's'\nvalues = { 1 = 'w' }\n").unwrap();
+    let rule = &merged.parse::<toml::Table>().unwrap()["columns"]["SEX"];
+    assert_eq!((rule["values"]["1"].as_str(), rule.get("keep_others")), (Some("female"), None));
+    for wrong in ["sex", "town = x", "sex: 1 = other", "age: 1 = 2", "sex: 1 =", "sex: 1"] {
+        assert!(correct(wrong).is_err(), "{wrong}");
+    }
+}
+
+#[tokio::test]
+async fn a_codebook_changes_neither_hidden_columns_nor_terms() {
+    let own = "[columns.AGE]\nhidden = true\n[columns.gender]\nhidden = true\n[columns.ward]\n";
+    let (root, dir) = node_with("gender,age,ward,town\nF,30,a,x\nM,41,b,y\n", "", own).await;
+    let file = root.path().join("d.card.toml");
+    let text = format!(
+        "title = 'x'\nterms = {{ permission = 'NRES' }}\nperson = 'town'\n{COLUMNS}[columns.town]\n"
+    );
+    SharedCodebook::from_toml(&text).unwrap();
+    std::fs::write(&file, text).unwrap();
+    codebook::adopt(&dir, &load_row(&dir).await, &file, true).await.unwrap();
+    let card = published_card(&dir.storage().await.unwrap(), "d").await.unwrap().unwrap();
+    assert_eq!(Vec::from_iter(card.columns.keys()), ["age", "gender", "town", "ward"]);
+    assert_eq!(hidden_columns(&card.codebook()), ["age", "gender"]);
+    assert_eq!((&*card.title, &*card.terms.permission, card.person), ("t", "GRU", None));
+}

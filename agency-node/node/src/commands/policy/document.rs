@@ -1,0 +1,300 @@
+//! Small edits to the policy file.
+//!
+//! Only the affected part of the text is changed, so comments and layout stay. An edit is accepted only if the result
+//! parses to exactly the intended policy.
+
+use std::ops::Range;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+
+use anyhow::{Context, ensure};
+use toml::de::DeTable;
+use tributary_job::Operation;
+use tributary_job::spec::PrivacyMode;
+
+use crate::commands::support::context;
+use crate::data_dir::DataDir;
+use crate::policy::Policy;
+use crate::state::storage::Storage;
+
+/// The policy file with edits that are not saved yet.
+pub(crate) struct PolicyFile {
+    pub(super) path: PathBuf,
+    pub(super) document: Document,
+}
+
+/// The policy's text and its parsed form.
+pub(super) struct Document {
+    text: String,
+    policy: Policy,
+    /// Human-readable descriptions of the edits so far.
+    changes: Vec<String>,
+}
+
+impl PolicyFile {
+    pub(super) fn open(dir: &DataDir) -> anyhow::Result<Self> {
+        let config = dir.config()?;
+        // Load the policy first, to report a missing or invalid file.
+        dir.policy(&config)?;
+        // The policy may be a symbolic link into a configuration folder, so edit its target.
+        let path = dir.path().join(&config.policy).canonicalize()?;
+        Ok(Self { document: Document::parse(tributary_files::read_text(&path)?)?, path })
+    }
+
+    /// Opens the policy file, or returns `None` if the node has none yet.
+    pub(crate) fn open_if_exists(dir: &DataDir) -> anyhow::Result<Option<Self>> {
+        dir.path().join(dir.config()?.policy).exists().then(|| Self::open(dir)).transpose()
+    }
+
+    pub(crate) fn policy(&self) -> &Policy {
+        &self.document.policy
+    }
+
+    /// Allows jobs on a dataset that have this privacy mode and this person column.
+    pub(crate) fn allow_unit(
+        &mut self,
+        dataset: &str,
+        mode: PrivacyMode,
+        person: Option<&str>,
+    ) -> anyhow::Result<()> {
+        self.document.add_mode(dataset, mode)?;
+        person.map_or(Ok(()), |column| self.document.set_person_column(dataset, column))
+    }
+
+    /// Saves, prints and audits the edits of a command. Returns whether there were any.
+    pub(crate) async fn save(self, storage: &Storage, command: &str) -> anyhow::Result<bool> {
+        let Self { path, document } = self;
+        if document.changes.is_empty() {
+            return Ok(false);
+        }
+        let (mode, outcome) =
+            (path.metadata()?.permissions().mode() & 0o777, document.changes.join("; "));
+        tributary_files::replace(&path, document.text.as_bytes(), Some(mode))
+            .with_context(|| format!("writing {}, so that {outcome}", path.display()))?;
+        println!("{}: {outcome}. The change applies immediately", path.display());
+        context::audit_command(storage, command, &outcome).await?;
+        Ok(true)
+    }
+}
+
+impl Document {
+    fn parse(text: String) -> anyhow::Result<Self> {
+        Ok(Self { policy: Policy::parse(&text)?, text, changes: Vec::new() })
+    }
+
+    pub(super) fn add_dataset(&mut self, dataset: &str) -> anyhow::Result<()> {
+        if self.policy.datasets.iter().any(|listed| listed == dataset) {
+            return Ok(());
+        }
+        let mut intended = self.policy.clone();
+        intended.datasets.insert(0, dataset.to_owned());
+        let candidates = self.prepend(&["datasets"], &quote(dataset));
+        self.apply_matching_candidate(candidates, intended, format!("`datasets` has {dataset}"))
+    }
+
+    pub(super) fn add_operation(&mut self, operation: Operation) -> anyhow::Result<()> {
+        if self.policy.operations.contains(&operation) {
+            return Ok(());
+        }
+        let mut intended = self.policy.clone();
+        intended.operations.insert(0, operation);
+        let candidates = self.prepend(&["operations"], &quote(operation.name()));
+        self.apply_matching_candidate(
+            candidates,
+            intended,
+            format!("`operations` has {}", operation.name()),
+        )
+    }
+
+    pub(super) fn add_steward(&mut self, steward: &str, dataset: &str) -> anyhow::Result<()> {
+        if self.policy.approval.may_approve(steward, dataset) {
+            return Ok(());
+        }
+        let mut intended = self.policy.clone();
+        intended
+            .approval
+            .stewards
+            .entry(steward.to_owned())
+            .or_default()
+            .insert(0, dataset.to_owned());
+        let entry = format!("{} = [{}]", quote(steward), quote(dataset));
+        // Try one edit for each possible layout: the steward already has a list, or `approval.stewards` is an inline
+        // table, a section, or missing.
+        let mut candidates = self.prepend(&["approval", "stewards", steward], &quote(dataset));
+        candidates.extend(self.prepend(&["approval", "stewards"], &format!(" {entry}")));
+        let header = "[approval.stewards]";
+        candidates.push(self.text.replacen(header, &format!("{header}\n{entry}"), 1));
+        candidates.push(format!("{}\n{header}\n{entry}\n", self.text));
+        self.apply_matching_candidate(
+            candidates,
+            intended,
+            format!("`approval.stewards` has {steward} for {dataset}"),
+        )
+    }
+
+    pub(super) fn lower_min_survivors(&mut self, count: u16) -> anyhow::Result<()> {
+        if self.policy.min_survivors <= count {
+            return Ok(());
+        }
+        let intended = Policy { min_survivors: count, ..self.policy.clone() };
+        let edited =
+            self.span(&["min_survivors"]).and_then(|span| self.spliced(span, &count.to_string()));
+        self.apply_matching_candidate(
+            edited.into_iter().collect(),
+            intended,
+            format!("`min_survivors` is {count}"),
+        )
+    }
+
+    /// Allows a privacy mode. Jobs on the dataset that need no steward with another mode then need none with this one.
+    fn add_mode(&mut self, dataset: &str, mode: PrivacyMode) -> anyhow::Result<()> {
+        let name = mode.name();
+        if !self.policy.modes.contains(&mode) {
+            let mut intended = self.policy.clone();
+            intended.modes.insert(0, mode);
+            let candidates = self.prepend(&["modes"], &quote(name));
+            self.apply_matching_candidate(candidates, intended, format!("`modes` has {name}"))?;
+        }
+        let mut intended = self.policy.clone();
+        let Some(auto) = &mut intended.approval.auto else { return Ok(()) };
+        if auto.modes.contains(&mode)
+            || !auto
+                .modes
+                .iter()
+                .any(|mode| matches!(mode, PrivacyMode::Record | PrivacyMode::Person))
+            || !auto.datasets.iter().any(|listed| listed == dataset)
+        {
+            return Ok(());
+        }
+        auto.modes.insert(0, mode);
+        let candidates = self.prepend(&["approval", "auto", "modes"], &quote(name));
+        self.apply_matching_candidate(
+            candidates,
+            intended,
+            format!("`approval.auto.modes` has {name}"),
+        )
+    }
+
+    fn set_person_column(&mut self, dataset: &str, column: &str) -> anyhow::Result<()> {
+        let mut intended = self.policy.clone();
+        if intended.person_columns.insert(dataset.to_owned(), column.to_owned()).as_deref()
+            == Some(column)
+        {
+            return Ok(());
+        }
+        let entry = format!("{} = {}", quote(dataset), quote(column));
+        // Try one edit for each possible layout: the dataset has an entry, or `person_columns` is an inline table, a
+        // section, missing, or written with dotted keys.
+        let replaced = self
+            .span(&["person_columns", dataset])
+            .and_then(|span| self.spliced(span, &quote(column)));
+        let mut candidates = Vec::from_iter(replaced);
+        candidates.extend(self.prepend(&["person_columns"], &format!(" {entry}")));
+        let header = "[person_columns]";
+        candidates.push(self.text.replacen(header, &format!("{header}\n{entry}"), 1));
+        candidates.push(format!("{}\n{header}\n{entry}\n", self.text));
+        candidates.push(format!("person_columns.{entry}\n{}", self.text));
+        self.apply_matching_candidate(candidates, intended, format!("`person_columns` has {entry}"))
+    }
+
+    /// Returns two candidate texts that insert an item after the opening bracket of a list or inline table: one without
+    /// a comma after the new item, and one with that comma.
+    fn prepend(&self, keys: &[&str], item: &str) -> Vec<String> {
+        let Some(span) = self.span(keys) else { return Vec::new() };
+        let insertion_point = span.start + 1..span.start + 1;
+        let items = [item.to_owned(), format!("{item}, ")];
+        items.iter().filter_map(|item| self.spliced(insertion_point.clone(), item)).collect()
+    }
+
+    /// Returns the text with a byte range replaced.
+    fn spliced(&self, range: Range<usize>, new: &str) -> Option<String> {
+        Some([self.text.get(..range.start)?, new, self.text.get(range.end..)?].concat())
+    }
+
+    /// Returns the byte range of the value under these nested keys.
+    fn span(&self, keys: &[&str]) -> Option<Range<usize>> {
+        let root = DeTable::parse(&self.text).ok()?;
+        let (last, parents) = keys.split_last()?;
+        let mut table = root.get_ref();
+        for key in parents {
+            table = table.get(*key)?.get_ref().as_table()?;
+        }
+        Some(table.get(*last)?.span())
+    }
+
+    /// Adopts the first candidate text that parses to the `intended` policy, and records the `change`. Fails if none
+    /// does.
+    fn apply_matching_candidate(
+        &mut self,
+        candidates: Vec<String>,
+        intended: Policy,
+        change: String,
+    ) -> anyhow::Result<()> {
+        let is_intended =
+            |text: &String| Policy::parse(text).is_ok_and(|policy| policy == intended);
+        let text = candidates.into_iter().find(is_intended);
+        ensure!(
+            text.is_some(),
+            "the policy file's layout does not allow this edit: change it by hand so that {change}"
+        );
+        (self.text, self.policy) = (text.unwrap_or_default(), intended);
+        self.changes.push(change);
+        Ok(())
+    }
+}
+
+fn quote(text: &str) -> String {
+    toml::Value::from(text).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::policy::EXAMPLE;
+
+    #[test]
+    fn additions_keep_every_comment_whatever_the_layout_of_the_stewards() {
+        let stewards = "stewards = { \"data-steward\" = [\"flights\"] }";
+        assert!(EXAMPLE.contains(stewards));
+        let without_stewards = EXAMPLE.replace(stewards, "");
+        let comments = |text: &str| text.lines().filter(|line| line.starts_with('#')).count();
+        for text in [
+            EXAMPLE.to_owned(),
+            EXAMPLE.replace(stewards, "stewards = {}"),
+            EXAMPLE.replace(stewards, "stewards = { \"jane.doe\" = [] }"),
+            format!("{without_stewards}\n[approval.stewards]\njoe = [\"flights\"]\n"),
+            without_stewards.clone(),
+        ] {
+            let mut document = Document::parse(text.clone()).unwrap();
+            for _ in 0..2 {
+                document.add_dataset("visits").unwrap();
+                document.add_steward("jane.doe", "visits").unwrap();
+                document.add_operation(Operation::Query).unwrap();
+                document.lower_min_survivors(4).unwrap();
+            }
+            assert_eq!(document.changes.len(), 4);
+            let policy = Policy::parse(&document.text).unwrap();
+            assert!(policy.approval.may_approve("jane.doe", "visits"));
+            assert!(!policy.approval.may_approve("jane.doe", "flights"));
+            assert_eq!((policy.operations.len(), policy.min_survivors), (4, 4));
+            assert_eq!(comments(&document.text), comments(&text));
+        }
+    }
+
+    #[test]
+    fn the_person_column_is_set_whatever_the_layout() {
+        for text in [
+            EXAMPLE.to_owned(),
+            format!("person_columns = {{ other = 'id' }}\n{EXAMPLE}"),
+            format!("person_columns.other = 'id'\n{EXAMPLE}"),
+            format!("{EXAMPLE}\n[person_columns]\nvisits = 'id'\n"),
+        ] {
+            let mut document = Document::parse(text).unwrap();
+            document.set_person_column("visits", "patient no").unwrap();
+            assert_eq!(
+                Policy::parse(&document.text).unwrap().person_columns["visits"],
+                "patient no"
+            );
+        }
+    }
+}

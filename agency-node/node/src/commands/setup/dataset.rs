@@ -1,0 +1,238 @@
+//! The steps of `agency-node setup` that make a table available: mapping, privacy unit, registration and policy, and the
+//! card if the federation has a codebook.
+//!
+//! With a codebook, every question precedes the first change, so that a declined review leaves nothing behind.
+
+use std::path::PathBuf;
+
+use anyhow::Context;
+use toml::Table;
+use tributary_job::catalogue::{Codebook, SharedCodebook};
+use tributary_process::eprintln_hint;
+
+use super::Steps;
+use super::options::Answers;
+use super::person::UnitChoice;
+use super::review::{self, PolicyChoice, Review};
+use super::table::ChosenTable;
+use crate::commands::dataset::card::{self, codebook};
+use crate::commands::dataset::fit::{self, Agreement, Comparison, Confirmation};
+use crate::commands::dataset::unit;
+use crate::commands::support::context::find_dataset;
+use crate::data_dir::DataDir;
+
+/// What remains to be done for a dataset after [`Steps::add_dataset`].
+pub(super) struct AddedDataset {
+    pub(super) name: String,
+    /// The column that identifies a person.
+    pub(super) person: Option<String>,
+    /// Whether the card has been made from a codebook.
+    pub(super) has_codebook_card: bool,
+}
+
+/// The descriptions of a table that exist before the set-up asks anything.
+#[derive(Default)]
+struct Descriptions {
+    /// The federation's codebook and its file, if the card is to be made from it.
+    shared: Option<(SharedCodebook, PathBuf)>,
+    /// The fields of the agency's own card, which is published or given with `--card`.
+    fields: Option<Table>,
+    /// The columns of that card.
+    own: Codebook,
+    is_published: bool,
+}
+
+impl Steps {
+    /// Maps and registers a table, and writes the policy.
+    pub(super) async fn add_dataset(
+        &mut self,
+        dir: &DataDir,
+        table: &ChosenTable,
+    ) -> anyhow::Result<AddedDataset> {
+        let name = &table.name;
+        let descriptions = self.find_descriptions(dir, name).await?;
+        let Descriptions { shared, own, is_published, .. } = &descriptions;
+        let target = shared.as_ref().map_or(own, |(shared, _)| &shared.codebook);
+        let mut agreement = Agreement::default();
+        if shared.is_some()
+            || (*target != Codebook::default() && (!is_published || self.answers.accept_mapping))
+        {
+            let comparison = Comparison {
+                path: &table.path,
+                source: &table.source,
+                codebook: target,
+                hidden: &fit::hidden_columns(own),
+                asks_for_person: false,
+            };
+            agreement =
+                comparison.agree(Confirmation::new(self.answers.accept_mapping, self.terminal))?;
+        }
+        if agreement.is_pending {
+            let command = match shared {
+                Some((_, file)) => codebook::accept_command(dir, name, file),
+                None => format!("{} --accept-mapping", fit::propose_command(dir, name)),
+            };
+            eprintln_hint!(
+                "To apply it, repeat the set-up with --accept-mapping, or run afterwards: {command}"
+            );
+        }
+        let described_person = target.person.as_deref().or(own.person.as_deref());
+        let choice = self.choose_unit(dir, table, described_person, &mut agreement).await?;
+        let card = self.prepare_card(dir, table, &descriptions, &agreement, &choice)?;
+
+        match &table.registered {
+            Some(row) => fit::store_edits(dir, row, &agreement.edits).await?,
+            None => self.register_dataset(dir, table, &agreement.edits, choice.unit).await?,
+        }
+        let had_policy = super::has_policy(dir)?;
+        if choice.is_new && (had_policy || table.registered.is_some()) {
+            unit::change(dir, name, choice.unit, choice.person.as_deref()).await?;
+        }
+        let persons = choice.person.iter().map(|column| (name.clone(), column.clone())).collect();
+        self.write_policy(dir, persons).await?;
+        let storage = dir.storage_unchecked().await?;
+        match &card {
+            Some(NewCard::Confirmed(text)) => {
+                let datasets = storage.datasets().await?;
+                let row = find_dataset(&datasets, name)?;
+                card::publish_text(dir, &storage, row, text)
+                    .await
+                    .context("no card was published")?;
+            }
+            Some(NewCard::Draft(text)) => {
+                codebook::save_draft(dir, name, text)?;
+                println!(
+                    "the set-up publishes the card itself if you give --contact and --permission"
+                );
+            }
+            None => {}
+        }
+        Ok(AddedDataset {
+            name: name.clone(),
+            person: choice.person,
+            has_codebook_card: card.is_some(),
+        })
+    }
+
+    async fn find_descriptions(&self, dir: &DataDir, name: &str) -> anyhow::Result<Descriptions> {
+        let mut found = Descriptions::default();
+        let published = fit::published_card(&dir.storage_unchecked().await?, name).await;
+        let text = match (published.ok().flatten(), &self.answers.card) {
+            (Some(card), _) => {
+                found.is_published = true;
+                Some(card.to_toml()?)
+            }
+            (None, Some(file)) => Some(tributary_files::read_text(file)?),
+            (None, None) => None,
+        };
+        if let Some(text) = text {
+            // Publishing a card file reports its mistakes.
+            let Ok(own) = Codebook::from_toml(&text) else { return Ok(found) };
+            (found.fields, found.own) = (text.trim_start_matches('\u{feff}').parse().ok(), own);
+        }
+        let received = Some(codebook::received_path(dir, name));
+        let received = received.filter(|file| file.exists() && !self.answers.no_codebook);
+        let Some(file) = self.answers.codebook.clone().or(received) else { return Ok(found) };
+        let shared = codebook::read(&file)?;
+        // The invitation's codebook does not replace the columns of the agency's own card. Only a repeated set-up with
+        // --accept-mapping adds those that the first run had to omit.
+        let differs = |(name, column): &(&String, _)| {
+            found.own.column(name).is_some_and(|(_, own)| !own.hidden && own != *column)
+        };
+        let different = Vec::from_iter(
+            shared.codebook.columns.iter().filter(differs).map(|(name, _)| name.as_str()),
+        );
+        let lacks = |name: &String| found.own.column(name).is_none();
+        let is_completed = found.is_published
+            && self.answers.accept_mapping
+            && self.answers.card.is_none()
+            && different.is_empty()
+            && shared.codebook.columns.keys().any(lacks);
+        if self.answers.codebook.is_some()
+            || is_completed
+            || (!found.is_published && found.own.columns.is_empty())
+        {
+            found.shared = Some((shared, file));
+        } else if !different.is_empty() {
+            eprintln_hint!(
+                "warning: your card describes {} differently from the federation's codebook, so results may be wrong. \
+                 To adopt the codebook: {}",
+                different.join(", "),
+                codebook::accept_command(dir, name, &file)
+            );
+        }
+        Ok(found)
+    }
+
+    /// Makes the card from the codebook, if there is one, and lets the operator review it with all settings.
+    fn prepare_card(
+        &mut self,
+        dir: &DataDir,
+        table: &ChosenTable,
+        descriptions: &Descriptions,
+        agreement: &Agreement,
+        choice: &UnitChoice,
+    ) -> anyhow::Result<Option<NewCard>> {
+        let Some((shared, _)) = &descriptions.shared else { return Ok(None) };
+        let (name, records) = (&table.name, table.records(&agreement.edits)?);
+        let complete = |columns| codebook::with_person(columns, choice.person.as_deref(), &records);
+        let columns_without = |absent: &[String]| {
+            complete(codebook::merge(&descriptions.own, &shared.codebook, absent, &records))
+        };
+        let columns = columns_without(&agreement.absent)?;
+        codebook::warn_of_differences(name, &shared.codebook, &columns);
+        let needs_policy = !super::has_policy(dir)?;
+        let Answers { contact, permission, .. } = &self.answers;
+        let fields = match (
+            &descriptions.fields,
+            self.terminal,
+            contact.as_ref().zip(permission.as_ref()),
+        ) {
+            (Some(fields), ..) => fields.clone(),
+            (None, None, Some((contact, permission))) => {
+                codebook::card_fields(name, shared, contact, permission)
+            }
+            (None, None, None) => {
+                let or_empty = |text: &Option<String>| text.clone().unwrap_or_default();
+                let fields =
+                    codebook::card_fields(name, shared, &or_empty(contact), &or_empty(permission));
+                // The draft keeps the columns that a pending mapping would supply.
+                let columns = if agreement.is_pending { columns_without(&[])? } else { columns };
+                return Ok(Some(NewCard::Draft(codebook::card_text(fields, &columns)?)));
+            }
+            (None, Some(terminal), _) => {
+                let permission = permission.clone().unwrap_or_else(|| "GRU".to_owned());
+                let contact = review::ask_contact(terminal, &mut self.answers, needs_policy)?;
+                codebook::card_fields(name, shared, &contact, &permission)
+            }
+        };
+        let mut review = Review {
+            dataset: name.clone(),
+            unit: choice.unit,
+            fields,
+            columns,
+            budget: table.registered.is_none().then(|| Review::default_budget(&self.answers)),
+            policy: needs_policy.then(|| PolicyChoice::from_answers(&self.answers)),
+        };
+        match self.terminal {
+            Some(terminal) => review.confirm(terminal, &mut self.answers)?,
+            None => println!(
+                "the card of {name} has these columns:\n{}",
+                codebook::describe(&review.columns)
+            ),
+        }
+        review::check_card(review.fields.clone(), &review.columns)?;
+        Ok(Some(NewCard::Confirmed(codebook::card_text(
+            review.fields,
+            &complete(review.columns)?,
+        )?)))
+    }
+}
+
+/// The text of a card that was made from a codebook.
+enum NewCard {
+    /// The operator has confirmed it, at the prompt or by giving its contact and terms.
+    Confirmed(String),
+    /// It lacks the agency's contact or terms.
+    Draft(String),
+}

@@ -1,0 +1,93 @@
+//! The checks of `doctor` that read a dataset's table: whether it can be opened, and how its values fit the card.
+//!
+//! The findings state shares of rows, and never quote a cell.
+
+use std::path::Path;
+
+use tributary_daemon::doctor::Report;
+use tributary_job::catalogue::Codebook;
+use tributary_process::shell::quoted;
+use tributary_profile::conformance;
+
+use super::NodeDiagnostics;
+use crate::commands::dataset::fit;
+use crate::datasets::header;
+use crate::state::storage::DatasetRow;
+
+impl NodeDiagnostics<'_> {
+    /// Reports a problem that the start of a table shows, with the command that suits its cause. `card` is the
+    /// published card's canonical text.
+    pub(super) fn report_table_problem(
+        &self,
+        report: &mut Report,
+        row: &DatasetRow,
+        card: Option<&str>,
+        problem: &str,
+    ) {
+        let name = &row.name;
+        let can_be_opened = || row.records().is_ok_and(|records| records.open().is_ok());
+        let fix = if !Path::new(&row.path).exists() {
+            replace_command(row)
+        } else if header::unreadable(row).is_some() {
+            format!("sudo chmod g+r {}", quoted(&row.path))
+        } else if !can_be_opened() || header::column_problem(row, card).is_none() {
+            self.command(&format!("dataset map {name} --redetect"))
+        } else if card.is_some() {
+            fit::propose_command(self.dir, name)
+        } else {
+            self.command(&format!("dataset map {name} --mapping MAPPING.toml"))
+        };
+        report.problem("table", format!("dataset {name}: {problem}"), fix).with_subject(name);
+    }
+
+    /// Reads the whole table, and reports each column's shares of missing, unlisted and out-of-bounds values.
+    pub(super) fn check_values(&self, report: &mut Report, row: &DatasetRow, codebook: &Codebook) {
+        let name = &row.name;
+        let check_command = self.command(&format!("dataset check {name} --codes"));
+        let compared = row.records().and_then(|records| {
+            conformance::compare(&records, codebook).map_err(|error| error.to_string())
+        });
+        let conformance = match compared {
+            Ok(conformance) => conformance,
+            Err(error) => {
+                let message = format!("dataset {name} cannot be read: {error}");
+                report.problem("table", message, check_command).with_subject(name);
+                return;
+            }
+        };
+        let shares = fit::format_shares(name, &conformance);
+        if !shares.is_empty() {
+            report.note("columns", shares).with_subject(name);
+        }
+        for finding in conformance.findings(codebook) {
+            let Some(column) = &finding.column else {
+                let message = format!("dataset {name}: {}", finding.text);
+                let finding = if finding.is_serious {
+                    report.problem("rows", message, replace_command(row))
+                } else {
+                    report.note("rows", message)
+                };
+                finding.with_subject(name);
+                continue;
+            };
+            let counts = conformance.columns.iter().find(|counts| counts.name == *column);
+            let fix = if counts.is_none_or(|counts| !counts.spellings.is_empty()) {
+                fit::propose_command(self.dir, name)
+            } else {
+                self.command(&format!("dataset map {name} --mapping MAPPING.toml"))
+            };
+            let message = format!("dataset {name}, column {}", finding.text);
+            let finding = if finding.is_serious {
+                report.problem("values", message, fix)
+            } else {
+                report.note("values", message)
+            };
+            finding.with_subject(format!("{name}.{column}"));
+        }
+    }
+}
+
+/// Returns the command that puts a new export in the place of a dataset's file.
+fn replace_command(row: &DatasetRow) -> String {
+    format!("cp NEW-EXPORT {}", quoted(&row.path))
+}

@@ -1,0 +1,129 @@
+//! The step of `agency-node setup` that asks whether a person can have several rows, which decides the privacy unit.
+
+use anyhow::{Context, bail, ensure};
+use tributary_data::source::column_key;
+use tributary_process::{eprintln_hint, println_hint};
+
+use super::Steps;
+use super::table::ChosenTable;
+use crate::budget_ledger::ProtectedUnit;
+use crate::commands::dataset::fit::Agreement;
+use crate::commands::dataset::{format_detection, unit};
+use crate::commands::support::terminal::Terminal;
+use crate::data_dir::DataDir;
+
+/// The privacy unit of a dataset.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct UnitChoice {
+    pub(super) unit: ProtectedUnit,
+    /// The column that identifies a person, by the name that jobs use.
+    pub(super) person: Option<String>,
+    /// Whether this run of the set-up has made the choice.
+    pub(super) is_new: bool,
+}
+
+impl Steps {
+    /// Chooses the privacy unit. `described` is the person column that the codebook or the card names. If the operator
+    /// names another column for it, the `agreement` gains the rule that renames that column.
+    pub(super) async fn choose_unit(
+        &self,
+        dir: &DataDir,
+        table: &ChosenTable,
+        described: Option<&str>,
+        agreement: &mut Agreement,
+    ) -> anyhow::Result<UnitChoice> {
+        let (name, answers) = (&table.name, &self.answers);
+        let current = UnitChoice {
+            unit: format_detection::protected_unit(dir, name).await?,
+            person: unit::person_column(dir, name).await?,
+            is_new: false,
+        };
+        let lacks_column = current.unit == ProtectedUnit::Person && current.person.is_none();
+        let is_unfinished = current.unit == ProtectedUnit::Record
+            && self.terminal.is_some()
+            && dir.policy(&dir.config()?).is_err();
+        let is_open = table.registered.is_none() || lacks_column || is_unfinished;
+        let default =
+            described.filter(|person| !agreement.absent.iter().any(|name| name == person));
+        let check =
+            |column: &str| unit::check_person_column(&table.records(&agreement.edits)?, column);
+        let answer = match (&answers.person, self.terminal) {
+            (Some(column), _) => {
+                check(column).context("--person").map(|()| Some(column.clone()))?
+            }
+            _ if answers.no_person => None,
+            _ if !is_open => return Ok(current),
+            (None, Some(terminal)) => ask(terminal, default.unwrap_or_default(), check)?,
+            (None, None) => match (default, described) {
+                (Some(column), _) => check(column).map(|()| Some(column.to_owned()))?,
+                (None, Some(column)) => bail!(
+                    "the column {column} identifies persons, but the table has no such column. Give --person COLUMN \
+                     with your name for it, or --no-person if no person has several rows"
+                ),
+                (None, None) if lacks_column => return Ok(current),
+                (None, None) => {
+                    println_hint!(
+                        "note: the budget of {name} protects single rows. If a person can have several rows, run \
+                         `agency-node dataset unit {name} person --person COLUMN` before the first job"
+                    );
+                    None
+                }
+            },
+        };
+        let Some(column) = answer else {
+            let unit = if current.unit == ProtectedUnit::Person {
+                ProtectedUnit::Record
+            } else {
+                current.unit
+            };
+            return Ok(UnitChoice { unit, person: None, is_new: unit != current.unit });
+        };
+        // All agencies must call the column by the same name.
+        let person = match described {
+            Some(person) if column_key(person) == column_key(&column) => person.to_owned(),
+            Some(person) if default.is_none() || agreement.edits.sources.contains_key(person) => {
+                let sources = table.records(&agreement.edits)?.source_columns(&column);
+                let [source] = &sources[..] else {
+                    bail!(
+                        "the mapping derives {column:?} from several columns: name that rule {person}"
+                    );
+                };
+                agreement.edits.sources.insert(person.to_owned(), source.clone());
+                agreement.absent.retain(|name| name != person);
+                person.to_owned()
+            }
+            _ => column,
+        };
+        if described.is_none() {
+            eprintln_hint!(
+                "note: a query uses only the agencies that call the person column {person:?} too"
+            );
+        }
+        Ok(UnitChoice { unit: ProtectedUnit::Person, person: Some(person), is_new: true })
+    }
+}
+
+/// Asks for the person column, and returns `None` if nobody has several rows.
+fn ask(
+    terminal: Terminal,
+    default: &str,
+    check: impl Fn(&str) -> anyhow::Result<()>,
+) -> anyhow::Result<Option<String>> {
+    eprintln!(
+        "\nThe privacy budget protects either each row or all rows of a person. The first job makes this choice final."
+    );
+    let question =
+        "Can a person have several rows? Type the column that identifies a person, or no";
+    // Quotation marks distinguish a column called `no` from the answer.
+    let is_keyword = Terminal::parse_yes_or_no(default).is_some();
+    let default = if is_keyword { format!("\"{default}\"") } else { default.to_owned() };
+    terminal.ask(question, &default, |answer| {
+        let keyword = Terminal::parse_yes_or_no(answer);
+        if keyword == Some(false) {
+            return Ok(None);
+        }
+        ensure!(keyword.is_none() && !answer.is_empty(), "type the name of the column, or no");
+        let column = answer.trim_matches('"');
+        check(column).map(|()| Some(column.to_owned()))
+    })
+}

@@ -1,0 +1,154 @@
+//! Tests a federation's codebook and the privacy unit with scripted set-ups: publication, the mapping, refreshed tables,
+//! and queries that protect persons.
+
+use tributary_tests::call::expect_words;
+use tributary_tests::{SHORT_TIMEOUT, eventually};
+
+use super::setup::SetupFixture;
+
+const CODEBOOK: &str = "columns.sex.category.values = ['female', 'male']\ncolumns.age.number = { min = 0, max = 120 }\n";
+
+const PUBLISH: &str = "--contact 'Data office <data@agency.example>' --permission GRU";
+
+/// Returns the fixes of `doctor` for the problems of a table.
+fn table_fixes(fixture: &SetupFixture, node: &str) -> Vec<String> {
+    let problems = fixture.problems("node", node).into_iter();
+    let problems =
+        problems.filter(|(check, _)| ["table", "values", "rows"].contains(&check.as_str()));
+    problems.map(|(_, fix)| fix.replace("agency-node ", "tributary node ")).collect()
+}
+
+#[test]
+fn a_script_is_told_the_mapping_and_doctor_follows_each_refresh() {
+    let fixture = SetupFixture::new();
+    fixture.write("visits.card.toml", "columns.sex.category.values = []");
+    let invite = "tributary aggregator invite --data-dir central --out .";
+    fixture
+        .run(&format!("{invite} a --codebook visits.card.toml"))
+        .refused(&["columns.sex.category"]);
+    fixture.write("visits.card.toml", CODEBOOK);
+    let invited = fixture.run(&format!("{invite} a --codebook visits.card.toml")).ok();
+    expect_words("invite", &invited, &["a.invitation keeps its token"]);
+    // Later invitations of agencies carry the codebook too.
+    fixture.run(&format!("{invite} d --researcher ada")).ok();
+    let carries =
+        |name: &str| fixture.read(&format!("{name}.invitation")).contains("#codebook visits");
+    assert_eq!(["a", "b", "d", "ada"].map(carries), [true, false, true, false]);
+    let _aggregator = fixture.serve();
+
+    fixture.write("visits.csv", "sex,age_years\nF,30\nM,41\n");
+    let setup = fixture.setup("a", "a", PUBLISH);
+    expect_words(
+        "setup",
+        &setup.stderr,
+        &["NOT applied", "\"F\" = \"female\"", "sex: 2 (100 %)", "age: the table"],
+    );
+    let remedy =
+        setup.stderr.lines().find_map(|line| line.split_once("or run afterwards: ")).unwrap().1;
+    assert_eq!(table_fixes(&fixture, "a").len(), 1);
+    fixture.run(remedy).ok();
+    let check = "tributary node dataset check visits --data-dir a";
+    expect_words("check", &fixture.run(check).ok(), &["age ", "sex ", "fits its card: 2 rows"]);
+
+    // An agency that enrolled without the codebook adopts it later.
+    fixture.write(
+        "card.toml",
+        &fixture.read("card.toml").replace("[columns.x]", "[columns.age_years]"),
+    );
+    fixture.setup("b", "b", "--card card.toml").ok();
+    fixture.run("tributary aggregator codebook visits --data-dir central > sent.toml").ok();
+    let adopt = "tributary node dataset card visits --codebook sent.toml --data-dir b";
+    fixture.run(adopt).refused(&["nothing was changed", "--accept-mapping"]);
+    fixture.run(&format!("{adopt} --accept-mapping")).ok();
+    fixture.run("tributary node dataset check visits --data-dir b").ok();
+
+    fixture.write("good.csv", "Gender,age_years\nF,30\nM,41\n");
+    for refreshed in [
+        Some("sex,age_years\nWoman,30\nM,41\n"),
+        Some("Gender,age_years\nF,30\nM,41\n"),
+        Some("Gender,age_years\n"),
+        None,
+    ] {
+        match refreshed {
+            Some(table) => fixture.write("visits.csv", table),
+            None => drop(fixture.run("rm visits.csv").ok()),
+        }
+        let [fix] = &table_fixes(&fixture, "a")[..] else { panic!("{refreshed:?}") };
+        assert!(!fixture.run("tributary node doctor --data-dir a").stdout.contains("Woman"));
+        fixture
+            .run(
+                &fix.replace("--propose", "--propose --accept-mapping")
+                    .replace("NEW-EXPORT", "good.csv"),
+            )
+            .ok();
+        assert_eq!(table_fixes(&fixture, "a"), [""; 0], "{refreshed:?}");
+    }
+}
+
+#[test]
+fn every_way_to_protect_persons_answers_a_query_whatever_the_table_holds() {
+    let fixture = SetupFixture::new();
+    fixture.write("visits.card.toml", &format!("person = 'patient'\n{CODEBOOK}"));
+    fixture
+        .run("tributary aggregator invite --data-dir central --out . a b c d --researcher ada --codebook visits.card.toml")
+        .ok();
+    let _aggregator = fixture.serve();
+    // Each agency has 500 women with two rows each.
+    let rows: String =
+        (0..2000).map(|row| format!("p{},{},40\n", row / 2, ["F", "M"][row / 2 % 2])).collect();
+    for (agency, person) in [("a", "PatientID"), ("b", "mrn"), ("c", "patient"), ("d", "patient")] {
+        fixture.write(&format!("{agency}.csv"), &format!("{person},sex,age\n{rows}"));
+    }
+    let setup = |agency: &str, options: &str| {
+        fixture.setup(
+            agency,
+            agency,
+            &format!("--path {agency}.csv --preset trial --accept-mapping {PUBLISH} {options}"),
+        )
+    };
+    setup("a", "").ok();
+    setup("b", "").refused(&["--person COLUMN"]);
+    setup("b", "--person mrn").ok();
+    fixture.run("tributary node enrol --data-dir c --token-file c.invitation --aggregator $(grep ^https c.invitation)").ok();
+    fixture.run("tributary node dataset add visits --data-dir c --path c.csv --unit person").ok();
+    setup("c", "").ok();
+    setup("d", "--no-person").ok();
+    let roster = fixture.run("tributary aggregator roster --data-dir central").last_line();
+    let _nodes = ["a", "b", "c", "d"].map(|agency| {
+        fixture.run(&format!("tributary node peers pin {roster} --data-dir {agency}")).ok();
+        fixture
+            .spawn(agency, &format!("tributary node serve --data-dir {agency} --trainer reference"))
+    });
+    let wait_until_ready = |agency: &str| {
+        eventually("`doctor` reports no problem", SHORT_TIMEOUT, || {
+            let checks = fixture.failed_checks("node", agency);
+            checks.is_empty().then_some(()).ok_or(checks)
+        });
+    };
+    ["a", "b", "c", "d"].into_iter().for_each(wait_until_ready);
+    fixture.run("tributary node dataset unit visits person --person patient --data-dir d").ok();
+    fixture.run("tributary connect --invitation ada.invitation --identity ada").ok();
+    let count = |options: &str| {
+        let query = format!("tributary query --identity ada --format csv {options}");
+        // The first attempts may precede the arrival of the changed card.
+        eventually("the query is answered", SHORT_TIMEOUT, || {
+            let answer = fixture.run(&query);
+            let count =
+                answer.stdout.lines().find_map(|line| line.split(',').next()?.parse::<f64>().ok());
+            count.ok_or(answer.stderr)
+        })
+    };
+    // The noise has a standard deviation of about 25 for each row of a person.
+    let women = "\"SELECT COUNT(*) FROM visits WHERE sex = 'female'\"";
+    assert!((count(women) - 2000.0).abs() < 200.0);
+    fixture
+        .run("tributary node dataset unit visits record --data-dir d")
+        .refused(&["can no longer change"]);
+
+    // Neither an empty table nor one without a listed value makes a node refuse.
+    fixture.write("c.csv", "patient,sex,age\n");
+    fixture.write("d.csv", "patient,sex,age\np1,?,old\n");
+    assert!(
+        (count(&format!("--person patient --records-per-person 2 {women}")) - 2000.0).abs() < 400.0
+    );
+}
