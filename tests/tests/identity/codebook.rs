@@ -108,7 +108,10 @@ fn every_way_to_protect_persons_answers_a_query_whatever_the_table_holds() {
     };
     setup("a", "").ok();
     setup("b", "").refused(&["--person COLUMN"]);
-    setup("b", "--person mrn").ok();
+    // Repeating the set-up changes nothing.
+    for _ in 0..2 {
+        setup("b", "--person mrn").ok();
+    }
     fixture.run("tributary node enrol --data-dir c --token-file c.invitation --aggregator $(grep ^https c.invitation)").ok();
     fixture.run("tributary node dataset add visits --data-dir c --path c.csv --unit person").ok();
     setup("c", "").ok();

@@ -1,6 +1,7 @@
 //! Words the result of a comparison: a table of shares, and a sentence for each mismatch. Neither contains a cell.
 
 use tributary_job::catalogue::Codebook;
+use tributary_value::matching::fold;
 use tributary_value::number::format_thousands;
 
 use super::{ColumnCounts, Conformance, propose_values};
@@ -78,6 +79,15 @@ impl ColumnCounts {
         };
         if self.missing == self.rows && self.rows > 0 {
             add(true, "every value is missing".to_owned());
+        } else if self.missing > 0 && codebook.person.as_deref().map(fold) == Some(fold(&self.name))
+        {
+            add(
+                reaches(self.missing, self.rows, SERIOUS_SHARE),
+                format!(
+                    "{} of the rows identify no person, and jobs that protect persons skip them",
+                    describe_part(self.missing, self.rows)
+                ),
+            );
         }
         let card = codebook.column(&self.name).map(|(_, card)| card);
         let Some(card) = card else { return findings };

@@ -53,6 +53,9 @@ fn cells_are_counted_as_jobs_read_them() {
     assert_eq!(found.columns[0].range, Some((90.0, 130.0)));
     assert_eq!(Vec::from_iter(found.columns[3].spellings.keys()), ["F"]);
     assert!(!serious(&found).concat().contains("soon"));
+    assert!(
+        serious(&found).concat().contains("patient: 1 (25.0 %) of the rows identify no person")
+    );
 }
 
 #[test]

@@ -179,7 +179,8 @@ impl PreparedQuery {
             // a misleading unknown column.
             bail!(too_few_message(0, &dataset, left_out.iter().map(OmittedAgency::to_string)));
         }
-        let person_of_cards = PrivacyUnit::person_of_cards(&cards).filter(|_| person.is_none());
+        let person_of_cards = PrivacyUnit::person_of_cards(cards.iter().map(|(_, card)| *card))
+            .filter(|_| person.is_none());
         let person = person.or(person_of_cards.clone());
         let privacy_unit = PrivacyUnit::from_cards(&dataset, &cards, person.is_some())?;
         cards.retain(|(entry, card)| {
@@ -408,8 +409,7 @@ impl PrivacyUnit {
     }
 
     /// Returns the person column that most cards name, with one row for each person, if most cards protect persons.
-    fn person_of_cards(cards: &[(&Entry, &DatasetCard)]) -> Option<Person> {
-        let cards = cards.iter().map(|(_, card)| *card);
+    fn person_of_cards<'a>(cards: impl Iterator<Item = &'a DatasetCard> + Clone) -> Option<Person> {
         let protecting = cards.clone().filter(|card| card.facts.unit == Self::Persons.unit());
         let columns: Vec<&String> = protecting.filter_map(|card| card.person.as_ref()).collect();
         let count = |column: &&&String| columns.iter().filter(|other| other == column).count();
@@ -443,11 +443,12 @@ fn too_few_message(agencies: usize, dataset: &str, why: impl Iterator<Item = Str
     )
 }
 
-/// Whether a query on this table has to name the column with the person identifier.
+/// Whether a query on this table has to name the column with the person identifier, because most agencies protect
+/// persons and no card names the column.
 pub fn protects_persons(table: &str, catalogue: &[Entry]) -> bool {
     let has_table = |entry: &&Entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table);
     let cards = catalogue.iter().filter(has_table).filter_map(|entry| entry.card.as_ref());
-    PrivacyUnit::are_mostly_persons(cards)
+    PrivacyUnit::are_mostly_persons(cards.clone()) && PrivacyUnit::person_of_cards(cards).is_none()
 }
 
 /// Returns a warning if a query has enough agencies to run, but fewer than most policies require.

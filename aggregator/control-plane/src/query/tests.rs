@@ -290,6 +290,24 @@ fn ineligible_agencies_are_omitted_with_reasons() {
 }
 
 #[test]
+fn a_query_takes_the_person_column_that_most_cards_name() {
+    let card = |column: &str| format!("person = \"{column}\"\n{DELAY}");
+    let agencies = [("a", "who"), ("b", "who"), ("c", "who"), ("d", "id")];
+    let parsed = ParsedQuery::parse("SELECT AVG(delay) FROM flights").unwrap();
+    let prepare = |unit| {
+        let entries = agencies.map(|(agency, column)| entry(agency, Some(&card(column)), unit));
+        assert!(!protects_persons("flights", &entries));
+        PreparedQuery::new(None, None, &parsed, &entries, None, Noise::Multiplier(20.0)).unwrap()
+    };
+    let prepared = prepare("person");
+    assert_eq!(prepared.query.person, Some(Person { column: "who".into(), records: 1 }));
+    assert!(prepared.remarks.concat().contains("one row of each person"));
+    let left_out = Vec::from_iter(prepared.left_out.iter().map(ToString::to_string));
+    assert_eq!(left_out, ["d: it identifies persons by the column id, but this query by who"]);
+    assert_eq!(prepare("record").query.person, None);
+}
+
+#[test]
 fn person_level_cards_require_a_person_column() {
     let entries: Vec<Entry> =
         ["a", "b", "c"].map(|agency| entry(agency, Some(DELAY), "person")).into();

@@ -116,7 +116,9 @@ pub fn covering_study<'a>(
         let noise = Noise::Multiplier(DEFAULT_NOISE);
         let prepared = PreparedQuery::new(None, Some(status), &parsed, entries, person, noise);
         let job = prepared.and_then(|prepared| prepared.job(&prepared.connected_agencies()));
-        job.is_ok_and(|job| study.uncovered_columns(&job, Some(person_column)).is_empty())
+        job.is_ok_and(|job| {
+            study.uncovered_columns(&job, job.person_column().map(String::as_str)).is_empty()
+        })
     };
     own.iter().filter(covers).max_by_key(|status| status.approved().len())
 }

@@ -79,10 +79,15 @@ impl Steps {
             return Ok(UnitChoice { unit, person: None, is_new: unit != current.unit });
         };
         // All agencies must call the column by the same name.
+        let records = table.records(&agreement.edits)?;
+        let is_read_from_column = |person: &str| {
+            let mut names = records.source_columns(person).into_iter().chain([person.to_owned()]);
+            names.any(|name| column_key(&name) == column_key(&column))
+        };
         let person = match described {
-            Some(person) if column_key(person) == column_key(&column) => person.to_owned(),
+            Some(person) if is_read_from_column(person) => person.to_owned(),
             Some(person) if default.is_none() || agreement.edits.sources.contains_key(person) => {
-                let sources = table.records(&agreement.edits)?.source_columns(&column);
+                let sources = records.source_columns(&column);
                 let [source] = &sources[..] else {
                     bail!(
                         "the mapping derives {column:?} from several columns: name that rule {person}"

@@ -142,7 +142,7 @@ async fn apply(
     };
     let study_warning =
         study_exposure_warning(&storage, &before, &card).await.map_err(failure_page)?;
-    let findings = conformance.findings(&card.codebook());
+    let findings = conformance.map(|fit| fit.findings(&card.codebook())).unwrap_or_default();
     warnings.extend(findings.into_iter().map(|finding| finding.text).chain(study_warning));
     let unhidden = unhidden_columns(&before, Some(&card));
     if change.what == "publish" && !needs_passkey {

@@ -26,6 +26,9 @@ use crate::state::storage::DatasetRow;
 /// The folder of the data directory with the codebooks that the node has received.
 const FOLDER: &str = "codebooks";
 
+/// Number of a column's codes that are shown for confirmation.
+const MAX_SHOWN_CODES: usize = 10;
+
 /// Reads and validates a codebook file.
 pub(crate) fn read(file: &Path) -> anyhow::Result<SharedCodebook> {
     let read = || {
@@ -178,12 +181,15 @@ pub(crate) fn split_contact(contact: &str) -> (&str, &str) {
     (name.trim().trim_end_matches(','), email)
 }
 
-/// Formats every description that a card would publish, one column to a line.
+/// Formats the descriptions that a card would publish, one column to a line.
 pub(crate) fn describe(codebook: &Codebook) -> String {
     let row = |(name, card): (&String, &ColumnCard)| {
         let mut rules = Vec::new();
-        if let Some(category) = card.category.as_ref().filter(|card| !card.codes.is_empty()) {
-            rules.push(format!("{} codes", category.codes.len()));
+        if let Some(category) = &card.category {
+            let meanings = category.codes.iter().zip(&category.values).take(MAX_SHOWN_CODES);
+            rules.extend(meanings.map(|(code, value)| format!("{code} is {value}")));
+            let omitted = category.codes.len().saturating_sub(MAX_SHOWN_CODES);
+            rules.extend((omitted > 0).then(|| format!("{omitted} more codes")));
         }
         let coded = card.number.iter().flat_map(|number| &number.coded);
         rules.extend(coded.map(|(text, number)| format!("{text} is {number}")));

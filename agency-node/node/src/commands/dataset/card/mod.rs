@@ -136,7 +136,9 @@ async fn prepare(
 async fn publish_draft(dir: &DataDir, storage: &Storage, draft: Draft) -> anyhow::Result<()> {
     let Draft { card, warnings, conformance } = draft;
     let (name, now) = (&card.facts.dataset, context::now(storage).await?);
-    fit::print(dir, name, &conformance, &card.codebook());
+    if let Some(conformance) = &conformance {
+        fit::print(dir, name, conformance, &card.codebook());
+    }
     warnings.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
     let before = storage.cards().await?.remove(name).unwrap_or_default();
     println!("{}", publish_card(storage, &card, &now).await?);
@@ -158,8 +160,8 @@ pub(crate) struct Draft {
     pub(crate) card: DatasetCard,
     /// Warnings to consider before publishing.
     pub(crate) warnings: Vec<String>,
-    /// How the table fits the card.
-    pub(crate) conformance: Conformance,
+    /// How the table fits the card, unless the card names no column.
+    pub(crate) conformance: Option<Conformance>,
 }
 
 /// Returns the fields of a dataset's next card that the node fills in, such as the declared record count and the card's
@@ -286,6 +288,9 @@ pub(crate) async fn study_exposure_warning(
 /// Checks a card against the table. A column of the card that the table lacks is an error. Warns about bounds that
 /// equal a column's smallest or largest value, and about hidden columns that the mapping exposes.
 fn check_against_table(card: DatasetCard, records: &Records) -> anyhow::Result<Draft> {
+    if card.columns.is_empty() && card.person.is_none() {
+        return Ok(Draft { card, warnings: Vec::new(), conformance: None });
+    }
     let conformance = conformance::compare(records, &card.codebook())?;
     if !conformance.absent.is_empty() {
         let header_columns = records.columns()?;
@@ -310,7 +315,7 @@ fn check_against_table(card: DatasetCard, records: &Records) -> anyhow::Result<D
             }
         }
     }
-    Ok(Draft { card, warnings, conformance })
+    Ok(Draft { card, warnings, conformance: Some(conformance) })
 }
 
 /// Returns warnings about hidden columns whose values jobs can still read under another name: the mapping derives a

@@ -63,7 +63,10 @@ pub(crate) fn print(
     let findings = conformance.findings(codebook);
     findings.iter().for_each(|finding| eprintln!("warning: {}", finding.text));
     if needs_mapping(conformance) {
-        eprintln_hint!("`{}` proposes a mapping", propose_command(dir, name));
+        eprintln_hint!(
+            "`{}` proposes a mapping; a new value belongs on the card",
+            propose_command(dir, name)
+        );
     }
     findings.iter().any(|finding| finding.is_serious)
 }

@@ -12,6 +12,7 @@ use tributary_profile::conformance;
 use super::NodeDiagnostics;
 use crate::commands::dataset::fit;
 use crate::datasets::header;
+use crate::datasets::records::Kind;
 use crate::state::storage::DatasetRow;
 
 impl NodeDiagnostics<'_> {
@@ -51,7 +52,12 @@ impl NodeDiagnostics<'_> {
             Ok(conformance) => conformance,
             Err(error) => {
                 let message = format!("dataset {name} cannot be read: {error}");
-                report.problem("table", message, check_command).with_subject(name);
+                // The password of a database may be readable only by the service.
+                if Kind::parse(&row.source.kind) == Ok(Kind::Postgres) {
+                    report.note("table", message).with_subject(name);
+                } else {
+                    report.problem("table", message, check_command).with_subject(name);
+                }
                 return;
             }
         };
