@@ -57,7 +57,7 @@ impl Report<'_> {
 
 /// Returns the `--plan` output: a description of the sums that the query would release, the privacy cost, and each
 /// statistic's interval half-width by group size.
-pub fn forecast(forecast: &Forecast) -> Value {
+pub fn forecast(forecast: &Forecast, warnings: &[String]) -> Value {
     let widths = forecast.widths.iter().flat_map(|(figure, widths)| {
         let by_size = forecast.group_sizes.iter().zip(widths);
         by_size.map(
@@ -69,6 +69,7 @@ pub fn forecast(forecast: &Forecast) -> Value {
         "epsilon": forecast.cost.epsilon,
         "delta": DELTA,
         "widths": widths.collect::<Vec<_>>(),
+        "warnings": warnings,
     })
 }
 

@@ -124,6 +124,15 @@ fn the_cards_event_and_codes_decide_without_a_warning() {
 }
 
 #[test]
+fn survival_curves_state_an_event_that_is_not_simply_yes() {
+    let request: SurvivalArgs = parse(&["Surv(time, stage == 'II') ~ 1"]).unwrap();
+    let report =
+        run(&request, &[[5.0, 1.0, 0.0, 1.0, 1.0]], 0.0, &mut Random(0)).unwrap().report().unwrap();
+    assert_eq!(report.json["event_value"], "II");
+    assert!(report.sections[0].to_string().contains("The event is the value \"II\" of stage."));
+}
+
+#[test]
 fn a_plot_repeats_a_caution_in_its_caption() {
     let request: SurvivalArgs = parse(&["Surv(time, event) ~ 1"]).unwrap();
     let outcome =

@@ -190,6 +190,14 @@ class Local(unittest.TestCase):
         self.assertEqual(curves.summary()["n"].sum(), 1800)
         self.assertLess(curves.log_rank["p_value"], 1e-3)
 
+    def test_a_default_event_is_a_warning(self):
+        with self.assertWarnsRegex(tributary.TributaryWarning, "sex == 'male'"):
+            fit = self.federation.regress(
+                "sex ~ age", "visits", family="logistic", epsilon=None
+            )
+        self.assertIn("taken as the event", fit.warnings[0])
+        self.assertIn("Warning: No card says", fit.data["svg"])
+
     def test_every_analysis_has_a_plan(self):
         for plan in [
             self.federation.regress(

@@ -1,6 +1,6 @@
 //! Tests statistical analyses with real daemons. Every round is charged to the privacy budget, the result agrees with
 //! that of a simulation on local files, and `verify` recomputes the result. Results without noise and per-agency
-//! regression terms must be allowed by each agency's policy.
+//! regression terms must be allowed by each agency's policy. The checks of [`rehearsal`] share this federation.
 
 #![allow(clippy::unwrap_used)]
 
@@ -14,6 +14,7 @@ use tributary_tests::table::table;
 use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
 use super::at_agencies::{CARD, job_of};
+use super::rehearsal;
 
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 const FORMULA: &str = "x1 ~ kind";
@@ -28,7 +29,7 @@ fn prepare(node: &Node, extra_settings: &str) {
             |line: &&str| ["operations = ", "modes = "].iter().any(|key| line.starts_with(key));
         let other_lines: Vec<&str> = policy.lines().filter(|line| !is_replaced(line)).collect();
         format!(
-            "operations = [\"query\"]\nmodes = [\"record\", \"none\"]\n{extra_settings}\n{}\n",
+            "operations = [\"query\"]\nmodes = [\"record\", \"person\", \"none\"]\n{extra_settings}\n{}\n",
             other_lines.join("\n")
         )
     });
@@ -45,6 +46,7 @@ fn estimates_and_errors(result: &str) -> Vec<(f64, f64)> {
 fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     let mut federation = Federation::enrolled(&AGENCIES);
     federation.nodes.iter().for_each(|node| prepare(node, ""));
+    rehearsal::register(&federation);
     federation.serve_nodes();
     let regress = |extra_arguments: &[&str]| {
         federation.aggregator.call(&[&["regress", FORMULA, "toy"][..], extra_arguments].concat())
@@ -118,4 +120,7 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     for ((estimate, error), (truth, _)) in noisy.iter().zip([exact[0], exact[2], exact[1]]) {
         assert!((estimate - truth).abs() < 6.0 * error, "{noisy:?} against {exact:?}");
     }
+
+    rehearsal::local_files_with_the_cards_give_the_same_plans(&federation);
+    rehearsal::a_script_for_synthetic_tables_runs_unchanged(&federation);
 }

@@ -6,3 +6,4 @@ mod at_agencies;
 mod catalogue;
 mod postgres;
 mod queries_during_training;
+mod rehearsal;

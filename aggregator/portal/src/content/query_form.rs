@@ -71,7 +71,7 @@ pub struct NewQuery {
     pub forecast: Forecast,
     /// Agencies that have the dataset but are not queried, each with the reason.
     pub omitted: Vec<String>,
-    /// Notes on the query, and warnings about columns with mixed units.
+    /// Notes on the query, and warnings about columns on which the agencies' cards disagree.
     pub warnings: Vec<String>,
 }
 

@@ -94,6 +94,15 @@ fn read(csv: Vec<u8>) -> (Vec<String>, Vec<f32>) {
 }
 
 #[test]
+fn a_class_name_cannot_run_as_a_spreadsheet_formula() {
+    let mut model = example_model();
+    model.data.label = LabelSpec::classes("ill", ["=1+1", "-1", "cold"]);
+    let (written, _) =
+        predict_table(&model, ("rows.csv", ROWS), ("predictions.csv", false)).unwrap();
+    assert_eq!(read(written).0, ["'=1+1", "-1", "cold"]);
+}
+
+#[test]
 fn output_may_not_overwrite_an_input() {
     for out in ["rows.csv", MODEL] {
         let error = predict_table(&example_model(), ("rows.csv", ROWS), (out, false)).unwrap_err();

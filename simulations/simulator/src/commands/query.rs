@@ -23,7 +23,7 @@ pub fn run(args: &QueryArgs) -> Result<()> {
         let (forecast, notes) = request.plan()?;
         notes.iter().for_each(|note| eprintln!("note: {note}"));
         match args.format {
-            AnswerFormat::Report => println!("{}", report::forecast(&forecast)),
+            AnswerFormat::Report => println!("{}", report::forecast(&forecast, &[])),
             _ => print!("{}", show::forecast(&forecast)),
         }
         return Ok(());

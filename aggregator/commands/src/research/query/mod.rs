@@ -122,9 +122,10 @@ impl Query {
             let forecast = prepared_query.forecast(&connected)?;
             ask::report_omitted_agencies(&prepared_query, &connected, &mut BTreeSet::new());
             ask::warn_of_few_agencies(connected.len());
-            warn(&card_warnings(&prepared_query.job(&connected)?, &entries));
+            let warnings = card_warnings(&prepared_query.job(&connected)?, &entries);
+            warn(&warnings);
             match self.format {
-                AnswerFormat::Report => println!("{}", report::forecast(&forecast)),
+                AnswerFormat::Report => println!("{}", report::forecast(&forecast, &warnings)),
                 _ => print!("{}", show::forecast(&forecast)),
             }
             return Ok(());

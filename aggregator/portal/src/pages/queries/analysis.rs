@@ -23,8 +23,7 @@ pub fn file(
     outcome: &Outcome,
     name: &str,
 ) -> Option<(&'static str, String)> {
-    let mut report = outcome.report().ok()?;
-    report.warnings.extend(loaded.warnings.iter().cloned());
+    let report = outcome.report().ok()?.with_cautions(loaded.warnings.clone());
     match name {
         "result.csv" => Some(("text/csv; charset=utf-8", show::csv_rows(&report.csv))),
         "result.json" => {

@@ -3,16 +3,18 @@
 use anyhow::Result;
 use serde_json::json;
 use tributary_analyses::Method;
+use tributary_analyses::VariableKind;
 use tributary_analyses::descriptive::{CELLS_PER_INTERVAL, MAX_NOISY_INTERVALS, Survival};
 use tributary_render::svg::Scale;
 use tributary_render::{Section, Table};
+use tributary_value::matching::parse_bool;
 
 use super::curve::{Interval, Median, Point, estimate_curve, estimate_median};
 use super::log_rank::{LogRank, log_rank};
 use crate::descriptive::display::{
     decimals_for, format_count, format_fixed, format_interval, into_fields, round_float_error,
 };
-use crate::descriptive::groups::{GroupName, describe_counts, group_names};
+use crate::descriptive::groups::{GroupName, describe_counts, group_names, variable_kind};
 use crate::descriptive::totals::{MIN_COUNT_DEVIATIONS, Totals};
 use crate::plot::{SurvivalPlot, SurvivalSeries, survival_curves};
 use crate::{Figure, Outcome, Report};
@@ -55,10 +57,19 @@ pub(crate) fn report(survival: &Survival, outcome: &Outcome) -> Result<Report> {
     );
     let coverage =
         if context.is_exact { "sampling error" } else { "sampling error and privacy noise" };
+    let event_value = match variable_kind(context, &survival.event) {
+        Some(VariableKind::Category { values }) => {
+            values.get(survival.event_value as usize).cloned().unwrap_or_default()
+        }
+        _ => survival.event_value.to_string(),
+    };
+    let event_sentence = (parse_bool(event_value.as_bytes()) != Some(true))
+        .then(|| format!("The event is the value {event_value:?} of {}.", survival.event));
     let section = Section::new("Survival")
         .with_subject(&survival.title())
         .table(estimates.summary_table())
         .paragraph(estimates.test_sentence())
+        .paragraphs(event_sentence)
         .paragraphs(describe_counts(survival.weight.as_deref(), context));
     let over_time = Section::new("Survival over time")
         .table(estimates.time_table())
@@ -77,7 +88,7 @@ pub(crate) fn report(survival: &Survival, outcome: &Outcome) -> Result<Report> {
     let group_columns: Vec<&String> = survival.groups.iter().map(|factor| &factor.column).collect();
     let json = json!({
         "analysis": "survival", "time": survival.time, "event": survival.event, "by": group_columns, "weight": survival.weight,
-        "formula": survival.title().split_once(": ").map(|(_, formula)| formula),
+        "event_value": event_value, "formula": survival.title().split_once(": ").map(|(_, formula)| formula),
         "curves": curves.collect::<Vec<_>>(), "log_rank": estimates.log_rank_test, "left_out": totals.left_out,
     });
     Ok(Report {
