@@ -32,7 +32,9 @@ const SAS_DATES: &str = "DATE DAY DOWNAME JULDAY JULIAN MONNAME MONTH MONYY QTR 
                          EURDFWKX MINGUO NENGO";
 const SAS_DATETIMES: &str = "DATETIME DATEAMPM MDYAMPM DTDATE DTMONYY DTWKDATX DTYEAR DTYYQC EURDFDT B8601DN B8601DT B8601DX \
                              B8601DZ B8601LX E8601DN E8601DT E8601DX E8601DZ E8601LX IS8601DN IS8601DT IS8601DZ";
-const SAS_TIMES: &str = "TIME TIMEAMPM TOD HHMM HOUR MMSS NLTIME NLTIMAP B8601LZ B8601TM B8601TZ E8601LZ E8601TM E8601TZ \
+/// These formats show the time of day of a timestamp as well as that of a time.
+const SAS_TIMES_OF_DAY: &str = "TOD TIMEAMPM NLTIME NLTIMAP";
+const SAS_TIMES: &str = "TIME HHMM HOUR MMSS B8601LZ B8601TM B8601TZ E8601LZ E8601TM E8601TZ \
                          IS8601LZ IS8601TM IS8601TZ";
 
 /// The unit and origin of a temporal column. Origins are days since 1970-01-01.
@@ -48,6 +50,8 @@ pub(crate) enum Temporal {
     Period { per_year: i64 },
     /// A time of day or a duration in seconds. It becomes the text `hh:mm:ss`.
     Time,
+    /// Like `Time`, but whole days are dropped.
+    TimeOfDay,
 }
 
 impl Temporal {
@@ -65,6 +69,8 @@ impl Temporal {
                     Some(Self::Date { origin: ORIGIN_1960, per_day: 1 })
                 } else if is_in(SAS_DATETIMES, &name) || name.starts_with("NLDATM") {
                     Some(Self::Timestamp { origin: ORIGIN_1960, millis: 1000 })
+                } else if is_in(SAS_TIMES_OF_DAY, &name) {
+                    Some(Self::TimeOfDay)
                 } else {
                     is_in(SAS_TIMES, &name).then_some(Self::Time)
                 }
@@ -100,8 +106,13 @@ impl Temporal {
         match self {
             Self::Date { .. } | Self::Period { .. } => Type::Date,
             Self::Timestamp { .. } | Self::LeapTimestamp => Type::Timestamp,
-            Self::Time => Type::Text,
+            Self::Time | Self::TimeOfDay => Type::Text,
         }
+    }
+
+    /// Returns whether a number has a date that the conversion drops.
+    pub(crate) fn drops_date_of(self, number: f64) -> bool {
+        self == Self::TimeOfDay && !(0.0..SECONDS_PER_DAY as f64).contains(&number)
     }
 
     /// Returns the converted cells, and the number of cells that became missing because they are outside the years 1
@@ -139,6 +150,7 @@ impl Temporal {
                 first_day(number.floor() as i32, per_year)?.checked_mul(MILLIS_PER_DAY)?
             }
             Self::Time => to_unix_millis(0, number * 1000.0)?,
+            Self::TimeOfDay => to_unix_millis(0, number * 1000.0)?.rem_euclid(MILLIS_PER_DAY),
         };
         VALID_DAYS.contains(&millis.div_euclid(MILLIS_PER_DAY)).then_some(millis)
     }
@@ -244,5 +256,14 @@ mod tests {
         }
         let (times, _) = Temporal::Time.convert([Some(93_784.0)].into_iter());
         assert_eq!(times, Cells::Texts(vec![Some("26:03:04".into())]));
+    }
+
+    #[test]
+    fn timestamp_with_the_format_tod_is_its_time_of_day() {
+        let format = Temporal::from_format(Sas, "TOD12.3").unwrap();
+        let numbers = [1_805_125_016.546, 61.0, -1.0];
+        let texts = ["15:36:56.546", "00:01:01", "23:59:59"].map(|text| Some(text.to_owned()));
+        assert_eq!(format.convert(numbers.map(Some).into_iter()).0, Cells::Texts(texts.into()));
+        assert_eq!(numbers.map(|number| format.drops_date_of(number)), [true, false, true]);
     }
 }

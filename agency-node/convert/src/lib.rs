@@ -1,14 +1,17 @@
 //! Converts a SAS, Stata or SPSS file to Parquet or CSV: `agency-node dataset convert` and `simulate convert`.
 //!
 //! pyreadstat parses the file in a child process, so its C code never runs in a daemon. This crate applies value
-//! labels, converts dates and recognises the codes for missing values. A column's type follows from the file's metadata
-//! and a cell's value from that cell, so no row changes how another is written. This crate is independent of jobs,
-//! privacy budgets and networking.
+//! labels, converts dates, recognises the codes for missing values, and writes what the file declares about its columns
+//! into a card. A cell's value follows from that cell and its column's type, and no single row decides a type. This
+//! crate is independent of training, privacy budgets and networking.
 
+mod card;
 mod cells;
+mod codebook;
 mod column;
 mod dates;
 mod input;
+mod labels;
 mod output;
 mod reader;
 mod truncation;
@@ -20,8 +23,10 @@ use tributary_data::source::signature::StatisticalFormat;
 use tributary_data::source::table_name;
 use tributary_value::terminal::printable;
 
-use self::column::Column;
+use self::card::Card;
+use self::column::{Column, Written};
 use self::input::Input;
+use self::labels::Coverage;
 use self::output::Output;
 use self::reader::{Description, Reader};
 
@@ -56,8 +61,12 @@ pub struct Options {
     /// In these columns, keep the stored codes instead of replacing them with their value labels.
     #[arg(long, value_name = "COLUMN,..", value_delimiter = ',')]
     pub codes: Vec<String>,
+    /// In these columns, replace the codes with their value labels even if many values have no label. By default such
+    /// a column stays numeric.
+    #[arg(long, value_name = "COLUMN,..", value_delimiter = ',')]
+    pub labels: Vec<String>,
     /// In all columns, keep the stored codes instead of replacing them with their value labels.
-    #[arg(long, conflicts_with_all = ["codes", "catalog"])]
+    #[arg(long, conflicts_with_all = ["codes", "labels", "catalog"])]
     pub no_labels: bool,
     /// The text encoding of FILE, such as windows-1252. Needed if FILE declares no encoding or the wrong one.
     #[arg(long, value_name = "NAME")]
@@ -79,10 +88,12 @@ pub fn run(options: &Options) -> Result<(), ConvertError> {
     let default_out = || options.file.with_file_name(table_name(&options.file) + ".parquet");
     let out = options.out.clone().unwrap_or_else(default_out);
     output::check_target(&out, options)?;
+    let card = Card::find(&out)?;
     let input = Input::open(options, &out)?;
     let (mut reader, description) = Reader::start(&input, options)?;
-    let mut columns = column_converters(&description, input.format, options)?;
-    let mut output = Output::create(&out, &columns)?;
+    let mut columns = column_converters(&description, input.format, options, &card)?;
+    let declared = codebook::describe(&columns);
+    let mut output = Output::create(&out, &columns, card::to_toml(&declared.codebook)?)?;
     let mut rows = 0;
     while let Some(chunk) = reader.next_chunk(columns.len())? {
         rows += chunk.first().map_or(0, Vec::len) as u64;
@@ -102,18 +113,23 @@ pub fn run(options: &Options) -> Result<(), ConvertError> {
         truncation::check_stata(input.path()).map_err(file_error)?;
     }
     output.finish(&options.file)?;
-    for warning in columns.iter().flat_map(Column::warnings) {
+    let card_summary = card.update(&declared.codebook, &out)?;
+    let warnings = columns.iter().flat_map(|column| column.warnings(card.path()));
+    for warning in warnings.chain(card.warning(&declared.codebook)).chain(declared.warnings) {
         eprintln!("warning: {}", printable(&warning));
     }
     if let Some(catalog) = &input.catalog {
         println!("value labels are from {}", catalog.display());
     }
-    let labelled = columns.iter().filter(|column| column.has_labels()).count();
+    let labelled = columns.iter().filter(|column| column.writes_labels()).count();
     let column_count = columns.len();
     println!(
         "{}: {rows} rows, {column_count} columns, {labelled} of them with value labels",
         out.display()
     );
+    if let Some(summary) = card_summary {
+        println!("{summary}");
+    }
     Ok(())
 }
 
@@ -130,11 +146,13 @@ fn temporary_beside(out: &Path) -> Result<NamedTempFile, ConvertError> {
     })
 }
 
-/// Builds the converter for each variable.
+/// Builds the converter for each variable. Whether labels replace a variable's codes is decided by the options, or else
+/// by the type on the table's card, so that a refreshed table keeps its types, or else by the labels' coverage.
 fn column_converters(
     description: &Description,
     format: StatisticalFormat,
     options: &Options,
+    card: &Card,
 ) -> Result<Vec<Column>, ConvertError> {
     let variables = &description.variables;
     if variables.is_empty() {
@@ -144,13 +162,44 @@ fn column_converters(
         ));
     }
     let names = tributary_data::source::Names::new(variables.iter().map(|v| v.name.as_bytes()));
-    let columns_keeping_codes: Result<Vec<usize>, _> =
-        options.codes.iter().map(|name| names.find(name)).collect();
-    let columns_keeping_codes =
-        columns_keeping_codes.map_err(|error| ConvertError(format!("--codes: {error}")))?;
-    let column = |(index, variable)| {
-        let uses_labels = !options.no_labels && !columns_keeping_codes.contains(&index);
-        Column::new(variable, format, uses_labels.then_some(&description.catalog))
+    let find_all = |option: &str, listed: &[String]| -> Result<Vec<usize>, ConvertError> {
+        let found = listed.iter().map(|name| names.find(name)).collect::<Result<_, _>>();
+        found.map_err(|error| ConvertError(format!("{option}: {error}")))
     };
-    Ok(variables.iter().enumerate().map(column).collect())
+    let with_codes = find_all("--codes", &options.codes)?;
+    let with_labels = find_all("--labels", &options.labels)?;
+    let (mut columns, mut unclear) = (Vec::new(), Vec::new());
+    for (index, variable) in variables.iter().enumerate() {
+        let name = variable.name.as_str();
+        let mut column = Column::new(variable, format, &description.catalog);
+        let keeps_codes = options.no_labels || with_codes.contains(&index);
+        if keeps_codes && with_labels.contains(&index) {
+            return Err(ConvertError(format!(
+                "--codes and --labels both name {name:?}: choose one"
+            )));
+        }
+        let described = card.column(name);
+        column.written = match column.coverage(variable) {
+            _ if keeps_codes => Written::Codes,
+            _ if with_labels.contains(&index) => Written::Labels,
+            _ if described.is_some_and(|card| card.number.is_some()) => Written::Codes,
+            _ if described.is_some_and(|card| card.category.is_some()) => Written::Labels,
+            Coverage::Categories => Written::Labels,
+            Coverage::SpecialValues => Written::Numbers,
+            Coverage::Unclear => {
+                unclear.push(name);
+                continue;
+            }
+        };
+        columns.push(column);
+    }
+    if !unclear.is_empty() {
+        let names = printable(&unclear.join(","));
+        let problem = format!(
+            "only some values of {names} have a label, and a single cell would decide between categories and numbers: \
+             pass --labels {names} to write the labels, or --codes {names} to keep the numbers"
+        );
+        return Err(ConvertError::for_path(&options.file, problem));
+    }
+    Ok(columns)
 }

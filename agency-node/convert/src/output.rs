@@ -3,6 +3,7 @@
 
 use std::error::Error;
 use std::fs::{self, File};
+use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,10 +14,12 @@ use parquet::basic::{
 use parquet::column::writer::{ColumnWriter, ColumnWriterImpl};
 use parquet::data_type::{ByteArray, DataType};
 use parquet::errors::ParquetError;
+use parquet::file::metadata::KeyValue;
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::Type as Schema;
 use tempfile::NamedTempFile;
+use tributary_data::source::EMBEDDED_CARD_KEY;
 use tributary_value::calendar::Moment;
 
 use crate::cells::{Cells, Type};
@@ -53,7 +56,12 @@ pub(crate) fn check_target(out: &Path, options: &Options) -> Result<(), ConvertE
 }
 
 impl Output {
-    pub(crate) fn create(path: &Path, columns: &[Column]) -> Result<Self, ConvertError> {
+    /// Starts the file. A Parquet file carries the text of its `card`, unless that is empty.
+    pub(crate) fn create(
+        path: &Path,
+        columns: &[Column],
+        card: String,
+    ) -> Result<Self, ConvertError> {
         let temporary = temporary_beside(path)?;
         let start = || -> Result<Writer, Box<dyn Error>> {
             let file = temporary.as_file().try_clone()?;
@@ -64,8 +72,12 @@ impl Output {
             }
             let fields = columns.iter().map(parquet_field).collect::<Result<_, _>>()?;
             let schema = Schema::group_type_builder("table").with_fields(fields).build()?;
-            let properties =
-                WriterProperties::builder().set_compression(Compression::SNAPPY).build();
+            let metadata =
+                (!card.is_empty()).then(|| vec![KeyValue::new(EMBEDDED_CARD_KEY.to_owned(), card)]);
+            let properties = WriterProperties::builder()
+                .set_compression(Compression::SNAPPY)
+                .set_key_value_metadata(metadata)
+                .build();
             Ok(Writer::Parquet(Box::new(SerializedFileWriter::new(
                 file,
                 schema.into(),
@@ -91,8 +103,7 @@ impl Output {
         }
     }
 
-    /// Renames the file into place, with the group and mode of the file that it replaces. If it replaces no file, it
-    /// gets those of the input file `original`.
+    /// Completes the file, which was converted from `original`, and renames it into place.
     pub(crate) fn finish(self, original: &Path) -> Result<(), ConvertError> {
         let Self { path, temporary, writer } = self;
         let finish = || -> Result<(), Box<dyn Error>> {
@@ -100,22 +111,28 @@ impl Output {
                 Writer::Parquet(writer) => drop(writer.close()?),
                 Writer::Csv(mut writer) => writer.flush()?,
             }
-            let permission_source = fs::metadata(&path).or_else(|_| fs::metadata(original))?;
-            // If the group cannot be set, clear the group permissions so that they do not apply to another group.
-            let mask = if fchown(temporary.as_file(), None, Some(permission_source.gid())).is_ok() {
-                0o666
-            } else {
-                0o606
-            };
-            temporary.as_file().set_permissions(fs::Permissions::from_mode(
-                permission_source.mode() & mask | 0o600,
-            ))?;
-            temporary.as_file().sync_all()?;
-            temporary.persist(&path)?;
-            Ok(())
+            Ok(put_in_place(temporary, &path, original)?)
         };
         finish().map_err(|error| ConvertError::for_path(&path, error))
     }
+}
+
+/// Renames a file to `path`, with the group and mode of the file that it replaces. If it replaces no file, it gets
+/// those of `original`.
+pub(crate) fn put_in_place(
+    temporary: NamedTempFile,
+    path: &Path,
+    original: &Path,
+) -> io::Result<()> {
+    let permission_source = fs::metadata(path).or_else(|_| fs::metadata(original))?;
+    // If the group cannot be set, clear the group permissions so that they do not apply to another group.
+    let has_group = fchown(temporary.as_file(), None, Some(permission_source.gid())).is_ok();
+    let mask = if has_group { 0o666 } else { 0o606 };
+    let mode = permission_source.mode() & mask | 0o600;
+    temporary.as_file().set_permissions(fs::Permissions::from_mode(mode))?;
+    temporary.as_file().sync_all()?;
+    temporary.persist(path)?;
+    Ok(())
 }
 
 fn has_extension(path: &Path, wanted: &str) -> bool {

@@ -24,6 +24,10 @@ const SCRIPT: &str = include_str!("read.py");
 /// Exit codes of the script.
 const NO_LIBRARY: i32 = 3;
 const WRONG_ENCODING: i32 = 4;
+const OLD_LIBRARY: i32 = 5;
+
+/// The first version of pyreadstat that skips the deleted records of a SAS data set. `pyproject.toml` requires it too.
+const MIN_PYREADSTAT: &str = "1.3.6";
 
 /// Value labels: each stored code with the text that it stands for.
 pub(crate) type Labels = Vec<(Value, String)>;
@@ -42,6 +46,8 @@ pub(crate) struct Description {
 #[derive(Debug, Deserialize)]
 pub(crate) struct Variable {
     pub(crate) name: String,
+    /// The variable label.
+    pub(crate) about: String,
     /// `string`, `int8`, `int16`, `int32`, `float` or `double`.
     pub(crate) storage: String,
     /// The number of bytes that this column occupies in each row of the file.
@@ -49,6 +55,9 @@ pub(crate) struct Variable {
     /// The display format, such as `DATE9` or `%td`.
     pub(crate) format: String,
     pub(crate) labels: Labels,
+    /// The distinct values of a numeric variable that may have labels, each with its number of cells. The list ends
+    /// when it is much longer than any list of labels in the file.
+    pub(crate) counts: Vec<(Value, usize)>,
     /// Inclusive ranges of SPSS's user-missing values. A bound is null if the range is unbounded on that side.
     pub(crate) missing: Vec<(Value, Value)>,
 }
@@ -66,7 +75,8 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Starts the script with the first interpreter from `interpreters()` that has pyreadstat, and reads the metadata.
+    /// Starts the script with the first interpreter from `interpreters()` that has a suitable pyreadstat, and reads the
+    /// metadata.
     pub(crate) fn start(
         input: &Input,
         options: &Options,
@@ -85,8 +95,15 @@ impl Reader {
         };
         let catalog = input.catalog.as_deref().map(Path::to_string_lossy);
         let path = input.path().to_string_lossy();
-        let request = json!({ "function": function, "path": path, "catalog": catalog, "encoding": options.encoding });
-        let mut python_without_pyreadstat = None;
+        let request = json!({
+            "function": function,
+            "path": path,
+            "catalog": catalog,
+            "encoding": options.encoding,
+            "counts": !options.no_labels,
+            "min_version": MIN_PYREADSTAT,
+        });
+        let (mut python_without_pyreadstat, mut python_with_old_pyreadstat) = (None, None);
         for python in interpreters(options) {
             let mut reader = match Self::spawn(&python, &request, input, options) {
                 Err(error)
@@ -99,10 +116,18 @@ impl Reader {
             if let Some(description) = reader.parse_line() {
                 return Ok((reader, description));
             }
-            if reader.exit_code() != Some(NO_LIBRARY) {
-                return Err(reader.failure());
-            }
-            python_without_pyreadstat.get_or_insert(python);
+            match reader.exit_code() {
+                Some(NO_LIBRARY) => python_without_pyreadstat.get_or_insert(python),
+                Some(OLD_LIBRARY) => python_with_old_pyreadstat.get_or_insert(python),
+                _ => return Err(reader.failure()),
+            };
+        }
+        if let Some(python) = python_with_old_pyreadstat {
+            return Err(ConvertError(format!(
+                "the conversion needs pyreadstat {MIN_PYREADSTAT} or later, because earlier versions also read the \
+                 records that were deleted from a SAS file: run `{} -m pip install --upgrade pyreadstat`",
+                python.display()
+            )));
         }
         let install = match python_without_pyreadstat {
             Some(python) => {

@@ -93,7 +93,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "tributary-convert",
-        &["tributary-data", "tributary-value"],
+        &["tributary-data", "tributary-value", "tributary-job"],
         "it sees records and writes them to a local file: it must have no way to send them",
     ),
     (

@@ -100,7 +100,9 @@ pub enum Command {
     /// Convert a SAS, Stata or SPSS file to Parquet or CSV, which the other commands read.
     ///
     /// Value labels replace their codes, dates are written as calendar dates, and special and user-defined missing
-    /// values become missing. Needs Python with the package pyreadstat (`pip install pyreadstat`).
+    /// values become missing. A number that has labels for only some values stays a number. The labels, with their codes
+    /// and order, are saved in TABLE.card.toml beside the output. Needs Python with the package pyreadstat
+    /// (`pip install pyreadstat`).
     Convert(tributary_convert::Options),
     /// Predict with a released model: one line for each row of a table.
     ///

@@ -42,7 +42,9 @@ pub enum Dataset {
     /// Convert a SAS, Stata or SPSS file to Parquet or CSV, which you can then register with `dataset add`.
     ///
     /// Value labels replace their codes, dates are written as calendar dates, and special and user-defined missing
-    /// values become ordinary missing values. Needs Python with the package pyreadstat (`pip install pyreadstat`).
+    /// values become ordinary missing values. A number that has labels for only some values stays a number. The labels,
+    /// with their codes and order, are saved in TABLE.card.toml beside the output. Needs Python with the package pyreadstat
+    /// (`pip install pyreadstat`).
     Convert(tributary_convert::Options),
     /// Check a registered table against its card or a job file, cell by cell. Nothing is sent.
     ///
