@@ -4,6 +4,7 @@ pyreadstat has no function for that, but its extension module contains the write
 """
 
 import ctypes
+import struct
 from ctypes import c_char, c_char_p, c_double, c_int, c_long, c_size_t, c_void_p
 
 from pyreadstat import _readstat_writer
@@ -67,6 +68,20 @@ def write_data_set(path, columns, formats, kind="sas7bdat", compress=False):
             do("end_row", writer)
 
     write(path, fill)
+
+
+def delete_rows(path, rows):
+    """Marks rows of a small compressed data set as deleted, as SAS's ``DELETE FROM`` does."""
+    content = bytearray(path.read_bytes())
+    (page,) = struct.unpack_from("<i", content, 200)
+    (count,) = struct.unpack_from("<h", content, page + 36)
+    pointers = [page + 40 + 24 * at for at in range(count)]
+    # Byte 16 of a pointer is 4 for a compressed row and 5 for a deleted one. The first pointer leads to the row counts.
+    row_pointers = [pointer for pointer in pointers if content[pointer + 16] == 4]
+    for row in rows:
+        content[row_pointers[row] + 16] = 5
+    struct.pack_into("<q", content, page + struct.unpack_from("<q", content, pointers[0])[0] + 56, len(rows))
+    path.write_bytes(content)
 
 
 def write_catalog(path, formats):

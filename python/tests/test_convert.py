@@ -5,8 +5,10 @@ Runs the program that is installed with the package, or the one that ``TRIBUTARY
 
 import datetime
 import gzip
+import json
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -14,10 +16,12 @@ import unittest
 import zipfile
 from pathlib import Path
 
+import numpy
 import pandas
 import pyarrow.parquet
 import pyreadstat
 import sas_files
+import tomllib
 from tributary._program import find
 
 LEAP_DAY, MOMENT = datetime.date(2024, 2, 29), datetime.datetime(1959, 12, 31, 23, 59, 58)
@@ -58,8 +62,9 @@ class Converting(unittest.TestCase):
         return subprocess.run([find(), *words], capture_output=True, text=True, cwd=self.folder, check=False)
 
     def convert(self, path, *options):
-        out = self.folder / "out.parquet"
-        done = self.run_program("convert", path, "--out", out, "--replace", "--python", sys.executable, *options)
+        out = self.folder / (options[-1] if "--out" in options else "out.parquet")
+        named = [] if "--out" in options else ["--out", out]
+        done = self.run_program("convert", path, *named, "--replace", "--python", sys.executable, *options)
         self.assertEqual(done.returncode, 0, done.stderr)
         self.warnings = done.stderr
         return pyarrow.parquet.read_table(out).to_pydict()
@@ -70,6 +75,109 @@ class Converting(unittest.TestCase):
         self.assertEqual(done.returncode, 1, f"{path}: {done.stdout}{done.stderr}")
         self.assertEqual(set(self.folder.iterdir()), before)
         return done.stderr
+
+    def card(self):
+        return tomllib.loads((self.folder / "out.card.toml").read_text(encoding="utf-8"))["columns"]
+
+    def analyse(self, command, *words, files=("out.parquet", "out.card.toml")):
+        """Runs a command without noise on three agencies that each have a copy of ``files``."""
+        shutil.rmtree(self.folder / "data", ignore_errors=True)
+        for agency in "abc":
+            (self.folder / "data" / agency).mkdir(parents=True)
+            for name in files:
+                shutil.copy(self.folder / name, self.folder / "data" / agency)
+        exact = ["--noise", "0"] if command == "query" else ["--epsilon", "none"]
+        done = self.run_program(command, "--data", "data", *exact, "--format", "json", *words)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return json.loads(done.stdout)
+
+    def test_codes_and_their_order_reach_the_analyses_even_without_the_card_file(self):
+        draw, path = numpy.random.default_rng(1), self.folder / "t.dta"
+        pain = draw.integers(0, 3, 600)
+        frame = pandas.DataFrame({"pain": pain, "died": (draw.random(600) < 0.2 + 0.25 * pain) * 1, "well": (pain > 0) * 1})
+        labels = {
+            "pain": {2: "Severe", 0: "None", 1: "Mild", -1: "Not asked"},
+            "died": {1: "Died", 0: "Survived", 9: "Unknown"},
+            "well": {0: "Yes", 1: "No"},
+        }
+        pyreadstat.write_dta(frame, path, variable_value_labels=labels, column_labels={"pain": "Pain at admission"})
+        self.convert(path)
+        levels = {"values": ["Not asked", "None", "Mild", "Severe"], "codes": ["-1", "0", "1", "2"]}
+        self.assertEqual(self.card()["pain"], {"about": "Pain at admission", "category": levels})
+        odds = frame.groupby("pain")["died"].mean().pipe(lambda share: share / (1 - share))
+        for files in (["out.parquet", "out.card.toml"], ["out.parquet"]):
+            with self.subTest(files):
+                terms = self.analyse("regress", "--family", "logistic", "died ~ pain", "out", files=files)["terms"]
+                numpy.testing.assert_allclose([term["ratio"] for term in terms[1:]], odds[1:] / odds[0], rtol=1e-3)
+                rows = self.analyse("query", "SELECT COUNT(pain) AS n FROM out WHERE well = 'Yes'", files=files)
+                self.assertEqual(rows[0]["n"], 3 * (pain == 0).sum())
+        self.convert(path, "--codes", "pain", "--out", "codes.parquet")
+        rows = self.analyse("query", "SELECT SUM(pain) AS n FROM codes", files=["codes.parquet", "codes.card.toml"])
+        self.assertAlmostEqual(rows[0]["n"], 3 * pain.sum(), delta=0.01)
+
+    def test_a_partly_labelled_number_keeps_all_its_values(self):
+        path = self.folder / "t.sav"
+        columns = {"drinks": [0, 0, 1, 2, 3, 6], "age": [20, 30, 89, 89, 99, 40], "trust": [1, 2, 2, 3, 3, 4], "kg": [60.5] * 6}
+        labels = {"drinks": {0: "None"}, "age": {89: "89 or older", 99: "Refused"}, "trust": {1: "Low", 4: "High"}}
+        pyreadstat.write_sav(pandas.DataFrame(columns), path, variable_value_labels={**labels, "kg": {999: "Unknown"}})
+        self.assertEqual(self.convert(path), columns)
+        self.assertRegex(self.warnings, '"age" stays numeric.*99 = "Refused".*`missing` in .*out.card.toml')
+        self.assertEqual(self.card()["drinks"], {"about": "0 = None"})
+        card = self.folder / "out.card.toml"
+        card.write_text(card.read_text().replace("[columns.age]", '[columns.age]\nmissing = ["99"]'))
+        row = self.analyse("query", "SELECT AVG(drinks) AS drinks, AVG(age) AS age FROM out")[0]
+        numpy.testing.assert_allclose([row["drinks"], row["age"]], [2, 53.6], rtol=1e-4)
+        self.assertEqual(self.convert(path, "--labels", "trust")["trust"], ["Low", "2", "2", "3", "3", "High"])
+
+    def test_a_single_cell_decides_no_type(self):
+        path, labels = self.folder / "t.sav", {"ever": {1: "Yes", 5: "No"}}
+        pyreadstat.write_sav(pandas.DataFrame({"ever": [1, 5, 8]}), path, variable_value_labels=labels)
+        self.assertIn("--labels ever to write the labels, or with --codes ever", self.refusal(path))
+        self.assertEqual(self.convert(path, "--labels", "ever"), {"ever": ["Yes", "No", "8"]})
+        # The card of the earlier conversion now keeps the type.
+        pyreadstat.write_sav(pandas.DataFrame({"ever": [1, 8, 8]}), path, variable_value_labels=labels)
+        self.assertEqual(self.convert(path), {"ever": ["Yes", "8", "8"]})
+
+    def test_repeated_labels_are_named(self):
+        path, labels = self.folder / "t.sav", {"race": {1: "White", 2: "Other", 3: "Other"}}
+        pyreadstat.write_sav(pandas.DataFrame({"race": [1, 2, 3]}), path, variable_value_labels=labels)
+        self.assertEqual(self.convert(path), {"race": ["White", "Other", "Other"]})
+        self.assertRegex(self.warnings, '"race" has the same label.*"Other" for 2, 3.*--codes race')
+        self.assertEqual(self.card()["race"], {"category": {"values": ["White", "Other"]}})
+        self.assertEqual((self.convert(path, "--codes", "race"), self.warnings), ({"race": [1, 2, 3]}, ""))
+
+    def test_only_an_unedited_card_is_replaced(self):
+        path, card = self.folder / "t.sav", self.folder / "out.card.toml"
+
+        def convert(*labels, out=()):
+            pyreadstat.write_sav(pandas.DataFrame({"arm": [1, 2]}), path, variable_value_labels={"arm": dict(enumerate(labels, 1))})
+            self.convert(path, *out)
+
+        convert("b", "a")
+        convert("b", "a", "c")
+        self.assertEqual(self.card()["arm"]["category"]["values"], ["b", "a", "c"])
+        card.write_text(edited := card.read_text().replace("[columns.arm.category]", '[columns.arm]\nevent = "a"\n[columns.arm.category]'))
+        convert("b", "a", "c")
+        self.assertEqual((card.read_text(), self.warnings), (edited, ""))
+        convert("b", "a", "d")
+        self.assertEqual(card.read_text(), edited)
+        self.assertIn('does not match the value labels of "arm"', self.warnings)
+        # A card in an agency's folder would hide the one that all agencies share.
+        (self.folder / "north").mkdir()
+        convert("b", "a", out=("--out", "north/out.parquet"))
+        self.assertEqual([each.name for each in (self.folder / "north").iterdir()], ["out.parquet"])
+
+    def test_deleted_sas_records_are_skipped_and_an_older_pyreadstat_is_refused(self):
+        path = self.folder / "t.sas7bdat"
+        sas_files.write_data_set(path, {"id": list(range(6)), "text": ["x"] * 6}, {}, compress=True)
+        sas_files.delete_rows(path, [1, 4])
+        self.assertEqual(self.convert(path)["id"], [0, 2, 3, 5])
+        (self.folder / "old").mkdir()
+        (self.folder / "old" / "pyreadstat.py").write_text('__version__ = "1.3.5"')
+        old = self.folder / "python"
+        old.write_text(f'#!/bin/sh\nPYTHONPATH=old exec {shlex.quote(sys.executable)} "$@"\n', encoding="utf-8")
+        old.chmod(0o755)
+        self.assertRegex(self.refusal(path, python=old), "1.3.6 or later.*deleted.*pip install --upgrade pyreadstat")
 
     def test_every_format_has_the_cells_that_pyreadstat_reads(self):
         for name, write in WRITERS.items():
@@ -107,6 +215,8 @@ class Converting(unittest.TestCase):
         expected = {"sex": ["male", "female", None, "3"], "age": [34, None, None, 96], "state": ["Alaska", None, "NY", "Alaska"]}
         self.assertEqual(self.convert(path), expected)
         self.assertIn('"sex" has a value label in 2 cells and none in 1', self.warnings)
+        missing = {name: column["missing"] for name, column in self.card().items()}
+        self.assertEqual(missing, {"sex": ["9"], "age": ["97", "98", "99"], "state": ["XX"]})
         self.assertEqual(self.convert(path, "--no-labels"), cells(pyreadstat.read_sav(path)[0]))
         self.assertEqual(self.convert(path, "--codes", "SEX"), {**expected, "sex": [1, 2, None, 3]})
         self.assertIn('did you mean "sex"', self.refusal(path, "--codes", "sexx"))
@@ -136,6 +246,7 @@ class Converting(unittest.TestCase):
         rows = [(7, 1, 86400.0 * 160000), (8, 2, 86400.0 * 160001)]
         results = []
         for more in ([], [(None, None, None)], [(0.5, 3, 1e300)]):
+            (self.folder / "out.card.toml").unlink(missing_ok=True)
             frame = pandas.DataFrame(rows + more, columns=["id", "sex", "day"], dtype=float)
             labels = {"sex": {1: "male", 2: "female"}}
             pyreadstat.write_sav(frame, path, variable_value_labels=labels, variable_format={"day": "DATE11"})

@@ -60,6 +60,15 @@ class Estimators(unittest.TestCase):
         with self.assertWarnsRegex(tributary.TributaryWarning, "heavy tail"):
             FederatedRegressor(epsilon=1, rounds=5).fit(self.X, costs)
 
+    def test_the_category_none_is_not_a_missing_value(self):
+        insurance = numpy.random.default_rng(2).choice(numpy.array(["private", "None", "NA", None]), 600)
+        for dtype in ("category", object):
+            with self.subTest(dtype):
+                X = pandas.DataFrame({"insurance": insurance, "age": numpy.arange(600) % 70}).astype({"insurance": dtype})
+                y = X["insurance"].isin(["None", "NA"])
+                model = FederatedClassifier(epsilon=None, rounds=20).fit(X, y)
+                self.assertEqual(model.predict(X).tolist(), y.tolist())
+
     def test_classes_are_sorted_and_keep_their_type(self):
         self.assertEqual(self.model.classes_.tolist(), ["died", "survived"])
         self.assertGreater(roc_auc_score(self.y, self.expected[:, 1]), 0.85)

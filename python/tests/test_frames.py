@@ -110,6 +110,26 @@ class Tables(unittest.TestCase):
                 self.assertEqual(found["code"]["values"], list("2345678"))
                 self.assertEqual((found["stay"]["min"], found["stay"]["max"]), (0, 4))
 
+    def test_categories_keep_their_order_and_texts_stay_texts(self):
+        levels = ["severe", "None", "NA", "mild"]
+        pain = [[*levels, None][age % 5] for age in self.columns["age"]]
+        codes = [["345.10", "345.1", "10001"][age % 3] for age in self.columns["age"]]
+        columns = {"pain": pain, "words": pain, "code": codes, "back": [int(each == "None") for each in pain]}
+        columns["age"] = ["85+" if age >= 85 else str(age) for age in self.columns["age"]]
+        ordered = pandas.DataFrame(columns).astype({"pain": pandas.CategoricalDtype(levels, ordered=True)})
+        for table in [ordered, polars.DataFrame(columns).cast({"pain": polars.Enum(levels)}), pyarrow.table(ordered)]:
+            with self.subTest(type(table)):
+                model = fit(table, keep=["pain", "words"])
+                found = features(model)
+                self.assertEqual(found["pain"]["values"], levels)
+                self.assertEqual(sorted(found["words"]["values"]), sorted(levels))
+                self.assertEqual(sorted(found["code"]["values"]), ["10001", "345.1", "345.10"])
+                self.assertEqual(found["age"]["kind"], "numeric")
+                self.assertIn('bounds_from = "table"', model.job.read_text("utf-8"))
+                self.assertEqual(model.predict(table).tolist(), columns["back"])
+        self.assertIn("number=['code']", [each["option"] for each in model.decisions if each["warning"]])
+        self.assertEqual(features(fit(ordered, number=["code"]))["code"]["kind"], "numeric")
+
     def test_cells_are_written_as_they_are_shown(self):
         frame = pandas.DataFrame(
             {

@@ -197,7 +197,7 @@ fn column_converters(
         let names = printable(&unclear.join(","));
         let problem = format!(
             "only some values of {names} have a label, and a single cell would decide between categories and numbers: \
-             pass --labels {names} to write the labels, or --codes {names} to keep the numbers"
+             convert with --labels {names} to write the labels, or with --codes {names} to keep the numbers"
         );
         return Err(ConvertError::for_path(&options.file, problem));
     }

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import shutil
 import sys
 from pathlib import Path
 
+from ._cards import card_path
 from ._messages import warn
-from ._program import call
+from ._program import SimulationError, call
 from ._progress import Display
 
 STATISTICAL_SUFFIXES = (".sas7bdat", ".xpt", ".dta", ".sav", ".zsav", ".por")
@@ -22,9 +24,21 @@ def readable_file(file: Path, target: Path, encoding: str | None = None) -> Path
         return file
     converted = target.with_suffix(".parquet")
     converted.parent.mkdir(parents=True, exist_ok=True)
+    # The copy gets the card that lies beside the file, and never that of a table which was written here earlier.
+    card_path(converted).unlink(missing_ok=True)
+    if card_path(file).is_file():
+        shutil.copyfile(card_path(file), card_path(converted))
     shown = Display()
     shown.warnings = []
     options = {"python": sys.executable or None, "encoding": encoding, "replace": True, "progress": None}
-    call("convert", file, converted, options, shown)
-    warn(text.replace("convert with --", "first run `simulate convert` with --") for text in shown.warnings)
+
+    def with_remedy(text: str) -> str:
+        text = text.replace("convert with --", "first run `simulate convert` with --")
+        return text.replace(str(card_path(converted)), str(card_path(file)))
+
+    try:
+        call("convert", file, converted, options, shown)
+    except SimulationError as error:
+        raise SimulationError(with_remedy(str(error)), error.code, error.folder) from None
+    warn(map(with_remedy, shown.warnings))
     return converted

@@ -34,6 +34,8 @@ class Column:
     values: Any
     #: Whether its type says that it holds categories, even if they look like numbers.
     is_category: bool = False
+    #: The categories in the order that its type gives them, if it has one.
+    levels: Sequence[Any] = ()
 
     def texts(self, rows: slice = slice(None)) -> list[str]:
         """The cells as CSV fields."""
@@ -53,6 +55,12 @@ class Column:
     def holds_dates(self) -> bool:
         """Whether its dtype is ``datetime64``, or it has non-missing cells and all of those are dates or times."""
         return self._kind() == "M" or (not self.is_numeric() and self._holds_only((datetime.date, datetime.time)))
+
+    def distinct_strings(self) -> set[str]:
+        """The distinct cells that are not blank, if every cell is a string or missing; otherwise an empty set."""
+        if self._kind() not in "OUT" or not self._holds_only((str,)):
+            return set()
+        return {value for value in self.values if isinstance(value, str) and value.strip()}
 
     def _kind(self) -> str:
         return str(getattr(getattr(self.values, "dtype", None), "kind", "O"))
@@ -147,12 +155,13 @@ def column_of(name: str, values: Any) -> Column:
     if library == "polars":
         is_plain = series.dtype.is_float() or (series.dtype.is_integer() and not series.null_count())
         is_category = str(series.dtype).startswith(("Categorical", "Enum"))
-        return Column(name, _array_or_list(series.to_numpy if is_plain else None, series.to_list), is_category)
+        levels = series.dtype.categories.to_list() if str(series.dtype).startswith("Enum") else ()
+        return Column(name, _array_or_list(series.to_numpy if is_plain else None, series.to_list), is_category, levels)
     if library == "pyarrow":
         kind = str(series.type)
         is_plain = kind in ("float", "double") or (kind.startswith(("int", "uint")) and not series.null_count)
         to_numpy = (lambda: series.to_numpy(zero_copy_only=False)) if is_plain else None
-        return Column(name, _array_or_list(to_numpy, series.to_pylist), kind.startswith("dictionary"))
+        return Column(name, _array_or_list(to_numpy, series.to_pylist), kind.startswith("dictionary"), _arrow_levels(series))
     if library == "numpy":
         if hasattr(series, "mask"):
             return Column(name, series.tolist())
@@ -241,13 +250,19 @@ def _pandas_column(name: str, values: Any) -> Column:
     if isinstance(dtype, pandas.CategoricalDtype):
         # Code -1 is a missing cell, and picks the last entry.
         categories = [*_pandas_column(name, dtype.categories).values, None]
-        return Column(name, [categories[code] for code in series.cat.codes.tolist()], is_category=True)
+        return Column(name, [categories[code] for code in series.cat.codes.tolist()], is_category=True, levels=categories[:-1])
     if isinstance(dtype, numpy.dtype) and dtype.kind in "biufm":
         return column_of(name, series.to_numpy())
     cells = [None if missing else value for value, missing in zip(series, series.isna().tolist())]
     if dtype.kind == "M" and isinstance(dtype, numpy.dtype) and series.dropna().dt.normalize().equals(series.dropna()):
         cells = [cell and cell.date() for cell in cells]
     return Column(name, cells, is_category=str(dtype).startswith("dictionary"))
+
+
+def _arrow_levels(series: Any) -> list[Any]:
+    """The values of an ordered dictionary. The order of any other dictionary is an accident of the rows."""
+    chunks = getattr(series, "chunks", [series]) if getattr(series.type, "ordered", False) else []
+    return list(dict.fromkeys(level for chunk in chunks for level in chunk.dictionary.to_pylist()))
 
 
 def _array_or_list(to_numpy: Any, to_list: Any) -> Any:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import numbers
 import os
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from ._cards import holds_categories, holds_numerals, write_with_card
 from ._frames import (
     Column,
     cell_text,
@@ -18,7 +20,6 @@ from ._frames import (
     is_missing,
     name_of,
     unused_name,
-    write_csv,
 )
 from ._scenario import table_file, writes_itself
 
@@ -68,8 +69,32 @@ class Given:
         return options
 
     def file(self, path: Path, encoding: str | None = None) -> Path:
-        """The table's file: the one that the caller passed, or ``path`` after the table has been written there."""
-        return write_csv(path, self.columns) if self.columns else table_file(self._table, path, encoding)
+        """The table's file: the one that the caller passed, or ``path`` after the table and its card have been written."""
+        if not self.columns:
+            return table_file(self._table, path, encoding)
+        return write_with_card(path, self.columns, filter(self._is_described, self.columns))
+
+    def numeral_decisions(self, options: Mapping[str, Any]) -> list[dict[str, Any]]:
+        """A decision for each feature that is a category only because its numbers are strings."""
+        decided = {*options["ignore"], *options["category"], *options["number"], *self.roles.values()}
+        return [
+            {
+                "topic": "category",
+                "column": column.name,
+                "text": f'Column "{column.name}" holds strings, so its values are categories and not numbers.',
+                "option": f"--number {column.name}",
+                # Codes seldom have decimals, and measurements often do.
+                "warning": any("." in text for text in column.distinct_strings()),
+            }
+            for column in self.columns
+            if column.name not in decided and holds_numerals(column)
+        ]
+
+    def _is_described(self, column: Column) -> bool:
+        """Whether the card lists a column's values. Of the roles, only a target that holds no numerals can be listed."""
+        if column is self.labels:
+            return holds_categories(column) and not holds_numerals(column)
+        return column.name not in self.roles.values() and holds_categories(column)
 
     def _labels_of_other_frame(self) -> dict[str, Any]:
         return {str(value): value for value in self._table[self.roles["target"]].dropna().unique()}
@@ -88,7 +113,7 @@ class Given:
         same = self._find(new.name)
         if same is not None and same.texts() == new.texts():
             return same.name
-        self.columns.append(Column(unused_name(new.name, self.columns), new.values, new.is_category))
+        self.columns.append(replace(new, name=unused_name(new.name, self.columns)))
         return self.columns[-1].name
 
     def _names(self, value: Any) -> list[str]:

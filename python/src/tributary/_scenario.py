@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Iterator, Mapping, Optional, Union
 
+from ._cards import card_path
 from ._files import readable_file
 from ._frames import columns_of, library_of, write_csv
 from ._toml import dumps
@@ -95,6 +96,8 @@ def write(path: Path, table: Mapping[str, Any]) -> Path:
 
 def write_table(path: Path, frame: Any) -> Path:
     """Writes a table in memory as CSV. An index with a name is a column to whoever made it."""
+    # An earlier call may have left the card of another table in this folder.
+    card_path(path).unlink(missing_ok=True)
     if not writes_itself(frame):
         return write_csv(path, columns_of(frame))
     names = getattr(getattr(frame, "index", None), "names", [None])

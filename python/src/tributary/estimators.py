@@ -25,6 +25,7 @@ except ImportError as missing:
     ) from missing
 
 from . import _settings, _training
+from ._cards import write_with_card
 from ._frames import (
     Column,
     cell_text,
@@ -165,16 +166,15 @@ class _FederatedEstimator(BaseEstimator):  # type: ignore[misc]
         shown.quiet, shown.warnings = True, []
         with tempfile.TemporaryDirectory(prefix="tributary-") as name:
             folder = Path(name)
-            decisions = _training.draft(write_csv(folder / "table.csv", table), folder, self.epsilon, options)
+            categories = [column for column in table if column.name in options["category"]]
+            decisions = _training.draft(write_with_card(folder / "table.csv", table, categories), folder, self.epsilon, options)
             write_csv(folder / "test.csv", [replace(each, values=[each.values[at] for at in test_rows]) for each in table])
             _settings.apply(folder, {"partition.test": "test.csv", **changes})
             call("run", folder / "scenario.toml", folder / "results", {"no_comparisons": True}, shown)
             self.model_ = load_model(folder / "results")
             self.job_ = (folder / "job.toml").read_text(encoding="utf-8")
         self._names, self._lazy = names, _LazyImportances(self.model_)
-        # Estimators do not print the decisions of `simulate new`, so a decision to clamp the target becomes a warning.
-        clamps = [each for each in decisions if each["topic"] == "bounds" and each["column"] == options["target"]]
-        warn([each["text"] for each in decisions if (each["warning"] and each["topic"] != "privacy") or each in clamps])
+        warn(each["text"] for each in decisions if _needs_warning(each, options))
         warn(shown.warnings)
         warn([] if self.epsilon is None else [_training.SIMULATED_NOISE], SimulatedPrivacyWarning)
 
@@ -345,6 +345,14 @@ class _LazyImportances:
     @cached_property
     def importances(self) -> dict[str, float]:
         return dict(self.model.importances())
+
+
+def _needs_warning(decision: Mapping[str, Any], options: Mapping[str, Any]) -> bool:
+    """Estimators do not print the decisions of ``simulate new``, so each one that changes or omits data is a warning."""
+    topic, column = decision["topic"], decision["column"]
+    is_clamp = topic == "bounds" and column == options["target"]
+    is_omission = topic == "left_out" and column not in options["ignore"]
+    return bool(decision["warning"] and topic != "privacy") or is_clamp or is_omission or topic == "words"
 
 
 def _mixes_types(X: Any) -> bool:

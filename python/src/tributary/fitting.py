@@ -137,7 +137,7 @@ def fit(
 
     Args:
         table: A file, a frame of pandas or polars, an Arrow table, a dictionary of columns or an array. Categorical
-            columns stay categories, and time differences are converted to days. A file is CSV, JSON lines or
+            columns and strings such as ``"None"`` or ``"007"`` stay categories, and time differences become days. A file is CSV, JSON lines or
             fixed-width text (optionally compressed with gzip or zip), Parquet, Excel or, with pyreadstat installed, one
             of SAS, Stata or SPSS.
         target: The column to predict: a binary or multiclass label, a number, or a count. With a table in memory,
@@ -212,6 +212,7 @@ def fit(
     folder = _scenario.folder(out)
     decisions = _training.draft(given.file(folder / GIVEN / "table.csv", encoding), folder / GIVEN, epsilon, options)
     _settings.apply(folder / GIVEN, changes)
+    decisions += given.numeral_decisions(options)
     decisions = [{**each, "option": each["option"] and as_argument(each["option"])} for each in decisions]
     _show(decisions)
     shown = display(progress)
