@@ -1,6 +1,6 @@
 """Time and peak memory of reading each file format, at two sizes.
 
-    python files.py PROGRAMS [--rows 100000 1000000]
+    python files.py PROGRAMS [--rows 100000 1000000] [--formats xpt zsav]
 
 PROGRAMS is the folder of `simulate`. Files that are read directly are timed with `simulate query`, and the others with
 `simulate convert`. Needs pandas, xlsxwriter, pyreadstat and GNU time.
@@ -67,6 +67,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("programs", type=Path)
     parser.add_argument("--rows", type=int, nargs="+", default=[100_000, 1_000_000])
+    parser.add_argument("--formats", nargs="+", metavar="EXTENSION", help="the default is all")
     arguments = parser.parse_args()
     simulate, pyreadstat = arguments.programs / "simulate", importlib.import_module("pyreadstat")
     direct: dict[str, Callable[[pandas.DataFrame, Path], object]] = {
@@ -75,10 +76,13 @@ def main() -> None:
         "txt": write_fixed_width,
     }
     converted = {"xpt": pyreadstat.write_xport, "dta": pyreadstat.write_dta, "sav": pyreadstat.write_sav}
+    converted["zsav"] = lambda frame, path: pyreadstat.write_sav(frame, path, compress=True)
     frames = [table(rows) for rows in arguments.rows]
     print("| file |", *(f"{rows:,} rows |" for rows in arguments.rows))
     print("|---" * (len(frames) + 1) + "|")
     for extension, write in {**direct, **converted}.items():
+        if arguments.formats and extension not in arguments.formats:
+            continue
         cells = []
         for frame in frames:
             with tempfile.TemporaryDirectory() as folder:

@@ -31,7 +31,7 @@ def card_path(table: Path) -> Path:
 def write_with_card(path: Path, columns: Sequence[Column], categories: Iterable[Column]) -> Path:
     """Writes columns as CSV, with a card that lists the values of those in ``categories``."""
     write_csv(path, columns)
-    sections = []
+    sections: list[str] = []
     for column in categories:
         if _fits(column.name) and len(sections) < MAX_COLUMNS and (values := _levels(column)):
             sections.append(f"\n[columns.{_toml(column.name)}]\ncategory = {{ values = {_toml(values)} }}\n")

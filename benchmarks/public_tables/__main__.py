@@ -1,0 +1,126 @@
+"""Counts the public tables on which Tributary's statistics differ from those of pandas and statsmodels without a warning.
+
+    python -m benchmarks.public_tables PROGRAMS [--half held-out] [--seed 1] [--tables 300] [--all-formats]
+
+PROGRAMS is the folder of `simulate`. Needs the packages in tests/python/requirements/files.txt. With `Rscript` on the PATH,
+R writes its own files; otherwise they are imitated. The exit code is 1 if a target is missed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import tempfile
+from collections import Counter
+from dataclasses import dataclass, field
+from enum import Enum
+from pathlib import Path
+
+from . import sample, writers
+from .comparisons import compare
+from .program import Program, Refused, names_column
+
+#: The targets besides that of no silent difference: the share of all tables that may be refused, and the share of the
+#: agreeing tables that may have a warning.
+MAX_REFUSED, MAX_WARNED = 0.02, 0.10
+
+
+class Verdict(Enum):
+    """What a table gave, from best to worst."""
+
+    AGREES = "agree"
+    AGREES_WITH_WARNING = "agree, with a warning"
+    DIFFERS_WITH_WARNING = "differ, with a warning"
+    REFUSED = "refused"
+    SILENT = "differ silently"
+
+
+@dataclass
+class Outcome:
+    """The messages and differences of one table in one format."""
+
+    figures: int = 0
+    warnings: list[str] = field(default_factory=list)
+    explained: list[str] = field(default_factory=list)
+    refusals: list[str] = field(default_factory=list)
+    silent: list[str] = field(default_factory=list)
+
+    def judge(self) -> tuple[Verdict, list[str]]:
+        """The worst verdict that applies, and its reasons."""
+        reasons = {
+            Verdict.SILENT: self.silent,
+            Verdict.REFUSED: self.refusals,
+            Verdict.DIFFERS_WITH_WARNING: self.explained and [self.explained[0], *self.warnings],
+            Verdict.AGREES_WITH_WARNING: self.warnings,
+        }
+        return next(((verdict, found) for verdict, found in reasons.items() if found), (Verdict.AGREES, []))
+
+
+def try_table(simulate: Path, table: sample.Table, file_format: str, folder: Path) -> Outcome:
+    """Writes a table into an empty folder, and compares all its figures."""
+    frame, program, outcome = writers.as_stored(table.frame, file_format), Program(simulate, folder), Outcome()
+    paths = writers.write(frame, file_format, folder)
+    try:
+        from_conversion = [warning for path in paths if file_format == "Stata" for warning in program.convert(path)]
+        outcome.warnings += from_conversion
+        for comparison in compare(program, frame, table.name):
+            outcome.figures += comparison.figures
+            outcome.warnings += [warning for warning in comparison.warnings if warning not in outcome.warnings]
+            # A user may run a single command, so the warnings of the other commands explain nothing.
+            said = from_conversion + comparison.warnings
+            for difference in comparison.differences:
+                is_named = any(names_column(warning, column) for warning in said for column in difference.columns)
+                (outcome.explained if is_named else outcome.silent).append(difference.text)
+    except Refused as refusal:
+        outcome.refusals.append(str(refusal))
+    return outcome
+
+
+def report(counts: dict[str, Counter[Verdict]], figures: int) -> bool:
+    """Prints a Markdown table, and returns whether all targets are met."""
+    total = sum(counts.values(), Counter[Verdict]())
+    print("\n| written by | tables |", *(f"{verdict.value} |" for verdict in Verdict))
+    print("|---" * (2 + len(Verdict)) + "|")
+    for name, row in {**counts, "all": total}.items():
+        label = "R (imitated)" if name == "R" and not writers.has_r() else name
+        print(f"| {label} | {sum(row.values())} |", *(f"{row[verdict]} |" for verdict in Verdict))
+    refused = total[Verdict.REFUSED] / sum(total.values())
+    warned = total[Verdict.AGREES_WITH_WARNING] / max(1, total[Verdict.AGREES] + total[Verdict.AGREES_WITH_WARNING])
+    print(f"\n{figures:,} figures compared. Silent: {total[Verdict.SILENT]} tables (target 0).", end=" ")
+    print(f"Refused: {refused:.1%} (at most {MAX_REFUSED:.0%}). Warned needlessly: {warned:.1%} (at most {MAX_WARNED:.0%}).")
+    return total[Verdict.SILENT] == 0 and refused <= MAX_REFUSED and warned <= MAX_WARNED
+
+
+def main() -> int:
+    """Prints each table that does not simply agree, and then the totals."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("programs", type=Path)
+    parser.add_argument("--half", choices=sample.HALVES, default=sample.HALVES[0], help="the two halves share no package")
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--tables", type=int, default=300)
+    parser.add_argument("--all-formats", action="store_true", help="write each table in every format, not in one in turn")
+    parser.add_argument("--only", nargs="+", metavar="PACKAGE/ITEM", help="skip the other tables of the sample")
+    parser.add_argument("--keep", type=Path, metavar="FOLDER", help="keep the files in this new folder")
+    arguments = parser.parse_args()
+    names = sample.draw(arguments.half, arguments.seed, arguments.tables)
+    chosen = arguments.only or names
+    if not chosen or not set(chosen) <= set(names):
+        parser.error("--only must name tables of the sample, and the sample must not be empty")
+    counts: dict[str, Counter[Verdict]] = {name: Counter() for name in writers.FORMATS}
+    figures = 0
+    for table in sample.load(chosen):
+        in_turn = writers.FORMATS[names.index(table.name) % len(writers.FORMATS)]
+        for file_format in writers.FORMATS if arguments.all_formats else [in_turn]:
+            with tempfile.TemporaryDirectory() as temporary:
+                folder = (arguments.keep or Path(temporary)) / table.name / file_format
+                outcome = try_table(arguments.programs.resolve() / "simulate", table, file_format, folder)
+            verdict, reasons = outcome.judge()
+            counts[file_format][verdict] += 1
+            figures += outcome.figures
+            if reasons:
+                print(f"{table.name} ({file_format}): {verdict.value}", *reasons[:3], sep="\n    ", flush=True)
+    return 0 if report(counts, figures) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
