@@ -179,11 +179,14 @@ fn column_converters(
             )));
         }
         let described = card.column(name);
+        let category = described.and_then(|card| card.category.as_ref());
+        let levels = category.map_or(&[][..], |category| &category.values);
         column.written = match column.coverage(variable) {
             _ if keeps_codes => Written::Codes,
             _ if with_labels.contains(&index) => Written::Labels,
+            _ if levels.iter().any(|level| column.labels().has_text(level)) => Written::Labels,
+            _ if levels.iter().any(|level| column.labels().find(level).is_some()) => Written::Codes,
             _ if described.is_some_and(|card| card.number.is_some()) => Written::Codes,
-            _ if described.is_some_and(|card| card.category.is_some()) => Written::Labels,
             Coverage::Categories => Written::Labels,
             Coverage::SpecialValues => Written::Numbers,
             Coverage::Unclear => {
