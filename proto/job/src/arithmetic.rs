@@ -26,6 +26,19 @@ pub(crate) fn ln_ratio(numerator: f64, denominator: f64) -> f64 {
     if ratio.is_nan() { 0.0 } else { ln(ratio.clamp(1e-9, 1e9)) }
 }
 
+/// Computes `base^exponent` by repeated squaring, which gives the same bits on every platform.
+pub(crate) fn power(base: f64, mut exponent: u32) -> f64 {
+    let (mut square, mut out) = (base, 1.0);
+    while exponent > 0 {
+        if exponent % 2 == 1 {
+            out *= square;
+        }
+        square *= square;
+        exponent /= 2;
+    }
+    out
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

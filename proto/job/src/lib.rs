@@ -2,12 +2,19 @@
 //! the derived plan, the model's layout and state, and the deterministic update of that state from a round's sum (the
 //! server step), which each node recomputes.
 //!
-//! This crate uses no sockets, clocks, files or databases.
+//! This crate uses no sockets, clocks, files or databases. Its modules are layered, and each uses only those before it:
+//!
+//! 1. `validation`, `operation`, `version`: errors, the kinds of round, and what each manifest version computes.
+//! 2. `data`, then `family` and `query`: the `[data]` section, the model families, and queries.
+//! 3. `spec`, then `manifest`: the whole job file with its defaults and checks, and its signed form.
+//! 4. `model`, then `evaluation`, `calibration` and `fairness`: the shared state, and the computations on sums.
+//! 5. `plan`, then `release`: a job's public parameters, and how each kind of round is planned and applied.
+//! 6. `job`, `catalogue`, `source`, `json`: what the other crates work with.
 
 mod arithmetic;
 pub mod calibration;
-pub mod card;
 pub mod catalogue;
+mod data;
 pub mod evaluation;
 pub mod fairness;
 pub mod family;
@@ -22,22 +29,23 @@ mod release;
 mod serde_defaults;
 pub mod source;
 pub mod spec;
+mod validation;
 pub mod version;
 
+pub use family::layout::ParameterLayout;
+pub use family::layout::personal::Personal;
+pub use job::start::{Predecessor, StartError, StartModel, check_continuation};
 pub use job::{Job, SpooledState, StepError};
 pub use manifest::{JobHash, Manifest, RosterEntry, Start};
 pub use model::history::Evaluations;
 pub use model::label_scale::{LabelRange, LabelScale};
-pub use model::layout::ParameterLayout;
-pub use model::personal::Personal;
-pub use model::start::{Predecessor, StartError, StartModel};
 pub use model::state::{ModelState, Normalisation};
 pub use plan::attempt::{AttemptKind, AttemptPlan, Summands};
 pub use plan::slot::{MAX_WAITING_QUERIES, Slot};
 pub use plan::{Operation, OperationPlan, Plan, PlanError};
-pub use release::schedule::Schedule;
 pub use release::{EvaluationPoint, ModelSelection};
-pub use spec::JobSpec;
+pub use spec::schedule::Schedule;
+pub use spec::{JobSpec, card};
 pub use tributary_analyses as analyses;
 pub use tributary_dp::Wording;
 pub use tributary_ledger::canonical_json;

@@ -6,8 +6,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tributary_secagg::Digest;
 
+use crate::spec::version::features;
 use crate::spec::{JobSpec, SpecError};
-use crate::version::{Version, features};
+use crate::version::Version;
 use tributary_ledger::canonical_json;
 
 pub use crate::version::MANIFEST_VERSION;

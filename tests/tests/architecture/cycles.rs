@@ -28,7 +28,6 @@ const KNOWN_CYCLES: &[&str] = &[
     "aggregator/sql: condition, value",
     "aggregator/store: store, values",
     "dp: account, budget",
-    "proto/job: calibration, evaluation, fairness, family, job, manifest, model, plan, query, release, spec, version",
     "proto/model-files: card, provenance",
     "proto/secagg: lanes, packing",
     "proto/transport: services, sessions",

@@ -3,7 +3,7 @@
 //! `tributary-job` decides whether the two jobs are compatible, and every agency checks that again.
 
 use bytes::Bytes;
-use tributary_job::model::start::check_continuation;
+use tributary_job::check_continuation;
 use tributary_job::{Job, JobSpec, Manifest, Predecessor, Start, StartError, StartModel};
 use tributary_store::{JobState, Store};
 

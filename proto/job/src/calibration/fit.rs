@@ -69,11 +69,6 @@ impl Fit {
         }
     }
 
-    /// Returns the number of values that [`Fit::store`] writes.
-    pub(super) fn len(response: Response) -> usize {
-        2 + response.coordinates() + 2 * response.outputs()
-    }
-
     pub(super) fn store(&self, buffer: &mut [f32]) {
         let scalars = [self.scale, self.scale_variance];
         let values = [&scalars[..], &self.totals, &self.shifts, &self.shift_variances].concat();

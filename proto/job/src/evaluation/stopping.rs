@@ -3,45 +3,11 @@
 //! Every party recomputes the decision from the certified sums in its own state, so none has to trust another about it.
 //! Only `+ - * / sqrt` are used, so that the results are bit-identical at all parties.
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::bins::Bins;
 use super::counts::Counts;
-use super::keep::Keep;
-use super::{DEVIANCE, EvaluationKind, LOSS_CAP, SQUARED_ERROR};
-use crate::spec::{SpecError, require};
-
-/// The metric by which evaluations are compared.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Metric {
-    /// Mean cross-entropy in nats; lower is better. For a custom network with `model.target`, it is the mean squared
-    /// error instead. For a numeric label it is `mean squared error / (2 * variance)`, and for a count label
-    /// `mean deviance / (2 * max(1, variance / mean))`, where `variance` and `mean` are those of the label.
-    LogLoss,
-    /// Fraction of correct predictions; higher is better.
-    Accuracy,
-    /// Area under the ROC curve (binary models only); higher is better.
-    Auc,
-}
-
-/// `[evaluation.stopping]`: ends the job once the metric stops improving.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct StoppingSpec {
-    /// The metric by which evaluations are compared.
-    pub metric: Metric,
-    /// Number of consecutive evaluations without progress (see `min_improvement`) after which the job ends, from 1
-    /// to 1000.
-    pub patience: u32,
-    /// An evaluation counts as progress if its metric is better, by more than this amount, than that of the last
-    /// evaluation that counted as progress. The range is 0 to 8, in the metric's unit. The default is 1.96 standard
-    /// deviations of the noise in the difference between the two evaluations, so noise alone looks like progress about
-    /// once in forty comparisons.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub min_improvement: Option<f64>,
-}
+use super::{DEVIANCE, Keep, Metric, SQUARED_ERROR};
 
 /// The metric's value in one evaluation.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -106,24 +72,6 @@ impl Metric {
             Self::LogLoss => old - new,
             Self::Accuracy | Self::Auc => new - old,
         }
-    }
-}
-
-impl StoppingSpec {
-    pub(super) fn validate(&self, kind: EvaluationKind) -> Result<(), SpecError> {
-        let (field, problem) = ("stopping.metric", "\"auc\" needs a binary label; use log_loss");
-        require(self.metric != Metric::Auc || kind == EvaluationKind::Binary, field, problem)?;
-        let problem =
-            "numeric targets have no accuracy; use log_loss, which is their squared error";
-        require(
-            self.metric != Metric::Accuracy || kind != EvaluationKind::Numbers,
-            field,
-            problem,
-        )?;
-        let patience = (1..=1000).contains(&self.patience);
-        require(patience, "stopping.patience", "must be between 1 and 1000")?;
-        let improvement = self.min_improvement.is_none_or(|m| (0.0..=LOSS_CAP).contains(&m));
-        require(improvement, "stopping.min_improvement", "must be between 0 and 8")
     }
 }
 

@@ -8,9 +8,9 @@
 use tributary_dp::Unit;
 
 use super::constants::{CLIPPED_SCORE_FACTOR, MAX_SCORE};
-use crate::model::state::ModelState;
-use crate::plan::Plan;
+use super::inputs::AttributionInputs;
 use crate::spec::JobSpec;
+use crate::version::Version;
 
 /// How training clips the records of a job.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -23,9 +23,9 @@ pub(super) struct Clipping {
 
 impl Clipping {
     /// Returns `None` if the job's attribution ignores clipping.
-    pub(super) fn from_state(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
-        let (norm, features) = (plan.main().clip_norm_at(state), spec.data.features.len());
-        accounts_for_clipping(spec, plan).then_some(Self { norm, features })
+    pub(super) fn from_inputs(spec: &JobSpec, inputs: &AttributionInputs<'_>) -> Option<Self> {
+        let (norm, features) = (inputs.clip_norm, spec.data.features.len());
+        accounts_for_clipping(spec, inputs.unit, inputs.version).then_some(Self { norm, features })
     }
 
     /// Returns the factor by which clipping scales a record's gradient; 1 if it is not clipped. `error` is the residual
@@ -45,12 +45,10 @@ impl Clipping {
 
 /// Whether attribution accounts for clipping. The manifest version must support it, and clipping must be computable
 /// from one record: no hidden layers, and no joint clipping of a person's records.
-pub(crate) fn accounts_for_clipping(spec: &JobSpec, plan: &Plan) -> bool {
-    let training = plan.main();
+pub(crate) fn accounts_for_clipping(spec: &JobSpec, unit: Unit, version: Version) -> bool {
     let layer = spec.model.family().last_layer(spec.data.input_width());
-    let is_record_level_linear =
-        layer.is_some_and(|layer| layer.is_whole) && training.unit == Unit::Record;
-    is_record_level_linear && training.version.attribution_accounts_for_clipping()
+    let is_record_level_linear = layer.is_some_and(|layer| layer.is_whole) && unit == Unit::Record;
+    is_record_level_linear && version.attribution_accounts_for_clipping()
 }
 
 #[cfg(test)]
@@ -95,8 +93,12 @@ mod tests {
             .replace("mode = \"record\"", "mode = \"person\"")
             .replace("[data]\n", "[data]\nperson_column = \"who\"\n");
         let clipping_for = |job: &Job, factor: Option<f64>| {
-            let state = ModelState { clip_factor: factor, ..job.initial_state() };
-            Clipping::from_state(job.spec(), job.plan(), &state)
+            let state = crate::ModelState {
+                clip_factor: factor,
+                kept_sums: Some(vec![Vec::new()]),
+                ..job.initial_state()
+            };
+            Clipping::from_inputs(job.spec(), &job.plan().attribution_inputs(&state).unwrap())
         };
         assert_eq!(clipping_for(&job(&linear), None), Some(Clipping { norm: 1.0, features: 2 }));
         assert_eq!(

@@ -6,15 +6,6 @@
 /// such a count contributes a relative standard error of at most 20 %, and first-order intervals are valid.
 pub(super) const MIN_SIGNAL_TO_NOISE: f64 = 5.0;
 
-/// Maximum number of last-layer inputs, including the bias, for direction and attribution rounds. At this width, the
-/// direction round's vector has 80,600 coordinates.
-pub(super) const MAX_WIDTH: usize = 400;
-
-/// Noise multiplier of the direction and attribution rounds relative to the fairness round. The direction and
-/// attribution rounds sum over all records rather than per group, so they tolerate more noise. In zCDP terms, each
-/// costs a quarter as much as the fairness round.
-pub(crate) const ATTRIBUTION_NOISE_FACTOR: f64 = 2.0;
-
 /// Weight of a record's Hessian term (the outer product of its last-layer inputs) in the direction round, and of its
 /// score in the attribution round. It is the most that a record adds to one coordinate.
 pub(crate) const PRIMARY_WEIGHT: f64 = 0.8;

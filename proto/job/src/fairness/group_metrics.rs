@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::cells::{Cells, Counts};
 use super::rates::{Rate, RateParameters};
-use super::spec::Metric;
 use crate::evaluation::Interval;
 use crate::spec::GroupSpec;
+use crate::spec::fairness::Metric;
 
 /// Name of the catch-all group for records in none of the job's groups.
 pub const OTHER: &str = "any other";

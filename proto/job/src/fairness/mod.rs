@@ -14,23 +14,24 @@ mod direction;
 mod explanation;
 mod gate;
 mod group_metrics;
+mod inputs;
 mod pair;
 mod rates;
 mod scores;
 mod solve;
-mod spec;
 
+pub(crate) use crate::spec::fairness::ATTRIBUTION_NOISE_FACTOR;
+pub use crate::spec::fairness::{FairnessSpec, GateSpec, Metric, RepairSpec};
 pub use cells::Cells;
 pub(crate) use clipping::accounts_for_clipping;
-pub(crate) use constants::{ATTRIBUTION_NOISE_FACTOR, PRIMARY_WEIGHT};
+pub(crate) use constants::PRIMARY_WEIGHT;
 pub use direction::Direction;
 pub use gate::{Gate, GateLine, GateResult};
 pub use group_metrics::{GroupFigure, GroupFigures, OTHER};
+pub(crate) use inputs::AttributionInputs;
 pub use pair::Verdict;
 pub(crate) use scores::mean_score;
 pub use scores::{AgencyPart, Attribution, Scores};
-pub(crate) use spec::check;
-pub use spec::{FairnessSpec, GateSpec, Metric, RepairSpec};
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -5,8 +5,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::rates::Rate;
-use super::spec::{GateSpec, Metric};
 use crate::evaluation::Interval;
+use crate::spec::fairness::{GateSpec, Metric};
 
 /// The outcome of a fairness check, ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -4,7 +4,7 @@
 
 use super::cells::Counts;
 use super::constants::MIN_SIGNAL_TO_NOISE;
-use super::spec::Metric;
+use crate::spec::fairness::Metric;
 
 /// The parameters needed to interpret noisy counts.
 #[derive(Debug, Clone, Copy, PartialEq)]

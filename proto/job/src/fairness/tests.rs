@@ -4,8 +4,8 @@ use super::*;
 use crate::operation::Operation;
 use crate::plan::Plan;
 use crate::plan::tests::{JOB, charged, job as job_from_toml};
-use crate::release::schedule::Schedule;
 use crate::spec::JobSpec;
+use crate::spec::schedule::Schedule;
 use crate::{Job, ModelState};
 
 const GROUPS: &str = r#"[data]

@@ -4,9 +4,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Family, Memory, TrainedBy};
-use crate::calibration::OutputLayer;
-use crate::model::layout::{Initial, ParameterLayout};
-use crate::spec::{DataSpec, SpecError, require};
+use crate::data::DataSpec;
+use crate::family::layout::OutputLayer;
+use crate::family::layout::{Initial, ParameterLayout};
+use crate::validation::{SpecError, require};
 
 /// Maximum number of time intervals.
 pub const MAX_INTERVALS: usize = 256;

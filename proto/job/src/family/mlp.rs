@@ -4,9 +4,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Family, LastLayer, Memory, TrainedBy};
-use crate::calibration::OutputLayer;
-use crate::model::layout::{Initial, ParameterLayout};
-use crate::spec::{DataSpec, LabelValues, SpecError, require};
+use crate::data::{DataSpec, LabelValues};
+use crate::family::layout::OutputLayer;
+use crate::family::layout::{Initial, ParameterLayout};
+use crate::validation::{SpecError, require};
 
 /// Fully connected layers with ReLU between them, ending in one logit (binary cross-entropy), one per class (softmax
 /// cross-entropy), a number (squared error) or the logarithm of a rate (Poisson). If `hidden` is empty, the model is a

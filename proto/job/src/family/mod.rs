@@ -8,6 +8,7 @@ mod cox;
 mod decoder;
 mod encoder;
 pub mod graph;
+pub mod layout;
 mod mlp;
 mod none;
 pub mod pretrained;
@@ -19,9 +20,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::calibration::OutputLayer;
-use crate::model::layout::ParameterLayout;
-use crate::spec::{DataSpec, ErrorCollector, SpecError, require};
+use crate::data::DataSpec;
+use crate::family::layout::OutputLayer;
+use crate::family::layout::ParameterLayout;
+use crate::validation::{ErrorCollector, SpecError, require};
 
 pub use cnn::{Cnn, CnnBlock, CnnShape, ImageShape};
 pub use cox::{Cox, MAX_INTERVALS};

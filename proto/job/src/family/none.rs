@@ -1,8 +1,9 @@
 //! The placeholder family of query jobs, which have no model. Job files and manifests cannot name it.
 
 use super::{Family, Memory, TrainedBy};
-use crate::model::layout::ParameterLayout;
-use crate::spec::{DataSpec, SpecError};
+use crate::data::DataSpec;
+use crate::family::layout::ParameterLayout;
+use crate::validation::SpecError;
 
 /// A model with no tensors and nothing to train.
 pub(super) struct NoModel;

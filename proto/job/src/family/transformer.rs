@@ -2,7 +2,8 @@
 //!
 //! A window is one input sequence of `context` tokens.
 
-use crate::spec::{DataSpec, SpecError};
+use crate::data::DataSpec;
+use crate::validation::SpecError;
 
 /// Default number of windows per microbatch.
 pub(super) const DEFAULT_MICROBATCH: u32 = 16;

@@ -14,7 +14,7 @@ impl Direction {
     /// no gap to explain.
     #[must_use]
     pub fn from_job(job: &Job, state: &ModelState) -> Option<Self> {
-        Self::from_state(job.spec(), job.plan(), state)
+        Self::from_inputs(job.spec(), &job.plan().attribution_inputs(state)?)
     }
 }
 
@@ -22,7 +22,7 @@ impl Scores {
     /// Prepares the attribution round; `None` without attribution or before the direction round.
     #[must_use]
     pub fn from_job(job: &Job, state: &ModelState) -> Option<Self> {
-        Self::from_state(job.spec(), job.plan(), state)
+        Self::from_inputs(job.spec(), &job.plan().attribution_inputs(state)?)
     }
 }
 
@@ -37,7 +37,7 @@ impl Job {
     /// Returns the attribution; `None` if the attribution round has not run or has no usable result.
     #[must_use]
     pub fn attribution(&self, state: &ModelState) -> Option<Attribution> {
-        Attribution::from_state(self.spec(), self.plan(), state)
+        Attribution::from_inputs(self.spec(), &self.plan().attribution_inputs(state)?)
     }
 
     /// Returns the noisy mean [score](Scores::score) and count of all agencies' records; `None` if [`Job::attribution`]
@@ -48,7 +48,7 @@ impl Job {
     /// records.
     #[must_use]
     pub fn mean_score(&self, state: &ModelState) -> Option<(f64, f64)> {
-        mean_score(self.spec(), self.plan(), state)
+        mean_score(self.spec(), &self.plan().attribution_inputs(state)?)
     }
 
     /// Whether [`Job::attribution`] needs the state's adaptive clip norm in addition to the fairness sums. This happens
@@ -57,8 +57,9 @@ impl Job {
     pub fn attributes_by_clip_norm(&self) -> bool {
         let has_attribution =
             self.spec().fairness.as_ref().is_some_and(|fairness| fairness.attribution);
+        let training = self.plan().main();
         has_attribution
-            && self.plan().main().count_scale().is_some()
-            && accounts_for_clipping(self.spec(), self.plan())
+            && training.count_scale().is_some()
+            && accounts_for_clipping(self.spec(), training.unit, training.version)
     }
 }

@@ -6,6 +6,7 @@ mod answer;
 mod groups;
 mod metrics;
 mod spooled;
+pub(crate) mod start;
 mod states;
 
 use std::sync::Arc;

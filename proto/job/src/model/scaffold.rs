@@ -1,5 +1,5 @@
 //! SCAFFOLD (Karimireddy et al. 2020, "SCAFFOLD: Stochastic controlled averaging for federated
-//! learning", Algorithm 1, option II): its validation and the server's update.
+//! learning", Algorithm 1, option II): the server's update.
 //!
 //! Each agency keeps a control variate c_i, an estimate of its own mean gradient, and the state holds c, the mean of
 //! all c_i. Local steps are corrected by c - c_i, so that agencies whose records differ do not drift apart between two
@@ -12,39 +12,6 @@
 //! K_i depended on the size of its table, the changes of c_i would be weighted by 1/K_i and would need a second sum.
 //! Two differently weighted sums can reveal a single agency's vector: with K of (10, 10, 1),
 //! `10 * second sum - first sum` is nine times the third agency's vector.
-
-use crate::spec::{LocalSpec, OptimiserKind, PrivacyMode, SpecError, TrainingSpec, require};
-
-/// A job is rejected if its local learning rate decays below this value.
-const MIN_LEARNING_RATE: f64 = 1e-9;
-
-/// Returns the number K of local steps per round, for `epochs` passes over `records`. `records` is the expected size of
-/// an average agency's training sample in one round. It is computed from the declared record counts, so K is public and
-/// the same for all agencies.
-pub(crate) fn local_step_count(local: &LocalSpec, records: f64) -> u32 {
-    let batches = (records / f64::from(local.batch_size)).ceil().max(1.0);
-    (f64::from(local.epochs) * batches) as u32
-}
-
-/// Returns `K eta`, the number of local steps times the decayed local learning rate, for a training round counted
-/// from 0.
-pub(crate) fn total_step_size(steps: u32, local: &LocalSpec, training_round: u32) -> f64 {
-    let decayed = f64::from(local.learning_rate) * power(f64::from(local.decay), training_round);
-    f64::from(steps) * decayed
-}
-
-/// Computes `base^exponent` by repeated squaring, which gives the same bits on every platform.
-pub(crate) fn power(base: f64, mut exponent: u32) -> f64 {
-    let (mut square, mut out) = (base, 1.0);
-    while exponent > 0 {
-        if exponent % 2 == 1 {
-            out *= square;
-        }
-        square *= square;
-        exponent /= 2;
-    }
-    out
-}
 
 /// Updates the server's control variate c after a round.
 ///
@@ -63,36 +30,6 @@ pub(crate) fn update_control(
         let before = f64::from(*c);
         *c = (before - share * before + sum / divisor) as f32;
     }
-}
-
-/// Rejects settings that are incompatible with SCAFFOLD.
-pub(crate) fn check(training: &TrainingSpec, mode: PrivacyMode) -> Result<(), SpecError> {
-    let Some(local) = training.local.filter(|local| local.scaffold) else { return Ok(()) };
-    let problem = format!(
-        "is only for mode \"none\": in mode {:?} the noise of every round would add up in the shared control \
-         variate, which corrects all later steps; leave out scaffold or change privacy.mode",
-        mode.name()
-    );
-    require(mode == PrivacyMode::None, "training.local.scaffold", problem)?;
-    // Option II infers the mean gradient from the model update, which is valid only for plain SGD.
-    let local_sgd_problem = "scaffold derives its control variates from plain SGD steps: remove either this setting \
-        or `scaffold`";
-    require(local.optimiser == OptimiserKind::Sgd, "training.local.optimiser", local_sgd_problem)?;
-    require(local.momentum == 0.0, "training.local.momentum", local_sgd_problem)?;
-    require(local.proximal == 0.0, "training.local.proximal", local_sgd_problem)?;
-    // Control variates are model updates divided by the decayed local learning rate, so that rate must not be close to
-    // zero even in the last round.
-    let last_rate = total_step_size(1, &local, training.rounds.saturating_sub(1));
-    let problem = format!(
-        "with scaffold the agencies' learning rate must still be at least {MIN_LEARNING_RATE:e} in the \
-         last round: raise this setting or use fewer rounds"
-    );
-    require(last_rate >= MIN_LEARNING_RATE, "training.local.decay", problem)?;
-    let server_problem = "scaffold requires the server to take the plain mean of the model updates: remove either \
-        this setting or `scaffold`";
-    require(training.server.is_none(), "training.server", server_problem)?;
-    require(training.optimiser == OptimiserKind::Sgd, "training.optimiser", server_problem)?;
-    require(training.momentum == 0.0, "training.momentum", server_problem)
 }
 
 #[cfg(test)]

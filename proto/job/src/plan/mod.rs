@@ -5,7 +5,6 @@
 //! cannot produce a sum.
 
 pub(crate) mod attempt;
-pub(crate) mod derive;
 mod operation;
 pub(crate) mod slot;
 
@@ -16,20 +15,20 @@ use tributary_secagg::{Digest, ParameterError, Thresholds};
 
 pub use operation::OperationPlan;
 
-pub use crate::model::layout::MAX_PARAMETERS;
+pub use crate::family::layout::MAX_PARAMETERS;
 pub use crate::operation::Operation;
 
 use crate::calibration::Calibration;
 use crate::evaluation::SelectionRules;
 use crate::fairness::Gate;
+use crate::family::layout::ParameterLayout;
+use crate::family::layout::personal::Personal;
 use crate::family::trees::ForestGrower;
 use crate::manifest::ManifestError;
 use crate::model::history::Evaluations;
-use crate::model::layout::ParameterLayout;
-use crate::model::personal::Personal;
 use crate::model::state::ModelState;
-use crate::release::schedule::Schedule;
 use crate::spec::TrainingSpec;
+use crate::spec::schedule::Schedule;
 
 /// Maximum records per node and job: the limit up to which [`FLOAT_ERROR`] holds for grouped summation.
 pub const MAX_RECORDS_PER_NODE: u64 = 50 << 20;
@@ -110,6 +109,12 @@ pub enum PlanError {
 }
 
 impl Plan {
+    /// The calibration rounds at the end of training, if the job has any.
+    #[must_use]
+    pub fn calibration(&self) -> Option<&Calibration> {
+        self.calibration.as_ref()
+    }
+
     /// Returns the layout of the whole model, as a trainer uses it.
     pub fn full_layout(&self) -> &ParameterLayout {
         self.personal.as_ref().map_or(&self.layout, Personal::full)
@@ -160,14 +165,6 @@ impl Plan {
     /// [`Plan::next`].
     pub fn operation(&self, round: u32) -> Option<&OperationPlan> {
         self.for_operation(self.schedule.operation(round)?)
-    }
-
-    /// Returns the plan of the round that starts from this model state; `None` if no round is left, or early stopping
-    /// or the fairness verdict ended the job.
-    #[must_use]
-    pub fn next(&self, state: &ModelState) -> Option<&OperationPlan> {
-        let is_over = self.stops_early(state) || self.is_ended_by_fairness_verdict(state);
-        if is_over { None } else { self.operation(state.completed) }
     }
 
     /// Returns the number of spare training attempts (retries) for which privacy budget is reserved in advance.

@@ -7,13 +7,12 @@ use serde::Serialize;
 use tributary_dp::{Mechanism, Release, Rotation, Unit};
 use tributary_secagg::{LaneBits, Lanes};
 
-use crate::model::personal::Personal;
-use crate::model::scaffold;
+use crate::family::layout::personal::Personal;
 use crate::model::state::{ModelState, Noise};
 use crate::operation::Operation;
-use crate::plan::attempt::Summands;
 use crate::serde_defaults::is_default;
-use crate::spec::{JobSpec, LocalSpec};
+use crate::spec::LocalSpec;
+use crate::spec::training::scaffold;
 use crate::version::Version;
 
 /// The public parameters of one operation's rounds.
@@ -195,21 +194,6 @@ impl OperationPlan {
             Lanes::Narrow(words) => tributary_dp::from_narrow_lanes(words, self.lane_bits()),
             Lanes::Wide(words) => tributary_dp::from_lanes(words, self.lane_bits()),
         }
-    }
-
-    /// Returns warnings about a sum: columns whose variance was not measurable, and metrics affected by clamped counts.
-    /// Training sums produce no warnings.
-    #[must_use]
-    pub fn remarks(
-        &self,
-        spec: &JobSpec,
-        sum: &Lanes,
-        summands: impl Into<Summands>,
-    ) -> Vec<String> {
-        let Summands { kind, survivors } = summands.into();
-        let mut remarks = self.for_attempt(kind, survivors).variance_warnings(spec, sum, survivors);
-        remarks.extend(self.clamping_warning(sum));
-        remarks
     }
 
     /// Packs the lanes of a published sum into the bytes that are stored.

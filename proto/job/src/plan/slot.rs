@@ -17,12 +17,6 @@ pub enum Slot {
 }
 
 impl JobSpec {
-    /// Whether the job is a query or analysis rather than training.
-    #[must_use]
-    pub fn is_query(&self) -> bool {
-        self.query.is_some()
-    }
-
     /// Returns the slot that the job occupies.
     #[must_use]
     pub fn slot(&self) -> Slot {

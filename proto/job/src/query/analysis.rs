@@ -4,7 +4,8 @@
 use tributary_analyses::{Analysis, Context, Shape, Variable, VariableKind};
 
 use super::{Column, QuerySpec, Selection};
-use crate::spec::{SpecError, printable, require};
+use crate::validation::{SpecError, require};
+use tributary_value::terminal::printable;
 
 /// Maximum number of secure aggregation rounds in an analysis.
 const MAX_ROUNDS: u32 = 64;

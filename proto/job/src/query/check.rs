@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Column, Filter, Formula, Having, Key, Layout, Moments, QuerySpec, Tally};
-use crate::spec::{ErrorCollector, MAX_RECORDS_PER_PERSON, SpecError, check_line, require};
+use crate::data::MAX_RECORDS_PER_PERSON;
+use crate::validation::{ErrorCollector, SpecError, check_line, require};
 
 /// Maximum length of a query's vector of sums.
 pub const MAX_CELLS: usize = 1 << 18;

@@ -4,11 +4,11 @@
 
 use super::outline::{PlanInputs, PlanResult};
 use super::{Operation, OperationKind, Round, StateAccess};
-use crate::fairness::{Cells, Gate};
+use crate::fairness::{AttributionInputs, Cells, Gate};
 use crate::model::state::{ModelState, StateError};
 use crate::plan::{OperationPlan, Plan};
-use crate::release::schedule::FAIRNESS_OPERATIONS;
 use crate::spec::JobSpec;
+use crate::spec::schedule::FAIRNESS_OPERATIONS;
 
 pub(super) struct Fairness;
 
@@ -118,6 +118,22 @@ impl Plan {
         }
         let planned = FAIRNESS_OPERATIONS.into_iter().filter_map(|kind| self.for_operation(kind));
         planned.map(|planned| planned.vector_len as usize).collect()
+    }
+
+    /// Returns what attribution needs from this plan and a state; `None` before the fairness round.
+    pub(crate) fn attribution_inputs<'a>(
+        &'a self,
+        state: &'a ModelState,
+    ) -> Option<AttributionInputs<'a>> {
+        Some(AttributionInputs {
+            gate: self.gate.as_ref()?,
+            fairness_sum: state.kept_sums.as_ref()?.first()?,
+            direction_sum: self.direction_sum(state),
+            attribution_sum: self.attribution_sum(state),
+            clip_norm: self.main.clip_norm_at(state),
+            unit: self.main.unit,
+            version: self.main.version,
+        })
     }
 
     /// The direction round's sum in a state, divided by its fixed-point scale, and the standard deviation of the noise

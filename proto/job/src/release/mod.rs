@@ -3,23 +3,27 @@
 
 mod analysis;
 mod attribution;
+mod derive;
 mod direction;
 mod evaluation;
 mod fairness;
 mod headroom;
 mod outline;
 mod query;
-pub(crate) mod schedule;
 mod statistics;
 pub(crate) mod training;
+mod version_selection;
 
 pub(crate) use evaluation::rules;
 pub use evaluation::{EvaluationPoint, ModelSelection};
 pub(crate) use fairness::gate;
 pub(crate) use outline::{PlanInputs, Releases};
 
+use tributary_secagg::Lanes;
+
 use crate::model::state::ModelState;
 use crate::operation::Operation;
+use crate::plan::attempt::Summands;
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::JobSpec;
 use outline::PlanResult;
@@ -90,7 +94,32 @@ impl Operation {
     }
 }
 
+impl Plan {
+    /// Returns the plan of the round that starts from this model state; `None` if no round is left, or early stopping
+    /// or the fairness verdict ended the job.
+    #[must_use]
+    pub fn next(&self, state: &ModelState) -> Option<&OperationPlan> {
+        let is_over = self.stops_early(state) || self.is_ended_by_fairness_verdict(state);
+        if is_over { None } else { self.operation(state.completed) }
+    }
+}
+
 impl OperationPlan {
+    /// Returns warnings about a sum: columns whose variance was not measurable, and metrics affected by clamped counts.
+    /// Training sums produce no warnings.
+    #[must_use]
+    pub fn remarks(
+        &self,
+        spec: &JobSpec,
+        sum: &Lanes,
+        summands: impl Into<Summands>,
+    ) -> Vec<String> {
+        let Summands { kind, survivors } = summands.into();
+        let mut remarks = self.for_attempt(kind, survivors).variance_warnings(spec, sum, survivors);
+        remarks.extend(self.clamping_warning(sum));
+        remarks
+    }
+
     /// Whether [`OperationPlan::remarks`] can return warnings. Training has none, so its model-sized sum need not be
     /// loaded.
     #[must_use]

@@ -7,13 +7,14 @@ use tributary_dp::{
 use tributary_secagg::Thresholds;
 
 use super::evaluation::counts_once;
+use crate::family::layout::personal::Personal;
 use crate::family::trees::ForestGrower;
-use crate::model::personal::Personal;
 use crate::operation::Operation;
 use crate::plan::{FLOAT_ERROR, OperationPlan, PlanError};
-use crate::release::schedule::Schedule;
 use crate::spec::JobSpec;
-use crate::version::{Version, has_holdout_split};
+use crate::spec::schedule::Schedule;
+use crate::spec::version::has_holdout_split;
+use crate::version::Version;
 
 /// Maximum records for which the rounding error of a single running floating-point sum stays within [`FLOAT_ERROR`]. On
 /// larger tables, statistics and evaluations sample about this many, which suffices for means and rates and costs less

@@ -9,6 +9,7 @@ use crate::model::scaffold;
 use crate::model::state::ModelState;
 use crate::operation::Operation;
 use crate::plan::{OperationPlan, Plan};
+use crate::spec::training::scaffold::local_step_count;
 
 pub(super) struct Training;
 
@@ -102,8 +103,7 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
     Ok(OperationPlan {
         holdout: job.spec.evaluation.map_or(0.0, |e| e.holdout),
         local: training.local,
-        local_steps: scaffold_settings
-            .map(|local| scaffold::local_step_count(&local, job.sampled_records)),
+        local_steps: scaffold_settings.map(|local| local_step_count(&local, job.sampled_records)),
         personal: job.personal.cloned(),
         rotation_key: privacy.compact.map(|_| job.rotation_key),
         ..job.plan(Operation::Training, &parameters, attempts)?

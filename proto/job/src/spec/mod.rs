@@ -3,67 +3,58 @@
 //! Every field is typed and bounded; unknown fields are refused. A job can only select model
 //! families and operations that are compiled in: there is no code in a job.
 
-mod conversation;
-mod data;
+pub mod card;
 mod defaults;
 mod derived_defaults;
+pub(crate) mod evaluation;
+pub(crate) mod fairness;
 #[cfg(test)]
 mod family_tests;
-mod feature;
-mod groups;
-mod label;
 mod parsing;
 mod person;
 mod privacy;
-mod prompt;
 mod query_job;
 mod reads;
-mod scale;
+pub(crate) mod schedule;
 mod secure_aggregation;
-mod text;
-mod training;
+pub(crate) mod training;
+mod trees;
 mod uses;
-mod validation_errors;
+pub(crate) mod version;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_dp::Unit;
 use tributary_secagg::{Digest, MAX_ROSTER};
-pub use tributary_value::terminal::{is_printable, printable};
 
-use crate::card::CardSpec;
-use crate::evaluation::{EvaluationKind, EvaluationSpec};
-use crate::fairness::{self, FairnessSpec, RepairSpec};
-use crate::family;
+use self::card::CardSpec;
+use self::evaluation::{EvaluationKind, EvaluationSpec};
+use self::fairness::{FairnessSpec, RepairSpec};
 use crate::query::QuerySpec;
 use crate::serde_defaults::is_default;
 
+pub use tributary_value::terminal::{is_printable, printable};
+
+pub use crate::data::{
+    BoundsFrom, ChatFormat, ChatPart, ChatRole, DEFAULT_RECORDS_PER_PERSON, DataSpec, FeatureSpec,
+    GroupSpec, LabelSpec, LabelValues, MAX_CLASSES, MAX_CONTEXT, MAX_INPUTS, MAX_NAME_BYTES,
+    MAX_RECORDS_PER_PERSON, MAX_VOCABULARY, NextMessage, PromptPart, Scale, Scaling, TextSpec,
+    TokenizerSpec, Transform,
+};
 pub use crate::family::{
     CnnBlock, CnnShape, ENCODER_EPSILON, ImageShape, LoraSpec, LoraTarget, MAX_INTERVALS,
     ModelSpec, NormKind, masked_token_count,
 };
-pub use conversation::{ChatFormat, ChatPart, ChatRole, NextMessage};
-pub use data::{
-    BoundsFrom, DEFAULT_RECORDS_PER_PERSON, DataSpec, MAX_INPUTS, MAX_NAME_BYTES,
-    MAX_RECORDS_PER_PERSON,
-};
+pub use crate::validation::SpecError;
+pub(crate) use crate::validation::{ErrorCollector, check_line, check_name, require};
 pub use derived_defaults::{OmittedSettings, PLACEHOLDER_RECORDS};
-pub use feature::{FeatureSpec, Scaling, Transform};
-pub use groups::GroupSpec;
-pub use label::{LabelSpec, LabelValues, MAX_CLASSES};
 pub use privacy::{AdaptiveClip, PrivacyMode, PrivacySpec};
-pub use prompt::PromptPart;
 pub use query_job::DEFAULT_QUERY_SURVIVORS;
 pub use reads::ColumnRead;
 pub(crate) use reads::numbered;
-pub use scale::Scale;
 pub use secure_aggregation::{MAX_ATTEMPTS, SecureAggregationSpec};
-pub(crate) use text::check_sha256;
-pub use text::{MAX_CONTEXT, MAX_VOCABULARY, TextSpec, TokenizerSpec};
 pub use training::{LocalSpec, OptimiserKind, TrainingSpec};
 pub use uses::FeatureUse;
-pub use validation_errors::SpecError;
-pub(crate) use validation_errors::{ErrorCollector, require};
 
 /// Maximum number of agencies in a simulation without masking; real jobs have [`MAX_ROSTER`] at most.
 pub const MAX_SIMULATED_AGENCIES: usize = 20_000;
@@ -135,6 +126,12 @@ pub struct JobSpec {
 }
 
 impl JobSpec {
+    /// Whether the job is a query or analysis rather than training.
+    #[must_use]
+    pub fn is_query(&self) -> bool {
+        self.query.is_some()
+    }
+
     /// Returns the privacy unit.
     pub fn unit(&self) -> Unit {
         let has_person_column = self.data.person_column.is_some();
@@ -169,7 +166,7 @@ impl JobSpec {
     }
 
     fn validate_local(&self) -> Result<(), SpecError> {
-        crate::model::scaffold::check(&self.training, self.privacy.mode)?;
+        training::scaffold::check(&self.training, self.privacy.mode)?;
         match (self.privacy.mode, &self.training.local) {
             (PrivacyMode::Silo, None) => Err(SpecError::new(
                 "training.local",
@@ -268,7 +265,7 @@ impl JobSpec {
         let is_local_training_valid =
             training && is_privacy_valid && errors.check(self.validate_local());
         if is_model_valid_for_data && is_local_training_valid {
-            errors.check(crate::model::personal::check(self));
+            errors.check(self::training::personal::check(self));
         }
         errors.check(self.validate_persons());
         if data {
@@ -276,10 +273,10 @@ impl JobSpec {
         }
         if is_model_valid_for_data {
             errors.check(fairness::check(self));
-            errors.check(crate::calibration::check(self));
+            errors.check(self::training::calibration::check(self));
         }
         if let Some(trees) = self.model.family().forest().filter(|_| is_model_valid_for_data) {
-            errors.check(family::trees::check(self, trees));
+            errors.check(self::trees::check(self, trees));
         }
         if let Some(card) = &self.card {
             errors.check(card.validate());
@@ -311,16 +308,4 @@ fn check_agencies(agencies: &[String], limit: usize) -> Result<(), SpecError> {
         }
     }
     errors.into_result()
-}
-
-/// Checks that a text is one printable line within the length limit.
-pub(crate) fn check_line(field: &str, text: &str, limit: usize) -> Result<(), SpecError> {
-    let is_valid = text.chars().count() <= limit && text.chars().all(is_printable);
-    require(is_valid, field, format!("must be at most {limit} printable characters on one line"))
-}
-
-pub(crate) fn check_name(field: &str, name: &str) -> Result<(), SpecError> {
-    let ok = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    let is_valid = (1..=63).contains(&name.len()) && name.chars().all(ok);
-    require(is_valid, field, format!("{name:?} must be 1 to 63 characters of a-z, 0-9 and -"))
 }

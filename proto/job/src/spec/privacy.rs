@@ -62,7 +62,15 @@ impl PrivacyMode {
 
     /// Describes the guarantee in the wording of a job's model card.
     pub fn guarantee_in(self, wording: Wording) -> &'static str {
-        wording.pick(self.guarantee(), legacy::guarantee(self))
+        let legacy = match self {
+            Self::Record => legacy::RECORD_GUARANTEE,
+            Self::Person => legacy::PERSON_GUARANTEE,
+            Self::RecordLocal => legacy::RECORD_LOCAL_GUARANTEE,
+            Self::Silo => legacy::SILO_GUARANTEE,
+            Self::Central => legacy::CENTRAL_GUARANTEE,
+            Self::None => legacy::NONE_GUARANTEE,
+        };
+        wording.pick(self.guarantee(), legacy)
     }
 
     /// Describes the guarantee in a sentence. Model cards store this text, so never reword it.

@@ -3,7 +3,8 @@
 
 use std::ops::Range;
 
-use super::{DataSpec, FeatureSpec, JobSpec, ModelSpec};
+use super::{DataSpec, FeatureSpec, JobSpec, ModelSpec, SpecError};
+use crate::data::NO_LABEL;
 use crate::family::Graph;
 use crate::family::graph::Target;
 
@@ -77,6 +78,19 @@ impl JobSpec {
 }
 
 impl DataSpec {
+    /// Checks that a job on an unlabelled table has a model that predicts features instead of a label, such as an
+    /// autoencoder.
+    pub(super) fn check_label_for(&self, model: &ModelSpec) -> Result<(), SpecError> {
+        if !self.targets_are_features() || model.family().targets_are_features() {
+            return Ok(());
+        }
+        let problem = match model.family().custom_network() {
+            Some(_) => format!("{NO_LABEL}; to predict numeric features, set `model.target`"),
+            None => NO_LABEL.to_owned(),
+        };
+        Err(SpecError::new("data.label", problem))
+    }
+
     /// Returns the features in order, each marked as input or target. A block appears twice if the model reads its
     /// first columns and predicts the others.
     #[must_use]

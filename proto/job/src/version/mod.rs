@@ -13,25 +13,17 @@
 //! - 9: headroom for the counts of large tables, for any job that needs it.
 //! - 10: queries with dates, random sampling of a person's rows, and tight sensitivity.
 //! - 11: any job with a target epsilon, whose noise is calibrated by its privacy loss distribution.
-//! - 12: the features in `version/twelve.rs`, and any job with evaluation, whose held-out and training records are
+//! - 12: the features in `spec/version/twelve.rs`, and any job with evaluation, whose held-out and training records are
 //!   charged separately.
 //! - 13: all jobs and queries with noise, which pay for dropouts and retries (in noise or privacy budget) only when
-//!   those happen; also the features in `version/thirteen.rs`.
+//!   those happen; also the features in `spec/version/thirteen.rs`.
 //!
 //! All other jobs have at most version 3. If an agency's software is older, a job can fall back to an earlier version
 //! that supports the job's features: see [`Version::known_for`].
 
-mod feature;
 pub(crate) mod legacy;
-pub(crate) mod selection;
-mod thirteen;
-mod twelve;
 
-use tributary_dp::{Accountant, Unit};
-
-use self::feature::Feature;
-use crate::spec::{JobSpec, LabelValues};
-pub(crate) use twelve::has_holdout_split;
+use tributary_dp::Accountant;
 
 /// The newest supported manifest version.
 pub const MANIFEST_VERSION: u32 = 14;
@@ -46,6 +38,12 @@ pub struct Version(u32);
 impl Version {
     /// The newest version.
     pub const NEWEST: Self = Self(MANIFEST_VERSION);
+
+    /// The first version.
+    pub(crate) const FIRST: Self = Self(1);
+
+    /// The first version whose thresholds always tolerate a colluder, and which protects whole texts.
+    pub(crate) const WITH_COLLUDER: Self = Self(2);
 
     /// The version of a job that trains from scratch, unless [`Self::known_for`] selects a later one for the job's
     /// features, noise, evaluation or table sizes.
@@ -84,10 +82,10 @@ impl Version {
     /// The version for jobs with a target epsilon; see [`Self::accountant`].
     pub const WITH_LOSS_ACCOUNTANT: Self = Self(11);
 
-    /// The version for jobs that use a feature in `version/twelve.rs`.
+    /// The version for jobs that use a feature in `spec/version/twelve.rs`.
     pub const TWELVE: Self = Self(12);
 
-    /// The version of a job with noise, a prompt or a pretrained decoder, and of one that uses a feature listed in `version/thirteen.rs`.
+    /// The version of a job with noise, a prompt or a pretrained decoder, and of one that uses a feature listed in `spec/version/thirteen.rs`.
     pub const THIRTEEN: Self = Self(13);
 
     /// The message shown while a job waits for an agency whose software predates [`Self::WITH_CONTINUATION`].
@@ -110,54 +108,6 @@ impl Version {
     #[must_use]
     pub fn number(self) -> u32 {
         self.0
-    }
-
-    /// Returns a job's fallback version, based on the features that the job uses. [`Self::known_for`] may select a
-    /// later version that all agencies support, for example because the job has noise or needs headroom.
-    #[must_use]
-    pub fn default_for(spec: &JobSpec, is_continuation: bool) -> Self {
-        match (&spec.query, is_continuation) {
-            _ if needs(spec, Self::THIRTEEN) => Self::THIRTEEN,
-            _ if needs(spec, Self::TWELVE) => Self::TWELVE,
-            _ if (feature::NETWORKS.is_used_by)(spec) => Self::WITH_NETWORK,
-            _ if spec.names_groups() => Self::NEWEST_WITH_GROUPS,
-            _ if spec.study.is_some() => Self::WITH_STUDY,
-            (Some(_), _) => Self::WITH_QUERIES,
-            (None, true) => Self::WITH_CONTINUATION,
-            (None, false) => Self::FRESH,
-        }
-    }
-
-    /// Returns the oldest version that can express the job and meets its guarantee.
-    #[must_use]
-    pub fn minimum_for(spec: &JobSpec) -> Self {
-        if let Some((since, _)) = newest_feature(spec) {
-            return since;
-        }
-        let protects_whole_texts = spec.privacy.mode.is_private()
-            && spec.data.is_language_model()
-            && spec.unit() == Unit::Record;
-        let colluders = spec.secure_aggregation.corrupt_fraction * spec.agencies.len() as f64;
-        if is_one_versus_rest(spec) {
-            Self(3)
-        } else if protects_whole_texts || colluders < 1e-6 {
-            Self(2)
-        } else {
-            Self(1)
-        }
-    }
-
-    /// Returns the message shown while a job waits for an agency whose software is too old for the job.
-    #[must_use]
-    pub fn outdated_message(spec: &JobSpec) -> &'static str {
-        if let Some((_, feature)) = newest_feature(spec) {
-            feature.outdated_message
-        } else if is_one_versus_rest(spec) {
-            "the installed version cannot read a label without `negative`; set data.label.negative to continue \
-             without an update"
-        } else {
-            "the installed version would give a weaker privacy guarantee than this job states"
-        }
     }
 
     /// Whether attempts may be of every [`AttemptKind`](crate::AttemptKind). Up to version 12 all noise was calibrated
@@ -296,111 +246,14 @@ impl Version {
     }
 }
 
-/// The features introduced before version 12.
-const FEATURES_BEFORE_12: [(Version, &Feature); 5] = [
-    (Version::WITH_QUERIES, &feature::QUERIES),
-    (Version::WITH_DATES, &feature::DATES),
-    (Version::WITH_STUDY, &feature::STUDIES),
-    (Version::WITH_GROUPS, &feature::GROUPS),
-    (Version::WITH_NETWORK, &feature::NETWORKS),
-];
-
-/// Returns the versioned features that a job uses, each with the version that introduced it.
-pub(crate) fn features(spec: &JobSpec) -> impl Iterator<Item = (Version, &'static Feature)> {
-    let twelve = twelve::ALL.iter().map(|feature| (Version::TWELVE, feature));
-    let thirteen = thirteen::ALL.iter().map(|feature| (Version::THIRTEEN, feature));
-    let all = FEATURES_BEFORE_12.into_iter().chain(twelve).chain(thirteen);
-    all.filter(move |(_, feature)| (feature.is_used_by)(spec))
-}
-
-/// Returns the job's feature that needs the highest version, or the first such feature if there are several.
-fn newest_feature(spec: &JobSpec) -> Option<(Version, &'static Feature)> {
-    features(spec).min_by_key(|(since, _)| std::cmp::Reverse(*since))
-}
-
-/// Whether a job uses a feature that `version` introduced.
-pub(crate) fn needs(spec: &JobSpec, version: Version) -> bool {
-    features(spec).any(|(since, _)| since == version)
-}
-
-/// Whether the training noise is calibrated to a target epsilon.
-pub(crate) fn has_target_epsilon(spec: &JobSpec) -> bool {
-    let privacy = &spec.privacy;
-    privacy.mode.is_private() && privacy.epsilon.is_some() && privacy.noise_multiplier.is_none()
-}
-
-/// Whether the label is one-versus-rest.
-fn is_one_versus_rest(spec: &JobSpec) -> bool {
-    matches!(spec.data.label.values, LabelValues::Binary { negative: None, .. })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::tests::JOB;
 
     #[test]
     fn unknown_version_numbers_are_rejected() {
         assert_eq!(Version::new(MANIFEST_VERSION), Some(Version::NEWEST));
         assert!(Version::new(1).is_some_and(|first| !first.protects_texts()));
         assert_eq!((Version::new(0), Version::new(MANIFEST_VERSION + 1)), (None, None));
-    }
-
-    #[test]
-    fn one_versus_rest_label_needs_version_3() {
-        let spec = JobSpec::from_toml(JOB).unwrap();
-        assert_eq!(Version::minimum_for(&spec), Version(1));
-        assert!(Version::outdated_message(&spec).contains("weaker privacy guarantee"));
-        let one_versus_rest = JobSpec::from_toml(&JOB.replace(", negative = \"0\"", "")).unwrap();
-        assert_eq!(Version::minimum_for(&one_versus_rest), Version(3));
-        assert!(Version::outdated_message(&one_versus_rest).contains("negative"));
-    }
-
-    #[test]
-    fn only_fairness_jobs_need_version_7() {
-        let fair = crate::fairness::tests::job("");
-        let spec = fair.spec();
-        assert_eq!((Version::minimum_for(spec), Version::WITH_GROUPS.number()), (Version(7), 7));
-        let newest = |is_continuation| Version::known_for(spec, &[1000; 5], is_continuation, 10);
-        assert_eq!([newest(false), newest(true)], [Version(8); 2]);
-        assert!(
-            !Version(7).attribution_accounts_for_clipping()
-                && newest(false).attribution_accounts_for_clipping()
-        );
-        assert!(Version::outdated_message(spec).contains("groups"));
-        let older = crate::Manifest { version: 6, ..fair.manifest().clone() };
-        let error = older.validate().unwrap_err().to_string();
-        assert!(error.contains("version 6 of the manifest does not support groups"), "{error}");
-        let plain = JobSpec::from_toml(JOB).unwrap();
-        assert_eq!(Version::known_for(&plain, &[1000; 5], false, 10), Version::FRESH);
-    }
-
-    #[test]
-    fn target_epsilon_selects_the_version_with_the_pld_accountant() {
-        // Returns the version that is selected if all agencies support versions up to `known`, and the job's minimum
-        // version.
-        let version = |text: &str, known| {
-            let spec = JobSpec::from_toml(text).unwrap();
-            (Version::known_for(&spec, &[1000; 5], false, known).0, Version::minimum_for(&spec).0)
-        };
-        assert_eq!([10, 11].map(|known| version(JOB, known)), [(3, 1), (11, 1)]);
-        let fixed_noise_job = JOB.replace("epsilon = 2.0", "noise_multiplier = 2.0");
-        let noiseless_job = JOB.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"");
-        assert_eq!([fixed_noise_job, noiseless_job].map(|text| version(&text, 11)), [(3, 1); 2]);
-        assert_eq!(Version(10).accountant(), Accountant::Renyi);
-        assert_eq!(Version::WITH_LOSS_ACCOUNTANT.accountant(), Accountant::Losses);
-    }
-
-    #[test]
-    fn custom_networks_need_version_8() {
-        let job = crate::plan::tests::job(crate::family::graph::tests::TABLE);
-        let spec = job.spec();
-        assert_eq!((Version::minimum_for(spec), Version::WITH_NETWORK.number()), (Version(8), 8));
-        assert_eq!(Version::known_for(spec, &[1000; 5], false, 10), Version::WITH_NETWORK);
-        assert!(Version::outdated_message(spec).contains("custom networks"));
-        let older = crate::Manifest { version: 7, ..job.manifest().clone() };
-        let error = older.validate().unwrap_err().to_string();
-        let wanted = "model.family: version 7 of the manifest does not support custom networks";
-        assert!(error.contains(wanted), "{error}");
     }
 }

@@ -17,9 +17,8 @@ use super::constants::{
     MAX_RIDGE_DOUBLINGS, MAX_SCORE, MIN_RIDGE, PRIMARY_WEIGHT, RIDGE_MARGIN, SECONDARY_WEIGHT,
 };
 use super::gate::Gap;
+use super::inputs::AttributionInputs;
 use super::solve::{Cholesky, product};
-use crate::model::state::ModelState;
-use crate::plan::Plan;
 use crate::spec::JobSpec;
 
 /// Computes a record's contribution to the direction round.
@@ -53,11 +52,10 @@ pub(super) struct Influence {
 impl Direction {
     /// Prepares the round for a job with attribution; `None` before the fairness round or if there is no gap to
     /// explain.
-    pub(crate) fn from_state(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
-        let (gate, sums) = plan.gate.as_ref().zip(state.kept_sums.as_ref())?;
-        let gap = gate.gap(sums.first()?).filter(|_| gate.spec.attribution)?;
+    pub(crate) fn from_inputs(spec: &JobSpec, inputs: &AttributionInputs<'_>) -> Option<Self> {
+        let gap = inputs.gate.gap(inputs.fairness_sum).filter(|_| inputs.gate.spec.attribution)?;
         let holdout = spec.evaluation?.holdout;
-        let clipping = Clipping::from_state(spec, plan, state);
+        let clipping = Clipping::from_inputs(spec, inputs);
         Some(Self { gap, width: width(spec)?, holdout, clipping })
     }
 

@@ -10,10 +10,10 @@ use super::explanation;
 use super::group_metrics::{GroupFigures, figures};
 use super::pair::{Pair, Verdict};
 use super::rates::{Rate, RateParameters, TooFewRecords};
-use super::spec::{FairnessSpec, GateSpec};
 use crate::Wording;
 use crate::evaluation::{Interval, z_score, z_score_with};
 use crate::spec::GroupSpec;
+use crate::spec::fairness::{FairnessSpec, GateSpec};
 
 /// The criteria and parameters needed to evaluate a fairness sum: the fairness round's noisy counts of held-out records
 /// by group, label and prediction.

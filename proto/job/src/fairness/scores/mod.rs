@@ -8,9 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::constants::{FIRST_ORDER_ERROR, MIN_SIGNAL_TO_NOISE, PRIMARY_WEIGHT, SECONDARY_WEIGHT};
 use super::direction::{Direction, Influence};
+use super::inputs::AttributionInputs;
 use crate::evaluation::{Interval, z_score};
-use crate::model::state::ModelState;
-use crate::plan::Plan;
 use crate::spec::JobSpec;
 
 /// Coordinates per agency: the sum of scores, the numbers of records with a negative and with a positive label in the
@@ -70,10 +69,10 @@ struct AgencySums<'a> {
 
 impl Scores {
     /// Prepares the round for a job with attribution; `None` before the direction round.
-    pub(crate) fn from_state(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
-        let direction = Direction::from_state(spec, plan, state)?;
-        let (sum, sigma) = plan.direction_sum(state)?;
-        Some(Self { influence: direction.solve(&sum, sigma), direction })
+    pub(crate) fn from_inputs(spec: &JobSpec, inputs: &AttributionInputs<'_>) -> Option<Self> {
+        let direction = Direction::from_inputs(spec, inputs)?;
+        let (sum, sigma) = inputs.direction_sum.as_ref()?;
+        Some(Self { influence: direction.solve(sum, *sigma), direction })
     }
 
     /// Returns the vector length for the given number of agencies.
@@ -133,10 +132,10 @@ impl Scores {
 
 impl Attribution {
     /// Computes the attribution from the sums in a state.
-    pub(crate) fn from_state(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
-        let Scores { direction, influence } = Scores::from_state(spec, plan, state)?;
+    pub(crate) fn from_inputs(spec: &JobSpec, inputs: &AttributionInputs<'_>) -> Option<Self> {
+        let Scores { direction, influence } = Scores::from_inputs(spec, inputs)?;
         let (max_score, gap) = (influence?.max_score, direction.gap);
-        let (sum, sigma) = plan.attribution_sum(state)?;
+        let (sum, sigma) = inputs.attribution_sum.as_ref()?;
         let agency_sums = spec
             .agencies
             .iter()
@@ -146,7 +145,7 @@ impl Attribution {
         let groups = spec.data.groups.get(gap.column)?;
         let names = groups.names();
         let layer = spec.model.family().last_layer(spec.data.input_width())?;
-        let version = plan.main().version;
+        let version = inputs.version;
         let has_error_estimate = layer.is_whole && version.attribution_accounts_for_clipping();
         let relative_error = if has_error_estimate { FIRST_ORDER_ERROR } else { 0.0 };
         Some(Self {
@@ -154,15 +153,15 @@ impl Attribution {
             groups: gap.groups.map(|group| names.get(group).cloned().unwrap_or_default()),
             label: gap.label,
             is_ranked_only: !layer.is_whole,
-            agencies: agency_parts(&agency_sums, max_score, sigma, relative_error),
+            agencies: agency_parts(&agency_sums, max_score, *sigma, relative_error),
         })
     }
 }
 
 /// Returns the attribution round's mean score per record and its total record count, both over all agencies.
-pub(crate) fn mean_score(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<(f64, f64)> {
-    let max_score = Scores::from_state(spec, plan, state)?.influence?.max_score;
-    let (sum, sigma) = plan.attribution_sum(state)?;
+pub(crate) fn mean_score(spec: &JobSpec, inputs: &AttributionInputs<'_>) -> Option<(f64, f64)> {
+    let max_score = Scores::from_inputs(spec, inputs)?.influence?.max_score;
+    let (sum, sigma) = inputs.attribution_sum.as_ref()?;
     let agency_sums = spec
         .agencies
         .iter()

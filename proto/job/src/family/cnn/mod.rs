@@ -7,10 +7,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Family, Memory, TrainedBy};
-use crate::calibration::OutputLayer;
-use crate::model::layout::{Initial, ParameterLayout};
+use crate::data::{DataSpec, FeatureSpec};
+use crate::family::layout::OutputLayer;
+use crate::family::layout::{Initial, ParameterLayout};
 use crate::serde_defaults::{is_number, number};
-use crate::spec::{DataSpec, FeatureSpec, SpecError, require};
+use crate::validation::{SpecError, require};
 
 pub use shape::{CnnBlock, CnnShape, ImageShape};
 

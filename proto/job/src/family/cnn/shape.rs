@@ -3,9 +3,10 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::data::MAX_INPUTS;
 use crate::family::check_bounded;
 use crate::serde_defaults::{is_number, number};
-use crate::spec::{MAX_INPUTS, SpecError, require};
+use crate::validation::{SpecError, require};
 
 /// Maximum number of blocks.
 const MAX_BLOCKS: usize = 6;

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use super::{Decoder, NormKind};
-use crate::spec::{TextSpec, TokenizerSpec};
+use crate::data::{TextSpec, TokenizerSpec};
 
 pub(super) fn build_config(model: &Decoder, text: &TextSpec) -> Value {
     // A line feed begins and ends a text.

@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::transformer::{DEFAULT_MICROBATCH, check_memory, microbatch_bytes};
 use super::{Export, Family, Memory, TrainedBy, check_all_bounded};
-use crate::model::layout::{Initial, ParameterLayout};
+use crate::data::DataSpec;
+use crate::family::layout::{Initial, ParameterLayout};
 use crate::serde_defaults::{is_default, is_number, number};
-use crate::spec::{DataSpec, SpecError, require};
+use crate::validation::{SpecError, require};
 
 /// A causal language model: pre-norm transformer blocks with rotary positions (Su et al. 2021), a gated feed-forward
 /// part (SwiGLU, Shazeer 2020) and tied input and output embeddings. Tensors are named as in Hugging Face's Llama

@@ -7,9 +7,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Encoder;
+use crate::data::DataSpec;
+use crate::family::layout::{Initial, ParameterLayout};
 use crate::family::{Memory, check_bounded};
-use crate::model::layout::{Initial, ParameterLayout};
-use crate::spec::{DataSpec, SpecError, require};
+use crate::validation::{SpecError, require};
 
 /// Prefix that PEFT adds to the base model's module names.
 const PREFIX: &str = "base_model.model";

@@ -1,7 +1,8 @@
 //! Validates an encoder's settings against each other and against the job's data.
 
 use super::Encoder;
-use crate::spec::{DataSpec, SpecError, TextSpec, TokenizerSpec, check_sha256, require};
+use crate::data::{DataSpec, TextSpec, TokenizerSpec};
+use crate::validation::{SpecError, check_sha256, require};
 
 /// Allowed range of the fraction of masked tokens.
 const MASKING: std::ops::RangeInclusive<f64> = 0.01..=0.5;

@@ -6,7 +6,7 @@
 use serde_json::{Value, json};
 
 use super::{ENCODER_EPSILON, Encoder};
-use crate::model::layout::{Initial, ParameterLayout};
+use crate::family::layout::{Initial, ParameterLayout};
 
 /// Counts the parameters with a classification head of `logits` outputs, or with the masked-token head if `logits` is
 /// `None`. Returns `None` on overflow.

@@ -13,10 +13,11 @@ use serde::{Deserialize, Serialize};
 use super::pretrained::describe_base;
 use super::transformer::{DEFAULT_MICROBATCH, check_memory, microbatch_bytes};
 use super::{AdapterExport, Export, Family, Memory, TrainedBy, check_all_bounded};
-use crate::calibration::OutputLayer;
-use crate::model::layout::ParameterLayout;
+use crate::data::{DataSpec, MAX_CONTEXT, MAX_VOCABULARY};
+use crate::family::layout::OutputLayer;
+use crate::family::layout::ParameterLayout;
 use crate::serde_defaults::{is_number, number};
-use crate::spec::{DataSpec, MAX_CONTEXT, MAX_VOCABULARY, SpecError, require};
+use crate::validation::{SpecError, require};
 
 pub use adapters::{LoraSpec, LoraTarget};
 pub use kind::EncoderKind;

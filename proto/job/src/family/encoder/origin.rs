@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::family::pretrained::{MAX_BYTES, check_model_origin};
-use crate::spec::{SpecError, require};
+use crate::validation::{SpecError, require};
 
 /// A public model on the model hub.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

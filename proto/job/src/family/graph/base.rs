@@ -13,7 +13,7 @@ use super::shapes::element_count;
 use super::step::Step;
 use super::{Graph, size};
 use crate::family::pretrained::{PublicFile, check_model_origin};
-use crate::spec::{SpecError, require};
+use crate::validation::{SpecError, require};
 
 /// The pretrained model that a custom network builds on.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -2,7 +2,8 @@
 
 use super::shapes::element_count;
 use super::{Graph, InputKind, Target};
-use crate::spec::{DataSpec, FeatureSpec, SpecError};
+use crate::data::{DataSpec, FeatureSpec};
+use crate::validation::SpecError;
 
 impl Graph {
     /// Checks the inputs and output against the data.

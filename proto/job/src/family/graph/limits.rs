@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::Graph;
 use super::shapes::element_count;
 use super::step::{Attention, Conv, Linear, Matmul, Pool, Recurrent, Step, Value};
-use crate::spec::{ErrorCollector, SpecError, require};
+use crate::validation::{ErrorCollector, SpecError, require};
 use tributary_ledger::canonical_json;
 
 /// Maximum size as canonical JSON, in bytes. ResNet-18 takes 8 KiB.

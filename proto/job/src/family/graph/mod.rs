@@ -17,10 +17,11 @@ use serde::{Deserialize, Serialize};
 
 use super::cox::check_intervals;
 use super::{Family, Memory, TrainedBy, check_bounded};
-use crate::calibration::OutputLayer;
-use crate::model::layout::{Initial, ParameterLayout};
+use crate::data::DataSpec;
+use crate::family::layout::OutputLayer;
+use crate::family::layout::{Initial, ParameterLayout};
 use crate::serde_defaults::{is_default, is_number, number};
-use crate::spec::{DataSpec, SpecError, require};
+use crate::validation::{SpecError, require};
 
 pub use base::{FrozenTensor, GraphBase};
 pub use limits::RecordCost;

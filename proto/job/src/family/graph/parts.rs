@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 
 use super::{Graph, GraphInitial, GraphInput, GraphTensor, InputKind};
-use crate::model::layout::MAX_PARAMETERS;
-use crate::spec::{ErrorCollector, MAX_VOCABULARY, SpecError, check_line};
+use crate::data::MAX_VOCABULARY;
+use crate::family::layout::MAX_PARAMETERS;
+use crate::validation::{ErrorCollector, SpecError, check_line};
 
 /// Maximum characters in a tensor name.
 const MAX_NAME_CHARS: usize = 256;

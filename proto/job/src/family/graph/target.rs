@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::shapes::element_count;
 use super::{Graph, InputKind, size};
-use crate::spec::{DataSpec, FeatureSpec, SpecError};
+use crate::data::{DataSpec, FeatureSpec};
+use crate::validation::SpecError;
 
 /// The values that a network is trained to predict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

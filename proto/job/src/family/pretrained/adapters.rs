@@ -4,8 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::network::{DecoderKind, DecoderNetwork};
+use crate::family::layout::ParameterLayout;
 use crate::family::{LoraSpec, LoraTarget};
-use crate::model::layout::ParameterLayout;
 
 /// Prefix that PEFT adds to the base model's module names.
 pub const PREFIX: &str = "base_model.model";

@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::transformer::{check_memory, microbatch_bytes};
 use super::{AdapterExport, Export, Family, LoraSpec, Memory, TrainedBy};
-use crate::model::layout::ParameterLayout;
-use crate::spec::{DataSpec, ErrorCollector, SpecError, check_line, check_sha256, require};
+use crate::data::DataSpec;
+use crate::family::layout::ParameterLayout;
+use crate::validation::{ErrorCollector, SpecError, check_line, check_sha256, require};
 
 pub use adapters::{AdaptedLinearLayer, PREFIX};
 pub use network::{DecoderKind, DecoderNetwork, RotaryScaling};

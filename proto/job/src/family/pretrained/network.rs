@@ -121,7 +121,7 @@ impl DecoderNetwork {
             ("key_value_heads", key_value_heads, heads),
             ("head_width", head_width, 1024),
             ("hidden", self.hidden, 65_536),
-            ("vocabulary", self.vocabulary, crate::spec::MAX_VOCABULARY),
+            ("vocabulary", self.vocabulary, crate::data::MAX_VOCABULARY),
             ("positions", self.positions, 1 << 24),
         ] {
             if !(1..=max).contains(&value) {

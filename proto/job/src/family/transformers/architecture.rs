@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::data::MAX_VOCABULARY;
 use crate::family::pretrained::AdaptedLinearLayer;
 use crate::family::{LoraSpec, LoraTarget, check_bounded};
 use crate::serde_defaults::is_default;
-use crate::spec::{MAX_VOCABULARY, SpecError, require};
+use crate::validation::{SpecError, require};
 
 /// Maximum number of linear layers in a base model. Their names must fit into one header of the trainer protocol.
 const MAX_LINEAR_LAYERS: usize = 4096;

@@ -4,8 +4,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Task, Transformers};
+use crate::data::{DataSpec, FeatureSpec, TextSpec, TokenizerSpec};
 use crate::family::{check_bounded, check_no_text};
-use crate::spec::{DataSpec, FeatureSpec, SpecError, TextSpec, TokenizerSpec, require};
+use crate::validation::{SpecError, require};
 
 /// Largest side of an image that a base model may expect, in pixels.
 const MAX_IMAGE_SIDE: u32 = 2048;

@@ -14,9 +14,10 @@ use serde::{Deserialize, Serialize};
 use super::pretrained::{AdaptedLinearLayer, PREFIX, PublicFile, check_files, describe_base};
 use super::transformer::microbatch_bytes;
 use super::{AdapterExport, Export, Family, ImageShape, LoraSpec, Memory, TrainedBy};
-use crate::calibration::OutputLayer;
-use crate::model::layout::{Initial, ParameterLayout};
-use crate::spec::{DataSpec, ErrorCollector, SpecError, check_line};
+use crate::data::DataSpec;
+use crate::family::layout::OutputLayer;
+use crate::family::layout::{Initial, ParameterLayout};
+use crate::validation::{ErrorCollector, SpecError, check_line};
 
 pub use architecture::{Architecture, MapGroup, Task};
 pub use inputs::{Alphabet, Pixels};

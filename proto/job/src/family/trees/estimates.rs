@@ -8,7 +8,7 @@ use super::bins::bins;
 use super::forest::{CUTS, Shape};
 use super::method::Method;
 use crate::arithmetic::ln;
-use crate::spec::{DataSpec, LabelValues};
+use crate::data::{DataSpec, LabelValues};
 
 /// Outcome frequencies are clamped to at least this distance from 0 and 1. The trees can learn more extreme rates.
 pub(super) const MIN_SHARE: f64 = 0.005;

@@ -10,7 +10,7 @@ use super::estimates::{self, Outcomes, uniform_cuts};
 use super::forest::{CUTS, Shape};
 use super::marginals;
 use super::method::SumKind;
-use crate::spec::{DataSpec, TrainingSpec};
+use crate::data::DataSpec;
 
 /// Grows a forest according to the job's settings.
 #[derive(Debug, Clone, PartialEq)]
@@ -37,13 +37,17 @@ pub(crate) struct Step {
 }
 
 impl ForestGrower {
-    /// Collects the settings from a job's sections.
-    pub(crate) fn new(trees: &Trees, data: &DataSpec, training: &TrainingSpec) -> Self {
+    /// Collects a job's settings. `rounds` excludes the calibration rounds.
+    pub(crate) fn new(
+        trees: &Trees,
+        data: &DataSpec,
+        seed: u64,
+        rounds: u32,
+        is_recalibrated: bool,
+    ) -> Self {
         let shape = Shape::new(trees, data.output_width());
         let outcomes = Outcomes::from_data(trees, data);
-        let (rounds, is_recalibrated) =
-            (training.fitting_rounds(), training.calibration_rounds > 0);
-        Self { trees: trees.clone(), shape, outcomes, seed: training.seed, rounds, is_recalibrated }
+        Self { trees: trees.clone(), shape, outcomes, seed, rounds, is_recalibrated }
     }
 
     pub(crate) fn is_greedy(&self) -> bool {

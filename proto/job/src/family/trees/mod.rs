@@ -8,7 +8,6 @@ mod baseline;
 mod bins;
 mod centred;
 mod centred_step;
-mod check;
 mod choice;
 mod contrasts;
 mod descent;
@@ -20,7 +19,6 @@ mod grow;
 mod histograms;
 mod marginals;
 mod method;
-mod settings;
 mod shares;
 
 use schemars::JsonSchema;
@@ -28,25 +26,24 @@ use serde::{Deserialize, Serialize};
 
 use super::cox::check_intervals;
 use super::{Export, Family, LastLayer, Memory, TrainedBy};
-use crate::calibration::OutputLayer;
-use crate::model::layout::{Initial, ParameterLayout};
+use crate::data::{DataSpec, FeatureSpec};
+use crate::family::layout::OutputLayer;
+use crate::family::layout::{Initial, ParameterLayout};
 use crate::serde_defaults::is_default;
-use crate::spec::{DataSpec, FeatureSpec, SpecError, require};
+use crate::validation::{SpecError, require};
 
 pub use bins::{bin, bins, edges};
 pub use centred::CentredContrasts;
-pub(crate) use check::check;
 pub use contrasts::LeafContrast;
 pub use estimates::Outcomes;
 pub use forest::{Forest, Shape, Split};
 pub(crate) use grow::{ForestGrower, Step};
 pub use histograms::{BUCKETS, Histograms, Query};
 pub use method::{Method, SumKind};
-pub(crate) use settings::{default_statistics_noise, fill_defaults};
 pub use shares::bin_shares;
 
 /// Maximum tree depth.
-const MAX_DEPTH: u32 = 8;
+pub(crate) const MAX_DEPTH: u32 = 8;
 
 /// Maximum number of trees in a model.
 const MAX_TREES: u32 = 100_000;

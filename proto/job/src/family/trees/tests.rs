@@ -54,7 +54,7 @@ fn no_parameter_makes_reading_a_forest_panic() {
             assert_eq!((splits.len(), leaves.len()), (trees.depth as usize, 1 << trees.depth));
             assert!(splits.iter().all(|split| split.column < trees.columns.len()));
         }
-        let grower = ForestGrower::new(trees, &spec.data, &spec.training);
+        let grower = spec.forest_grower().unwrap();
         let _ = grower.continue_from(&parameters, &mut vec![0.0; total]);
     }
     assert!(Forest::new(trees, 1, &vec![0.0; total - 1]).is_none());

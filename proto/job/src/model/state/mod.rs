@@ -7,9 +7,9 @@
 pub(crate) mod encoding;
 pub(crate) mod group_sums;
 
+use crate::arithmetic::power;
+use crate::family::layout::ParameterLayout;
 use crate::model::history::{Evaluations, TAG};
-use crate::model::layout::ParameterLayout;
-use crate::model::scaffold::power;
 use crate::spec::{AdaptiveClip, OptimiserKind, TrainingSpec};
 
 /// Model, optimiser and normalisation after `completed` rounds.
@@ -437,7 +437,7 @@ mod tests {
 
     #[test]
     fn adaptive_step_updates_second_moments_that_are_encoded_and_hashed() {
-        use crate::model::server_rule::{Rule, ServerRule};
+        use crate::spec::training::server_rule::{Rule, ServerRule};
         let rule = ServerRule { rule: Rule::Yogi, beta1: 0.0, beta2: 0.5, tau: 0.5 };
         let training = TrainingSpec {
             rounds: 2,

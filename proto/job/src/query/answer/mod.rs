@@ -16,7 +16,7 @@ use super::filter::{Comparison, SqlBool};
 use super::formula::{CompiledFormula, Count, Formula, Sums};
 use super::key::Label;
 use super::tally::{Layout, Measure};
-use crate::spec::SpecError;
+use crate::validation::SpecError;
 
 /// Minimum noisy row count for a group to be shown separately. It does not apply to a query without noise.
 const MIN_ROWS: f64 = 10.0;

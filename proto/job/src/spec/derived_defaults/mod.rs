@@ -7,10 +7,11 @@
 
 mod measurements;
 mod networks;
+mod tree_sizes;
 mod trees;
 
+use super::training::calibration;
 use super::{JobSpec, ModelSpec, OptimiserKind, PrivacySpec, TrainingSpec};
-use crate::calibration;
 use crate::family::trees::Method;
 use crate::version::Version;
 use measurements::OpenNoise;

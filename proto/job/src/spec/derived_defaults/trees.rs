@@ -2,8 +2,9 @@
 //! final.
 
 use super::networks::mu;
+use super::tree_sizes;
 use super::{DefaultSettings, JobSpec, ModelSpec};
-use crate::family::trees::{self, Method, Trees};
+use crate::family::trees::{Method, Trees};
 
 /// Typical Fisher information per record: the curvature `p * (1 - p)` of the log loss, rounded, if a fraction
 /// `p = 0.25` of the labels is positive.
@@ -131,12 +132,12 @@ pub(super) fn fill_model(job: &mut JobSpec, records: u64) {
     let method = model.method;
     if open.statistics_noise {
         job.privacy.statistics_noise_multiplier =
-            trees::default_statistics_noise(&job.privacy, method);
+            tree_sizes::default_statistics_noise(&job.privacy, method);
     }
     if job.open.rounds {
         job.training.rounds = default_rounds(job, method, records);
     }
-    trees::fill_defaults(job, records);
+    tree_sizes::fill_defaults(job, records);
 }
 
 /// Returns the training defaults of a job whose model section is complete. Every round uses all records.

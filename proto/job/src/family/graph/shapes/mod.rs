@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::step::{Combine, Step, Value};
 use super::{Graph, GraphInput, InputKind};
-use crate::spec::SpecError;
+use crate::validation::SpecError;
 
 /// Maximum number of dimensions of a value or tensor.
 const MAX_DIMENSIONS: usize = 8;

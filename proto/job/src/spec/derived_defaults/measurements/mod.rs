@@ -11,9 +11,9 @@
 use tributary_dp::account::AccountTerms;
 
 use super::JobSpec;
-use crate::fairness::ATTRIBUTION_NOISE_FACTOR;
-use crate::release::schedule::Schedule;
-use crate::version::{has_holdout_split, has_target_epsilon};
+use crate::spec::fairness::ATTRIBUTION_NOISE_FACTOR;
+use crate::spec::schedule::Schedule;
+use crate::spec::version::{has_holdout_split, has_target_epsilon};
 
 /// Share of the privacy budget for feature means and variances. Withholding this share from training raises the
 /// standard deviation of the training noise by 4 %. On three tables of 4,000 to 9,000 records, halving this share

@@ -3,7 +3,8 @@
 use tributary_value::matching::fold;
 
 use super::conversation::MAX_PROMPT_BYTES;
-use super::{DataSpec, SpecError, TextSpec, TokenizerSpec, require};
+use super::{DataSpec, TextSpec, TokenizerSpec};
+use crate::validation::{SpecError, require};
 
 /// Maximum number of column placeholders.
 const MAX_COLUMNS: usize = 64;

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{DataSpec, ErrorCollector, SpecError};
+use super::DataSpec;
+use crate::validation::{ErrorCollector, SpecError};
 
 /// Maximum number of group columns.
 const MAX_COLUMNS: usize = 8;

@@ -1,7 +1,7 @@
 //! Class weights for training.
 
 use super::{LabelSpec, LabelValues};
-use crate::spec::SpecError;
+use crate::validation::SpecError;
 
 /// Minimum ratio of the smallest class weight to the largest. A class with less weight would be lost in the noise.
 const MIN_WEIGHT_RATIO: f64 = 1e-4;

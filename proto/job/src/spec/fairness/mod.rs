@@ -6,9 +6,17 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::constants::MAX_WIDTH;
 use crate::serde_defaults::is_default;
 use crate::spec::{ErrorCollector, GroupSpec, JobSpec, LabelValues, PrivacyMode, SpecError};
+
+/// Maximum number of last-layer inputs, including the bias, for direction and attribution rounds. At this width, the
+/// direction round's vector has 80,600 coordinates.
+const MAX_WIDTH: usize = 400;
+
+/// Noise multiplier of the direction and attribution rounds relative to the fairness round. The direction and
+/// attribution rounds sum over all records rather than per group, so they tolerate more noise. In zCDP terms, each
+/// costs a quarter as much as the fairness round.
+pub(crate) const ATTRIBUTION_NOISE_FACTOR: f64 = 2.0;
 
 /// Maximum number of criteria in a gate.
 const MAX_CRITERIA: usize = 16;

@@ -7,7 +7,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{SpecError, require};
+use crate::validation::{SpecError, require};
 
 /// Maximum length in bytes of a prompt template or of a fixed text between messages.
 pub(super) const MAX_PROMPT_BYTES: usize = 8192;

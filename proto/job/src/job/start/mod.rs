@@ -7,7 +7,7 @@
 use serde_json::Value;
 use tributary_secagg::{Digest, ResultQc};
 
-use crate::job::Job;
+use super::Job;
 use crate::manifest::{JobHash, Manifest, Start};
 use crate::model::state::{ModelState, Normalisation};
 use crate::spec::{JobSpec, ModelSpec};

@@ -1,6 +1,5 @@
 //! The label of a row: its column and its allowed values.
 
-pub(crate) mod requirement;
 mod syntax;
 mod weights;
 
@@ -10,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use self::syntax::LabelFields;
-use super::{SpecError, require};
+use crate::validation::{SpecError, require};
 
 /// Maximum number of classes.
 pub const MAX_CLASSES: usize = 1000;

@@ -4,8 +4,9 @@
 
 use crate::operation::Operation;
 use crate::plan::{MAX_RECORDS_PER_NODE, Plan};
+use crate::spec::version::{has_holdout_split, has_target_epsilon, needs};
 use crate::spec::{JobSpec, ModelSpec, TextSpec};
-use crate::version::{Version, has_holdout_split, has_target_epsilon, needs};
+use crate::version::Version;
 
 impl Version {
     /// Returns the version for a job if all agencies run the newest software. The result may be older than the newest

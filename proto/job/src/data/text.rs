@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::data::DataSpec;
-use super::{ChatFormat, LabelValues, SpecError, require};
+use super::{ChatFormat, DataSpec, LabelValues};
+use crate::validation::{SpecError, require};
 
 /// Maximum vocabulary size. All token IDs are exact in f32.
 pub const MAX_VOCABULARY: u32 = 1 << 20;
@@ -86,13 +86,6 @@ pub enum TokenizerSpec {
         /// The vocabulary size, including added tokens.
         vocabulary: u32,
     },
-}
-
-/// Checks that a text is a SHA-256 hash: 64 lower-case hex digits.
-pub(crate) fn check_sha256(field: &str, text: &str) -> Result<(), SpecError> {
-    let digit = |c: u8| c.is_ascii_digit() || (b'a'..=b'f').contains(&c);
-    let is_hash = text.len() == 64 && text.bytes().all(digit);
-    require(is_hash, field, "must be a SHA-256 hash: 64 hex digits in lower case")
 }
 
 impl TextSpec {

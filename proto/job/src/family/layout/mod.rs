@@ -4,6 +4,11 @@
 //! that those libraries interpret the released safetensors file correctly. This module is independent of tensor
 //! libraries.
 
+mod output_layer;
+pub(crate) mod personal;
+
+pub use output_layer::OutputLayer;
+
 /// Maximum number of model parameters: one gigabyte of f32, well within a u32 index.
 pub const MAX_PARAMETERS: u64 = 1 << 28;
 

@@ -1,6 +1,6 @@
-//! Validates the other sections of a job against its tree settings.
+//! Relates the other sections of a job to its tree settings: validates them, and configures the growing of trees.
 
-use super::{MAX_DEPTH, Method, Shape, SumKind, Trees};
+use crate::family::trees::{ForestGrower, MAX_DEPTH, Method, Shape, SumKind, Trees};
 use crate::spec::{ErrorCollector, JobSpec, OptimiserKind, PrivacyMode, SpecError};
 
 /// Upper limit on `leaves * model outputs`, counting the leaves of all trees in one round's sum. A node holds up to
@@ -11,7 +11,7 @@ const MAX_LEAVES: u64 = 1 << 18;
 ///
 /// # Errors
 /// Reports every incompatible setting.
-pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
+pub(super) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
     let (training, privacy) = (&spec.training, &spec.privacy);
     let mut errors = ErrorCollector::default();
     let trees_in_sum =
@@ -80,4 +80,14 @@ pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
      family";
     errors.require(privacy.mode != PrivacyMode::Silo, "privacy.mode", silo_problem);
     errors.into_result()
+}
+
+impl JobSpec {
+    /// Returns the procedure that grows the job's trees; `None` for another family.
+    pub(crate) fn forest_grower(&self) -> Option<ForestGrower> {
+        let (trees, training) = (self.model.family().forest()?, &self.training);
+        let (rounds, is_recalibrated) =
+            (training.fitting_rounds(), training.calibration_rounds > 0);
+        Some(ForestGrower::new(trees, &self.data, training.seed, rounds, is_recalibrated))
+    }
 }

@@ -1,6 +1,8 @@
-//! Collects a specification's validation errors, in the order in which they are found.
+//! Collects a specification's validation errors, in the order in which they are found, and checks names, lines of
+//! text and hashes. This module depends on no other module of the crate.
 
 use tributary_settings::{SettingError, format_mistakes};
+use tributary_value::terminal::is_printable;
 
 /// Maximum number of mistakes reported; a longer list would not help.
 const MAX_MISTAKES: usize = 32;
@@ -103,6 +105,25 @@ impl ErrorCollector {
             None => Ok(()),
         }
     }
+}
+
+/// Checks that a text is one printable line within the length limit.
+pub(crate) fn check_line(field: &str, text: &str, limit: usize) -> Result<(), SpecError> {
+    let is_valid = text.chars().count() <= limit && text.chars().all(is_printable);
+    require(is_valid, field, format!("must be at most {limit} printable characters on one line"))
+}
+
+pub(crate) fn check_name(field: &str, name: &str) -> Result<(), SpecError> {
+    let ok = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    let is_valid = (1..=63).contains(&name.len()) && name.chars().all(ok);
+    require(is_valid, field, format!("{name:?} must be 1 to 63 characters of a-z, 0-9 and -"))
+}
+
+/// Checks that a text is a SHA-256 hash: 64 lower-case hex digits.
+pub(crate) fn check_sha256(field: &str, text: &str) -> Result<(), SpecError> {
+    let digit = |c: u8| c.is_ascii_digit() || (b'a'..=b'f').contains(&c);
+    let is_hash = text.len() == 64 && text.bytes().all(digit);
+    require(is_hash, field, "must be a SHA-256 hash: 64 hex digits in lower case")
 }
 
 #[cfg(test)]

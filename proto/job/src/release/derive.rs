@@ -3,14 +3,13 @@
 use tributary_secagg::{MAX_ROSTER, MAX_STEPS_AHEAD, Thresholds};
 
 use crate::calibration::Calibration;
-use crate::family::trees::ForestGrower;
+use crate::family::layout::personal::Personal;
+use crate::family::layout::{MAX_PARAMETERS, ParameterLayout};
 use crate::manifest::ManifestError;
-use crate::model::layout::{MAX_PARAMETERS, ParameterLayout};
-use crate::model::personal::Personal;
 use crate::plan::attempt::max_empty_rounds;
 use crate::plan::{MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE, Plan, PlanError};
-use crate::release::schedule::Schedule;
 use crate::release::{PlanInputs, Releases, gate, rules};
+use crate::spec::schedule::Schedule;
 use crate::spec::{JobSpec, MAX_ATTEMPTS, PrivacyMode, SecureAggregationSpec, SpecError};
 use crate::version::Version;
 
@@ -61,11 +60,7 @@ impl Plan {
         let personal = Personal::new(&full_layout, &spec.training.personal);
         let layout = personal.as_ref().map_or(full_layout, |personal| personal.shared().clone());
         let numeric_features = spec.model.standardised_count(&spec.data);
-        let grower = spec
-            .model
-            .family()
-            .forest()
-            .map(|trees| ForestGrower::new(trees, &spec.data, &spec.training));
+        let grower = spec.forest_grower();
         let limit = max_records_per_node(spec, version);
         if let Some((agency, n)) = spec.agencies.iter().zip(declared).find(|(_, n)| **n > limit) {
             return Err(PlanError::Size(format!(

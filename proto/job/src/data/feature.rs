@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{SpecError, require};
 use crate::serde_defaults::is_default;
+use crate::validation::{SpecError, require};
 
 /// One feature: a source column, or a block of columns, and its encoding.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -124,13 +124,13 @@ mod tests {
         // Only a job of the same project may continue training the project's model.
         let other = plain.spec().clone().in_project("other").unwrap();
         for next in [plain.spec(), &other] {
-            let error = crate::model::start::check_continuation(job.manifest(), next)
+            let error = crate::job::start::check_continuation(job.manifest(), next)
                 .unwrap_err()
                 .to_string();
             assert!(error.contains("may be used only in project cardio"), "{error}");
         }
-        crate::model::start::check_continuation(job.manifest(), job.spec()).unwrap();
-        crate::model::start::check_continuation(plain.manifest(), job.spec()).unwrap();
+        crate::job::start::check_continuation(job.manifest(), job.spec()).unwrap();
+        crate::job::start::check_continuation(plain.manifest(), job.spec()).unwrap();
     }
 
     #[test]

@@ -2,7 +2,15 @@
 //!
 //! Every setting that determines how a row is encoded as model inputs is public and stated in this section. Bounds,
 //! categories and classes that were computed from records reveal information about those records, so a job that uses
-//! them declares this in `bounds_from`.
+//! them declares this in `bounds_from`. This module must not depend on the model families or on the other sections.
+
+mod conversation;
+mod feature;
+mod groups;
+mod label;
+mod prompt;
+mod scale;
+mod text;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -10,10 +18,16 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::groups::{self, GroupSpec};
-use super::text::TextSpec;
-use super::{ErrorCollector, FeatureSpec, LabelSpec, LabelValues, SpecError};
 use crate::serde_defaults::is_default;
+use crate::validation::{ErrorCollector, SpecError};
+
+pub use conversation::{ChatFormat, ChatPart, ChatRole, NextMessage};
+pub use feature::{FeatureSpec, Scaling, Transform};
+pub use groups::GroupSpec;
+pub use label::{LabelSpec, LabelValues, MAX_CLASSES};
+pub use prompt::PromptPart;
+pub use scale::Scale;
+pub use text::{MAX_CONTEXT, MAX_VOCABULARY, TextSpec, TokenizerSpec};
 
 /// Maximum length of a column name or listed value, in bytes.
 pub const MAX_NAME_BYTES: usize = 256;
@@ -28,7 +42,7 @@ pub const DEFAULT_RECORDS_PER_PERSON: u32 = 16;
 pub const MAX_RECORDS_PER_PERSON: u32 = 256;
 
 /// Error message for a missing label.
-pub(super) const NO_LABEL: &str = "is missing: specify the column to predict";
+pub(crate) const NO_LABEL: &str = "is missing: specify the column to predict";
 
 /// How rows of an agency's table become a label and a feature vector.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -2,11 +2,16 @@
 //!
 //! This module holds only the settings and their limits. The arithmetic is in [`crate::model::state`] and in the node.
 
+pub(crate) mod calibration;
+pub(super) mod personal;
+pub(crate) mod scaffold;
+pub mod server_rule;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use self::server_rule::ServerRule;
 use super::{ErrorCollector, SpecError};
-use crate::model::server_rule::ServerRule;
 use crate::serde_defaults::is_default;
 
 /// Rounds, and the server's optimiser, which is applied to the summed, clipped, noised gradients.

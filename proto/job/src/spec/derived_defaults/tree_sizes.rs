@@ -1,7 +1,6 @@
-//! Default settings for jobs with trees.
+//! The default depth and number of trees, and the default noise of their statistics round.
 
-use super::bins::bins;
-use super::{Method, Trees};
+use crate::family::trees::{Method, Trees, bins};
 use crate::spec::{JobSpec, ModelSpec, PrivacySpec};
 
 /// Minimum default number of histogram bins for a numeric column.
@@ -12,7 +11,7 @@ const MIN_HISTOGRAM_BINS: f64 = 6.0;
 /// the square of its Gaussian DP parameter. The three attempts cost `3 * mu^2 / variance_factor`, where
 /// `mu = epsilon / sqrt(2 ln(1 / delta))` underestimates the Gaussian DP parameter (by about a fifth at epsilon 1 and
 /// delta 1e-6).
-pub(crate) fn default_statistics_noise(privacy: &PrivacySpec, method: Method) -> f64 {
+pub(super) fn default_statistics_noise(privacy: &PrivacySpec, method: Method) -> f64 {
     let epsilon = privacy.epsilon.unwrap_or(1.0);
     let mu = epsilon / (2.0 * (1.0 / privacy.delta).ln()).sqrt();
     let variance_factor: f64 = if method == Method::Centred { 22.0 } else { 60.0 };
@@ -20,7 +19,7 @@ pub(crate) fn default_statistics_noise(privacy: &PrivacySpec, method: Method) ->
 }
 
 /// Fills in the model settings that are 0 with defaults for the given number of records.
-pub(crate) fn fill_defaults(spec: &mut JobSpec, records: u64) {
+pub(super) fn fill_defaults(spec: &mut JobSpec, records: u64) {
     let ModelSpec::Trees(trees) = &mut spec.model else { return };
     if trees.columns.is_empty() {
         trees.columns = Trees::column_cardinalities(&spec.data);
@@ -34,7 +33,7 @@ pub(crate) fn fill_defaults(spec: &mut JobSpec, records: u64) {
         // splits fall on each of them.
         Method::Centred => {
             let inputs = u32::try_from(trees.inputs()).unwrap_or(u32::MAX);
-            // With 16 leaves per tree, this keeps leaves times outputs within `check::MAX_LEAVES` (2^18).
+            // With 16 leaves per tree, this keeps leaves times outputs within `MAX_LEAVES` of `spec/trees.rs` (2^18).
             let limit = (1 << 14) / spec.data.output_width().max(1) as u32;
             // If the job file sets the capacity `model.trees`, limit the default trees per round to
             // `model.trees / training.rounds`, but not below 20. The file's author may have assumed the 20 trees per
