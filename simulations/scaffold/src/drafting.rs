@@ -12,7 +12,7 @@ use tributary_job::spec::{BoundsFrom, FeatureSpec};
 
 use super::options::{ColumnOverride, Options, Roles};
 use super::plan::Plan;
-use super::split::{agencies, merged_sites};
+use super::split::{agencies, site_decisions};
 use crate::decide::categories::{self, Threshold};
 use crate::decide::choice::{self, Context, LeftOut};
 use crate::decide::follow_up::{FollowUp, exposure_hint};
@@ -53,7 +53,9 @@ impl Drafting<'_> {
         let (target, outcomes) = self.target(ask)?;
         let site = roles.site.map(|index| &self.columns.all[index]);
         let agencies = agencies(site, rows).map_err(|problem| self.table_error(&problem))?;
-        self.plan.decisions.extend(site.and_then(|site| merged_sites(site, agencies.len())));
+        self.plan
+            .decisions
+            .extend(site.iter().flat_map(|site| site_decisions(site, agencies.len())));
         let person = roles.person.map(|index| &self.columns.all[index]);
         person.into_iter().for_each(|person| self.plan.require_value(person));
         let person = person.map(|person| person.name.clone());

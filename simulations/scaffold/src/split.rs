@@ -1,10 +1,11 @@
 //! Chooses the agencies of a new scenario, and writes the scenario file.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use tributary_drafting::{Decision, Topic};
 use tributary_federation::error::SimulationError;
-use tributary_federation::tables::partition::agency_name;
+use tributary_federation::tables::partition::site_names::{agency_names, short_name};
 use tributary_federation::tables::user_tables::TableFormat;
 
 use crate::profile::columns::Column;
@@ -26,43 +27,76 @@ pub(super) fn agencies(site: Option<&Column>, rows: u64) -> Result<Vec<String>, 
     site.map_or_else(|| Ok(numbers.map(|number| format!("a{number:03}")).collect()), sites)
 }
 
-/// Returns an agency name for each of the largest sites, within `SITE_LIMITS`. If fewer than three sites have enough
-/// rows, every site becomes an agency.
+/// Returns the largest sites, within `SITE_LIMITS`. If fewer than three sites have enough rows, returns every site.
+fn largest_sites(site: &Column) -> Vec<&str> {
+    let values = site.by_frequency();
+    let large_sites = values.iter().filter(|value| value.rows >= SITE_LIMITS.1).count();
+    let count = if large_sites < 3 { values.len() } else { large_sites.min(SITE_LIMITS.0) };
+    values.into_iter().take(count).map(|value| value.text.as_str()).collect()
+}
+
+/// Returns an agency name for each of the largest sites.
 fn sites(site: &Column) -> Result<Vec<String>, String> {
-    let site_values = site.by_frequency();
-    if site_values.len() > MAX_SITE_VALUES {
-        let name = &site.name;
+    let name = &site.name;
+    if site.values().count() > MAX_SITE_VALUES {
         return Err(format!(
             "column {name:?} has too many values for one agency per value: give --site a column with fewer values"
         ));
     }
-    let large_sites = site_values.iter().filter(|value| value.rows >= SITE_LIMITS.1).count();
-    let site_count =
-        if large_sites < 3 { site_values.len() } else { large_sites.min(SITE_LIMITS.0) };
-    let mut names: Vec<String> =
-        site_values.iter().take(site_count).map(|value| agency_name(&value.text)).collect();
+    let mut names = agency_names(&largest_sites(site));
     names.sort();
     names.dedup();
     if names.len() < 3 {
         return Err(format!(
-            "column {:?} has {} values, but a job needs at least three agencies: remove --site to split the rows at \
+            "column {name:?} has {} values, but a job needs at least three agencies: remove --site to split the rows at \
              random",
-            site.name,
-            site_values.len()
+            names.len()
         ));
     }
     Ok(names)
 }
 
-/// Returns a note if a site column has more values than there are agencies.
-pub(super) fn merged_sites(site: &Column, agencies: usize) -> Option<Decision> {
-    let (name, values) = (&site.name, site.values().count());
-    let text = format!(
-        "Column {name:?} has {values} values, which become {agencies} agencies: the rows of sites with fewer than {} rows, or \
-         beyond the {} largest, are spread over these agencies. Edit `agencies` in the job to change that.",
-        SITE_LIMITS.1, SITE_LIMITS.0
-    );
-    (values > agencies).then(|| Decision::new(Topic::Rows, name, text))
+/// Returns notes on sites that become no agency, on sites whose agency has another name, and on sites whose names look
+/// alike.
+pub(super) fn site_decisions(site: &Column, agencies: usize) -> Vec<Decision> {
+    let (column, values, sites) = (&site.name, site.values().count(), largest_sites(site));
+    let note = |text: String| Decision::new(Topic::Rows, column, text);
+    let mut decisions = Vec::new();
+    if values > agencies {
+        decisions.push(note(format!(
+            "Column {column:?} has {values} values, which become {agencies} agencies: the rows of sites with fewer than {} rows, or \
+             beyond the {} largest, are spread over these agencies. Edit `agencies` in the job to change that.",
+            SITE_LIMITS.1, SITE_LIMITS.0
+        )));
+    }
+    let mut renamed = Vec::new();
+    let mut alike = BTreeMap::<String, Vec<String>>::new();
+    for (site, agency) in sites.iter().zip(agency_names(&sites)) {
+        let short = short_name(site);
+        if !site.is_ascii() || short.as_ref() != Some(&agency) {
+            renamed.push(format!("\"{site}\" is {agency}"));
+        }
+        // Sites in other scripts can share a short name without looking alike, as the digits of their names are kept.
+        if let Some(short) = short.filter(|_| site.is_ascii()) {
+            alike.entry(short).or_default().push(format!("\"{site}\""));
+        }
+    }
+    if !renamed.is_empty() {
+        renamed.sort();
+        let renamed = renamed.join(", ");
+        decisions.push(note(format!(
+            "Agency names have only a-z, 0-9 and -, so in column {column:?} {renamed}."
+        )));
+    }
+    for (short, spellings) in alike.iter().filter(|(_, spellings)| spellings.len() > 1) {
+        let text = format!(
+            "In column {column:?}, {} become separate agencies. If they are one site, replace their names in the job's \
+             `agencies` with {short:?}.",
+            spellings.join(" and ")
+        );
+        decisions.push(note(text).warn_if(true));
+    }
+    decisions
 }
 
 /// Returns the text of the scenario file, with the table's path relative to the scenario's folder.

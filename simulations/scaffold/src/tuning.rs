@@ -9,7 +9,7 @@ use tributary_federation::tables::user_tables::TableFile;
 
 use crate::options::Options;
 use crate::profile::columns::Columns;
-use crate::split::{agencies, merged_sites};
+use crate::split::{agencies, site_decisions};
 
 /// Conventional column names for conversations.
 const CONVERSATIONS: [&str; 3] = ["messages", "conversations", "conversation"];
@@ -53,7 +53,7 @@ pub(super) fn draft(
         Decision::new(Topic::Kind, texts.column(), texts.describe())
             .with_option("--target", "COLUMN"),
     ];
-    decisions.extend(site.as_ref().and_then(|site| merged_sites(site, agencies.len())));
+    decisions.extend(site.iter().flat_map(|site| site_decisions(site, agencies.len())));
     let (context, epsilon, delta) = (options.context, options.epsilon.0, default_delta(rows));
     let draft =
         TuningDraft { origin, dataset, agencies, base, texts, context, person, epsilon, delta };

@@ -2,6 +2,7 @@
 
 mod features;
 mod fixture;
+mod sites;
 mod targets;
 
 use std::fmt::Write as _;

@@ -7,6 +7,7 @@
 mod assignment;
 mod hold_out;
 mod rows;
+pub mod site_names;
 mod writing;
 
 use std::path::{Path, PathBuf};
@@ -23,7 +24,6 @@ use crate::tables::user_tables::{NumberColumns, TableFile, TableFormat, is_table
 use assignment::{HELD_OUT, assign_rows};
 pub(crate) use hold_out::hold_out;
 use rows::Rows;
-pub use rows::agency_name;
 use writing::TableWriter;
 pub(crate) use writing::write_plain;
 

@@ -4,9 +4,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use tributary_data::source::column_key;
-use tributary_drafting::sanitise_name;
-
+use super::site_names::candidate_names;
 use crate::error::join_truncated;
 
 /// The rows of a table.
@@ -72,8 +70,9 @@ impl Rows {
         let known: HashMap<&str, usize> = agencies.iter().map(String::as_str).zip(0..).collect();
         let mut found = vec![None; self.key_count()];
         for (text, key) in &self.key_by_text {
-            let name = agency_name(&String::from_utf8_lossy(text));
-            found[*key as usize] = known.get(name.as_str()).copied();
+            let site = String::from_utf8_lossy(text);
+            found[*key as usize] =
+                candidate_names(&site).find_map(|name| known.get(name.as_str()).copied());
         }
         found
     }
@@ -129,13 +128,4 @@ impl Rows {
             None => std::slice::from_ref(unit),
         }
     }
-}
-
-/// Converts a text to a valid agency name, without capitals, spaces, umlauts or special characters.
-pub fn agency_name(text: &str) -> String {
-    let name = column_key(text).replace(' ', "-");
-    let umlauts = [('ä', "ae"), ('ö', "oe"), ('ü', "ue"), ('ß', "ss")];
-    let name = umlauts.iter().fold(name, |name, (letter, letters)| name.replace(*letter, letters));
-    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    if name.chars().all(is_plain) { name } else { sanitise_name(&name) }
 }
