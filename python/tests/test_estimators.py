@@ -117,6 +117,16 @@ class Estimators(unittest.TestCase):
         self.assertFalse({"site", "person"} & set(pipeline[-1].model_.columns))
         self.assertRaisesRegex(ValueError, "site has 2 values", pipeline[-1].fit, self.X, self.y, site=[1, 2])
 
+    def test_a_date_column_is_a_feature(self):
+        draw = numpy.random.default_rng(3)
+        days = pandas.Timestamp("2020-01-01") + pandas.to_timedelta(draw.integers(0, 730, 1000), "D")
+        X = pandas.DataFrame({"admitted": days, "noise": draw.normal(size=1000)})
+        y = X["admitted"].dt.dayofweek >= 5
+        model = FederatedClassifier(epsilon=None, rounds=20).fit(X, y)
+        self.assertEqual(model.model_.columns, ["admitted", "noise"])
+        self.assertGreater(model.score(X, y), 0.99)
+        self.assertGreater(model.feature_importances_[0], 0.9)
+
     def test_a_regressor_is_cross_validated(self):
         pipeline = make_pipeline(StandardScaler(), FederatedRegressor(epsilon=None, rounds=60))
         self.assertGreater(cross_val_score(pipeline, self.X, self.risk, cv=2).min(), 0.8)

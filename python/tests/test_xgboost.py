@@ -102,6 +102,17 @@ class Export(unittest.TestCase):
         self.assertGreater(ours["weight [kg]"], 0.5)
         self.assertGreater(ours["county"], ours["noise"])
 
+    def test_the_helper_derives_the_parts_of_dates(self):
+        draw = numpy.random.default_rng(3)
+        days = pandas.Timestamp("2020-01-01") + pandas.to_timedelta(draw.integers(0, 730, 2000), "D")
+        frame = pandas.DataFrame({"admitted": days, "x": draw.normal(size=2000)})
+        risk = 3.0 * (days.month % 2) + 2.0 * (days >= "2021-02-15")
+        model, _ = train(frame.assign(y=(risk + draw.logistic(size=2000) > 2.5) * 1), keep="admitted")
+        booster, inputs = model.run.model.to_xgboost(frame)
+        numpy.testing.assert_allclose(booster.predict(xgboost.DMatrix(inputs)), model.predict_proba(frame)[:, 1], atol=1e-5)
+        effects = abs(shap.TreeExplainer(booster)(inputs).values).mean(axis=0)
+        self.assertEqual(inputs.columns[effects.argmax()], "month(admitted)")
+
     def test_the_helper_reads_cells_as_the_product_does(self):
         draw = numpy.random.default_rng(2)
         day, ward = 20180101 + draw.integers(0, 30, 2000), draw.integers(1, 5, 2000)

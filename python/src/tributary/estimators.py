@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime
 import numbers
 import re
 import tempfile
@@ -209,7 +210,8 @@ class FederatedClassifier(ClassifierMixin, _FederatedEstimator):  # type: ignore
     real federation would reach at this epsilon.
 
     ``X`` is an array, a frame of pandas or polars, an Arrow table or a dictionary of columns. It may have missing
-    values. String and categorical columns become categorical features; all others are numeric.
+    values. String and categorical columns become categorical features, a date column becomes its time, month,
+    weekday and hour, and all others are numeric.
 
     Args:
         epsilon: The simulated epsilon per record or person. ``None`` disables differential privacy.
@@ -376,13 +378,16 @@ def _with_usable_names(columns: Sequence[Column], are_named: bool) -> list[Colum
 
 def _types(columns: Sequence[Column]) -> dict[str, list[str]]:
     """The options that tell ``simulate new`` how to read each column, so that it guesses nothing."""
-    types: dict[str, list[str]] = {"number": [], "category": [], "ignore": []}
+    types: dict[str, list[str]] = {"number": [], "category": [], "keep": [], "ignore": []}
     varying = {column.name for column in columns if _varies(column)}
     for column in columns:
-        if not column.is_category and column.holds_dates():
-            raise TypeError(f"column {column.name!r} holds dates or times: convert to numbers, such as an age or a month")
+        holds_dates = not column.is_category and column.holds_dates()
+        if holds_dates and any(isinstance(value, datetime.time) for value in column.values):
+            raise TypeError(f"column {column.name!r} holds times without dates: convert them to numbers, such as the hour")
         if varying and column.name not in varying:
             types["ignore"].append(column.name)
+        elif holds_dates:
+            types["keep"].append(column.name)
         else:
             types["number" if column.is_numeric() and not column.is_category else "category"].append(column.name)
     return types

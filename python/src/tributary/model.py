@@ -25,6 +25,9 @@ if TYPE_CHECKING:
 #: Element types of the format that numpy has, too.
 TYPES = {"F64": "<f8", "F32": "<f4", "F16": "<f2", "I64": "<i8", "I32": "<i4", "U8": "|u1"}
 
+#: The parts of a date column that a feature can read.
+DATE_PARTS = ("decimal_year", "month", "weekday", "hour")
+
 
 @dataclass(frozen=True, repr=False)
 class Model:
@@ -46,12 +49,8 @@ class Model:
 
     @property
     def columns(self) -> list[str]:
-        """The names of the columns that the model's features read, in order."""
-        names: list[str] = []
-        for feature in self.description["data"].get("features", []):
-            is_block = feature["kind"] == "block"
-            names += [f"{feature['prefix']}{at}" for at in range(feature["count"])] if is_block else [feature["column"]]
-        return names
+        """The names of the columns that the model's features read, in order. A date column is listed once."""
+        return list(dict.fromkeys(self._sources()))
 
     def predict(self, table: Table, **more: Any) -> NDArray[numpy.float32]:
         """Returns each row's probability of the positive label or, for a multiclass model, of each class.
@@ -91,8 +90,8 @@ class Model:
 
         The arguments and the parsing of cells are those of ``predict``. A category becomes the index of its value in
         the job's list, and an unknown value NaN. Characters that XGBoost refuses in names are replaced, and a column
-        whose numbers are too large for 32 bits is shifted by an offset, which appears in its name. Needs xgboost and
-        pandas.
+        whose numbers are too large for 32 bits is shifted by an offset, which appears in its name. A date column
+        becomes its parts, such as ``month(admitted)``. Needs xgboost and pandas.
         """
         import pandas
         import xgboost
@@ -103,14 +102,18 @@ class Model:
         return booster, pandas.DataFrame(rows, index=index, columns=list(booster.feature_names or []))
 
     def importances(self) -> dict[str, float]:
-        """For boosted trees, each column's share of the total gain of all splits, as XGBoost computes it from the export."""
+        """For boosted trees, each column's share of the total gain of all splits, as XGBoost computes it from the export.
+
+        A date column has the sum of the shares of its parts.
+        """
         content, _ = self._booster({name: [None] for name in self.columns}, {}, quiet=True)
-        gains = [0.0] * len(self.columns)
+        sources = self._sources()
+        gains = dict.fromkeys(sources, 0.0)
         for tree in json.loads(content)["learner"]["gradient_booster"]["model"]["trees"]:
             for column, gain in zip(tree["split_indices"], tree["loss_changes"]):
-                gains[column] += gain
-        total = sum(gains) or 1.0
-        return {name: gain / total for name, gain in zip(self.columns, gains)}
+                gains[sources[column]] += gain
+        total = sum(gains.values()) or 1.0
+        return {name: gain / total for name, gain in gains.items()}
 
     def numbers(self, answers: Union[NDArray[Any], torch.Tensor]) -> pandas.DataFrame:
         """Converts ``answers``, the outputs of a custom regression network or autoencoder, to their columns' units.
@@ -138,6 +141,16 @@ class Model:
         import torch
 
         return {name: torch.from_numpy(array.copy()) for name, array in self.tensors.items()}
+
+    def _sources(self) -> list[str]:
+        """The table's column for each column of the features, such as ``admitted`` for ``month(admitted)``."""
+        data = self.description["data"]
+        dates = {f"{part}({column})": column for column in data.get("dates", []) for part in DATE_PARTS}
+        names: list[str] = []
+        for feature in data.get("features", []):
+            is_block = feature["kind"] == "block"
+            names += [f"{feature['prefix']}{at}" for at in range(feature["count"])] if is_block else [feature["column"]]
+        return [dates.get(name, name) for name in names]
 
     def _call(self, table: Table, options: dict[str, Any], quiet: bool = False) -> NDArray[numpy.float32]:
         path, named = self._file(), _prediction.with_names(table, [self.columns])

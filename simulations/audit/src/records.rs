@@ -105,7 +105,9 @@ pub fn build_dataset(spec: &DataSpec, records: &[Record]) -> Result<Dataset, Sim
         let value = if record.positive { &values[0] } else { &values[1] };
         text += &line(&mut record.cells.iter().map(String::as_str), value);
     }
-    let (data, _) = Dataset::read_tolerant(text.as_bytes(), spec)?;
+    // The records hold the parts of dates themselves, so that each part can be extreme.
+    let spec = DataSpec { dates: Vec::new(), ..spec.clone() };
+    let (data, _) = Dataset::read_tolerant(text.as_bytes(), &spec)?;
     if data.len() != records.len() {
         let text = "some of the audit's generated records are invalid for the job's columns";
         return Err(SimulationError::Data(text.into()));

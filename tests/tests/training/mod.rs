@@ -1,6 +1,7 @@
 //! Training jobs with real daemons.
 
 mod continuation;
+mod dates;
 mod demo;
 mod end_to_end;
 mod first_job;

@@ -1,7 +1,8 @@
 //! Conversations: lists of messages, formatted by the job's chat format and tokenized as one text.
 //!
 //! One conversation is one record, and its tokens depend on that row and the job alone. The loss covers every assistant
-//! message and the end marker that follows it.
+//! message and the end marker that follows it. If the leading messages have their own column (the prompt), the loss
+//! covers only the assistant's messages in the other column (the completion), as in TRL.
 
 use std::collections::{HashMap, HashSet};
 
@@ -55,6 +56,16 @@ fn parse_message(item: &Value) -> Result<Message, ConversationError> {
     Ok((role, content.ok_or(ConversationError::NotText)?))
 }
 
+/// Drops the oldest exchanges after the system message until `prompt` has at most `limit` messages. Returns whether any
+/// were dropped.
+fn drop_oldest_exchanges(prompt: &mut Vec<Message>, limit: usize) -> bool {
+    let start = usize::from(prompt.first().is_some_and(|(role, _)| *role == ChatRole::System));
+    let earliest = prompt.len().saturating_sub(limit.saturating_sub(start));
+    let is_question = |(role, _): &Message| *role == ChatRole::User;
+    let kept = prompt.iter().skip(earliest).position(is_question).map(|at| earliest + at);
+    kept.filter(|_| prompt.len() > limit).is_some_and(|kept| prompt.drain(start..kept).count() > 0)
+}
+
 /// Turns the conversations of one job into tokens.
 #[derive(Debug)]
 pub(crate) struct ConversationEncoder {
@@ -91,21 +102,32 @@ impl ConversationEncoder {
     /// Writes a conversation's `context + 1` token values to `out`. A conversation that is too long is truncated at the
     /// end. If the messages up to and including the first answer are already too long, the messages before that answer
     /// are shortened too, unless they take up at most half of the `context + 1` tokens.
+    ///
+    /// `prompt` holds messages that precede those of `json` and are not learned. A prompt with many messages loses its
+    /// oldest exchanges.
     pub(crate) fn encode(
         &self,
+        prompt: Option<&[u8]>,
         json: &[u8],
         tokenizer: &Tokenizer,
         out: &mut Vec<f32>,
     ) -> Result<Truncation, ConversationError> {
-        let all_messages = parse_messages(json)?;
+        let mut all_messages = prompt.map(parse_messages).transpose()?.unwrap_or_default();
+        let drops_exchanges = drop_oldest_exchanges(&mut all_messages, MAX_LEADING_MESSAGES);
+        let prompt_len = all_messages.len();
+        all_messages.extend(parse_messages(json)?);
         let is_answer = |(role, _): &Message| *role == ChatRole::Assistant;
-        let first_answer =
-            all_messages.iter().position(is_answer).ok_or(ConversationError::NoAnswer)?;
+        let first_answer = prompt_len
+            + all_messages
+                .iter()
+                .skip(prompt_len)
+                .position(is_answer)
+                .ok_or(ConversationError::NoAnswer)?;
         if first_answer > MAX_LEADING_MESSAGES {
             return Err(ConversationError::LateAnswer);
         }
         let messages = self.messages_within_context(&all_messages, first_answer);
-        let mut tokens = self.tokenize(&messages, tokenizer)?;
+        let mut tokens = self.tokenize(&messages, prompt_len, tokenizer)?;
         let prompt_length =
             |tokens: &[MarkedToken]| tokens.iter().take_while(|token| !token.1).count();
         let prompt_tokens = prompt_length(&tokens);
@@ -122,7 +144,7 @@ impl ConversationEncoder {
                     .iter_mut()
                     .take(first_answer)
                     .for_each(|(_, text)| *text = prefix(text, bytes));
-                self.tokenize(&messages, tokenizer)
+                self.tokenize(&messages, prompt_len, tokenizer)
             };
             let fits = |bytes| {
                 shortened(bytes, first_answer + 1).is_ok_and(|t| prompt_length(&t) <= prompt_limit)
@@ -144,7 +166,7 @@ impl ConversationEncoder {
         out.clear();
         out.extend(tokens.iter().take(self.context + 1).map(value));
         out.resize(self.context + 1, PADDING);
-        Ok(Truncation { cuts_prompt, cuts_answer })
+        Ok(Truncation { cuts_prompt: cuts_prompt || drops_exchanges, cuts_answer })
     }
 
     /// The messages up to and including the last answer that can begin within the context length. `first` is the
@@ -189,10 +211,13 @@ impl ConversationEncoder {
     fn tokenize(
         &self,
         messages: &[(ChatRole, &str)],
+        prompt_len: usize,
         tokenizer: &Tokenizer,
     ) -> Result<Vec<MarkedToken>, ConversationError> {
-        let parts =
-            self.format.parts(messages, &self.end_marker).ok_or(ConversationError::Order)?;
+        let parts = self
+            .format
+            .parts_after_prompt(messages, prompt_len, &self.end_marker)
+            .ok_or(ConversationError::Order)?;
         Ok(self.tokenize_parts(&parts, tokenizer))
     }
 
@@ -252,6 +277,14 @@ mod tests {
         context: usize,
         messages: &[(&str, &str)],
     ) -> Result<(String, Truncation), ConversationError> {
+        encode_completion(context, None, messages)
+    }
+
+    fn encode_completion(
+        context: usize,
+        prompt: Option<&[(&str, &str)]>,
+        messages: &[(&str, &str)],
+    ) -> Result<(String, Truncation), ConversationError> {
         let text = |text: &str| Some(text.to_owned());
         let format = ChatFormat {
             start: NextMessage { system: text("s:"), user: text("u:"), assistant: None },
@@ -261,14 +294,16 @@ mod tests {
             trimmed: vec![ChatRole::User],
             ..ChatFormat::default()
         };
-        let messages: Vec<_> = messages
-            .iter()
-            .map(|(role, content)| json!({ "role": role, "content": content }))
-            .collect();
-        let (json, mut out) = (json!(messages).to_string(), Vec::new());
+        let to_json = |messages: &[(&str, &str)]| {
+            let message =
+                |(role, content): &(&str, &str)| json!({ "role": role, "content": content });
+            Value::from_iter(messages.iter().map(message)).to_string().into_bytes()
+        };
+        let (prompt, json, mut out) = (prompt.map(to_json), to_json(messages), Vec::new());
         let conversations =
             ConversationEncoder::new(format, ".".to_owned(), context, &Tokenizer::Bytes);
-        let truncation = conversations.encode(json.as_bytes(), &Tokenizer::Bytes, &mut out)?;
+        let truncation =
+            conversations.encode(prompt.as_deref(), &json, &Tokenizer::Bytes, &mut out)?;
         Ok((render_tokens(&out), truncation))
     }
 
@@ -287,6 +322,27 @@ mod tests {
             (row.as_str(), truncation),
             ("S:X|U:HI|A:yes.|U:AND|A:no.__", Truncation::default())
         );
+    }
+
+    #[test]
+    fn only_the_completion_is_learned() {
+        let prompt = [("user", "hi"), ("assistant", "yes"), ("user", "and")];
+        let encoded = encode_completion(24, Some(&prompt), &[("assistant", "no")]).unwrap();
+        assert_eq!(encoded, ("U:HI|A:YES.|U:AND|A:no.__".to_owned(), Truncation::default()));
+        let without_answer = encode_completion(24, Some(&prompt), &[]);
+        assert_eq!(without_answer, Err(ConversationError::NoAnswer));
+    }
+
+    #[test]
+    fn a_long_prompt_keeps_its_system_message_and_latest_exchanges() {
+        let mut prompt = vec![("system", "x")];
+        prompt.extend([("user", "old"), ("assistant", "old")].repeat(1000));
+        prompt.extend([("user", "q"), ("assistant", "r")].repeat(7));
+        prompt.push(("user", "last"));
+        let (row, truncation) =
+            encode_completion(99, Some(&prompt), &[("assistant", "no")]).unwrap();
+        assert_eq!(row.trim_end_matches('_'), format!("S:X{}|U:LAST|A:no.", "|U:Q|A:R.".repeat(7)));
+        assert_eq!(truncation, Truncation { cuts_prompt: true, cuts_answer: false });
     }
 
     #[test]
@@ -338,8 +394,11 @@ mod tests {
         let tokenizer = Tokenizer::new(&text, layout, &crate::Assets::new(folder.path())).unwrap();
         let conversations = ConversationEncoder::from_spec(&text, &tokenizer).unwrap();
         let tokens = |answer| {
-            conversations
-                .tokenize(&[(ChatRole::User, "a"), (ChatRole::Assistant, answer)], &tokenizer)
+            conversations.tokenize(
+                &[(ChatRole::User, "a"), (ChatRole::Assistant, answer)],
+                0,
+                &tokenizer,
+            )
         };
         assert_eq!(tokens("a").unwrap(), [(1, false), (2, false), (1, true), (2, true)]);
         // As plain text, `<e>` is split into `<`, `e` and `>`, each of which becomes the unknown token 0.

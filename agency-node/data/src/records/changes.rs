@@ -38,14 +38,19 @@ pub struct FormatChanges {
     pub outliers: Vec<String>,
 }
 
-/// Columns that a job reads as numbers.
+/// Columns that a job reads as numbers or dates.
 pub(super) fn numeric_job_columns(spec: &DataSpec) -> Vec<String> {
     let is_number = |feature: &&FeatureSpec| !matches!(feature, FeatureSpec::Category { .. });
     let features = spec.features.iter().filter(is_number).flat_map(FeatureSpec::columns);
     let groups = spec.groups.iter().filter(|group| !group.edges.is_empty());
     let group_and_label_columns =
         groups.map(|group| group.column.clone()).chain(spec.label.numeric_columns().cloned());
-    features.map(std::borrow::Cow::into_owned).chain(group_and_label_columns).collect()
+    features
+        .map(std::borrow::Cow::into_owned)
+        .filter(|name| spec.date_part(name).is_none())
+        .chain(group_and_label_columns)
+        .chain(spec.dates.iter().cloned())
+        .collect()
 }
 
 /// Returns the columns that a query reads as numbers or dates.

@@ -24,6 +24,7 @@ use crate::source::{Cell, Number, Row, Table, UnmappedCodes};
 use crate::table::bad_rows::{RowProblem, Skipped};
 use crate::table::cells::TypedRow;
 use crate::table::columns::Columns;
+use crate::table::date_parts::DatePartsTable;
 use tributary_value::matching::{ValueIndex, is_missing};
 use tributary_value::number::{NumberFormat, detect_format};
 
@@ -138,6 +139,7 @@ impl Report {
     /// # Errors
     /// [`DataError`] if the file cannot be read or lacks a column; an invalid cell is never an error.
     pub fn from_table(table: &mut dyn Table, spec: &DataSpec) -> Result<Self, DataError> {
+        let table = &mut DatePartsTable::new(table, spec);
         let columns = Columns::resolve(table, spec)?;
         let groups = GroupReport::for_all_attributes(columns.groups());
         let mut report = Self { labels: label_values(spec), groups, ..Self::default() };

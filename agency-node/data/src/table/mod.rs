@@ -7,6 +7,7 @@ pub(crate) mod bad_rows;
 pub(crate) mod cells;
 pub(crate) mod classes;
 pub(crate) mod columns;
+pub(crate) mod date_parts;
 pub(crate) mod groups;
 pub(crate) mod numeric_label;
 
@@ -20,6 +21,7 @@ use crate::source::{Row, Table};
 use crate::table::bad_rows::{ReadMode, Skipped};
 use crate::table::cells::TypedRow;
 use crate::table::columns::Columns;
+use crate::table::date_parts::DatePartsTable;
 
 /// Opens a table's file.
 pub(crate) fn open(path: &Path) -> Result<File, DataError> {
@@ -41,6 +43,7 @@ pub(crate) fn read_table(
     (mode, limit): (ReadMode, usize),
     mut on_row: impl FnMut(&TypedRow) -> bool,
 ) -> Result<Skipped, DataError> {
+    let table = &mut DatePartsTable::new(table, spec);
     let columns = Columns::resolve(table, spec)?;
     let (mut skipped, mut cells) = (Skipped::default(), TypedRow::default());
     let (mut source_row, mut rows) = (Row::default(), 0);

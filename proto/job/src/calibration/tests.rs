@@ -4,6 +4,7 @@
 use super::*;
 use crate::family::trees::Method;
 use crate::family::trees::tests::tree_job_toml;
+use crate::plan::Plan;
 use crate::version::Version;
 
 fn tree_job(extra_toml: &str) -> JobSpec {
@@ -126,7 +127,8 @@ fn a_huge_model_is_refused_before_its_parameter_layout_is_computed() {
 fn extreme_sums_leave_the_scale_positive_and_the_parameters_finite() {
     for response in [Response::Binary, Response::Classes(3), Response::Number, Response::Rate] {
         for (value, noise) in [(0.0, 0.0), (2e9, 0.0), (-2e9, 1.0), (1e-9, 1e9), (-1.0, 1e-9)] {
-            let (mut fit, mut buffer) = (Fit::new(response, false), vec![0.0; Fit::len(response)]);
+            let (mut fit, mut buffer) =
+                (Fit::new(response, false), vec![0.0; response.stored_len()]);
             let steps = [Statistic::Residuals, Statistic::Slope].repeat(6);
             for statistic in [Statistic::Totals].into_iter().chain(steps) {
                 fit.update(statistic, &[value, -value, value], noise);

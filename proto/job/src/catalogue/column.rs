@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tributary_value::calendar::Moment;
 
 use super::card::{check_required_line, is_iso_date};
-use crate::spec::{ErrorCollector, check_line};
+use crate::spec::{DatePart, ErrorCollector, FeatureSpec, check_line};
 
 /// Maximum number of columns in a card.
 pub const MAX_COLUMNS: usize = 500;
@@ -93,7 +93,7 @@ pub struct DateCard {
     pub min: String,
     /// The latest date, as `YYYY-MM-DD`.
     pub max: String,
-    /// Whether values include a time of day that queries may use.
+    /// Whether values include a time of day that queries and features may use.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub time: bool,
 }
@@ -284,6 +284,15 @@ impl DateCard {
         let day = |text: &str| is_iso_date(text).then(|| Moment::parse(text))?;
         let (min, max) = (day(&self.min)?, day(&self.max)?);
         (min <= max).then_some((min, max))
+    }
+
+    /// Returns the usual features of a date column: its time in years, month and weekday, and its hour if it has a time
+    /// of day. The job must also list the column in `data.dates`. The result is empty if the bounds are invalid.
+    #[must_use]
+    pub fn features(&self, column: &str) -> Vec<FeatureSpec> {
+        let Some((first, last)) = self.days() else { return Vec::new() };
+        let parts = DatePart::ALL.into_iter().filter(|part| self.time || *part != DatePart::Hour);
+        parts.map(|part| part.feature(column, first, last)).collect()
     }
 }
 

@@ -125,17 +125,28 @@ impl ChatFormat {
         messages: &[(ChatRole, &'a str)],
         end: &'a str,
     ) -> Option<Vec<ChatPart<'a>>> {
+        self.parts_after_prompt(messages, 0, end)
+    }
+
+    /// Like [`Self::parts`], but the first `prompt_len` messages are not learned, even those of the assistant.
+    pub fn parts_after_prompt<'a>(
+        &'a self,
+        messages: &[(ChatRole, &'a str)],
+        prompt_len: usize,
+        end: &'a str,
+    ) -> Option<Vec<ChatPart<'a>>> {
         let fixed = |text, is_learned| ChatPart { text, is_content: false, is_learned };
         let (mut parts, mut before) = (Vec::new(), None);
         for (number, (role, content)) in (1..).zip(messages.iter().copied()) {
-            let is_learned = role == ChatRole::Assistant;
+            let is_answer = role == ChatRole::Assistant;
+            let is_learned = is_answer && number > prompt_len;
             parts.push(fixed(self.between(before, role)?, false));
-            if is_learned && number == messages.len() {
+            if is_answer && number == messages.len() {
                 parts.push(fixed(self.before_last_answer.as_str(), false));
             }
             let text = if self.trimmed.contains(&role) { content.trim() } else { content };
             parts.push(ChatPart { text, is_content: true, is_learned });
-            parts.extend(is_learned.then(|| fixed(end, true)));
+            parts.extend(is_answer.then(|| fixed(end, is_learned)));
             before = Some(role);
         }
         Some(parts)

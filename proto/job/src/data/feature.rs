@@ -15,7 +15,7 @@ use crate::validation::{SpecError, require};
 pub enum FeatureSpec {
     /// A numeric column, which becomes one model input. Values are clamped to `[min, max]`, transformed and scaled.
     Numeric {
-        /// Source column.
+        /// Source column, or a part of a column in `data.dates`.
         column: String,
         /// Public lower bound, before the transform.
         min: f64,
@@ -30,7 +30,7 @@ pub enum FeatureSpec {
     },
     /// A one-hot encoded categorical column. An unlisted or missing value is encoded as all zeros.
     Category {
-        /// Source column.
+        /// Source column, or a part of a column in `data.dates`.
         column: String,
         /// The category values. Each gets one position in the one-hot encoding.
         values: Vec<String>,
@@ -80,7 +80,8 @@ impl FeatureSpec {
         Self::Numeric { column: column.into(), min, max, transform, scaling: Scaling::Standard }
     }
 
-    /// The source columns, in order.
+    /// The feature's columns, in order. [`DataSpec::source_column`](super::DataSpec::source_column) gives the table's
+    /// column for a part of a date.
     pub fn columns(&self) -> impl Iterator<Item = Cow<'_, str>> {
         let (name, count) = match self {
             Self::Numeric { column, .. } | Self::Category { column, .. } => (column, None),

@@ -5,6 +5,7 @@
 //! them declares this in `bounds_from`. This module must not depend on the model families or on the other sections.
 
 mod conversation;
+mod dates;
 mod feature;
 mod groups;
 mod label;
@@ -22,6 +23,7 @@ use crate::serde_defaults::is_default;
 use crate::validation::{ErrorCollector, SpecError};
 
 pub use conversation::{ChatFormat, ChatPart, ChatRole, NextMessage};
+pub use dates::DatePart;
 pub use feature::{FeatureSpec, Scaling, Transform};
 pub use groups::GroupSpec;
 pub use label::{LabelSpec, LabelValues, MAX_CLASSES};
@@ -54,6 +56,11 @@ pub struct DataSpec {
     /// Features in order; none where rows are text.
     #[serde(default)]
     pub features: Vec<FeatureSpec>,
+    /// The date columns whose parts are features. For a listed column `admitted`, a feature's `column` may be
+    /// `decimal_year(admitted)` (2021.5 is the middle of 2021), `month(admitted)` (1 to 12), `weekday(admitted)` (1 for
+    /// Monday to 7) or `hour(admitted)` (0 to 23). Needs version 0.5.0 at every agency.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dates: Vec<String>,
     /// For text data: the column and its tokenizer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<TextSpec>,
@@ -229,6 +236,7 @@ impl DataSpec {
             text.prompt_columns()
                 .try_for_each(|column| check_column_name("data.text.prompt", column))
         })?;
+        self.dates.iter().try_for_each(|column| check_column_name("data.dates", column))?;
         self.groups.iter().try_for_each(|groups| {
             check_column_name("data.groups", &groups.column)?;
             groups.values.iter().try_for_each(|value| check_length("data.groups", value))
@@ -248,6 +256,7 @@ impl DataSpec {
         self.check_texts()?;
         let mut errors = ErrorCollector::default();
         errors.check(self.label.validate());
+        errors.check(self.check_dates());
         errors.check(groups::check(self));
         if let Some(text) = &self.text {
             errors.check(text.validate(self));

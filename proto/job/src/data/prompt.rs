@@ -59,7 +59,12 @@ impl TextSpec {
 
     /// Whether each row is one record of a prompt and an answer.
     pub fn has_answers(&self) -> bool {
-        self.prompt.is_some()
+        self.prompt.is_some() && self.conversation.is_none()
+    }
+
+    /// For a conversation in two columns, returns the column of the leading messages, which are not learned.
+    pub fn prompt_messages(&self) -> Option<&str> {
+        self.conversation.as_ref().and_then(|_| self.prompt_columns().next())
     }
 
     /// Whether the job sets `end` without a prompt or conversation, so that `end` is the token that separates one text
@@ -72,8 +77,12 @@ impl TextSpec {
     pub(super) fn check_prompt(&self, data: &DataSpec) -> Result<(), SpecError> {
         let generates_text = data.is_language_model() && !self.masked;
         if let Some(format) = &self.conversation {
-            let problem = "applies only to text generation without a prompt: remove `prompt`, `label` and `masked`";
-            require(generates_text && self.prompt.is_none(), "data.text.conversation", problem)?;
+            let problem = "applies only to text generation: remove `label` and `masked`";
+            require(generates_text, "data.text.conversation", problem)?;
+            let is_one_column = matches!(self.prompt_parts()[..], [PromptPart::Column(_)]);
+            let problem = "in a conversation, it must name the column of the leading messages and nothing else, as in \
+                \"{prompt}\"; remove it if one column holds the whole conversation";
+            require(self.prompt.is_none() || is_one_column, "data.text.prompt", problem)?;
             let has_end = self.end.as_ref().is_some_and(|end| !end.is_empty());
             require(has_end, "data.text.end", "a conversation needs the text that ends an answer")?;
             format.validate()?;

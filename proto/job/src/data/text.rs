@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ChatFormat, DataSpec, LabelValues};
-use crate::validation::{SpecError, require};
+use crate::validation::{SpecError, check_sha256, require};
 
 /// Maximum vocabulary size. All token IDs are exact in f32.
 pub const MAX_VOCABULARY: u32 = 1 << 20;
@@ -45,6 +45,9 @@ pub struct TextSpec {
     /// record. If the prompt and answer together exceed the context, the prompt is limited to half of the context or to
     /// the space that the answer leaves, whichever is larger. The longest column values in the prompt are truncated to
     /// meet that limit, and the answer is truncated to the remaining space.
+    ///
+    /// With `messages`, the prompt is one column of messages, as in `"{prompt}"`. They begin the conversation and are not
+    /// learned, as in TRL's conversational prompt-completion layout. This needs version 0.5.0 at every agency.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
     /// The text that the model learns to write after each answer; by default the end-of-text token. Without a prompt,

@@ -36,10 +36,10 @@ use crate::serde_defaults::is_default;
 pub use tributary_value::terminal::{is_printable, printable};
 
 pub use crate::data::{
-    BoundsFrom, ChatFormat, ChatPart, ChatRole, DEFAULT_RECORDS_PER_PERSON, DataSpec, FeatureSpec,
-    GroupSpec, LabelSpec, LabelValues, MAX_CLASSES, MAX_CONTEXT, MAX_INPUTS, MAX_NAME_BYTES,
-    MAX_RECORDS_PER_PERSON, MAX_VOCABULARY, NextMessage, PromptPart, Scale, Scaling, TextSpec,
-    TokenizerSpec, Transform,
+    BoundsFrom, ChatFormat, ChatPart, ChatRole, DEFAULT_RECORDS_PER_PERSON, DataSpec, DatePart,
+    FeatureSpec, GroupSpec, LabelSpec, LabelValues, MAX_CLASSES, MAX_CONTEXT, MAX_INPUTS,
+    MAX_NAME_BYTES, MAX_RECORDS_PER_PERSON, MAX_VOCABULARY, NextMessage, PromptPart, Scale,
+    Scaling, TextSpec, TokenizerSpec, Transform,
 };
 pub use crate::family::{
     CnnBlock, CnnShape, ENCODER_EPSILON, ImageShape, LoraSpec, LoraTarget, MAX_INTERVALS,
@@ -265,7 +265,7 @@ impl JobSpec {
         let is_local_training_valid =
             training && is_privacy_valid && errors.check(self.validate_local());
         if is_model_valid_for_data && is_local_training_valid {
-            errors.check(self::training::personal::check(self));
+            errors.check(training::personal::check(self));
         }
         errors.check(self.validate_persons());
         if data {
@@ -273,10 +273,10 @@ impl JobSpec {
         }
         if is_model_valid_for_data {
             errors.check(fairness::check(self));
-            errors.check(self::training::calibration::check(self));
+            errors.check(training::calibration::check(self));
         }
         if let Some(trees) = self.model.family().forest().filter(|_| is_model_valid_for_data) {
-            errors.check(self::trees::check(self, trees));
+            errors.check(trees::check(self, trees));
         }
         if let Some(card) = &self.card {
             errors.check(card.validate());

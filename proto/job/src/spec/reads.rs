@@ -124,6 +124,8 @@ impl DataSpec {
         let Self {
             label,
             features,
+            // Every date column is the source of a feature.
+            dates: _,
             text,
             person_column,
             max_records_per_person: _,
@@ -150,16 +152,16 @@ impl DataSpec {
         let groups = groups.iter().map(|GroupSpec { column, values: _, edges: _ }| column);
         let single = label.chain(text).chain(groups).map(|column| ColumnRead::one(column));
         let person = person_column.iter().map(|column| ColumnRead::person(column));
-        let all = features.iter().map(FeatureSpec::column_read).chain(single);
+        let all = features.iter().map(|feature| feature.column_read(self)).chain(single);
         all.chain(prompts).chain(person).collect()
     }
 }
 
 impl FeatureSpec {
-    fn column_read(&self) -> ColumnRead<'_> {
+    fn column_read(&self, data: &DataSpec) -> ColumnRead<'_> {
         match self {
             Self::Numeric { column, min: _, max: _, transform: _, scaling: _ }
-            | Self::Category { column, values: _ } => ColumnRead::one(column),
+            | Self::Category { column, values: _ } => ColumnRead::one(data.source_column(column)),
             Self::Block { prefix, count, min: _, max: _ } => {
                 ColumnRead { count: Some(*count), ..ColumnRead::one(prefix) }
             }
@@ -190,7 +192,7 @@ mod tests {
     #[test]
     fn block_columns_match_like_table_headers() {
         let block = FeatureSpec::Block { prefix: "Px ".into(), count: 12, min: 0.0, max: 1.0 };
-        let read = block.column_read();
+        let read = block.column_read(&DataSpec::default());
         for name in ["Px 0", "px 11", "PX\u{a0}3"] {
             assert!(read.matches_key(&fold(name)), "{name}");
         }

@@ -17,6 +17,7 @@
 //!   charged separately.
 //! - 13: all jobs and queries with noise, which pay for dropouts and retries (in noise or privacy budget) only when
 //!   those happen; also the features in `spec/version/thirteen.rs`.
+//! - 14: only the features in `spec/version/fourteen.rs`. No computation changes.
 //!
 //! All other jobs have at most version 3. If an agency's software is older, a job can fall back to an earlier version
 //! that supports the job's features: see [`Version::known_for`].
@@ -87,6 +88,9 @@ impl Version {
 
     /// The version of a job with noise, a prompt or a pretrained decoder, and of one that uses a feature listed in `spec/version/thirteen.rs`.
     pub const THIRTEEN: Self = Self(13);
+
+    /// The version for jobs that use a feature in `spec/version/fourteen.rs`.
+    pub const FOURTEEN: Self = Self(14);
 
     /// The message shown while a job waits for an agency whose software predates [`Self::WITH_CONTINUATION`].
     pub const LACKS_CONTINUATION: &'static str =

@@ -2,9 +2,8 @@
 //! also records what a dataset does not keep: identifiers, exposures (the time or size to which a count is
 //! proportional), unscaled numbers, and which cells are empty.
 
-use tributary_data::DataError;
-use tributary_data::mapping::MappedTable;
 use tributary_data::source::{Cell, Number, Row, Table};
+use tributary_data::{DataError, DatePartsTable};
 use tributary_job::spec::DataSpec;
 
 /// Name of the placeholder label column. The surrounding spaces ensure that no feature has the same name.
@@ -55,7 +54,7 @@ pub(super) struct NumberRange {
 
 /// A table with a placeholder label in every row.
 pub(super) struct LabelledTable<'a> {
-    table: MappedTable<'a>,
+    table: DatePartsTable<'a>,
     exposure: Option<&'a str>,
     extras: RetainedColumns<'a>,
     /// Whether the model's input is text instead of numeric or categorical features.
@@ -69,7 +68,7 @@ pub(super) struct LabelledTable<'a> {
 
 impl<'a> LabelledTable<'a> {
     pub(super) fn new(
-        table: MappedTable<'a>,
+        table: DatePartsTable<'a>,
         spec: &DataSpec,
         exposure: Option<&'a str>,
         extras: RetainedColumns<'a>,

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use tributary_data::source::{Table as _, column_key};
-use tributary_data::{Assets, DataError, Dataset};
+use tributary_data::{Assets, DataError, Dataset, DatePartsTable};
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::user_tables::{NumberColumns, TableFormat};
 use tributary_job::spec::{DataSpec, LabelSpec};
@@ -61,21 +61,25 @@ fn load(
 ) -> Result<Rows, SimulationError> {
     let file = format.detect_file_format(path, &NumberColumns::from_spec(spec))?.with_blank_rows();
     let exposure = spec.label.exposure.as_deref();
+    let model_data = spec;
     let spec = DataSpec {
         label: LabelSpec::binary(LABEL, PLACEHOLDER_LABEL, "0"),
         person_column: None,
         max_records_per_person: None,
         groups: Vec::new(),
+        // The parts of dates are derived below `LabelledTable`, which records their values.
+        dates: Vec::new(),
         ..spec.clone()
     };
     let explain = |error: DataError| file.explain_error(&error);
-    let table = file.apply_mapping(file.open().map_err(explain)?);
+    let mut table = file.apply_mapping(file.open().map_err(explain)?);
     let names = table.names();
     let column_exists = |column: &&str| {
         let has =
             |names: &Vec<String>| names.iter().any(|name| column_key(name) == column_key(column));
         names.as_ref().is_none_or(has)
     };
+    let table = DatePartsTable::new(&mut table, model_data);
     let mut table =
         LabelledTable::new(table, &spec, exposure.filter(column_exists), retained_columns);
     let data = Dataset::read_table(&mut table, &spec, assets).map_err(explain)?;

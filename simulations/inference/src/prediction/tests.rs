@@ -432,3 +432,25 @@ fn a_text_model_answers_nan_for_a_row_without_text() {
     assert_eq!(format!("{first_tokens:?}"), "[97.0, NaN, 98.0]");
     assert!(warnings[0].contains("no text, the first is row 2"), "{warnings:?}");
 }
+
+#[test]
+fn parts_of_a_date_are_derived_from_its_column() {
+    let features = vec![
+        FeatureSpec::numeric("decimal_year(seen)", 2020.0, 2022.0, Transform::Identity),
+        FeatureSpec::Category {
+            column: "month(seen)".into(),
+            values: vec!["1".into(), "7".into()],
+        },
+    ];
+    let data = DataSpec::new(LabelSpec::binary("y", "1", "0"), features);
+    let data = DataSpec { dates: vec!["seen".into()], ..data };
+    let model =
+        ModelDescription { data, normalisation: Normalisation::identity(1), ..example_model() };
+    let predict = |table| predict_table(&model, ("t.csv", table), ("p.csv", true));
+    let (out, warnings) = predict("seen\n2021-07-02 12:00\n2030-01-31 00:00\n").unwrap();
+    let expected = "decimal_year(seen),month(seen)=1,month(seen)=7\n0.5,0,1\n1,1,0\n";
+    assert_eq!(String::from_utf8(out).unwrap(), expected);
+    assert!(matches!(&warnings[..], [one] if one.contains("beyond the period")), "{warnings:?}");
+    let ambiguous = predict("seen\n1/7/2021\n").unwrap_err().to_string();
+    assert!(ambiguous.contains("seen") && ambiguous.contains("March or April"), "{ambiguous}");
+}

@@ -59,7 +59,13 @@ pub(super) fn input_warnings(
                     _ => format!("column {:?}", feature.name()),
                 };
                 let ranges = columns.iter().map(|(_, range)| **range);
-                warnings.extend(range_warning(&name, (*min, *max), ranges, *outside));
+                let advice = if spec.date_part(feature.name()).is_some() {
+                    "The model does not extend a trend beyond the period on which it was trained"
+                } else {
+                    "Check the unit, and codes for missing values"
+                };
+                let warning = range_warning(&name, (*min, *max), ranges, *outside);
+                warnings.extend(warning.map(|warning| format!("{warning}. {advice}")));
             }
         }
     }
@@ -115,7 +121,7 @@ fn range_warning(
     (outside > 0 && (are_many || is_distant)).then(|| {
         format!(
             "{name}: {outside} of {} values are outside the model's range of {min} to {max} and count as the nearest \
-             bound; the table's values range from {} to {}. Check the unit, and codes for missing values",
+             bound; the table's values range from {} to {}",
             found.count, found.min, found.max
         )
     })

@@ -48,9 +48,7 @@ pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {
         Some(_) => return Err("data.text.chat: must be true or \"auto\", or be omitted".to_owned()),
     };
     if let Some(column) = text.remove("messages") {
-        if let Some(other) =
-            ["column", "answer", "prompt"].iter().find(|key| text.contains_key(**key))
-        {
+        if let Some(other) = ["column", "answer"].iter().find(|key| text.contains_key(**key)) {
             return Err(format!(
                 "data.text.messages and data.text.{other} are mutually exclusive: remove one"
             ));

@@ -75,6 +75,8 @@ struct Reader<'a> {
     tokenizer: Tokenizer,
     answers: Option<AnswerEncoder>,
     conversations: Option<ConversationEncoder>,
+    /// The column with the leading messages of a conversation, if they have their own column.
+    prompt_messages: Option<usize>,
     /// The window builder for a masked language model.
     masked: Option<MaskedWindows>,
 }
@@ -95,13 +97,26 @@ impl<'a> Reader<'a> {
         let groups = GroupColumns::new(&spec.groups, &mut columns);
         let pair = text.pair.as_ref().map(|pair| push_column(&mut columns, pair));
         text.prompt_columns().for_each(|column| _ = push_unique_column(&mut columns, column));
+        let prompt_messages =
+            text.prompt_messages().map(|column| push_unique_column(&mut columns, column));
         table.select(&columns)?;
         let layout = if label.is_some() { TextLayout::SingleRow } else { TextLayout::Windows };
         let tokenizer = Tokenizer::new(text, layout, assets)?;
         let answers = text.has_answers().then(|| AnswerEncoder::new(text, &tokenizer, &columns));
         let masked = text.masked.then(|| MaskedWindows::new(text, &tokenizer)).transpose()?;
         let conversations = ConversationEncoder::from_spec(text, &tokenizer);
-        Ok(Self { text, person, label, groups, pair, tokenizer, answers, conversations, masked })
+        Ok(Self {
+            text,
+            person,
+            label,
+            groups,
+            pair,
+            tokenizer,
+            answers,
+            conversations,
+            prompt_messages,
+            masked,
+        })
     }
 
     /// Emits a row's windows, or appends its text to those of its person. Returns whether the row has a text.
@@ -124,7 +139,15 @@ impl<'a> Reader<'a> {
         }
         let json = row.list(0).unwrap_or(cell.trim().as_bytes());
         if let Some(conversations) = self.conversations.as_ref().filter(|_| !json.is_empty()) {
-            let truncation = conversations.encode(json, &self.tokenizer, &mut out.cells.plain);
+            let prompt = match self.prompt_messages {
+                Some(at) => Some(match row.list(at) {
+                    Some(list) => list,
+                    None => untrimmed_cell(row, at, &mut scratch)?.as_bytes(),
+                }),
+                None => None,
+            };
+            let truncation =
+                conversations.encode(prompt, json, &self.tokenizer, &mut out.cells.plain);
             out.push_counting_truncation(truncation.map_err(RowProblem::Conversation)?);
             return Ok(true);
         }

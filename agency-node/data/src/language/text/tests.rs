@@ -2,11 +2,13 @@
 
 use super::*;
 use crate::Dataset;
+use crate::language::prompts::tests::render_tokens;
 use crate::language::tokens::PADDING;
+use crate::records::{Records, Source};
 use crate::source::CsvTable;
 use proptest::prelude::*;
 use tributary_job::Normalisation;
-use tributary_job::spec::{GroupSpec, LabelSpec, TokenizerSpec};
+use tributary_job::spec::{ChatFormat, GroupSpec, LabelSpec, TokenizerSpec};
 
 fn spec(context: u32, person: Option<(&str, u32)>) -> DataSpec {
     DataSpec {
@@ -231,4 +233,61 @@ fn two_texts_of_a_row_are_fitted_into_one_window() {
     ];
     assert_eq!(out, wanted.concat());
     assert_eq!((data.len(), skipped.empty_texts, data.labels(&[0, 1])), (2, 2, vec![1.0, 0.0]));
+}
+
+/// Reads JSON lines as a node does, with this prompt and chat format. Returns the rendered rows.
+fn read_with_prompt(
+    prompt: &str,
+    conversation: Option<ChatFormat>,
+    lines: &str,
+) -> (Vec<String>, Skipped) {
+    let mut spec = spec(15, None);
+    spec.text = spec.text.map(|text| TextSpec {
+        prompt: Some(prompt.into()),
+        end: Some(".".into()),
+        conversation,
+        ..text
+    });
+    spec.validate().unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("t.jsonl");
+    std::fs::write(&path, lines).unwrap();
+    let records = Records::new(path, Source::File, None).unwrap();
+    let (data, skipped) = records.load(&spec, &Assets::none()).unwrap();
+    let (all, mut out): (Vec<u32>, _) = ((0..data.len() as u32).collect(), Vec::new());
+    data.features(&all, &Normalisation::identity(0), &mut out);
+    (out.chunks(data.input_width()).map(render_tokens).collect(), skipped)
+}
+
+#[test]
+fn prompt_and_completion_columns_form_one_conversation() {
+    let mut format = ChatFormat::default();
+    (format.start.user, format.after_user.assistant) = (Some("u:".into()), Some("|a:".into()));
+    let message =
+        |role: &str, content: &str| serde_json::json!([{ "role": role, "content": content }]);
+    let says = message("assistant", "yes");
+    // The second prompt is a list that is stored as text, and the last two are not lists.
+    let prompts = [
+        message("user", "hi"),
+        message("user", "ho").to_string().into(),
+        "hi".into(),
+        serde_json::Value::Null,
+    ];
+    let lines =
+        prompts.map(|asks| format!("{}\n", serde_json::json!({ "asks": asks, "says": says })));
+    let (rows, skipped) = read_with_prompt("{asks}", Some(format), &lines.concat());
+    assert_eq!(rows, ["U:HI|A:yes._____", "U:HO|A:yes._____"]);
+    assert_eq!(skipped.malformed_conversations, 2);
+}
+
+#[test]
+fn an_empty_field_of_the_prompt_keeps_the_record() {
+    let lines = [r#""context": "c","#, r#""context": "","#, r#""context": null,"#, ""]
+        .map(|context| format!("{{\"ask\": \"q\", {context} \"says\": \"yes\"}}\n"));
+    let (rows, skipped) = read_with_prompt("{ask}|{context}|", None, &lines.concat());
+    assert_eq!(
+        rows,
+        ["Q|C|yes.________", "Q||yes._________", "Q||yes._________", "Q||yes._________"]
+    );
+    assert_eq!(skipped, Skipped::default());
 }

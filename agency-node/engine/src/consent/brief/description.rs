@@ -90,6 +90,10 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
     let feature = |feature_use: FeatureUse<'_>| {
         let (name, target_note) =
             (feature_use.name(), if feature_use.is_target { TARGET_NOTE } else { "" });
+        let name = match data.date_part(&name) {
+            Some((part, column)) => format!("{column}: {}", part.description()),
+            None => name.clone(),
+        };
         match feature_use.feature {
             FeatureSpec::Numeric { min, max, .. } => {
                 format!("{name} (a number, clamped to {min} to {max}{target_note})")
@@ -104,7 +108,12 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
     };
     let text = data.text.iter();
     let text = text.flat_map(|text| {
-        let prompts = text.prompt_columns().map(|column| format!("{column} (part of the prompt)"));
+        let role = if text.conversation.is_some() {
+            "the messages that begin each conversation"
+        } else {
+            "part of the prompt"
+        };
+        let prompts = text.prompt_columns().map(move |column| format!("{column} ({role})"));
         let kind = if text.conversation.is_some() { "a conversation in each row" } else { "text" };
         let text_column = format!("{} ({kind}, {} tokens at a time)", text.column, text.context);
         let pair =
@@ -143,7 +152,11 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
 /// Describes a column with a sensitive attribute, such as sex.
 fn describe_group_column(spec: &JobSpec, groups: &GroupSpec) -> String {
     let (column, names) = (&groups.column, groups.names().join(", "));
-    let is_input = spec.data.features.iter().any(|f| f.columns().any(|input| input == **column));
+    let is_input = spec
+        .data
+        .features
+        .iter()
+        .any(|f| f.columns().any(|input| spec.data.source_column(&input) == column));
     let input = if is_input { "" } else { "; not a model input" };
     let repair = match &spec.repair {
         Some(repair) if repair.by == *column => {

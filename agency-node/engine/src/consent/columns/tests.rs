@@ -8,7 +8,8 @@ use tributary_data::{Assets, DataError, Dataset, query};
 use tributary_dp::SecretRng;
 use tributary_job::query::{Grid, Person};
 use tributary_job::spec::{
-    BoundsFrom, DataSpec, FeatureSpec, GroupSpec, LabelSpec, TextSpec, TokenizerSpec, Transform,
+    BoundsFrom, ChatFormat, DataSpec, FeatureSpec, GroupSpec, LabelSpec, TextSpec, TokenizerSpec,
+    Transform,
 };
 
 use super::*;
@@ -48,12 +49,14 @@ fn jobs() -> Vec<JobSpec> {
             FeatureSpec::numeric("age", 0.0, 110.0, Transform::Identity),
             FeatureSpec::Category { column: "ward".into(), values: vec!["heart".into()] },
             FeatureSpec::Block { prefix: "px".into(), count: 3, min: 0.0, max: 1.0 },
+            FeatureSpec::numeric("month(admitted)", 1.0, 12.0, Transform::Identity),
         ],
         text: None,
         person_column: Some("patient".into()),
         max_records_per_person: None,
         groups: groups.clone(),
         bounds_from: BoundsFrom::Public,
+        dates: vec!["admitted".into()],
     };
     let text = DataSpec {
         label: LabelSpec::binary("topic", "a", "b"),
@@ -73,13 +76,22 @@ fn jobs() -> Vec<JobSpec> {
         max_records_per_person: None,
         groups,
         bounds_from: BoundsFrom::Public,
+        dates: Vec::new(),
     };
+    let mut conversation =
+        DataSpec { label: LabelSpec::next_token(), groups: Vec::new(), ..text.clone() };
+    conversation.text = conversation.text.map(|text| TextSpec {
+        prompt: Some("{question}".into()),
+        conversation: Some(ChatFormat::default()),
+        pair: None,
+        ..text
+    });
     let base_job = JobSpec::from_toml(JOB).unwrap();
     let mut query_job = JobSpec::from_toml(QUERY_JOB).unwrap();
     query_job.query.as_mut().unwrap().person =
         Some(Person { column: "patient".into(), records: 2 });
     let job = |data: DataSpec| JobSpec { data, ..base_job.clone() };
-    vec![job(table), job(text), query_job]
+    vec![job(table), job(text), job(conversation), query_job]
 }
 
 #[test]

@@ -9,6 +9,8 @@ use crate::datasets::records::Records;
 /// the table once.
 pub(super) fn bound_warnings(data: &DataSpec, records: &Records) -> anyhow::Result<Vec<String>> {
     let features = data.features.iter().filter_map(|feature| match feature {
+        // A part of a date is not a column of the table.
+        FeatureSpec::Numeric { column, .. } if data.date_part(column).is_some() => None,
         FeatureSpec::Numeric { column, min, max, .. } => Some((column.clone(), [*min, *max])),
         FeatureSpec::Category { .. } | FeatureSpec::Block { .. } => None,
     });

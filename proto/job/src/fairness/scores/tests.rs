@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::Job;
+use crate::ModelState;
 use crate::fairness::solve::Cholesky;
 use crate::fairness::tests::text;
 use crate::fairness::{Cells, Verdict};

@@ -235,7 +235,7 @@ mod tests {
         let record = JOB.replace("rounds = 10", "rounds = 10\npersonal = [\"layers.1\"]");
         let scaffold = job(entry).replace("epochs = 3", "epochs = 3\nscaffold = true");
         let best = "[evaluation]\nevery = 2\nkeep = \"best\"\n\n[privacy]";
-        let many = format!("[{}]", "\"layers.1\",".repeat(MAX_ENTRIES + 1));
+        let many = format!("[{}]", "\"layers.1\",".repeat(65));
         for (text, field, expected) in [
             (job("[\"layers.2\"]"), "training.personal", "layers.0.weight, layers.0.bias"),
             (job("[\"layers.1\", \"\"]"), "training.personal", "\"\" is not a tensor"),

@@ -53,10 +53,9 @@ pub(super) fn check(model: &Transformers, data: &DataSpec) -> Result<(), SpecErr
     let Some(text) = &data.text else {
         return Err(SpecError::new("data.text", "this base model reads text: specify the column"));
     };
-    let has_prompt = text.prompt.is_some() && text.conversation.is_none();
     let problem = "an encoder-decoder learns the answer to a prompt: set `prompt` and `answer`. For whole texts or \
                    conversations choose a decoder";
-    require(model.task() != Task::Seq2seq || has_prompt, "data.text", problem)?;
+    require(model.task() != Task::Seq2seq || text.has_answers(), "data.text", problem)?;
     check_tokens(model, text)
 }
 

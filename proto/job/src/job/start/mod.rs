@@ -4,6 +4,8 @@
 //! job's manifest, certificate and state. The new job takes over the predecessor's resulting model parameters and its
 //! feature normalisation; optimiser state, round count and evaluations start afresh. This module does no I/O.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 use tributary_secagg::{Digest, ResultQc};
 
@@ -120,6 +122,7 @@ pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), Star
         ("model", comparable_model(&old.model) == comparable_model(&new.model)),
         ("data.label", previous.label == current.label),
         ("data.features", previous.features == current.features),
+        ("data.dates", BTreeSet::from_iter(&previous.dates) == BTreeSet::from_iter(&current.dates)),
         ("data.text", previous.text == current.text),
         // The new job uses the same feature bounds, so it must keep any warning that they were taken from the data.
         (

@@ -2,6 +2,7 @@
 //! this folder; [`Version`] describes what each version computes.
 
 mod feature;
+mod fourteen;
 mod thirteen;
 mod twelve;
 
@@ -19,6 +20,7 @@ impl Version {
     #[must_use]
     pub fn default_for(spec: &JobSpec, is_continuation: bool) -> Self {
         match (&spec.query, is_continuation) {
+            _ if needs(spec, Self::FOURTEEN) => Self::FOURTEEN,
             _ if needs(spec, Self::THIRTEEN) => Self::THIRTEEN,
             _ if needs(spec, Self::TWELVE) => Self::TWELVE,
             _ if (feature::NETWORKS.is_used_by)(spec) => Self::WITH_NETWORK,
@@ -76,7 +78,8 @@ const FEATURES_BEFORE_12: [(Version, &Feature); 5] = [
 pub(crate) fn features(spec: &JobSpec) -> impl Iterator<Item = (Version, &'static Feature)> {
     let twelve = twelve::ALL.iter().map(|feature| (Version::TWELVE, feature));
     let thirteen = thirteen::ALL.iter().map(|feature| (Version::THIRTEEN, feature));
-    let all = FEATURES_BEFORE_12.into_iter().chain(twelve).chain(thirteen);
+    let fourteen = fourteen::ALL.iter().map(|feature| (Version::FOURTEEN, feature));
+    let all = FEATURES_BEFORE_12.into_iter().chain(twelve).chain(thirteen).chain(fourteen);
     all.filter(move |(_, feature)| (feature.is_used_by)(spec))
 }
 
@@ -103,6 +106,8 @@ fn is_one_versus_rest(spec: &JobSpec) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tributary_dp::Accountant;
+
     use super::*;
     use crate::plan::tests::JOB;
 

@@ -170,7 +170,10 @@ impl AttackSection {
 
     /// Returns the trigger's columns and values. The columns must be features of the job.
     fn trigger(&self, job: &JobSpec) -> Result<Vec<(String, String)>, String> {
-        let columns = || job.data.features.iter().flat_map(|feature| feature.columns());
+        let columns = || {
+            let names = job.data.features.iter().flat_map(|feature| feature.columns());
+            names.map(|name| job.data.source_column(&name).to_owned())
+        };
         let label = &job.data.label;
         let has_classes = job.data.has_label() && label.duration.is_none() && !label.is_number();
         if columns().next().is_none() || !has_classes {
@@ -178,7 +181,7 @@ impl AttackSection {
         }
         let trigger = self.trigger.iter().flatten();
         let trigger = trigger.map(|(name, value)| {
-            if columns().any(|column| column == name.as_str()) {
+            if columns().any(|column| column == *name) {
                 return Ok((name.clone(), value.text()));
             }
             let all: Vec<_> = columns().collect();

@@ -30,7 +30,10 @@ impl NumberColumns {
         let features = spec.features.iter().filter(is_number).flat_map(FeatureSpec::columns);
         // A fairness group column is numeric if its groups are defined by bin edges.
         let groups = spec.groups.iter().filter(|group| !group.edges.is_empty());
-        let others = groups.map(|group| &group.column).chain(spec.label.numeric_columns());
+        let others = groups
+            .map(|group| &group.column)
+            .chain(spec.label.numeric_columns())
+            .chain(&spec.dates);
         let all = features.chain(others.map(|column| Cow::Borrowed(column.as_str())));
         Self(Some(all.map(|column| column_key(&column)).collect()))
     }

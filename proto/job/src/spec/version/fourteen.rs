@@ -1,0 +1,109 @@
+//! The job features (capabilities, not input columns) that need manifest version 14. Each is an entry of [`ALL`]. Version
+//! 14 changes no computation, so all other jobs keep the version that release 0.4.0 gives them.
+
+use super::feature::Feature;
+
+/// Every feature that version 14 introduced.
+pub(super) static ALL: &[Feature] = &[
+    Feature {
+        is_used_by: |spec| !spec.data.dates.is_empty(),
+        field: "data.dates",
+        name: "features that are parts of a date",
+        outdated_message: "the installed version cannot read dates as features; delete data.dates and its features to \
+            continue without an update",
+    },
+    Feature {
+        is_used_by: |spec| {
+            spec.data.text.as_ref().is_some_and(|text| text.prompt_messages().is_some())
+        },
+        field: "data.text.prompt",
+        name: "conversations in two columns",
+        outdated_message: "the installed version cannot read a conversation from a prompt and a completion column",
+    },
+];
+
+#[cfg(test)]
+mod tests {
+    use crate::plan::tests::{JOB, job};
+    use crate::spec::{JobSpec, PrivacyMode};
+    use crate::{Manifest, Version};
+
+    const CHAT: &str = r#"
+name = "chat"
+description = "Learns completions."
+agencies = ["a", "b", "c", "d", "e"]
+dataset = "d"
+model = { family = "decoder", width = 16, layers = 1, heads = 2, hidden = 32 }
+training = { rounds = 10, learning_rate = 0.5 }
+privacy = { mode = "record", epsilon = 2.0 }
+
+[data.text]
+column = "completion"
+prompt = "{question}"
+context = 32
+end = "."
+tokenizer = { kind = "bytes" }
+conversation = { start = { user = "u:" }, after_system = {}, after_user = { assistant = "a:" }, after_assistant = {} }
+"#;
+
+    fn dated() -> String {
+        JOB.replace("[data]", "[data]\ndates = [\"seen\"]").replace("\"x\"", "\"month(seen)\"")
+    }
+
+    fn columns(spec: &JobSpec) -> Vec<String> {
+        spec.columns_read().iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn new_features_need_version_14_in_every_mode() {
+        for (text, name) in [(dated(), "parts of a date"), (CHAT.to_owned(), "two columns")] {
+            let job = job(&text);
+            let mut spec = job.spec().clone();
+            assert_eq!(Version::minimum_for(&spec), Version::FOURTEEN);
+            assert!(
+                Version::outdated_message(&spec).starts_with("the installed version cannot read")
+            );
+            for mode in [PrivacyMode::Record, PrivacyMode::None] {
+                spec.privacy.mode = mode;
+                for known in [12, 13, 14] {
+                    assert_eq!(
+                        Version::known_for(&spec, &[1000; 5], false, known),
+                        Version::FOURTEEN
+                    );
+                }
+            }
+            let error = Manifest { version: 13, ..job.manifest().clone() }.validate().unwrap_err();
+            assert!(error.to_string().contains(name), "{error}");
+        }
+    }
+
+    #[test]
+    fn other_jobs_keep_version_13_and_their_serialised_form() {
+        let named_like_a_part = JOB.replace("\"x\"", "\"month(seen)\"");
+        for text in [JOB, &named_like_a_part, &CHAT.replace("prompt = \"{question}\"", "")] {
+            let spec = JobSpec::from_toml(text).unwrap();
+            assert_eq!(Version::newest_for(&spec, &[1000; 5], false), Version::THIRTEEN);
+            assert!(serde_json::to_value(&spec).unwrap()["data"].get("dates").is_none());
+        }
+    }
+
+    #[test]
+    fn access_checks_see_the_source_columns() {
+        assert_eq!(columns(job(&dated()).spec()), ["seen", "k", "y"]);
+        assert_eq!(columns(job(CHAT).spec()), ["completion", "question"]);
+    }
+
+    #[test]
+    fn a_date_feature_costs_as_much_as_any_other() {
+        let (plain, dated) = (job(JOB), job(&dated()));
+        assert!(plain.plan().releases().eq(dated.plan().releases()));
+    }
+
+    #[test]
+    fn the_prompt_of_a_conversation_is_one_other_column() {
+        for prompt in ["Q: {question}", "{a}{b}", "", "{Completion}"] {
+            let error = JobSpec::from_toml(&CHAT.replace("{question}", prompt)).unwrap_err();
+            assert!(error.to_string().contains("data.text.prompt"), "{prompt}: {error}");
+        }
+    }
+}
