@@ -2,6 +2,7 @@
 //! program to save link time.
 
 mod calibration;
+mod cards;
 mod command_line;
 mod disclosures;
 mod folder;

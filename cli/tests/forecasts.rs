@@ -60,12 +60,20 @@ fn simulated_and_real_forecasts_are_equal() {
         std::fs::write(agency_dir.join("flights.csv"), &table).unwrap();
         let (sql, data) = (SQL.to_owned(), folder.path().to_owned());
         let files = FileSettings::default();
-        let request = QueryRequest { sql, data, files, noise: 20.0, person: None, seed: None };
+        let request = QueryRequest {
+            sql,
+            data,
+            files,
+            noise: 20.0,
+            person: None,
+            records_per_person: None,
+            seed: None,
+        };
         if agencies < 3 {
             assert!(request.plan().is_err());
             continue;
         }
-        let (simulated, real) = (request.plan().unwrap().0, forecast_for_agencies(agencies));
+        let (simulated, real) = (request.plan().unwrap().forecast, forecast_for_agencies(agencies));
         assert_eq!(simulated.cost, real.cost, "{agencies} agencies");
         assert_eq!(
             (simulated.count_half_width, simulated.widths),

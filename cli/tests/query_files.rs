@@ -208,8 +208,8 @@ fn cells_of_an_unexpected_type_are_reported() {
     assert!(answer.unwrap_err().contains("x has amounts in EUR and JPY"), "{stderr}");
     let missing_values: [File<'_>; 2] =
         [("t.csv", "x,y\nNA,1\nm,2\n".into()), ("t.csv", "x,y\n,1\nf,2\n".into())];
-    let stderr = run_query(&missing_values, &["SELECT x, COUNT(*) FROM t GROUP BY x"]).1;
-    assert!(stderr.contains("use --missing NA"), "{stderr}");
+    let (answer, stderr) = run_query(&missing_values, &["SELECT COUNT(x) AS n FROM t"]);
+    assert_eq!(answer.as_deref(), Ok("n\n2\n"), "{stderr}");
     let blank: [File<'_>; 1] = [("t.csv", "x,y\n1,a\n,\n\n2,b\n,\n".into())];
     let (answer, stderr) = run_query(&blank, &["SELECT COUNT(*) AS n FROM t"]);
     assert!(

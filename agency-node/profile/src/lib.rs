@@ -14,7 +14,5 @@ pub mod rules;
 mod survey;
 pub mod wording;
 
-pub use self::proposal::{
-    Note, NoteTopic, Proposal, Proposals, Purpose, is_typed, propose_codebook,
-};
+pub use self::proposal::{Note, NoteTopic, Proposal, Proposals, Purpose, propose_codebook};
 pub use self::survey::{DistinctLimits, Profile, Profiler, Survey, survey};

@@ -46,6 +46,17 @@ impl<'a> AnalysisQuery<'a> {
         self.named_columns.is_none()
     }
 
+    /// Whether a column is a variable of the analysis, rather than one that only the condition reads.
+    pub fn analyses(&self, column: &str) -> bool {
+        let is_named = |name: &String| name.to_lowercase() == column.to_lowercase();
+        self.named_columns.as_ref().is_none_or(|names| names.iter().any(is_named))
+    }
+
+    /// Returns the maximum number of distinct numbers that the analysis can use as levels.
+    pub fn max_listed_numbers(&self) -> usize {
+        if self.request.needs_long_lists() { MAX_VALUES } else { MAX_LISTED_NUMBERS }
+    }
+
     /// Returns the columns that the request and the condition name, each once.
     pub fn named_columns(&self) -> Vec<String> {
         let mut names = self.named_columns.clone().unwrap_or_default();
@@ -73,8 +84,7 @@ impl<'a> AnalysisQuery<'a> {
         let person = self.options.person.as_deref().or(columns.person());
         let is_person =
             |name: &str| person.is_some_and(|person| person.to_lowercase() == name.to_lowercase());
-        let max_listed =
-            if self.request.needs_long_lists() { MAX_VALUES } else { MAX_LISTED_NUMBERS };
+        let max_listed = self.max_listed_numbers();
         let (mut usable, mut unusable, mut inconsistent) = (Vec::new(), Vec::new(), Vec::new());
         for column in columns.visible().filter(|column| !is_person(column.name())) {
             match ColumnInfo::from_card(

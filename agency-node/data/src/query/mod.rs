@@ -14,11 +14,9 @@ mod batches;
 mod cells;
 mod condition;
 mod persons;
-mod profile;
 pub mod pushdown;
 mod sampling;
 mod sums;
-pub mod survey;
 
 use rand_core::{CryptoRng, RngCore};
 use tributary_job::query::{Grid, Key, Moments, QuerySpec, Tally};

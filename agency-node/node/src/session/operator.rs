@@ -260,6 +260,39 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn running_engine_follows_a_card_that_reads_cells_differently() {
+        let (root, dir) = enrolled_data_dir();
+        let (policy, table) = (dir.path().join("policy.toml"), root.path().join("t.csv"));
+        std::fs::write(&policy, EXAMPLE).unwrap();
+        std::fs::write(&table, "x\n-9\n").unwrap();
+        let storage = dir.storage().await.unwrap();
+        let (name, path) = ("d".into(), table.display().to_string());
+        let row = DatasetRow {
+            name,
+            path,
+            declared_records: 9,
+            content: None,
+            source: Default::default(),
+        };
+        storage.add_dataset(&row, None).await.unwrap();
+        let operator = OperatorState::open(&storage, PolicyWatcher::new(policy)).await.unwrap();
+        let (mut operator, mut federation) = (operator.with_data_dir(&dir), Federation::new(JOB));
+        let engine = &mut federation.engines[0];
+        operator.refresh(engine, &storage).await.unwrap();
+        let before = engine.dataset_version("d").unwrap().unwrap();
+        // Another process publishes the card.
+        let card = crate::fixtures::queries::card("x = { missing = [\"-9\"] }");
+        dir.storage().await.unwrap().publish_card("d", 1, &card["d"]).await.unwrap();
+        operator.refresh(engine, &storage).await.unwrap();
+        let (row, salt) =
+            (storage.datasets().await.unwrap().remove(0), storage.salt().await.unwrap());
+        let stored =
+            crate::datasets::version::VersionTracker::for_dataset(&row, &salt).current().unwrap();
+        assert_eq!(engine.dataset_version("d").unwrap().unwrap(), stored);
+        assert_ne!(stored, before);
+    }
+
+    #[tokio::test]
     async fn missing_policy_file_pauses_jobs_until_it_is_restored() {
         let (_root, dir) = enrolled_data_dir();
         let path = dir.path().join("policy.toml");

@@ -53,15 +53,6 @@ pub struct Proposals {
     pub notes: Vec<Note>,
 }
 
-/// Whether a description states what its column holds, so that nothing needs to be proposed.
-pub fn is_typed(card: &ColumnCard) -> bool {
-    card.number.is_some()
-        || card.date.is_some()
-        || card.category.is_some()
-        || card.messages
-        || card.hidden
-}
-
 /// Completes `described` by a proposal for each of `columns` to which it gives no type. `table` must apply `described`.
 ///
 /// # Errors
@@ -71,7 +62,7 @@ pub fn propose_codebook(
     described: &Codebook,
     columns: &[String],
 ) -> Result<Proposals, DataError> {
-    let is_open = |name: &&String| described.column(name).is_none_or(|(_, card)| !is_typed(card));
+    let is_open = |name: &&String| described.column(name).is_none_or(|(_, card)| !card.has_type());
     let names: Vec<String> = columns.iter().filter(is_open).cloned().collect();
     let mut proposals = Proposals { codebook: described.clone(), notes: Vec::new() };
     for (name, profile) in names.iter().zip(survey(table, &names, DistinctLimits::CARD)?.columns) {

@@ -145,7 +145,12 @@ fn sentinels_are_noted_and_stay_numbers() {
 
 #[test]
 fn codes_keep_their_leading_and_trailing_zeros() {
-    for codes in [&["01001", "1001"][..], &["038.9", "401.9"], &["250.00", "345.1", "345.10"]] {
+    for codes in [
+        &["01001", "1001"][..],
+        &["038.9", "401.9"],
+        &["03.09", "36.1"],
+        &["250.00", "345.1", "345.10"],
+    ] {
         let proposal = propose([], codes, ANALYSIS);
         assert_eq!((values(&proposal), bounds(&proposal)), (codes.to_vec(), None));
         let in_sql = propose([], codes, Purpose::Query);

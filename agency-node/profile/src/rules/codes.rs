@@ -34,22 +34,26 @@ pub(crate) fn find_trailing_zero_pair(texts: &[String]) -> Option<[&str; 2]> {
         .find_map(|text| Some([by_digits.insert(text.trim_end_matches('0'), text)?, text]))
 }
 
-/// Whether a table's distinct texts are ICD-9 diagnoses or similar codes: three digits and at most two decimals, with
-/// zeros that would be lost in a number.
+/// Whether a table's distinct texts are ICD-9 diagnoses or procedures, or similar codes: three or two digits and at most
+/// two decimals, with zeros that would be lost in a number.
 pub(crate) fn are_decimal_codes(texts: &[String]) -> bool {
     let numbers = texts.iter().filter(|text| exact_number(text).is_some());
     let parts: Vec<(&str, &str)> =
         numbers.map(|text| text.split_once('.').unwrap_or((text, ""))).collect();
-    let has_form = |(whole, decimals): &&(&str, &str)| {
-        whole.len() == 3 && decimals.len() <= 2 && whole.bytes().all(|byte| byte.is_ascii_digit())
+    let have_digits = |digits: usize| {
+        let has_form = |(whole, decimals): &&(&str, &str)| {
+            whole.len() == digits
+                && decimals.len() <= 2
+                && whole.bytes().all(|byte| byte.is_ascii_digit())
+        };
+        parts.iter().filter(has_form).count() * 10 >= parts.len() * 9
     };
-    if parts.iter().filter(has_form).count() * 10 < parts.len() * 9 {
-        return false;
+    let has_leading_zero =
+        parts.iter().any(|(whole, decimals)| is_zero_padded(whole) && !decimals.is_empty());
+    let are_aligned = parts.windows(2).all(|pair| matches!(pair, [a, b] if a.1.len() == b.1.len()));
+    if have_digits(3) {
+        let are_amounts = are_aligned && parts.len() > MAX_ALIGNED_CODES;
+        return (has_leading_zero && !are_amounts) || find_trailing_zero_pair(texts).is_some();
     }
-    let has_leading_zero = parts.iter().any(|(whole, decimals)| {
-        whole.len() == 3 && whole.starts_with('0') && !decimals.is_empty()
-    });
-    let are_amounts = parts.len() > MAX_ALIGNED_CODES
-        && parts.windows(2).all(|pair| matches!(pair, [a, b] if a.1.len() == b.1.len()));
-    (has_leading_zero && !are_amounts) || find_trailing_zero_pair(texts).is_some()
+    has_leading_zero && !are_aligned && have_digits(2)
 }

@@ -24,6 +24,8 @@ pub struct MergedColumn {
     /// The agencies whose codebooks lack the column.
     absent_at: Vec<String>,
     is_proposed: bool,
+    /// Whether one description was proposed for all agencies, which therefore all fit it.
+    is_shared_proposal: bool,
 }
 
 /// One agency's description of a column.
@@ -85,6 +87,9 @@ impl MergedColumn {
     /// Whether every agency can answer a query on the column.
     #[must_use]
     pub fn is_available_everywhere(&self) -> bool {
+        if self.is_shared_proposal {
+            return true;
+        }
         let levels = Levels::new(&self.card);
         self.absent_at.is_empty()
             && self.hidden_by.is_empty()
@@ -107,6 +112,7 @@ impl MergedColumn {
             hidden_by: hidden.into_iter().map(|own| own.agency).collect(),
             absent_at,
             is_proposed: false,
+            is_shared_proposal: false,
         };
         if !column.descriptions.is_empty() {
             let cards: Vec<&ColumnCard> = column.fitting().map(|own| &own.card).collect();
@@ -114,6 +120,22 @@ impl MergedColumn {
             column.card.messages = column.descriptions.iter().any(|own| own.card.messages);
         }
         column
+    }
+
+    /// Creates a column from a description of all agencies' rows. `lists` has the values that each agency holds.
+    pub(super) fn from_proposal(name: &str, card: ColumnCard, mut lists: Vec<Description>) -> Self {
+        let majority = ColumnType::from_majority(&[(ColumnType::from_card(&card), &card)]);
+        lists.iter_mut().for_each(|own| own.column_type = majority);
+        Self {
+            name: name.to_owned(),
+            card,
+            majority,
+            descriptions: lists,
+            hidden_by: Vec::new(),
+            absent_at: Vec::new(),
+            is_proposed: true,
+            is_shared_proposal: true,
+        }
     }
 
     pub(super) fn mark_proposed(&mut self) {
@@ -136,6 +158,9 @@ impl MergedColumn {
     }
 
     pub(super) fn exclusion_reason(&self, agency: &str) -> Option<String> {
+        if self.is_shared_proposal {
+            return None;
+        }
         match self.descriptions.iter().find(|own| own.agency == agency) {
             Some(own) => self.find_misfit(own, &Levels::new(&self.card)),
             None => Some(format!("its card has no column {}", self.name)),

@@ -12,7 +12,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::Codebook;
+use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard};
 
 pub use self::column_type::find_bounds;
 pub use self::disagreements::{Disagreement, Subject};
@@ -44,7 +44,26 @@ impl Columns {
         Self { merged: merged.collect(), persons: persons.collect() }
     }
 
-    /// Marks the columns whose descriptions were proposed from the rows, because no card describes them. They follow
+    /// Adds a column that no card describes, with the description that was proposed from all agencies' rows together.
+    /// `values` has each agency's distinct texts, if they are few enough to compare.
+    pub fn add_proposed<'a>(
+        &mut self,
+        name: &str,
+        card: ColumnCard,
+        values: impl IntoIterator<Item = (&'a str, Vec<String>)>,
+    ) {
+        let describe = |(agency, values)| {
+            let category = Some(CategoryCard::from_values(values));
+            Description::new(agency, &ColumnCard { category, ..ColumnCard::default() })
+        };
+        self.merged.push(MergedColumn::from_proposal(
+            name,
+            card,
+            values.into_iter().map(describe).collect(),
+        ));
+    }
+
+    /// Marks the columns whose descriptions were read from the rows, so that they are not public. They follow
     /// the other columns in the order of `names`.
     pub fn mark_proposed(&mut self, names: &[String]) {
         let positions: Vec<usize> = names.iter().filter_map(|name| self.position(name)).collect();

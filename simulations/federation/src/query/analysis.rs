@@ -4,18 +4,17 @@
 
 use std::path::PathBuf;
 
-use tributary_data::query::survey::DistinctLimits;
 use tributary_data::source::column_key;
 use tributary_dp::{DiscreteGaussian, SecretRng};
-use tributary_drafting::columns::{Columns, UnknownColumn};
+use tributary_drafting::columns::UnknownColumn;
 use tributary_job::analyses::{PublishedSum, Sensitivity, Table, sum_units};
-use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard, NumberCard};
-use tributary_job::query::{MAX_VALUES, QuerySpec};
+use tributary_job::query::QuerySpec;
 use tributary_job::{OperationPlan, Plan};
-use tributary_sql::{Cost, Kind};
+use tributary_profile::{DistinctLimits, Purpose};
+use tributary_sql::Cost;
 use tributary_statistics::{AnalysisOutput, AnalysisQuery, Outcome, Schema};
 
-use super::catalogue::column_card;
+use super::columns::{ColumnRequest, Described, UnusedLevels};
 use super::files::{Tables, map_agencies};
 use super::notes::omission_notes;
 use super::release::simulated_job;
@@ -23,10 +22,6 @@ use super::table::{AgencyTable, FileSettings};
 use super::{accounting_error, agency_rng};
 use crate::error::SimulationError;
 use crate::parallel;
-
-/// Limits on the number of distinct values kept per column. The limit for numbers is high enough to detect most integer
-/// columns.
-const DISTINCT_VALUES: DistinctLimits = DistinctLimits { numbers: 1 << 15, texts: MAX_VALUES };
 
 /// A folder with a subfolder for each agency, and how to read it.
 #[derive(Debug, Clone, clap::Args)]
@@ -66,18 +61,65 @@ impl LocalFiles {
             &self.files,
         )?;
         notes.extend(tables.notes());
-        let columns = needed_columns(question, &tables, notes)?;
-        tables.check(columns.iter().chain(&question.options.person))?;
-        let survey = tables.survey(&columns, DISTINCT_VALUES, &self.files)?;
-        notes.extend(tables.agencies.iter().flat_map(|table| table.remarks.clone()));
-        notes.extend(survey.remarks);
+        let described = self.describe(question, &mut tables, notes)?;
+        notes.extend(described.notes());
+        match self.run(question, &tables, &described, notes) {
+            Ok(output) => {
+                let report = output.report.with_cautions(described.warnings().collect());
+                Ok(AnalysisOutput { report, ..output })
+            }
+            Err(error) => {
+                // A reading that the user did not expect may be the cause.
+                notes.extend(described.warnings());
+                Err(error)
+            }
+        }
+    }
 
+    /// Describes the columns that the analysis needs, by their cards or else by proposals.
+    fn describe(
+        &self,
+        question: &AnalysisQuery<'_>,
+        tables: &mut Tables,
+        notes: &mut Vec<String>,
+    ) -> Result<Described, SimulationError> {
+        let person = question.options.person.clone().or_else(|| tables.person());
+        let columns = needed_columns(question, person.as_ref(), tables, notes)?;
+        tables.check(columns.iter().chain(&person))?;
+        let purpose = |name: &str| {
+            if question.analyses(name) {
+                Purpose::Analysis { max_codes: question.max_listed_numbers() }
+            } else {
+                Purpose::Query
+            }
+        };
+        // A complete card makes the run a rehearsal, whose terms must be those at real agencies.
+        let is_rehearsal = question.options.epsilon().is_some() && tables.are_fully_described();
+        let drops_levels = !is_rehearsal && !question.request.needs_long_lists();
+        let mut described = tables.describe(&ColumnRequest {
+            columns: columns.iter().map(|name| (name.clone(), purpose(name))).collect(),
+            limits: DistinctLimits::CARD,
+            settings: &self.files,
+            unused_levels: if drops_levels { UnusedLevels::Drop } else { UnusedLevels::Keep },
+        })?;
+        tables.exclude_misfits(&mut described, &question.named_columns())?;
+        Ok(described)
+    }
+
+    /// Compiles the analysis for the described columns, and runs it or reports its plan.
+    fn run(
+        &self,
+        question: &AnalysisQuery<'_>,
+        tables: &Tables,
+        described: &Described,
+        notes: &mut Vec<String>,
+    ) -> Result<AnalysisOutput, SimulationError> {
+        let Described { rows: row_counts, columns, .. } = described;
         let agencies: Vec<String> =
             tables.agencies.iter().map(|table| table.agency.clone()).collect();
-        let columns = describe_columns(survey.columns, &agencies);
-        let sizes = agencies.iter().cloned().zip(survey.rows.iter().copied()).collect();
+        let sizes = agencies.iter().cloned().zip(row_counts.iter().copied()).collect();
         let (schema, unusable_column_notes) =
-            question.schema(&columns, sizes).map_err(with_causes)?;
+            question.schema(columns, sizes).map_err(with_causes)?;
         let schema = Schema { seed: self.seed, ..schema };
         notes.extend(unusable_column_notes);
         if let Some(report) =
@@ -85,34 +127,40 @@ impl LocalFiles {
         {
             return Ok(AnalysisOutput::without_rounds(report, agencies));
         }
-        let (mut query, remarks) = question.compile(&columns, &schema).map_err(with_causes)?;
+        let (mut query, remarks) = question.compile(columns, &schema).map_err(with_causes)?;
         notes.extend(remarks);
+        let disagreements = columns.warnings(&query);
         let plan = question
             .options
             .epsilon()
-            .map(|epsilon| calibrate(&mut query, &survey.rows, epsilon))
+            .map(|epsilon| calibrate(&mut query, row_counts, epsilon))
             .transpose()?;
         if question.options.plan {
-            return AnalysisOutput::from_plan(question, &schema, &query, plan.as_ref())
-                .map_err(with_causes);
+            let output = AnalysisOutput::from_plan(question, &schema, &query, plan.as_ref());
+            let output = output.map_err(with_causes)?;
+            return Ok(AnalysisOutput {
+                report: output.report.with_cautions(disagreements),
+                ..output
+            });
         }
 
         let loaded = map_agencies(&tables.agencies, |table| {
             table.read_analysis(&query, &mut self.rng(table, 0)?)
         })?;
         let (rows, agency_counts): (Vec<Table>, Vec<_>) = loaded.into_iter().unzip();
-        notes.extend(omission_notes(&query, &tables, &agency_counts));
+        notes.extend(omission_notes(&query, tables, &agency_counts));
         let rows = rows.into_iter().enumerate().map(|(agency, table)| table.at_agency(agency));
         let members: Vec<_> = tables.agencies.iter().zip(rows).collect();
         let outcome = self.run_rounds(&query, &members, plan.as_ref().map(Plan::main))?;
         let report = question.request.finish(&schema, &outcome).map_err(with_causes)?;
+        let report = report.with_cautions(disagreements);
         let cost =
             plan.as_ref().map(Cost::from_plan).transpose().map_err(accounting_error)?.flatten();
         let privacy = match cost {
             Some(cost) => format!("Cost to each real agency: {cost}."),
             None => "No noise was added, so nothing is protected.".to_owned(),
         };
-        let rows = tributary_value::number::format_thousands(survey.rows.iter().sum::<u64>());
+        let rows = tributary_value::number::format_thousands(row_counts.iter().sum::<u64>());
         let footer = format!("{} simulated agencies, {rows} rows. {privacy}", agencies.len());
         Ok(AnalysisOutput { report, agencies, cost, job: None, footer })
     }
@@ -176,6 +224,7 @@ impl LocalFiles {
 /// agency's table has.
 fn needed_columns(
     question: &AnalysisQuery<'_>,
+    person: Option<&String>,
     tables: &Tables,
     notes: &mut Vec<String>,
 ) -> Result<Vec<String>, SimulationError> {
@@ -194,7 +243,7 @@ fn needed_columns(
         }
         return Ok(columns);
     };
-    let mut named = columns.iter().chain(&question.options.person);
+    let mut named = columns.iter().chain(person);
     if let Some(name) = named.find(|name| !headers.iter().any(|names| contains(names, name))) {
         return Err(with_causes(UnknownColumn::new(
             question.request.dataset(),
@@ -203,7 +252,7 @@ fn needed_columns(
         )));
     }
     if question.takes_all_columns() {
-        let person = question.options.person.as_slice();
+        let person = person.map_or(&[][..], std::slice::from_ref);
         let candidates =
             first.iter().filter(|name| !name.is_empty() && !contains(person, name)).cloned();
         let (shared, lacking): (Vec<_>, Vec<_>) =
@@ -218,31 +267,6 @@ fn needed_columns(
         columns.splice(0..0, shared);
     }
     Ok(columns)
-}
-
-/// Describes the surveyed columns as cards that were proposed from the rows.
-fn describe_columns(surveyed: Vec<(String, Kind)>, agencies: &[String]) -> Columns {
-    let names: Vec<String> = surveyed.iter().map(|(name, _)| name.clone()).collect();
-    let describe = |kind: Kind| match kind {
-        Kind::Number { min, max, values } => {
-            let number = NumberCard {
-                values: values.unwrap_or_default(),
-                ..NumberCard::from_bounds(min, max)
-            };
-            ColumnCard { number: Some(number), ..ColumnCard::default() }
-        }
-        Kind::Text { values, numbers: Some((min, max)), .. } => ColumnCard {
-            number: Some(NumberCard::from_bounds(min, max)),
-            category: Some(CategoryCard::from_values(values.unwrap_or_default())),
-            ..ColumnCard::default()
-        },
-        other => column_card(other),
-    };
-    let columns = surveyed.into_iter().map(|(name, kind)| (name, describe(kind)));
-    let codebook = Codebook { person: None, columns: columns.collect() };
-    let mut columns = Columns::merge(agencies.iter().map(|agency| (agency.as_str(), &codebook)));
-    columns.mark_proposed(&names);
-    columns
 }
 
 /// Calibrates the query's noise for this epsilon, and returns the plan for real agencies with these row counts.

@@ -1,27 +1,24 @@
 //! The catalogue of a folder of local tables. It describes each agency's tables in the format of dataset cards (public
 //! dataset descriptions).
 //!
-//! Bounds and values are read from the records, so the result is as sensitive as the tables.
+//! Bounds and values that no card states are read from the records, so the result is as sensitive as the tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufWriter, Write as _};
 use std::path::Path;
 
 use serde::Serialize;
-use tributary_data::query::survey::DistinctLimits;
 use tributary_data::source::{column_key, table_name};
-use tributary_job::catalogue::{CategoryCard, ColumnCard, DateCard, NumberCard};
-use tributary_job::query::{MAX_VALUES, TimeUnit};
-use tributary_sql::Kind;
-use tributary_value::calendar::Moment;
+use tributary_job::catalogue::ColumnCard;
+use tributary_profile::{DistinctLimits, Purpose};
 
+use super::card::write_pooled_card;
+use super::columns::{ColumnRequest, UnusedLevels};
 use super::files::{Tables, entries};
 use super::table::FileSettings;
 use crate::error::SimulationError;
 use crate::tables::text_table::{TextTable, add_line, cells};
 use crate::tables::user_tables::{NumberColumns, TableFile, has_table_name, with_options};
-
-const DISTINCT_VALUES: DistinctLimits = DistinctLimits { numbers: MAX_VALUES, texts: MAX_VALUES };
 
 /// One agency's table.
 #[derive(Debug, Clone, Serialize)]
@@ -34,6 +31,9 @@ pub struct LocalTable {
     pub records: u64,
     /// The columns. Only [`describe`] reads their bounds and values.
     pub columns: BTreeMap<String, ColumnCard>,
+    /// The readings of its columns that the user should check.
+    #[serde(skip)]
+    pub notes: Vec<String>,
 }
 
 /// Lists every table of every agency, with its row count and the names of its columns. The second list has an error
@@ -92,40 +92,39 @@ fn read(
     let mut tables = Tables::find(folder, table, settings)?;
     let mut described = Vec::new();
     for agency_table in std::mem::take(&mut tables.agencies) {
-        let file = settings.tables.file_from_settings(agency_table.path()).map_err(with_options)?;
-        let names = TextTable::open(&file).map_err(with_options)?.names().to_vec();
+        let names = TextTable::open(agency_table.file()).map_err(with_options)?.names().to_vec();
         let (agency, dataset) = (agency_table.agency.clone(), table_name(agency_table.path()));
         tables.agencies = vec![agency_table];
-        let surveyed = if with_ranges { names.as_slice() } else { &[] };
-        let survey = tables.survey(surveyed, DISTINCT_VALUES, settings)?;
-        let mut columns: BTreeMap<_, _> =
-            names.into_iter().map(|name| (name, ColumnCard::default())).collect();
-        columns.extend(survey.columns.into_iter().map(|(name, kind)| (name, column_card(kind))));
-        described.push(LocalTable { agency, dataset, records: survey.rows.iter().sum(), columns });
+        let surveyed = names.iter().filter(|_| with_ranges);
+        let found = tables.describe(&ColumnRequest {
+            columns: surveyed.map(|name| (name.clone(), Purpose::Card)).collect(),
+            limits: DistinctLimits::CARD,
+            settings,
+            unused_levels: UnusedLevels::Keep,
+        })?;
+        let describe = |name: String| {
+            let card = found.columns.find(&name).map(|column| column.card().clone());
+            (name, card.map(with_exact_bounds).unwrap_or_default())
+        };
+        let columns = names.into_iter().map(describe).collect();
+        let notes = found.notes().chain(found.warnings()).filter(|_| with_ranges).collect();
+        described.push(LocalTable {
+            agency,
+            dataset,
+            records: found.rows.iter().sum(),
+            columns,
+            notes,
+        });
     }
     Ok(described)
 }
 
-pub(super) fn column_card(kind: Kind) -> ColumnCard {
-    let mut card = ColumnCard::default();
-    match kind {
-        Kind::Number { min, max, values } => {
-            // The column survey widens the bounds of a constant column, so restore the actual maximum.
-            let max = values.and_then(|values| values.last().copied()).unwrap_or(max);
-            card.number = Some(NumberCard::from_bounds(min, max));
-        }
-        Kind::Boolean => {
-            card.category = Some(CategoryCard::from_values(vec!["false".into(), "true".into()]));
-        }
-        Kind::Time(days) => {
-            let day = |moment: Moment| Moment { seconds: None, ..moment }.to_string();
-            let time = days.unit == TimeUnit::Second;
-            card.date = Some(DateCard { min: day(days.first), max: day(days.last), time });
-        }
-        Kind::Text { values, .. } => {
-            card.category =
-                values.filter(|values| !values.is_empty()).map(CategoryCard::from_values);
-        }
+/// Shows a constant column by its only value, although a card's bounds must have a positive width.
+fn with_exact_bounds(mut card: ColumnCard) -> ColumnCard {
+    if let Some(number) = &mut card.number
+        && let [only] = number.values[..]
+    {
+        (number.min, number.max) = (only, only);
     }
     card
 }
@@ -139,7 +138,8 @@ pub struct PooledTable {
     pub left_out: Vec<String>,
 }
 
-/// Writes the rows of all agencies into one CSV file, with the columns that all of them have.
+/// Writes the rows of all agencies into one CSV file, with the columns that all of them have. What the agencies'
+/// cards state about these columns is written into a card beside that file.
 ///
 /// # Errors
 /// If no agency has the table, a file cannot be read, or `out` exists or cannot be written.
@@ -151,9 +151,10 @@ pub fn pool(
 ) -> Result<PooledTable, SimulationError> {
     settings.check()?;
     let mut files = Vec::new();
-    for own in Tables::find(folder, table, settings)?.agencies {
+    let tables = Tables::find(folder, table, settings)?;
+    for own in &tables.agencies {
         let file = settings.tables.detect_file_format(own.path(), &NumberColumns::every());
-        files.push((own.agency, file.map_err(with_options)?));
+        files.push((own.agency.clone(), file.map_err(with_options)?));
     }
     let mut headers = Vec::new();
     for (_, file) in &files {
@@ -172,7 +173,8 @@ pub fn pool(
         site.push_str("_folder");
     }
     let output_file = tributary_files::create_new(out, 0o600).map_err(SimulationError::io(out))?;
-    write_rows(&files, &shared, &site, output_file, out).inspect_err(|_| {
+    let written = write_rows(&files, &shared, &site, output_file, out);
+    written.and_then(|()| write_pooled_card(&tables, &shared, out)).inspect_err(|_| {
         // Remove the partial file so that it is not mistaken for the whole table. A failure here must not hide the
         // original error.
         let _ = std::fs::remove_file(out);

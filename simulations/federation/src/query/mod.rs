@@ -1,27 +1,32 @@
 //! Simulates an SQL query at virtual agencies whose tables are in one folder.
 //!
 //! Counting, rounding, noise and the answer are the same as at real agencies. Masks are omitted because they cancel
-//! exactly in the sum. Column bounds and values are read from the tables, which is acceptable only because the user
-//! already has all the tables.
+//! exactly in the sum. Columns are described by the cards beside the tables. What those lack is proposed from the rows,
+//! which is acceptable only because the user already has all the tables.
 
 mod analysis;
+mod card;
 pub mod catalogue;
+mod columns;
 mod files;
 mod notes;
 mod release;
 mod rows;
+mod survey;
 mod table;
 
 use std::path::PathBuf;
 
-use tributary_data::query::survey::DistinctLimits;
 use tributary_dp::{DpError, Release, SecretRng};
 use tributary_job::Version;
-use tributary_job::query::{Accuracy, Answer, Grid, Key, MAX_VALUES, Person, QuerySpec};
-use tributary_sql::{Cost, Forecast, Options, ParsedQuery, Refusal, Schema, show};
+use tributary_job::query::{Accuracy, Answer, Grid, Key, Person, QuerySpec};
+use tributary_profile::{DistinctLimits, Purpose};
+use tributary_sql::{Cost, Forecast, Kind, Options, ParsedQuery, Refusal, show};
 
 pub use self::analysis::LocalFiles;
-use self::files::{TableSurvey, Tables, map_agencies};
+pub use self::card::{WrittenCard, write_card};
+use self::columns::{ColumnRequest, Described, UnusedLevels};
+use self::files::{Tables, map_agencies};
 use self::notes::{explain_refusal, omission_notes};
 use self::release::release;
 pub use self::table::FileSettings;
@@ -44,6 +49,8 @@ pub struct QueryRequest {
     pub noise: f64,
     /// The person column and the maximum number of rows per person, if the privacy unit is the person.
     pub person: Option<Person>,
+    /// The maximum number of rows per person if `person` is `None` and the cards name a person column [default: 1].
+    pub records_per_person: Option<u32>,
     /// Makes noise and rounding repeatable.
     pub seed: Option<u64>,
 }
@@ -61,6 +68,19 @@ pub struct QueryResult {
     pub cost: Option<Cost>,
     /// Notes for the user.
     pub notes: Vec<String>,
+    /// The reasons why the answer may not mean what it seems to.
+    pub warnings: Vec<String>,
+}
+
+/// The cost of a query that has not been run.
+#[derive(Debug)]
+pub struct QueryPlan {
+    /// The cost and the expected accuracy.
+    pub forecast: Forecast,
+    /// Notes for the user.
+    pub notes: Vec<String>,
+    /// The reasons why the answer may not mean what it seems to.
+    pub warnings: Vec<String>,
 }
 
 impl QueryResult {
@@ -80,6 +100,7 @@ struct PreparedQuery {
     /// Each agency's row count. Empty if the tables did not have to be read.
     rows: Vec<u64>,
     notes: Vec<String>,
+    warnings: Vec<String>,
 }
 
 impl QueryRequest {
@@ -88,7 +109,7 @@ impl QueryRequest {
     /// # Errors
     /// If the query or the tables are invalid. The message gives the remedy.
     pub fn answer(&self) -> Result<QueryResult, SimulationError> {
-        let PreparedQuery { spec, tables, rows, mut notes } = self.prepare(false)?;
+        let PreparedQuery { spec, tables, rows, mut notes, warnings } = self.prepare(false)?;
         let agencies = tables.agencies.len();
         let (agency_counts, answer, cost) = if self.noise > 0.0 {
             let release = release(&spec, agencies, &rows)?;
@@ -106,23 +127,24 @@ impl QueryRequest {
         };
         notes.extend(omission_notes(&spec, &tables, &agency_counts));
         let answer = answer.map_err(SimulationError::settings)?;
-        Ok(QueryResult { answer, agencies, rows: rows.iter().sum(), cost, notes })
+        Ok(QueryResult { answer, agencies, rows: rows.iter().sum(), cost, notes, warnings })
     }
 
     /// Returns the query's privacy cost and notes for the user. Reads only the required column statistics.
     ///
     /// # Errors
     /// As [`QueryRequest::answer`], and if the noise multiplier is 0.
-    pub fn plan(&self) -> Result<(Forecast, Vec<String>), SimulationError> {
+    pub fn plan(&self) -> Result<QueryPlan, SimulationError> {
         if self.noise == 0.0 {
             let problem =
                 "--plan shows the privacy cost of a noisy answer, and --noise 0 adds no noise";
             return Err(SimulationError::Settings(problem.to_owned()));
         }
-        let PreparedQuery { spec, tables, rows, notes } = self.prepare(true)?;
+        let PreparedQuery { spec, tables, rows, notes, warnings } = self.prepare(true)?;
         let agencies = tables.agencies.len();
         let release = release(&spec, agencies, &rows)?;
-        Ok((Forecast::new(&spec, &release, agencies).map_err(accounting_error)?, notes))
+        let forecast = Forecast::new(&spec, &release, agencies).map_err(accounting_error)?;
+        Ok(QueryPlan { forecast, notes, warnings })
     }
 
     /// Parses the query, scans the tables for its columns' bounds and values, and compiles it. With `plan_only`, the
@@ -138,36 +160,40 @@ impl QueryRequest {
         let parsed = ParsedQuery::parse(&self.sql).map_err(|e| settings_error(e.to_string()))?;
         let mut tables = Tables::find(&self.data, parsed.table(), &self.files)?;
         let mut notes = tables.notes();
-        let person = self.person.as_ref().map(|person| person.column.clone());
+        let person = self.privacy_unit(&tables, &mut notes)?;
         let columns = parsed.columns();
-        tables.check(columns.iter().chain(&person))?;
+        tables.check(columns.iter().chain(person.as_ref().map(|person| &person.column)))?;
         let exact = self.noise == 0.0;
-        let limits = if exact {
-            EXACT_VALUE_LIMITS
-        } else {
-            DistinctLimits { numbers: MAX_VALUES, texts: MAX_VALUES }
-        };
-        let survey = if plan_only && columns.is_empty() {
-            TableSurvey::default()
-        } else {
-            tables.survey(&columns, limits, &self.files)?
-        };
-        notes.extend(tables.agencies.iter().flat_map(|table| table.remarks.clone()));
-        notes.extend(survey.remarks.clone());
+        let mut described = Described::default();
+        if !(plan_only && columns.is_empty()) {
+            described = tables.describe(&ColumnRequest {
+                columns: columns.iter().map(|name| (name.clone(), Purpose::Query)).collect(),
+                limits: if exact { EXACT_VALUE_LIMITS } else { DistinctLimits::CARD },
+                settings: &self.files,
+                unused_levels: UnusedLevels::Keep,
+            })?;
+            tables.exclude_misfits(&mut described, &columns)?;
+        }
+        notes.extend(described.notes());
+        let (schema, empty) = (described.columns.sql_schema(), Kind::texts(Some(Vec::new())));
+        // In files without a header, an empty column may be a mistyped name.
+        let empty_columns = schema.columns().iter().filter(|(_, kind)| *kind == empty);
         notes.extend(
-            survey.empty_columns().map(|name| format!("no agency has a value in column {name}")),
+            empty_columns.map(|(name, _)| format!("no agency has a value in column {name}")),
         );
         let compile_error =
-            |refusal: Refusal| settings_error(explain_refusal(&refusal, &tables, &survey));
-        let schema = Schema::new(survey.columns.clone());
-        let (noise_multiplier, person) = (self.noise, self.person.clone());
-        let mut options = Options { noise_multiplier, person, ..Options::default() };
+            |refusal: Refusal| settings_error(explain_refusal(&refusal, &tables, &described));
+        let warnings_for = |spec: &QuerySpec| {
+            described.warnings().chain(described.columns.warnings(spec)).collect()
+        };
+        let mut options = Options { noise_multiplier: self.noise, person, ..Options::default() };
         if !exact {
             let (spec, remarks) =
                 parsed.compile_with_remarks(&schema, &options).map_err(compile_error)?;
             notes.extend(remarks);
             spec.validate().map_err(|e| settings_error(e.to_string()))?;
-            return Ok(PreparedQuery { spec, tables, rows: survey.rows, notes });
+            let warnings = warnings_for(&spec);
+            return Ok(PreparedQuery { spec, tables, rows: described.rows, notes, warnings });
         }
         // Without noise, the rows per person need no limit.
         options.person.iter_mut().for_each(|person| person.records = u32::MAX);
@@ -193,7 +219,26 @@ impl QueryRequest {
                 ));
             }
         }
-        Ok(PreparedQuery { spec, tables, rows: survey.rows, notes })
+        let warnings = warnings_for(&spec);
+        Ok(PreparedQuery { spec, tables, rows: described.rows, notes, warnings })
+    }
+
+    /// Returns the person column of the request, or else that of the cards.
+    fn privacy_unit(
+        &self,
+        tables: &Tables,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<Person>, SimulationError> {
+        match (&self.person, tables.person()) {
+            (None, Some(column)) => {
+                notes.push(format!("the cards say that {column} identifies persons, so the query runs as with --person {column}"));
+                Ok(Some(Person { column, records: self.records_per_person.unwrap_or(1) }))
+            }
+            (None, None) if self.records_per_person.is_some() => Err(SimulationError::settings(
+                "--records-per-person requires --person, or a card that names the person column",
+            )),
+            (person, _) => Ok(person.clone()),
+        }
     }
 
     /// Returns each agency's counts of read and omitted rows, and the sum of all agencies' vectors, each of which

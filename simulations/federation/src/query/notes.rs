@@ -8,7 +8,8 @@ use tributary_job::query::{Column, QuerySpec};
 use tributary_sql::{Kind, Refusal};
 use tributary_value::calendar::Moment;
 
-use super::files::{TableSurvey, Tables};
+use super::columns::Described;
+use super::files::Tables;
 use super::table::{AgencyCounts, AgencyTable, column_label};
 
 /// Maximum characters of a cell that a note quotes.
@@ -59,9 +60,9 @@ fn format_location(agency: &AgencyTable, line: u64) -> String {
 
 /// Returns the message of a query's compile error, with hints where a column's type may differ from what the user
 /// expects.
-pub(super) fn explain_refusal(refusal: &Refusal, tables: &Tables, survey: &TableSurvey) -> String {
+pub(super) fn explain_refusal(refusal: &Refusal, tables: &Tables, described: &Described) -> String {
     let mut text = refusal.to_string();
-    for (name, kind) in &survey.columns {
+    for (name, kind) in described.columns.sql_schema().columns() {
         if !refusal.problem.contains(name.as_str()) {
             continue;
         }
@@ -73,8 +74,10 @@ pub(super) fn explain_refusal(refusal: &Refusal, tables: &Tables, survey: &Table
         let Kind::Text { values, .. } = kind else { continue };
         let remarks = tables.agencies.iter().flat_map(|agency| &agency.remarks);
         let label = column_label(name);
-        let remarks = remarks.filter(|remark| remark.contains(&label)).chain(&survey.remarks);
+        let remarks = remarks.filter(|remark| remark.contains(&label));
         remarks.for_each(|remark| text += &format!("\n  {remark}"));
+        let notes = described.proposal_notes.iter().filter(|note| note.column == *name);
+        notes.for_each(|note| text += &format!("\n  {note}"));
         if values.as_ref().is_some_and(Vec::is_empty) {
             text += &format!("\n  no agency has a value in column {name}");
             continue;

@@ -5,8 +5,9 @@
 //! user owns the files, so errors can be shown.
 
 use tributary_data::DataError;
+use tributary_data::mapping::CardRules;
 use tributary_data::source::survey::{ColumnSurvey, select_all};
-use tributary_data::source::{Batch, Number, Row, Table};
+use tributary_data::source::{Batch, Cell, Number, Row, Table};
 
 use crate::tables::user_tables::columns_to_survey;
 
@@ -14,9 +15,8 @@ use crate::tables::user_tables::columns_to_survey;
 /// must call [`StrictTable::finish`] to get that error.
 pub(super) struct StrictTable<'a> {
     table: Box<dyn Table + 'a>,
-    /// Whether the mapping (the per-column conversion rules) may give a cell a numeric value that differs from its
-    /// text.
-    has_number_overrides: bool,
+    /// The card's rules, if the table has a mapping, which may give a cell a numeric value that differs from its text.
+    card_rules: Option<&'a CardRules>,
     /// Whether the last selected column identifies the person to whom a row belongs.
     has_person_column: bool,
     columns: Vec<String>,
@@ -31,14 +31,14 @@ pub(super) struct StrictTable<'a> {
 impl<'a> StrictTable<'a> {
     pub(super) fn new(
         table: Box<dyn Table + 'a>,
-        has_number_overrides: bool,
+        card_rules: Option<&'a CardRules>,
         has_person_column: bool,
     ) -> Self {
         let (columns, first_unidentified) = (Vec::new(), None);
         let (had_batches, had_unreadable) = (false, false);
         Self {
             table,
-            has_number_overrides,
+            card_rules,
             has_person_column,
             columns,
             first_unidentified,
@@ -66,14 +66,17 @@ impl<'a> StrictTable<'a> {
     }
 
     /// Replaces cells by their mapped numbers. Format detection (`ColumnSurvey`) parses text, and would not recognise
-    /// `12,5` as a number.
+    /// `12,5` as a number. A coded number such as `90+` keeps its text, which a query may name.
     fn apply_number_overrides(&self, row: &mut Row) {
-        if !self.has_number_overrides {
-            return;
-        }
+        let Some(card_rules) = self.card_rules else { return };
+        let is_coded =
+            |cell: Cell<'_>| matches!(cell, Cell::Text(text) if card_rules.is_coded_number(text));
         for at in 0..row.len() {
             match row.number_override(at) {
-                Some(Number::Finite(number)) if row.cell(at).number() != Number::Finite(number) => {
+                Some(Number::Finite(number))
+                    if row.cell(at).number() != Number::Finite(number)
+                        && !is_coded(row.cell(at)) =>
+                {
                     row.set_real(at, number);
                 }
                 Some(Number::Missing) => row.set_text(at, b""),
@@ -221,7 +224,7 @@ mod tests {
 
     /// Reads a table with a person column in batches, and finishes it with `unread` skipped rows.
     fn read_and_finish(text: &'static [u8], unread: u64) -> Result<Option<u64>, DataError> {
-        let open = || Ok(StrictTable::new(Box::new(CsvTable::new(text, b',')?), false, true));
+        let open = || Ok(StrictTable::new(Box::new(CsvTable::new(text, b',')?), None, true));
         let (mut table, mut batch) = (open()?, Batch::default());
         table.select(&["x".to_owned(), "who".to_owned()])?;
         assert!(table.next_batch(&mut batch)?);

@@ -1,19 +1,22 @@
 //! One agency's table, read as `simulate run` and a node read it. The format is detected from the file, and
 //! `FileSettings` supplies what cannot be detected.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use rand_core::{CryptoRng, RngCore};
 use tributary_data::DataError;
 use tributary_data::mapping::Mapping;
-use tributary_data::query::survey::{DistinctLimits, Survey};
 use tributary_data::query::{self, QuerySums};
 use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::survey::{Ambiguity, Findings, Setting, survey, survey_columns};
 use tributary_data::source::{Row, Table, column_key};
+use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_job::query::{Grid, QuerySpec};
+use tributary_profile::DistinctLimits;
 
 use super::rows::{FirstRows, StrictTable, SurveyingTable};
+use super::survey::{TableSurvey, survey_table};
 use crate::error::SimulationError;
 use crate::tables::user_tables::{TableFile, TableFormat, columns_to_survey, with_options};
 
@@ -113,6 +116,45 @@ impl AgencyTable {
         self.file.path()
     }
 
+    /// Returns the file, and how it is read.
+    pub(super) fn file(&self) -> &TableFile {
+        &self.file
+    }
+
+    /// Returns the column descriptions of the card beside the table, which are empty if there is no card.
+    pub(super) fn codebook(&self) -> &Codebook {
+        static NONE: Codebook = Codebook { person: None, columns: BTreeMap::new() };
+        self.file.card().map_or(&NONE, |card| &card.codebook)
+    }
+
+    /// Returns the path of the file that holds the table's card.
+    pub(super) fn card_path(&self) -> &Path {
+        self.file.card().map_or(self.path(), |card| &card.path)
+    }
+
+    /// Returns a column's name on the card, and its description. `header` has the table's column names, two of which may
+    /// differ only in case.
+    pub(super) fn stated_card(
+        &self,
+        column: &str,
+        header: &[String],
+    ) -> Option<(&str, &ColumnCard)> {
+        let has = |wanted: &str| header.iter().any(|name| name == wanted);
+        self.codebook()
+            .column(column)
+            .filter(|(name, _)| *name == column || !(has(name) && has(column)))
+    }
+
+    /// Returns a column's description on the card, if it leaves nothing to propose.
+    pub(super) fn typed_card(&self, column: &str, header: &[String]) -> Option<&ColumnCard> {
+        self.stated_card(column, header).map(|(_, card)| card).filter(|card| card.has_type())
+    }
+
+    /// Reads the cells by these descriptions from now on.
+    pub(super) fn reading_by(self, codebook: &Codebook) -> Self {
+        Self { file: self.file.with_codebook(codebook), ..self }
+    }
+
     /// Checks from the header or schema that the table has these columns.
     pub(super) fn check(&self, columns: &[String]) -> Result<(), SimulationError> {
         let selected = self.file.open().and_then(|mut table| table.select(columns));
@@ -126,7 +168,7 @@ impl AgencyTable {
         columns: &[String],
         limits: DistinctLimits,
         settings: &FileSettings,
-    ) -> Result<(Self, Survey), SimulationError> {
+    ) -> Result<(Self, TableSurvey), SimulationError> {
         let to_table_error = |error: DataError| self.table_error(&error);
         let initial_findings = self.first_rows(columns).map_err(to_table_error)?;
         let initial_findings = settings.tables.resolve_findings(initial_findings, columns);
@@ -212,11 +254,13 @@ impl AgencyTable {
         &self,
         columns: &[String],
         limits: DistinctLimits,
-    ) -> Result<(Survey, Findings), DataError> {
+    ) -> Result<(TableSurvey, Findings), DataError> {
         let (missing, mut surveyed) = (self.file.mapping().missing(), None);
         let surveying = SurveyingTable::new(self.file.open()?, &missing, &mut surveyed);
         let mut table = self.wrap_strict(Box::new(surveying), None);
-        let survey = query::survey::survey(&mut table, columns, limits)?;
+        let header = table.names().unwrap_or_default();
+        let cards: Vec<_> = columns.iter().map(|name| self.typed_card(name, &header)).collect();
+        let survey = survey_table(&mut table, columns, &cards, limits)?;
         let notes = table.notes();
         drop(table);
         Ok((survey, surveyed.map(|surveyed| surveyed.finish(notes)).unwrap_or_default()))
@@ -353,7 +397,11 @@ impl AgencyTable {
         } else {
             table
         };
-        StrictTable::new(table, has_rules, person.is_some())
+        StrictTable::new(
+            table,
+            has_rules.then(|| self.file.mapping().card_rules()),
+            person.is_some(),
+        )
     }
 
     /// Opens the table with its mapping applied.

@@ -246,6 +246,20 @@ fn table_format_defaults_to_that_of_the_run() {
 }
 
 #[test]
+fn coded_table_is_read_with_its_card() {
+    let (dir, model) = (tempfile::tempdir().unwrap(), example_model());
+    let inputs = |name: &str, table: &str| {
+        let (table, out) = ((name, table.as_bytes()), ("inputs.csv", true));
+        predict_table_in(dir.path(), TableFormat::default(), &model, table, out).unwrap().0
+    };
+    let expected = inputs("rows.csv", "age,town,p0,p1\n90,Rome,0,4\n,Bern,1,2\n");
+    let card = "[columns.age]\nnumber = { min = 0, max = 100, coded = { \"90+\" = 90 } }\nmissing = [\"-9\"]\n\
+                [columns.town]\ncategory = { values = [\"Bern\", \"Rome\"], codes = [\"1\", \"2\"] }";
+    std::fs::write(dir.path().join("coded.card.toml"), card).unwrap();
+    assert_eq!(inputs("coded.csv", "age,town,p0,p1\n90+,2,0,4\n-9,1,1,2\n"), expected);
+}
+
+#[test]
 fn id_column_is_copied_before_each_prediction() {
     let (dir, format) = (tempfile::tempdir().unwrap(), TableFormat::default());
     let rows = "who,age,town,p0,p1\n007,31,Rome,0,4\n,2,Bern,1,9\n\"Lee, Ann\",,Oslo,,2\n";

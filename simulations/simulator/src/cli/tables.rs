@@ -17,6 +17,10 @@ pub struct TablesArgs {
     /// names each row's agency.
     #[arg(long, value_name = "FILE.csv", requires = "table")]
     pub pool: Option<PathBuf>,
+    /// Instead of showing the columns, write them into the new file DATADIR/TABLE.card.toml for you to edit. Local
+    /// commands read the table with that card.
+    #[arg(long, requires = "table", conflicts_with_all = ["pool", "json"])]
+    pub write_card: bool,
     /// Print the result as JSON.
     #[arg(long)]
     pub json: bool,

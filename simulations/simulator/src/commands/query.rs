@@ -1,7 +1,7 @@
 //! `simulate query`: runs an SQL query on simulated agencies.
 
 use anyhow::Result;
-use tributary_federation::query::QueryRequest;
+use tributary_federation::query::{QueryPlan, QueryRequest};
 use tributary_job::query::Person;
 use tributary_sql::report::{self, Report};
 use tributary_sql::show;
@@ -10,18 +10,19 @@ use crate::cli::{AnswerFormat, QueryArgs};
 
 /// Runs the query. Notes go to standard error, so that standard output holds only the answer.
 pub fn run(args: &QueryArgs) -> Result<()> {
-    let records = args.records_per_person;
+    let records = args.records_per_person.unwrap_or(1);
     let request = QueryRequest {
         sql: args.sql.clone(),
         data: args.data.clone(),
         files: args.files.clone(),
         noise: args.noise,
         person: args.person.clone().map(|column| Person { column, records }),
+        records_per_person: args.records_per_person,
         seed: args.seed,
     };
     if args.plan {
-        let (forecast, notes) = request.plan()?;
-        notes.iter().for_each(|note| eprintln!("note: {note}"));
+        let QueryPlan { forecast, notes, warnings } = request.plan()?;
+        print_remarks(&notes, &warnings);
         match args.format {
             AnswerFormat::Report => println!("{}", report::forecast(&forecast, &[])),
             _ => print!("{}", show::forecast(&forecast)),
@@ -29,7 +30,7 @@ pub fn run(args: &QueryArgs) -> Result<()> {
         return Ok(());
     }
     let result = request.answer()?;
-    result.notes.iter().for_each(|note| eprintln!("note: {note}"));
+    print_remarks(&result.notes, &result.warnings);
     if result.cost.is_none() {
         eprintln!(
             "warning: without noise every group is shown, however small: nothing is protected"
@@ -41,8 +42,16 @@ pub fn run(args: &QueryArgs) -> Result<()> {
         AnswerFormat::Json => print!("{}", show::json(&result.answer, &[])),
         AnswerFormat::Report => {
             let (answer, cost, agencies) = (&result.answer, result.cost, result.agencies);
-            println!("{}", Report { answer, cost, agencies, job: None, warnings: &[] }.to_json());
+            println!(
+                "{}",
+                Report { answer, cost, agencies, job: None, warnings: &result.warnings }.to_json()
+            );
         }
     }
     Ok(())
+}
+
+fn print_remarks(notes: &[String], warnings: &[String]) {
+    notes.iter().for_each(|note| eprintln!("note: {note}"));
+    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
 }

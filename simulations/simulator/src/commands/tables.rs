@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use tributary_federation::query::catalogue::{self, LocalTable};
+use tributary_federation::query::write_card;
 use tributary_value::number::format_thousands;
 use tributary_value::terminal::{align_columns, printable};
 
@@ -23,6 +24,15 @@ pub fn run(args: &TablesArgs) -> Result<()> {
             }
             return Ok(());
         }
+        (Some(table), None) if args.write_card => {
+            let written = write_card(&args.data, table, &args.files)?;
+            written.notes.iter().for_each(|note| eprintln!("note: {}", printable(note)));
+            println!(
+                "Wrote {}. Check and edit it: local commands now read {table} with it.",
+                written.path.display()
+            );
+            return Ok(());
+        }
         (Some(table), None) => catalogue::describe(&args.data, table, &args.files)?,
         (None, _) => {
             let (tables, problems) = catalogue::list(&args.data, &args.files)?;
@@ -30,6 +40,12 @@ pub fn run(args: &TablesArgs) -> Result<()> {
             tables
         }
     };
+    for table in &tables {
+        // A misfit names its agency already.
+        let prefix = format!("{}: ", table.agency);
+        let notes = table.notes.iter().map(|note| note.strip_prefix(&prefix).unwrap_or(note));
+        notes.for_each(|note| eprintln!("note: {}", printable(&format!("{prefix}{note}"))));
+    }
     if args.json {
         println!("{}", serde_json::to_string_pretty(&tables)?);
     } else {
@@ -41,7 +57,7 @@ pub fn run(args: &TablesArgs) -> Result<()> {
 
 fn table_lines(tables: &[LocalTable]) -> Vec<String> {
     let mut rows = vec![["table", "agency", "rows", "columns"].map(str::to_owned).to_vec()];
-    for LocalTable { agency, dataset, records, columns } in tables {
+    for LocalTable { agency, dataset, records, columns, .. } in tables {
         rows.push(vec![
             dataset.clone(),
             agency.clone(),

@@ -100,6 +100,11 @@ impl TableFormat {
         self.mapping("").map(drop).map_err(describe_error)
     }
 
+    /// Returns the cell contents that are read as missing values in every column.
+    pub fn missing(&self) -> &[String] {
+        &self.missing
+    }
+
     /// Replaces the row filter with `conditions`, joined by `and`.
     pub fn with_row_filter(self, conditions: &[String]) -> Self {
         Self { rows: (!conditions.is_empty()).then(|| conditions.join(" and ")), ..self }

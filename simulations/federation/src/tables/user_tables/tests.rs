@@ -273,3 +273,21 @@ fn a_users_own_tables_are_copied_and_never_changed() {
     let problem = file.check(&job.agencies).unwrap_err().to_string();
     assert!(problem.contains("[partition] splits a single table"), "{problem}");
 }
+
+#[test]
+fn test_table_is_read_with_the_card_of_the_training_tables() {
+    let (dir, job) = (tempfile::tempdir().unwrap(), job());
+    let coded = PLAIN.replace("Ulm", "2").replace("0.5,,", "0.5,-9,");
+    let user_tables = folder(&dir.path().join("own"), "csv", coded.as_bytes(), "");
+    assert!(user_tables.are_plain(&job));
+    let card = "[columns.stadt]\ncategory = { values = [\"Köln\", \"Ulm\"], codes = [\"1\", \"2\"] }\nmissing = [\"-9\"]";
+    fs::write(dir.path().join("own/train.card.toml"), card).unwrap();
+    assert!(!user_tables.are_plain(&job));
+    let data =
+        user_tables.prepare_data(&job, DataDir::new(dir.path().join("data")), false).unwrap();
+    for path in [data.train("isle"), data.test()] {
+        assert_eq!(fs::read_to_string(path).unwrap(), PLAIN);
+    }
+    let stored = user_tables.test_format(&job.agencies).section().unwrap();
+    assert!(stored.contains("[tables.card.columns.stadt"), "{stored}");
+}

@@ -211,3 +211,42 @@ fn failed_pushdown_falls_back_to_rows_unless_cancelled() {
     // 57014 is PostgreSQL's error code `query_canceled`.
     assert!(cancelled.unwrap_err().to_string().contains("57014"));
 }
+
+#[test]
+fn card_rules_give_the_same_sums_in_the_database_as_at_the_node() {
+    let Some(server) = Server::start() else { return };
+    server
+        .sql(None, &format!("{STAYS}; CREATE INDEX ON stays (age); CREATE INDEX ON stays (ward)"));
+    let card = "[columns.age]\nmissing = [\"5.0\", \"999\"]\n\
+                [columns.dose]\nnumber = { min = 0, max = 1000, coded = { \"7\" = 900 } }\n\
+                [columns.cost]\nmissing = [\"1\", \"unknown\"]\n\
+                [columns.ward]\ncategory = { values = [\"heart\"], codes = [\"WARD 3\"] }";
+    let codebook = tributary_job::catalogue::Codebook::from_toml(card).unwrap();
+    let plain = server.records_with(None, QUERY, "", "").snapshot().unwrap();
+    let local_snapshot = plain.clone().with_codebook(&codebook);
+    let is_large = |column: &str| Filter::Compare {
+        column: column.into(),
+        is: Comparison::Greater,
+        to: 899.5,
+    };
+    let is_missing = Filter::Missing { column: "age".into() };
+    for filter in [
+        None,
+        Some(is_large("age")),
+        Some(is_large("dose")),
+        Some(is_missing),
+        Some(heart_ward_filter()),
+    ] {
+        let spec = cost_query(filter);
+        let without_card = checked_sums(&plain, &plain, &spec).sums.sums;
+        for mode in [SUMS, INDEXED] {
+            let records = server.records_with(None, QUERY, "", mode).with_codebook(&codebook);
+            let outcome = checked_sums(&records, &local_snapshot, &spec);
+            assert!(
+                outcome.received.is_some() && outcome.sums.sums != without_card,
+                "{:?}",
+                spec.filter
+            );
+        }
+    }
+}

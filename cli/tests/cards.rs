@@ -1,0 +1,217 @@
+//! Tests of what local queries and analyses take a column to mean, with and without a card beside the tables.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::process::Command;
+
+use serde_json::Value;
+
+/// A folder with the table `t` of the agencies `a`, `b` and so on.
+struct Folder(tempfile::TempDir);
+
+/// What a command printed.
+struct Printed {
+    stdout: String,
+    stderr: String,
+}
+
+impl Folder {
+    fn new(tables: &[&str]) -> Self {
+        let folder = Self(tempfile::tempdir().unwrap());
+        for (agency, table) in ["a", "b", "c"].iter().zip(tables) {
+            std::fs::create_dir(folder.0.path().join(agency)).unwrap();
+            folder.write(&format!("{agency}/t.csv"), table);
+        }
+        folder
+    }
+
+    fn write(&self, path: &str, text: &str) {
+        std::fs::write(self.0.path().join(path), text).unwrap();
+    }
+
+    fn read(&self, path: &str) -> String {
+        std::fs::read_to_string(self.0.path().join(path)).unwrap()
+    }
+
+    fn try_run(&self, arguments: &[&str]) -> Result<Printed, String> {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_simulate"));
+        command.current_dir(self.0.path()).args(arguments).args(["--data", "."]);
+        let output = command.output().unwrap();
+        let [stdout, stderr] =
+            [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        let stderr = stderr.lines().filter(|line| !line.contains("nothing is protected"));
+        let stderr = stderr.collect::<Vec<_>>().join("\n");
+        if output.status.success() { Ok(Printed { stdout, stderr }) } else { Err(stderr) }
+    }
+
+    /// Returns the rows of the exact answer, separated by semicolons, and the remarks.
+    fn query(&self, sql: &str) -> (String, String) {
+        let printed = self.try_run(&["query", "--noise", "0", "--format", "csv", sql]).unwrap();
+        (printed.stdout.lines().skip(1).collect::<Vec<_>>().join(";"), printed.stderr)
+    }
+
+    /// Returns the exact linear regression as JSON.
+    fn regress(&self, formula: &str) -> Value {
+        let printed =
+            self.try_run(&["regress", "--epsilon", "none", "--format", "json", formula, "t"]);
+        serde_json::from_str(&printed.unwrap().stdout).unwrap()
+    }
+}
+
+fn table(header: &str, rows: usize, row: impl Fn(usize) -> String) -> String {
+    (0..rows).map(row).fold(format!("{header}\n"), |text, row| text + &row + "\n")
+}
+
+/// Returns the terms of a fit after the intercept, each with its estimate to three decimals.
+fn estimates(fit: &Value) -> Vec<String> {
+    let terms = fit["terms"].as_array().unwrap().iter().skip(1);
+    terms
+        .map(|term| {
+            format!("{} {:.3}", term["term"].as_str().unwrap(), term["estimate"].as_f64().unwrap())
+        })
+        .collect()
+}
+
+#[test]
+fn na_is_missing_in_a_text_column_without_a_remark() {
+    let cells = ["female,10", "female,12", "male,15", "male,17", "NA,100"];
+    let folder = Folder::new(&[&table("sex,mass", 50, |row| cells[row % 5].to_owned())]);
+    assert_eq!(folder.query("SELECT COUNT(sex) FROM t"), ("40".to_owned(), String::new()));
+    let fit = folder.regress("mass ~ sex");
+    assert_eq!(
+        (estimates(&fit), fit["records"].as_f64()),
+        (vec!["sex=male 5.000".to_owned()], Some(40.0))
+    );
+}
+
+#[test]
+fn top_coded_age_is_a_number_and_still_a_text() {
+    let age =
+        |row: usize| if row / 2 == 70 { "90+".to_owned() } else { (20 + row / 2).to_string() };
+    let ages =
+        table("age,cost", 142, |row| format!("{},{}", age(row), 20 * (20 + row / 2) + row % 2));
+    let folder = Folder::new(&[&ages]);
+    let fit = folder.regress("cost ~ age");
+    assert_eq!(
+        (estimates(&fit), fit["records"].as_f64()),
+        (vec!["age 20.000".to_owned()], Some(142.0))
+    );
+    assert!(fit["warnings"].to_string().contains("age has \\\"90+\\\" in 2 rows"), "{fit}");
+    let (mean, remarks) = folder.query("SELECT AVG(age) FROM t");
+    assert!(mean == "55" && remarks.starts_with("warning: age has \"90+\""), "{mean} {remarks}");
+    assert_eq!(folder.query("SELECT COUNT(*) FROM t WHERE age = '90+'").0, "2");
+    // The warning's remedy.
+    folder.write(
+        "t.card.toml",
+        "[columns.age]\nnumber = { min = 0, max = 200, coded = { \"90+\" = 161 } }",
+    );
+    assert_eq!(folder.query("SELECT AVG(age) FROM t"), ("56".to_owned(), String::new()));
+}
+
+#[test]
+fn sentinel_is_named_until_a_card_declares_it() {
+    let school = |row: usize| if row < 3 { "-9".to_owned() } else { (row - 3).to_string() };
+    let folder = Folder::new(&[&table("school,x", 24, |row| school(row) + ",1")]);
+    let remarks = folder.query("SELECT AVG(school) FROM t").1;
+    assert!(remarks.starts_with("warning: school has -9 in 3 rows"), "{remarks}");
+    folder.write("a/t.card.toml", "[columns.School]\nmissing = [\"-9.0\"]");
+    assert_eq!(
+        folder.query("SELECT AVG(school), MIN(school) FROM t"),
+        ("10,0".to_owned(), String::new())
+    );
+}
+
+#[test]
+fn codes_that_differ_in_their_zeros_stay_apart() {
+    let folder = Folder::new(&["b,x\n345.10,1\n345.1,1\n345.1,1\n038.9,1\n"]);
+    assert_eq!(folder.query("SELECT COUNT(*) FROM t WHERE b = '345.10'").0, "1");
+    assert_eq!(
+        folder.query("SELECT b, COUNT(*) FROM t GROUP BY b ORDER BY b").0,
+        "038.9,1;345.1,2;345.10,1"
+    );
+}
+
+#[test]
+fn other_spellings_are_warned_of_and_an_agencys_card_translates_them() {
+    let folder = Folder::new(&["sex,x\nfemale,1\nmale,2\n", "sex,x\nF,3\nF,4\nM,5\n"]);
+    let sql = "SELECT COUNT(*) FROM t WHERE sex = 'female'";
+    let (count, remarks) = folder.query(sql);
+    assert!(count == "1" && remarks.starts_with("warning: sex has different values"), "{remarks}");
+    let shared = "[columns.sex]\ncategory = { values = [\"male\", \"female\"] }";
+    folder.write("t.card.toml", shared);
+    let remarks = folder.query(sql).1;
+    assert!(
+        remarks.starts_with("warning: b: sex: 3 (100 %) of the values are not listed"),
+        "{remarks}"
+    );
+    folder.write("b/t.card.toml", &shared.replace(" }", ", codes = [\"M\", \"F\"] }"));
+    assert_eq!(folder.query(sql), ("3".to_owned(), String::new()));
+    assert_eq!(estimates(&folder.regress("x ~ sex")), ["sex=female -0.833"]);
+}
+
+#[test]
+fn card_bounds_clamp_with_a_warning_and_hide_columns() {
+    let folder = Folder::new(&["x,name\n1,Ada\n500,Bo\n"]);
+    folder.write(
+        "t.card.toml",
+        "[columns.x]\nnumber = { min = 0, max = 9 }\n[columns.name]\nhidden = true",
+    );
+    let (sum, remarks) = folder.query("SELECT SUM(x) FROM t");
+    assert!(sum == "10" && remarks.contains("x: 1 (50.0 %) of the values are beyond"), "{remarks}");
+    let error =
+        folder.try_run(&["query", "--noise", "0", "SELECT COUNT(name) FROM t"]).err().unwrap();
+    assert!(error.contains("there is no column name"), "{error}");
+    folder.write("t.card.toml", "[columns.x]\nnumber = { min = 9, max = 0 }");
+    let error = folder.try_run(&["query", "--noise", "0", "SELECT SUM(x) FROM t"]).err().unwrap();
+    assert!(error.contains("t.card.toml") && error.contains("columns.x.number"), "{error}");
+}
+
+#[test]
+fn levels_that_no_row_has_are_left_out_of_an_analysis() {
+    let folder = Folder::new(&["arm,y,id\n1,1,1\n1,3,2\n2,5,3\n2,7,4\n"]);
+    let card = "[columns.arm.category]\nvalues = [\"Not asked\", \"Usual\", \"New\"]\ncodes = [\"-1\", \"1\", \"2\"]";
+    folder.write("t.card.toml", card);
+    assert_eq!(estimates(&folder.regress("y ~ arm")), ["arm=New 4.000"]);
+}
+
+#[test]
+fn person_of_the_card_is_the_default_privacy_unit() {
+    let visits = table("who,x", 40, |row| format!("p{},1", row / 4));
+    let folder = Folder::new(&[&visits, &visits, &visits]);
+    let run = |options: &[&str]| {
+        let query = ["query", "--seed", "1", "--format", "csv", "SELECT COUNT(*) FROM t"];
+        folder.try_run(&[&query, options].concat()).map(|printed| printed.stdout)
+    };
+    let by_option = run(&["--person", "who", "--records-per-person", "2"]).unwrap();
+    assert!(run(&["--records-per-person", "2"]).unwrap_err().contains("requires --person"));
+    folder.write("t.card.toml", "person = \"who\"");
+    assert_eq!(run(&["--records-per-person", "2"]), Ok(by_option));
+}
+
+#[test]
+fn written_card_gives_the_same_results_and_is_never_overwritten() {
+    let age = |row: usize| if row == 0 { "90+".to_owned() } else { (20 + row).to_string() };
+    let stays = table("age,sex,day,y", 60, |row| {
+        format!(
+            "{},{},2024-01-{:02},{}",
+            age(row),
+            ["f", "m", "NA"][row % 3],
+            1 + row % 28,
+            row % 7
+        )
+    });
+    let folder = Folder::new(&[&stays, &stays]);
+    let sql = "SELECT sex, AVG(age) FROM t WHERE day > '2024-01-05' GROUP BY sex";
+    let before = (folder.query(sql).0, estimates(&folder.regress("y ~ age + sex")));
+    folder.try_run(&["tables", "t", "--write-card"]).unwrap();
+    assert!(folder.read("t.card.toml").contains("from_records = true"));
+    assert_eq!(folder.query(sql), (before.0, String::new()));
+    assert_eq!(estimates(&folder.regress("y ~ age + sex")), before.1);
+    assert!(
+        folder.try_run(&["tables", "t", "--write-card"]).err().unwrap().contains("already exists")
+    );
+    assert_eq!(folder.try_run(&["tables"]).unwrap().stdout.lines().count(), 3);
+    folder.try_run(&["tables", "t", "--pool", "all.csv"]).unwrap();
+    assert_eq!(folder.read("all.csv").lines().nth(1), Some("90,f,2024-01-01,0,a"));
+    assert!(folder.read("all.card.toml").contains("[columns.sex.category]"));
+}

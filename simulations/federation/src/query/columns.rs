@@ -1,0 +1,335 @@
+//! Describes the columns that a local command needs: by the cards beside the tables, and otherwise by proposals.
+//!
+//! The descriptions are then merged as those of real agencies are. This module has no rule about a column's type.
+
+use std::collections::BTreeSet;
+
+use tributary_drafting::columns::Columns;
+use tributary_job::catalogue::{Codebook, ColumnCard, NumberCard};
+use tributary_profile::conformance::ColumnCounts;
+use tributary_profile::{DistinctLimits, Note, NoteTopic, Profile, Purpose};
+
+use super::files::{Tables, map_agencies};
+use super::survey::ColumnSurvey;
+use super::table::{AgencyTable, FileSettings};
+use crate::error::SimulationError;
+
+/// The agencies' values of a column are compared only if no agency has more than this many.
+const MAX_COMPARED_VALUES: usize = 50;
+
+/// The columns that a command needs.
+pub(super) struct ColumnRequest<'a> {
+    /// Each column's name, and what the command does with the column.
+    pub(super) columns: Vec<(String, Purpose)>,
+    pub(super) limits: DistinctLimits,
+    pub(super) settings: &'a FileSettings,
+    pub(super) unused_levels: UnusedLevels,
+}
+
+/// What becomes of the levels that a card lists and no table holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum UnusedLevels {
+    Keep,
+    Drop,
+}
+
+/// The described columns of all agencies' tables.
+#[derive(Debug, Default)]
+pub(super) struct Described {
+    /// Each agency's row count.
+    pub(super) rows: Vec<u64>,
+    pub(super) columns: Columns,
+    /// The readings of the proposed columns that the user should check.
+    pub(super) proposal_notes: Vec<Note>,
+    /// Where a table does not fit its card.
+    pub(super) misfits: Vec<String>,
+    /// Remarks on the files and the cards.
+    pub(super) remarks: Vec<String>,
+}
+
+/// What all agencies' tables hold in one column.
+struct Findings {
+    /// The counts of each agency whose card describes the column, with that agency's index.
+    described: Vec<(usize, ColumnCounts)>,
+    /// The indexes of the other agencies, and their merged profile.
+    undescribed: Vec<usize>,
+    profile: Profile,
+}
+
+impl Described {
+    /// Returns the messages that do not question the result.
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        let notes = self.proposal_notes.iter().filter(|note| !is_warning(note));
+        self.remarks.iter().cloned().chain(notes.map(Note::to_string))
+    }
+
+    /// Returns the messages about cells that are altered, left out, or probably not what they seem.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        let notes = self.proposal_notes.iter().filter(|note| is_warning(note));
+        self.misfits.iter().cloned().chain(notes.map(Note::to_string))
+    }
+}
+
+impl Tables {
+    /// Returns the column that identifies a person according to the cards.
+    pub(super) fn person(&self) -> Option<String> {
+        self.merge(&self.person_codebooks()).person().map(str::to_owned)
+    }
+
+    /// Whether a card describes every column of each table, as the cards of a synthetic folder do.
+    pub(super) fn are_fully_described(&self) -> bool {
+        self.agencies.iter().all(|table| {
+            let names = table.names();
+            let is_person = |name: &String| table.codebook().person.as_ref() == Some(name);
+            !names.is_empty()
+                && names
+                    .iter()
+                    .all(|name| is_person(name) || table.typed_card(name, &names).is_some())
+        })
+    }
+
+    /// Scans the tables and describes the requested columns. Later reads of the tables use the detected formats and the
+    /// proposed readings.
+    ///
+    /// # Errors
+    /// If a table cannot be read, or its format is ambiguous.
+    pub(super) fn describe(
+        &mut self,
+        request: &ColumnRequest<'_>,
+    ) -> Result<Described, SimulationError> {
+        let headers: Vec<Vec<String>> = self.agencies.iter().map(AgencyTable::names).collect();
+        let mut seen = BTreeSet::new();
+        let columns =
+            request.columns.iter().map(|(name, purpose)| (self.spelling(name, &headers), *purpose));
+        let (names, purposes): (Vec<String>, Vec<Purpose>) =
+            columns.filter(|(name, _)| seen.insert(name.clone())).unzip();
+        let (mut described, findings) = self.survey(&names, request)?;
+        let mut codebooks = self.person_codebooks();
+        let mut readings: Vec<Codebook> =
+            self.agencies.iter().map(|table| table.codebook().clone()).collect();
+        let mut proposed = Vec::new();
+        for ((name, purpose), found) in names.iter().zip(purposes).zip(findings) {
+            let mut cards = self.stated_cards(name, &found, &headers, &mut described.misfits);
+            if request.unused_levels == UnusedLevels::Drop && found.undescribed.is_empty() {
+                described.remarks.extend(drop_unused_levels(name, &mut cards, &found.described));
+            }
+            for ((agency, _), card) in found.described.iter().zip(cards) {
+                codebooks[*agency].columns.insert(name.clone(), card);
+            }
+            let Some(first) = found.undescribed.first().copied() else { continue };
+            // Beside cards of other agencies, a proposal must be a card like theirs.
+            let purpose = if found.described.is_empty() { purpose } else { Purpose::Card };
+            let proposal = found.profile.propose(name, purpose);
+            for agency in found.undescribed.iter().copied() {
+                let stated = self.agencies[agency].stated_card(name, &headers[agency]);
+                let card = readings[agency]
+                    .columns
+                    .entry(stated.map_or(name.as_str(), |(listed, _)| listed).to_owned())
+                    .or_default();
+                add_reading_rules(card, &proposal.card);
+            }
+            let proposal = proposal.completing(
+                self.agencies[first].stated_card(name, &headers[first]).map(|(_, card)| card),
+            );
+            described.proposal_notes.extend(proposal.notes);
+            if found.described.is_empty() {
+                proposed.push((name, proposal.card, found.profile));
+            } else {
+                for agency in found.undescribed {
+                    codebooks[agency].columns.insert(name.clone(), proposal.card.clone());
+                }
+            }
+        }
+        described.columns = self.merge(&codebooks);
+        for (name, card, profile) in proposed {
+            let lists = profile
+                .texts_by_table()
+                .filter(|lists| lists.iter().all(|list| list.len() <= MAX_COMPARED_VALUES));
+            let agencies = self.agencies.iter().map(|table| table.agency.as_str());
+            described.columns.add_proposed(
+                name,
+                card,
+                agencies.zip(lists.unwrap_or_default().iter().cloned()),
+            );
+        }
+        let is_from_records = |name: &&String| {
+            let mut tables = self.agencies.iter().zip(&headers);
+            tables.any(|(table, header)| {
+                table.typed_card(name, header).is_none()
+                    || table.file().card().is_some_and(|card| card.is_from_records)
+            })
+        };
+        described
+            .columns
+            .mark_proposed(&names.iter().filter(is_from_records).cloned().collect::<Vec<_>>());
+        let tables = std::mem::take(&mut self.agencies).into_iter().zip(&readings);
+        self.agencies = tables.map(|(table, codebook)| table.reading_by(codebook)).collect();
+        Ok(described)
+    }
+
+    /// Leaves out the agencies that a real federation would not ask, because their cards hide one of `columns` or give it
+    /// another type than the others do.
+    ///
+    /// # Errors
+    /// If no agency remains.
+    pub(super) fn exclude_misfits(
+        &mut self,
+        described: &mut Described,
+        columns: &[String],
+    ) -> Result<(), SimulationError> {
+        let is_visible = |name: &&String| {
+            described.columns.find(name).is_some_and(|column| !column.card().hidden)
+        };
+        let (mut kept, mut kept_rows, mut reasons) = (Vec::new(), Vec::new(), Vec::new());
+        for (table, rows) in std::mem::take(&mut self.agencies).into_iter().zip(&described.rows) {
+            let reason_for =
+                |name: &String| described.columns.exclusion_reason(&table.agency, name);
+            match columns.iter().filter(is_visible).find_map(reason_for) {
+                Some(reason) => reasons.push(format!("{} is left out: {reason}", table.agency)),
+                None => {
+                    kept.push(table);
+                    kept_rows.push(*rows);
+                }
+            }
+        }
+        if kept.is_empty() {
+            return Err(SimulationError::Data(format!(
+                "no agency can answer:\n  {}",
+                reasons.join("\n  ")
+            )));
+        }
+        (self.agencies, described.rows) = (kept, kept_rows);
+        described.misfits.extend(reasons);
+        Ok(())
+    }
+
+    /// Merges one codebook for each agency.
+    pub(super) fn merge(&self, codebooks: &[Codebook]) -> Columns {
+        Columns::merge(self.agencies.iter().map(|table| table.agency.as_str()).zip(codebooks))
+    }
+
+    /// Returns each agency's codebook without its columns.
+    fn person_codebooks(&self) -> Vec<Codebook> {
+        let only_person = |table: &AgencyTable| Codebook {
+            person: table.codebook().person.clone(),
+            ..Codebook::default()
+        };
+        self.agencies.iter().map(only_person).collect()
+    }
+
+    /// Scans all tables in parallel, and keeps their detected formats.
+    fn survey(
+        &mut self,
+        names: &[String],
+        request: &ColumnRequest<'_>,
+    ) -> Result<(Described, Vec<Findings>), SimulationError> {
+        let surveys = map_agencies(&self.agencies, |table| {
+            table.survey(names, request.limits, request.settings)
+        })?;
+        let (tables, surveys): (Vec<_>, Vec<_>) = surveys.into_iter().unzip();
+        self.agencies = tables;
+        let described = Described {
+            rows: surveys.iter().map(|survey| survey.rows).collect(),
+            remarks: self.agencies.iter().flat_map(|table| table.remarks.clone()).collect(),
+            ..Described::default()
+        };
+        let empty = |_| Findings {
+            described: Vec::new(),
+            undescribed: Vec::new(),
+            profile: Profile::new(request.limits),
+        };
+        let mut findings: Vec<Findings> = names.iter().map(empty).collect();
+        for (agency, survey) in surveys.into_iter().enumerate() {
+            for (found, column) in findings.iter_mut().zip(survey.columns) {
+                match column {
+                    ColumnSurvey::Described(counts) => found.described.push((agency, counts)),
+                    ColumnSurvey::Undescribed(profile) => {
+                        found.undescribed.push(agency);
+                        found.profile.merge(*profile);
+                    }
+                }
+            }
+        }
+        Ok((described, findings))
+    }
+
+    /// Returns the description of a column on each card that has one, and reports the cells that do not fit.
+    fn stated_cards(
+        &self,
+        name: &str,
+        found: &Findings,
+        headers: &[Vec<String>],
+        misfits: &mut Vec<String>,
+    ) -> Vec<ColumnCard> {
+        let mut cards = Vec::new();
+        for (agency, counts) in &found.described {
+            let table = &self.agencies[*agency];
+            let card = table.typed_card(name, &headers[*agency]).cloned().unwrap_or_default();
+            let unlisted = tributary_profile::wording::quote_texts(
+                counts.spellings.keys().map(String::as_str),
+            );
+            let unlisted = if unlisted.is_empty() { unlisted } else { format!(" ({unlisted})") };
+            let findings = if card.hidden { Vec::new() } else { counts.findings(table.codebook()) };
+            misfits.extend(findings.into_iter().map(|finding| {
+                format!(
+                    "{}: {}{unlisted}. Correct the table or {}",
+                    table.agency,
+                    finding.text,
+                    table.card_path().display()
+                )
+            }));
+            cards.push(card);
+        }
+        cards
+    }
+
+    /// Returns a column's name as the first card spells it, or else as the first table does.
+    fn spelling(&self, column: &str, headers: &[Vec<String>]) -> String {
+        let is_variant = |name: &&str| name.to_lowercase() == column.to_lowercase();
+        let header = headers.iter().take(1).flatten().map(String::as_str);
+        let in_header =
+            header.clone().find(|name| *name == column).or_else(|| header.clone().find(is_variant));
+        let in_header = in_header.unwrap_or(column);
+        let mut tables = self.agencies.iter().zip(headers);
+        let on_card = tables.find_map(|(table, header)| table.stated_card(in_header, header));
+        on_card.map(|(name, _)| name).filter(is_variant).unwrap_or(in_header).to_owned()
+    }
+}
+
+fn is_warning(note: &Note) -> bool {
+    matches!(note.topic, NoteTopic::Limit | NoteTopic::Words | NoteTopic::Sentinel)
+}
+
+/// Adds to a description the parts of a proposal that change how cells are read.
+fn add_reading_rules(card: &mut ColumnCard, proposed: &ColumnCard) {
+    card.missing.extend(proposed.missing.iter().cloned());
+    let coded = proposed.number.as_ref().map(|number| number.coded.clone());
+    card.number = coded.map(|coded| NumberCard { coded, ..NumberCard::default() });
+}
+
+/// Removes from each agency's card the levels that no table holds, except the event. Returns a remark if there were any.
+/// Survey files declare many labels, such as "Refused", that no row has.
+fn drop_unused_levels(
+    name: &str,
+    cards: &mut [ColumnCard],
+    counts: &[(usize, ColumnCounts)],
+) -> Option<String> {
+    let mut used: BTreeSet<String> = BTreeSet::new();
+    for (card, (_, counts)) in cards.iter().zip(counts) {
+        let values = &card.category.as_ref()?.values;
+        used.extend(counts.levels.iter().filter_map(|level| values.get(*level as usize)).cloned());
+    }
+    if used.is_empty() {
+        return None;
+    }
+    used.extend(cards.iter().filter_map(|card| card.event.clone()));
+    let mut unused = BTreeSet::new();
+    for category in cards.iter_mut().filter_map(|card| card.category.as_mut()) {
+        let mut is_used = category.values.iter().map(|value| used.contains(value));
+        category.codes.retain(|_| is_used.next().unwrap_or(false));
+        unused.extend(category.values.extract_if(.., |value| !used.contains(value)));
+    }
+    let levels = tributary_profile::wording::quote_texts(unused.iter().map(String::as_str));
+    (!unused.is_empty())
+        .then(|| format!("no row has these levels of {name}, so they are left out: {levels}"))
+}

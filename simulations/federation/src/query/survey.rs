@@ -1,0 +1,61 @@
+//! Scans the needed columns of one agency's table. A column that the table's card describes is compared with that
+//! description, and any other column is profiled, so that a description can be proposed.
+
+use tributary_data::DataError;
+use tributary_data::source::{Row, Table};
+use tributary_job::catalogue::ColumnCard;
+use tributary_profile::conformance::{ColumnCounter, ColumnCounts};
+use tributary_profile::{DistinctLimits, Profile, Profiler};
+
+/// What a scan has found in a table.
+#[derive(Debug)]
+pub(super) struct TableSurvey {
+    pub(super) rows: u64,
+    /// The requested columns, in order.
+    pub(super) columns: Vec<ColumnSurvey>,
+}
+
+/// What a scan has found in a column.
+#[derive(Debug)]
+pub(super) enum ColumnSurvey {
+    Described(ColumnCounts),
+    Undescribed(Box<Profile>),
+}
+
+enum Observer {
+    Counter(Box<ColumnCounter>),
+    Profiler(Box<Profiler>),
+}
+
+/// Reads the whole table. `cards` has the description of each of `columns`, if the card gives the column a type.
+pub(super) fn survey_table(
+    table: &mut dyn Table,
+    columns: &[String],
+    cards: &[Option<&ColumnCard>],
+    limits: DistinctLimits,
+) -> Result<TableSurvey, DataError> {
+    table.select(columns)?;
+    let observer = |(name, card): (&String, &Option<&ColumnCard>)| match card {
+        Some(card) => Observer::Counter(Box::new(ColumnCounter::new(name, card))),
+        None => Observer::Profiler(Box::new(Profiler::new(limits, columns.len(), table))),
+    };
+    let mut observers: Vec<Observer> = columns.iter().zip(cards).map(observer).collect();
+    let (mut rows, mut row, zone) = (0, Row::default(), table.zone());
+    while table.next(&mut row)? {
+        rows += 1;
+        if row.defect().is_some() || !row.is_utf8() {
+            continue;
+        }
+        for (at, observer) in observers.iter_mut().enumerate() {
+            match observer {
+                Observer::Counter(counter) => counter.observe(&row, at, &zone),
+                Observer::Profiler(profiler) => profiler.observe(&row, at),
+            }
+        }
+    }
+    let finish = |observer| match observer {
+        Observer::Counter(counter) => ColumnSurvey::Described(counter.finish()),
+        Observer::Profiler(profiler) => ColumnSurvey::Undescribed(Box::new(profiler.finish())),
+    };
+    Ok(TableSurvey { rows, columns: observers.into_iter().map(finish).collect() })
+}
