@@ -1,8 +1,10 @@
 //! Passes the dataset cards in the catalogue to the merge in [`tributary_drafting::columns`].
 
+use std::collections::BTreeMap;
+
 use tributary_drafting::columns::Columns;
 use tributary_job::JobSpec;
-use tributary_job::catalogue::{Codebook, DatasetCard};
+use tributary_job::catalogue::{Codebook, ColumnCard, DatasetCard};
 
 use crate::catalogue::Entry;
 
@@ -17,6 +19,52 @@ pub fn card_warnings(spec: &JobSpec, catalogue: &[Entry]) -> Vec<String> {
     };
     let cards: Vec<_> = spec.agencies.iter().filter_map(card_of).collect();
     spec.query.as_ref().map(|query| merge_cards(&cards).warnings(query)).unwrap_or_default()
+}
+
+/// Returns a warning for each queried column whose cells an agency's card now reads differently than its `earlier` card
+/// did. A stored answer is then out of date.
+pub(super) fn changed_reading_warnings(
+    spec: &JobSpec,
+    earlier: &[DatasetCard],
+    catalogue: &[Entry],
+) -> Vec<String> {
+    let current = |card: &DatasetCard| {
+        let mut cards = catalogue.iter().filter_map(|entry| entry.card.as_ref());
+        cards.find(|now| {
+            (&now.facts.agency, &now.facts.dataset) == (&card.facts.agency, &spec.dataset)
+        })
+    };
+    let pairs = earlier
+        .iter()
+        .filter_map(|card| Some((&card.facts.agency, card.codebook(), current(card)?.codebook())));
+    let pairs: Vec<_> = pairs.collect();
+    let warning = |column: &str| {
+        let rules = |codebook: &Codebook| {
+            codebook.column(column).map(|(_, card)| reading_rules(card)).unwrap_or_default()
+        };
+        let changed = pairs.iter().filter(|(_, then, now)| rules(then) != rules(now));
+        let agencies: Vec<&str> = changed.map(|(agency, ..)| agency.as_str()).collect();
+        (!agencies.is_empty()).then(|| {
+            format!(
+                "The missing markers or codes of {column} have changed on the card of {} since this answer was computed. \
+                 Ask again with --again for an answer by the new rules",
+                agencies.join(", ")
+            )
+        })
+    };
+    spec.query.iter().flat_map(|query| query.sources()).filter_map(warning).collect()
+}
+
+/// Returns each text that a description reads as something else, with its meaning. `None` stands for a missing value.
+fn reading_rules(card: &ColumnCard) -> BTreeMap<String, Option<String>> {
+    let missing = card.missing.iter().map(|marker| (marker.clone(), None));
+    let codes =
+        card.category.iter().flat_map(|category| category.codes.iter().zip(&category.values));
+    let coded = card.number.iter().flat_map(|number| &number.coded);
+    missing
+        .chain(codes.map(|(code, value)| (code.clone(), Some(value.clone()))))
+        .chain(coded.map(|(text, number)| (text.clone(), Some(number.to_string()))))
+        .collect()
 }
 
 /// Merges the columns of these cards. Their person column counts only if most agencies' budgets protect persons, because

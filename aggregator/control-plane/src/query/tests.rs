@@ -113,6 +113,25 @@ fn outlier_card_neither_inflates_noise_nor_blocks_a_query() {
 }
 
 #[test]
+fn stored_answer_is_out_of_date_if_a_card_reads_a_queried_column_differently() {
+    let delay = "[columns.delay]\nnumber = { min = 0, max = 60 }\n";
+    let entries = five_agencies(&format!("{delay}{PORT}"));
+    let earlier: Vec<_> = entries.iter().filter_map(|entry| entry.card.clone()).collect();
+    let now = five_agencies(&format!("{delay}missing = [\"-9\"]\n{PORT}"));
+    let warnings = |sql: &str, catalogue| {
+        let job = job_for_connected(&prepare(sql, &entries).unwrap());
+        columns::changed_reading_warnings(&job, &earlier, catalogue).concat()
+    };
+    let message = warnings("SELECT AVG(delay) FROM flights", &now);
+    assert!(
+        message.contains("codes of delay have changed") && message.contains("--again"),
+        "{message}"
+    );
+    assert_eq!(warnings("SELECT AVG(delay) FROM flights", &entries), "");
+    assert_eq!(warnings("SELECT port, COUNT(*) FROM flights GROUP BY port", &now), "");
+}
+
+#[test]
 fn mixed_measurement_units_cause_a_warning() {
     let columns_with_unit =
         |unit: &str| format!("[columns.delay]\nnumber = {{ min = 0, max = 60{unit} }}\n{PORT}");

@@ -9,12 +9,15 @@ use anyhow::{Context, ensure};
 use tributary_evidence::RunDir;
 use tributary_evidence::replay::Replay;
 use tributary_job::JobSpec;
+use tributary_job::catalogue::DatasetCard;
 use tributary_job::query::Answer;
 use tributary_secagg::VerifyingKey;
 use tributary_sql::Cost;
 use tributary_statistics::Outcome;
 
-use super::is_manifest_of;
+use super::columns::changed_reading_warnings;
+use super::{card_warnings, is_manifest_of};
+use crate::catalogue::Entry;
 use crate::models::transfer::file_receiver::FileReceiver;
 
 /// An answer with the verified evidence behind it.
@@ -24,6 +27,8 @@ pub struct VerifiedAnswer {
     /// The result.
     pub content: AnswerContent,
     replay: Replay,
+    /// The cards with which the agencies read their tables.
+    cards: Vec<DatasetCard>,
 }
 
 /// The published result of a query or analysis.
@@ -59,7 +64,20 @@ impl VerifiedAnswer {
             None => replay.answer(&run)?.map(AnswerContent::Table),
         };
         let content = content.with_context(|| format!("{job} has no answer"))?;
-        Ok(Self { job: job.to_owned(), content, replay })
+        // The cards serve only for warnings, so the answer does not depend on them.
+        let sources = tributary_evidence::sources(&run, &replay).unwrap_or_default();
+        let cards = sources
+            .iter()
+            .filter_map(|source| DatasetCard::from_canonical(source.card.as_ref()?).ok());
+        Ok(Self { job: job.to_owned(), content, cards: cards.collect(), replay })
+    }
+
+    /// Returns the warnings about the queried columns: where the cards in the catalogue disagree, and where they now read
+    /// cells differently than they did for this answer.
+    pub fn warnings(&self, catalogue: &[Entry]) -> Vec<String> {
+        let mut warnings = card_warnings(self.spec(), catalogue);
+        warnings.extend(changed_reading_warnings(self.spec(), &self.cards, catalogue));
+        warnings
     }
 
     /// Like [`Self::read`], for evidence that arrives as a stream. The files are saved in a temporary folder for

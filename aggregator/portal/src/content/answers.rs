@@ -8,7 +8,7 @@ use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::StoredJob;
 use tributary_control_plane::models::export;
 use tributary_control_plane::models::transfer::file_receiver::FileReceiver;
-use tributary_control_plane::query::{VerifiedAnswer, card_warnings};
+use tributary_control_plane::query::VerifiedAnswer;
 use tributary_control_plane::studies;
 use tributary_job::JobSpec;
 use tributary_secagg::VerifyingKey;
@@ -61,7 +61,7 @@ pub async fn load_answer(
         ErrorPage::new(StatusCode::CONFLICT, "There is no answer", &format!("{error:#}"))
     })?;
     visitor.log_event(AuditEvent::EvidenceGiven { job: id }).await?;
-    let warnings = card_warnings(verified.spec(), entries);
+    let warnings = verified.warnings(entries);
     Ok(LoadedAnswer { verified, cost, warnings })
 }
 

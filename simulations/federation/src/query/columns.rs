@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use tributary_drafting::columns::Columns;
 use tributary_job::catalogue::{Codebook, ColumnCard, NumberCard};
 use tributary_profile::conformance::ColumnCounts;
-use tributary_profile::{DistinctLimits, Note, NoteTopic, Profile, Purpose};
+use tributary_profile::wording::quote_texts;
+use tributary_profile::{DistinctLimits, Note, NoteTopic, Profile, Proposal, Purpose};
 
 use super::files::{Tables, map_agencies};
 use super::survey::ColumnSurvey;
@@ -116,52 +117,29 @@ impl Tables {
             for ((agency, _), card) in found.described.iter().zip(cards) {
                 codebooks[*agency].columns.insert(name.clone(), card);
             }
-            let Some(first) = found.undescribed.first().copied() else { continue };
-            // Beside cards of other agencies, a proposal must be a card like theirs.
-            let purpose = if found.described.is_empty() { purpose } else { Purpose::Card };
-            let proposal = found.profile.propose(name, purpose);
-            for agency in found.undescribed.iter().copied() {
-                let stated = self.agencies[agency].stated_card(name, &headers[agency]);
-                let card = readings[agency]
-                    .columns
-                    .entry(stated.map_or(name.as_str(), |(listed, _)| listed).to_owned())
-                    .or_default();
-                add_reading_rules(card, &proposal.card);
-            }
-            let proposal = proposal.completing(
-                self.agencies[first].stated_card(name, &headers[first]).map(|(_, card)| card),
-            );
+            let Some(proposal) = self.propose(name, purpose, &found, &headers, &mut readings)
+            else {
+                continue;
+            };
             described.proposal_notes.extend(proposal.notes);
             if found.described.is_empty() {
                 proposed.push((name, proposal.card, found.profile));
-            } else {
-                for agency in found.undescribed {
-                    codebooks[agency].columns.insert(name.clone(), proposal.card.clone());
-                }
+                continue;
+            }
+            for agency in found.undescribed {
+                codebooks[agency].columns.insert(name.clone(), proposal.card.clone());
             }
         }
         described.columns = self.merge(&codebooks);
         for (name, card, profile) in proposed {
-            let lists = profile
-                .texts_by_table()
-                .filter(|lists| lists.iter().all(|list| list.len() <= MAX_COMPARED_VALUES));
+            let are_few =
+                |lists: &&[Vec<String>]| lists.iter().all(|list| list.len() <= MAX_COMPARED_VALUES);
+            let lists = profile.texts_by_table().filter(are_few).unwrap_or_default();
             let agencies = self.agencies.iter().map(|table| table.agency.as_str());
-            described.columns.add_proposed(
-                name,
-                card,
-                agencies.zip(lists.unwrap_or_default().iter().cloned()),
-            );
+            described.columns.add_proposed(name, card, agencies.zip(lists.iter().cloned()));
         }
-        let is_from_records = |name: &&String| {
-            let mut tables = self.agencies.iter().zip(&headers);
-            tables.any(|(table, header)| {
-                table.typed_card(name, header).is_none()
-                    || table.file().card().is_some_and(|card| card.is_from_records)
-            })
-        };
-        described
-            .columns
-            .mark_proposed(&names.iter().filter(is_from_records).cloned().collect::<Vec<_>>());
+        let from_records = names.into_iter().filter(|name| self.is_from_records(name, &headers));
+        described.columns.mark_proposed(&from_records.collect::<Vec<_>>());
         let tables = std::mem::take(&mut self.agencies).into_iter().zip(&readings);
         self.agencies = tables.map(|(table, codebook)| table.reading_by(codebook)).collect();
         Ok(described)
@@ -253,6 +231,39 @@ impl Tables {
         Ok((described, findings))
     }
 
+    /// Proposes a column's description for the agencies whose cards lack one, if there are any, and adds its rules to the
+    /// `readings` of these agencies.
+    fn propose(
+        &self,
+        name: &str,
+        purpose: Purpose,
+        found: &Findings,
+        headers: &[Vec<String>],
+        readings: &mut [Codebook],
+    ) -> Option<Proposal> {
+        let stated = |agency: usize| self.agencies[agency].stated_card(name, &headers[agency]);
+        let first = *found.undescribed.first()?;
+        // Beside cards of other agencies, a proposal must be a card like theirs.
+        let purpose = if found.described.is_empty() { purpose } else { Purpose::Card };
+        let proposal = found.profile.propose(name, purpose);
+        for agency in found.undescribed.iter().copied() {
+            let listed = stated(agency).map_or(name, |(listed, _)| listed);
+            add_reading_rules(
+                readings[agency].columns.entry(listed.to_owned()).or_default(),
+                &proposal.card,
+            );
+        }
+        Some(proposal.completing(stated(first).map(|(_, card)| card)))
+    }
+
+    /// Whether some agency's description of a column was read from its records, now or when its card was written.
+    fn is_from_records(&self, name: &str, headers: &[Vec<String>]) -> bool {
+        self.agencies.iter().zip(headers).any(|(table, header)| {
+            table.typed_card(name, header).is_none()
+                || table.file().card().is_some_and(|card| card.is_from_records)
+        })
+    }
+
     /// Returns the description of a column on each card that has one, and reports the cells that do not fit.
     fn stated_cards(
         &self,
@@ -265,9 +276,7 @@ impl Tables {
         for (agency, counts) in &found.described {
             let table = &self.agencies[*agency];
             let card = table.typed_card(name, &headers[*agency]).cloned().unwrap_or_default();
-            let unlisted = tributary_profile::wording::quote_texts(
-                counts.spellings.keys().map(String::as_str),
-            );
+            let unlisted = quote_texts(counts.spellings.keys().map(String::as_str));
             let unlisted = if unlisted.is_empty() { unlisted } else { format!(" ({unlisted})") };
             let findings = if card.hidden { Vec::new() } else { counts.findings(table.codebook()) };
             misfits.extend(findings.into_iter().map(|finding| {
@@ -329,7 +338,7 @@ fn drop_unused_levels(
         category.codes.retain(|_| is_used.next().unwrap_or(false));
         unused.extend(category.values.extract_if(.., |value| !used.contains(value)));
     }
-    let levels = tributary_profile::wording::quote_texts(unused.iter().map(String::as_str));
+    let levels = quote_texts(unused.iter().map(String::as_str));
     (!unused.is_empty())
         .then(|| format!("no row has these levels of {name}, so they are left out: {levels}"))
 }

@@ -24,7 +24,7 @@ pub fn run(args: &QueryArgs) -> Result<()> {
         let QueryPlan { forecast, notes, warnings } = request.plan()?;
         print_remarks(&notes, &warnings);
         match args.format {
-            AnswerFormat::Report => println!("{}", report::forecast(&forecast, &[])),
+            AnswerFormat::Report => println!("{}", report::forecast(&forecast, &warnings)),
             _ => print!("{}", show::forecast(&forecast)),
         }
         return Ok(());

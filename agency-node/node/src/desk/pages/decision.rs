@@ -138,7 +138,7 @@ fn approval_form(
         (Err(_), Some(_)) => version_field(None),
         (Ok(version), None) => html! {
             input type="hidden" name="version" value=(version);
-            p { "For version " (version) " of " (dataset) " only: a changed file or mapping voids the approval." }
+            p { "For version " (version) " of " (dataset) " only: a changed file or mapping, or other codes on the card, void the approval." }
         },
         (Err(problem), None) => {
             return html! { p.problem { "The dataset cannot be read now: " (problem.to_string()) } };
@@ -223,7 +223,7 @@ fn version_field(version: Option<&str>) -> Markup {
         current_option.into_iter().chain([(ANY_VERSION, "Every version")]).collect();
     let value = version.unwrap_or(ANY_VERSION);
     let version_note = version.map_or("The dataset cannot be read now.".to_owned(), |version| {
-        format!("The current version is {version}. A changed file or mapping voids an approval of only this version.")
+        format!("The current version is {version}. A changed file or mapping, or other codes on the card, void an approval of only this version.")
     });
     let hint = format!("{version_note} If you expect the table to grow, approve every version.");
     Field { name: "version", label: "Version of the dataset", hint: &hint, value }.select(&choices)

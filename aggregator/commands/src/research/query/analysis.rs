@@ -151,7 +151,7 @@ pub(super) fn finish(
             "{error:#}\nThe sums are stored as job {job}, so repeating the request uses no further privacy budget"
         )
     })?;
-    let report = report.with_cautions(card_warnings(verified_answer.spec(), catalogue));
+    let report = report.with_cautions(verified_answer.warnings(catalogue));
     let cost = verified_answer.cost()?;
     let privacy = cost.map_or_else(
         || "No noise was added.".to_owned(),

@@ -205,7 +205,7 @@ impl Query {
                 )
             }
         }
-        let warnings = card_warnings(verified_answer.spec(), catalogue);
+        let warnings = verified_answer.warnings(catalogue);
         warn(&warnings);
         match self.format {
             AnswerFormat::Table => println!("{}{summary_line}", show::table(answer)),
