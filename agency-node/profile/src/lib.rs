@@ -4,7 +4,7 @@
 //! never leave the agency. It must not depend on the node, the aggregator or the simulator.
 //!
 //! [`survey()`] reads a table into a [`Profile`] of each column, and [`Profile::propose`] describes the column by the
-//! [`rules`]. Proposals for training also need the rows and persons of each value, which [`counts`] collects.
+//! [`rules`]. Proposals for [`training`] also need the rows and persons of each value, which [`counts`] collects.
 
 pub mod conformance;
 pub mod counts;
@@ -12,6 +12,7 @@ pub mod numbers;
 mod proposal;
 pub mod rules;
 mod survey;
+pub mod training;
 pub mod wording;
 
 pub use self::proposal::{Note, NoteTopic, Proposal, Proposals, Purpose, propose_codebook};

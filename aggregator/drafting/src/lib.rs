@@ -4,10 +4,10 @@
 //! table and does no IO, and must not depend on the crates that do.
 
 pub mod columns;
-mod decision;
 pub mod event;
 mod job;
 
-pub use self::decision::{Ask, Decision, Question, Topic, split_words};
+pub use tributary_decisions::*;
+
 pub use self::event::find_value;
 pub use self::job::*;

@@ -154,7 +154,8 @@ def fit(
         exposure: For a count target, the column with the exposure, such as the time or population observed.
         positive: The positive label of a binary target, which comes second in ``classes_``.
         event: With ``duration``, the label that means that the event happened.
-        keep: Columns to use as features even if ``fit`` would exclude them automatically.
+        keep: Columns to use as features even if ``fit`` would exclude them automatically. A column of dates gives the
+            time, month, weekday and hour.
         ignore: Columns to leave out.
         category: Columns to read as categories.
         number: Columns to read as numbers.

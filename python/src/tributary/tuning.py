@@ -14,7 +14,7 @@ from typing import Any, Union
 
 from . import _scenario, _settings, _training
 from ._frames import is_missing
-from ._messages import as_argument
+from ._messages import as_argument, warn
 from ._program import SimulationError, find
 from ._progress import Display, display
 from ._scenario import GIVEN, AnyPath
@@ -96,6 +96,8 @@ def tune(
     *,
     target: str | None = None,
     prompt: str | None = None,
+    keep: str | Sequence[str] = (),
+    ignore: str | Sequence[str] = (),
     site: str | None = None,
     person: str | None = None,
     epsilon: float | None = 2.0,
@@ -115,6 +117,8 @@ def tune(
         target: The column to train on: conversations, answers or whole texts. The usual names, such as ``messages``,
             ``completion`` and ``text``, are detected automatically.
         prompt: The template that precedes each answer, with columns in braces, such as ``"Summarize: {report}"``.
+        keep: Columns to add to the prompt.
+        ignore: Columns to leave out of the detected prompt.
         site: The column that identifies each row's agency. By default, rows are split randomly among five agencies. For
             a folder of documents, the subfolder names form the column ``label``.
         person: The column that identifies each row's person, for person-level instead of record-level privacy.
@@ -142,12 +146,16 @@ def tune(
     folder = _scenario.folder(out)
     options = {
         "base": os.path.expanduser(base), "target": target, "prompt": prompt, "site": site, "person": person,
-        "context": context,
+        "context": context, "keep": _names(keep), "ignore": _names(ignore),
     }
     decisions = _training.draft(_texts_file(texts, folder / GIVEN), folder / GIVEN, epsilon, options)
     _settings.apply(folder / GIVEN, changes)
     for decision in decisions:
-        Display().say(decision["text"] + (f" [{as_argument(decision['option'])}]" if decision["option"] else ""))
+        text = decision["text"] + (f" [{as_argument(decision['option'])}]" if decision["option"] else "")
+        if decision["warning"]:
+            warn([text])
+        else:
+            Display().say(text)
     shown = display(progress)
     # Warnings about truncated texts or too much noise matter before a long run, so they are printed immediately.
     shown.quiet = not progress
@@ -160,6 +168,10 @@ def tune(
     if run.summary.get("epsilon") is not None:
         Display().say(_training.SIMULATED_NOISE)
     return Tuned(run)
+
+
+def _names(columns: str | Sequence[str]) -> list[str]:
+    return [columns] if isinstance(columns, str) else list(columns)
 
 
 def _texts_file(texts: Any, folder: Path) -> Path:

@@ -1,38 +1,30 @@
 //! The `simulate new` command, which drafts a job and its simulation scenario from a table, and reports each automatic
 //! decision.
 //!
-//! Column bounds and category values are taken from the table. The job file states this in `bounds_from`, because
-//! differential privacy does not cover those bounds and values.
+//! This crate only connects others: it reads the card beside the table, has `tributary-profile` propose what the card
+//! lacks, and has `tributary-drafting` write the job. A job with proposed bounds or values states this in `bounds_from`,
+//! because differential privacy does not cover them.
 
-mod decide;
-mod detect;
-mod drafting;
+mod labels;
 mod options;
-mod plan;
-mod profile;
+mod prediction;
+mod source;
 mod split;
 mod tuning;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-use tributary_data::source::table_name;
-use tributary_drafting::{Ask, Decision, Topic, sanitise_name};
+use tributary_drafting::{Ask, Decision, DraftedJob, Task, Topic};
+use tributary_federation::error::{SimulationError, make_folder, write_file};
+use tributary_federation::tables::user_tables::{NumberColumns, TableFormat, with_options};
 use tributary_process::shell::quoted;
+use tributary_scenario_loader::scenario::Scenario;
 use tributary_value::terminal::printable;
 
-use self::drafting::Drafting;
 pub use self::options::Options;
-use self::options::{ColumnOverride, Roles};
-use self::plan::Plan;
+use self::source::{Source, dataset_name};
 use self::split::scenario_text;
-use profile::columns::Columns;
-use tributary_federation::error::{SimulationError, make_folder, write_file};
-use tributary_federation::tables::text_table::TextTable;
-use tributary_federation::tables::user_tables::{
-    NumberColumns, TableFile, TableFormat, with_options,
-};
-use tributary_scenario_loader::scenario::Scenario;
 
 /// The file beside the job that lists the decisions.
 const DECISIONS_FILE: &str = "decisions.json";
@@ -58,7 +50,7 @@ pub struct DraftOutput {
 /// If the table cannot be read, lacks a column that an option names, or has no usable target or feature; if the user
 /// does not answer a prompt; or if `job.toml` or `scenario.toml` exists and `--replace` is not given.
 pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationError> {
-    let dataset = sanitise_name(&table_name(&options.table));
+    let dataset = dataset_name(options);
     let out = options.out.clone().unwrap_or_else(|| PathBuf::from(format!("tributary-{dataset}")));
     let [job, scenario] = ["job.toml", "scenario.toml"].map(|name| out.join(name));
     if let Some(existing) =
@@ -70,21 +62,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
         );
         return Err(SimulationError::Settings(text));
     }
-    options
-        .tables
-        .check()
-        .map_err(|text| SimulationError::Settings(text.replacen("tables.", "--", 1)))?;
-    let file = options
-        .tables
-        .detect_file_format(&options.table, &NumberColumns::every())
-        .map_err(with_options)?;
-    let table_name = printable(&options.table.file_name().unwrap_or_default().to_string_lossy());
-    let origin_and_dataset = (format!("Written by `simulate new` from {table_name}."), dataset);
-    let drafted = match &options.base {
-        Some(base) => draft_tuning(options, &file, base, origin_and_dataset),
-        None => draft_prediction(options, &file, origin_and_dataset, ask),
-    };
-    let drafted = drafted.map_err(with_options)?;
+    let drafted = draft(options, ask)?;
 
     make_folder(&out)?;
     write_file(&job, drafted.job.as_bytes())?;
@@ -123,62 +101,46 @@ struct DraftContents {
     decisions: Vec<Decision>,
 }
 
-fn draft_prediction(
-    options: &Options,
-    file: &TableFile,
-    (origin, dataset): (String, String),
-    ask: Ask<'_>,
-) -> Result<DraftContents, SimulationError> {
-    let reader = TextTable::open(file)?;
-    let roles = Roles::new(options, &reader)?;
-    let names = reader.names().to_vec();
-    let categories: Vec<usize> = (0..names.len())
-        .filter(|index| roles.readings[*index] == ColumnOverride::Category)
-        .collect();
-    let columns = Columns::read(reader, roles.person, &categories)?;
-    let mut drafting = Drafting { options, file, roles: &roles, columns, plan: Plan::new(file) };
-    let draft = drafting.draft(origin, dataset, ask)?;
-    let job = draft.to_toml().map_err(|error| drafting.table_error(&error.to_string()))?;
-    let tables = drafting.plan.tables(&options.tables, &names);
-    tables.check().map_err(|problem| {
-        drafting.table_error(&format!(
-            "there are too many rare classes or non-numeric values to exclude them automatically; clean the table \
-             first ({problem})"
-        ))
-    })?;
-    let (feature_count, excluded_count) = (draft.features.len(), draft.left_out.len());
-    Ok(DraftContents {
-        job,
-        summary: format!(
-            "predicts {}; columns read: {feature_count}, left out: {excluded_count}",
-            printable(&draft.column)
-        ),
-        agencies: draft.agencies.len(),
-        site: roles.site.and_then(|index| names.get(index).cloned()),
-        tables,
-        decisions: drafting.plan.decisions,
-    })
+/// Drafts the job and the scenario's settings, without writing a file.
+fn draft(options: &Options, ask: Ask<'_>) -> Result<DraftContents, SimulationError> {
+    let to_option = |text: String| SimulationError::Settings(text.replacen("tables.", "--", 1));
+    options.tables.check().map_err(to_option)?;
+    let mut read = || {
+        let file = options.tables.detect_file_format(&options.table, &NumberColumns::every())?;
+        let source = Source::new(options, &file)?;
+        match options.base {
+            Some(_) => tuning::draft(&source),
+            None => prediction::draft(&source, ask),
+        }
+    };
+    read().map_err(with_options)
 }
 
-fn draft_tuning(
-    options: &Options,
-    file: &TableFile,
-    base: &str,
-    origin_and_dataset: (String, String),
-) -> Result<DraftContents, SimulationError> {
-    // Use an absolute path, because the job file is not in the current directory.
-    let folder = Path::new(base).canonicalize().ok().filter(|path| path.is_dir());
-    let base_model =
-        folder.map_or_else(|| base.to_owned(), |path| path.to_string_lossy().into_owned());
-    let (draft, site, decisions) = tuning::draft(options, file, base_model, origin_and_dataset)?;
-    Ok(DraftContents {
-        job: draft.to_toml(),
-        summary: format!("tunes {}", printable(base)),
-        agencies: draft.agencies.len(),
-        site,
-        tables: options.tables.clone(),
-        decisions,
-    })
+impl DraftContents {
+    fn new(source: &Source<'_>, job: &DraftedJob) -> Result<Self, SimulationError> {
+        let (summary, settings) = match &job.task {
+            Task::Prediction(draft) => {
+                let (target, read, left_out) =
+                    (&draft.column, draft.inputs.len(), draft.left_out.len());
+                (
+                    format!("predicts {target}; columns read: {read}, left out: {left_out}"),
+                    &draft.settings,
+                )
+            }
+            Task::Tuning(draft) => (
+                format!("tunes {}", source.options.base.as_ref().unwrap_or(&draft.base)),
+                &draft.settings,
+            ),
+        };
+        Ok(Self {
+            job: job.to_toml().map_err(|error| source.error(&error.to_string()))?,
+            summary: printable(&summary),
+            agencies: settings.agencies.len(),
+            site: source.resolved.site.clone(),
+            tables: source.options.tables.clone(),
+            decisions: job.decisions(),
+        })
+    }
 }
 
 fn report_lines(drafted: &DraftContents, job: &Path, scenario: &Path) -> Vec<String> {

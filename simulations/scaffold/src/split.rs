@@ -7,8 +7,7 @@ use tributary_drafting::{Decision, Topic};
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::partition::site_names::{agency_names, short_name};
 use tributary_federation::tables::user_tables::TableFormat;
-
-use crate::profile::columns::Column;
+use tributary_profile::counts::Column;
 
 /// Maximum number of agencies created from a site column, and minimum number of rows with which a site (a value of that
 /// column) becomes an agency. The rows of sites that do not become an agency are distributed among those that do.

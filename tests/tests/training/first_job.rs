@@ -55,7 +55,7 @@ fn job_drafted_from_cards_runs_at_agencies_with_complete_cards() {
         .refused(&["does not describe \"kin\" (did you mean \"kind\"?)"]);
     draft_job(&["toy", "--target", "x1", "--kind", "count"]).refused(&["\"x1\" can be negative"]);
     draft_job(&["toy", "--target", "y", "--exposure", "x2"])
-        .refused(&["no dataset card describes the exposure column \"x2\""]);
+        .refused(&["no dataset card describes \"x2\", which --exposure names"]);
 
     let job = federation.root().join("first.toml");
     fs::write(&job, text).unwrap();

@@ -8,6 +8,7 @@ mod first_job;
 mod latency;
 mod limits;
 mod queue;
+mod same_draft;
 mod throughput;
 mod trainer;
 mod tuning;

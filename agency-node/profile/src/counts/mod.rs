@@ -358,16 +358,21 @@ impl Column {
         self.profile = profile;
         let is_value =
             |marker: &&Value| is_real_value(&marker.text, self.values().map(|v| v.text.as_str()));
-        let real_value_codes: Vec<u32> =
-            self.missing_markers().filter(is_value).map(|marker| marker.code).collect();
-        for value in self.values.iter_mut().filter(|value| real_value_codes.contains(&value.code)) {
-            if self.texts > 0 {
+        let real_values = self.missing_markers().filter(is_value).filter(|_| self.texts > 0);
+        let real_values: Vec<String> = real_values.map(|marker| marker.text.clone()).collect();
+        self.read_markers_as_values(|marker| real_values.iter().any(|text| text == marker));
+        (self.number_codes, self.spelling_codes, self.word_codes) = Default::default();
+    }
+
+    /// Counts the missing-value markers for which `is_value` holds as words.
+    pub(crate) fn read_markers_as_values(&mut self, is_value: impl Fn(&str) -> bool) {
+        for value in &mut self.values {
+            if value.content == Content::MissingMarker && is_value(&value.text) {
                 value.content = Content::Word;
                 self.missing -= value.rows;
                 self.texts += value.rows;
             }
         }
-        (self.number_codes, self.spelling_codes, self.word_codes) = Default::default();
     }
 
     /// Changes the profile as if each word had been the number that `number_of` returns for it, or a missing value if

@@ -2,7 +2,7 @@
 //! a job file.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
-use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope, Tuning};
+use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope};
 use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::studies::StudyStatus;
 use tributary_drafting::{EpsilonTarget, FAMILIES, Kind};
@@ -17,9 +17,10 @@ use crate::client::Client;
 pub struct JobOptions {
     /// The dataset's name at the agencies.
     pub dataset: String,
-    /// The column to predict.
-    #[arg(long, value_name = "COLUMN")]
-    pub target: String,
+    /// The column to predict. With --base, the column of texts, answers or conversations to fine-tune on; --target may
+    /// then be omitted if that column has a conventional name such as `text` or `messages`.
+    #[arg(long, value_name = "COLUMN", required_unless_present = "base")]
+    pub target: Option<String>,
     /// The column with each record's follow-up time. The --target column then states whether an event occurred, and the
     /// model learns the time to that event.
     #[arg(long, value_name = "COLUMN")]
@@ -27,8 +28,8 @@ pub struct JobOptions {
     /// With --duration, the value of the target that means that the event happened.
     #[arg(long, value_name = "VALUE", requires = "duration", allow_hyphen_values = true)]
     pub event: Option<String>,
-    /// The class whose probability is predicted [default: the value that means yes, such as `yes` or `true`, or else
-    /// the second value listed on the dataset cards].
+    /// The class whose probability is predicted [default: the `event` on the dataset cards, the value that means yes,
+    /// or else the second listed value]. All other classes count as negative.
     #[arg(long, value_name = "VALUE", conflicts_with = "event", allow_hyphen_values = true)]
     pub positive: Option<String>,
     /// The type of the target column. Use this option if the column's bounds or values on the dataset cards fit more
@@ -40,12 +41,23 @@ pub struct JobOptions {
     #[arg(long, value_name = "COLUMN")]
     pub exposure: Option<String>,
     /// The column with each record's person identifier, for data with several records per person. Differential privacy
-    /// then protects all of a person's records together.
+    /// then protects all of a person's records together [default: the cards' `person`; `none` ignores it].
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
-    /// Do not use this column as a feature. May be repeated.
+    /// Derive features from this column of dates: time, month, weekday, and the hour if the cards allow it. With
+    /// --base, add this column to the prompt. May be repeated.
+    #[arg(long, value_name = "COLUMN")]
+    pub keep: Vec<String>,
+    /// Apply --keep to every column of dates.
+    #[arg(long)]
+    pub keep_all: bool,
+    /// Do not use this column as a feature or in the prompt. May be repeated.
     #[arg(long, value_name = "COLUMN")]
     pub ignore: Vec<String>,
+    /// Treat a numeric column as categorical. The cards must list its values or state that they are whole numbers. May
+    /// be repeated.
+    #[arg(long, value_name = "COLUMN")]
+    pub category: Vec<String>,
     /// Privacy parameter epsilon, or `none` for a model without differential privacy [default: 2, or less if the
     /// agencies' published limits or the study require it].
     #[arg(long, value_name = "E")]
@@ -64,15 +76,16 @@ pub struct JobOptions {
 pub struct TuningOptions {
     /// Fine-tune this pretrained language model on the text in the target column. MODEL is a name on the Hugging Face
     /// hub, or a folder.
-    #[arg(long, value_name = "MODEL", conflicts_with_all = ["duration", "positive", "kind", "exposure", "ignore", "family"])]
+    #[arg(long, value_name = "MODEL", conflicts_with_all = ["duration", "positive", "kind", "exposure", "keep_all", "category", "family"])]
     pub base: Option<String>,
     /// With --base, the prompt for each record; the target column holds the answer. A column name in braces is replaced
-    /// by the record's value, as in "Summarize: {report}".
+    /// by the record's value, as in "Summarize: {report}" [default: the columns with conventional names, such as
+    /// `question`]. An empty TEXT means no prompt.
     #[arg(long, value_name = "TEXT", requires = "base")]
     pub prompt: Option<String>,
-    /// With --base, read the target column as conversations (lists of messages) [default: on if the target column is
-    /// called "messages"].
-    #[arg(long, requires = "base", conflicts_with = "prompt")]
+    /// With --base, read the target column and its prompt as lists of messages [default: on if the cards say so, or if
+    /// the target column is called "messages"].
+    #[arg(long, requires = "base")]
     pub conversations: bool,
     /// With --base, the maximum number of tokens per record [default: 256, or 512 for conversations].
     #[arg(long, value_name = "TOKENS", requires = "base")]
@@ -84,18 +97,24 @@ impl From<JobOptions> for DraftRequest {
         let TuningOptions { base, prompt, conversations, context } = options.tuning;
         Self {
             dataset: options.dataset,
-            target: options.target,
-            duration: options.duration,
-            event: options.event,
-            positive: options.positive,
-            kind: options.kind,
-            exposure: options.exposure,
-            person: options.person,
-            ignore: options.ignore,
+            options: tributary_drafting::JobOptions {
+                target: options.target,
+                duration: options.duration,
+                event: options.event,
+                positive: options.positive,
+                kind: options.kind,
+                exposure: options.exposure,
+                person: options.person,
+                keep: options.keep,
+                keep_all: options.keep_all,
+                ignore: options.ignore,
+                category: options.category,
+                tuning: tributary_drafting::TuningOptions { base, prompt, conversations, context },
+                ..tributary_drafting::JobOptions::default()
+            },
             epsilon: options.epsilon,
             family: options.family,
-            tuning: Tuning { base, prompt, conversations, context },
-            ..Self::default()
+            learning_curve: false,
         }
     }
 }

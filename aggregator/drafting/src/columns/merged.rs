@@ -61,11 +61,8 @@ impl MergedColumn {
     /// # Errors
     /// The reason why some agency cannot, worded to follow the column's name and a colon.
     pub fn shared_card(&self) -> Result<&ColumnCard, String> {
-        if !self.absent_at.is_empty() {
-            return Err(format!("not on the card of {}", self.absent_at.join(", ")));
-        }
-        if let Some(agency) = self.hidden_by.first() {
-            return Err(format!("hidden by {agency}"));
+        if let Some(reason) = self.unavailability() {
+            return Err(reason);
         }
         for Description { agency, column_type, .. } in &self.descriptions {
             if *column_type == ColumnType::Unknown {
@@ -82,6 +79,22 @@ impl MergedColumn {
     #[must_use]
     pub fn is_proposed(&self) -> bool {
         self.is_proposed
+    }
+
+    /// Returns the description as it was written, if only one agency has one.
+    #[must_use]
+    pub fn only_card(&self) -> Option<&ColumnCard> {
+        self.descriptions.first().filter(|_| self.descriptions.len() == 1).map(|own| &own.card)
+    }
+
+    /// Returns the reason, if any, why some agency does not offer the column in any form, not even as text.
+    #[must_use]
+    pub fn unavailability(&self) -> Option<String> {
+        if self.absent_at.is_empty() {
+            self.hidden_by.first().map(|agency| format!("hidden by {agency}"))
+        } else {
+            Some(format!("not on the card of {}", self.absent_at.join(", ")))
+        }
     }
 
     /// Whether every agency can answer a query on the column.

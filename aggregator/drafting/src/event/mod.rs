@@ -14,9 +14,9 @@ use tributary_job::catalogue::ColumnCard;
 use tributary_value::matching::{ValueIndex, exact_number};
 
 pub use self::formula::{FormulaEvent, Model, format_literal};
-pub(crate) use self::wording::means_yes;
+use self::wording::means_yes;
 use self::wording::{NameMeaning, find_namesake, find_worded_event, find_yes};
-use crate::decision::{Ask, Question};
+use tributary_decisions::{Ask, Question};
 
 /// An outcome with two values, and what its card says about them.
 #[derive(Debug, Clone, PartialEq, Eq)]

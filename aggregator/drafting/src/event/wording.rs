@@ -1,6 +1,6 @@
 //! Reads from the words of two values, and of their column's name, which value says that something happened.
 
-use crate::decision::split_words;
+use tributary_decisions::split_words;
 
 /// Words in a value that mean that the event happened.
 const EVENT_WORDS: [&str; 14] = [

@@ -1,360 +1,160 @@
-//! Generates a starter job file, with comments on the settings that the user should review.
-//!
-//! Callers fill in a [`Draft`] from a table or from dataset cards; this module reads neither.
+//! Drafts a job from dataset cards and options. [`draft_job`] is the only place that decides a job's target, features
+//! and text layout, for simulations and for real federations.
 
 mod defaults;
+mod features;
 mod intervals;
-mod pair;
+mod label;
+mod layout;
+mod prediction;
 mod target;
+#[cfg(test)]
+mod tests;
 mod tuning;
 
-use std::fmt::{self, Write as _};
-use std::str::FromStr;
-
-use toml::Value;
+use tributary_decisions::{Ask, Decision, JobOptions, LeftOut, TableHints, Topic};
+use tributary_job::catalogue::ColumnCard;
+use tributary_job::spec::{BoundsFrom, SpecError};
 
 pub use self::defaults::{default_delta, sanitise_name};
-pub use self::intervals::{intervals_from_events, intervals_up_to};
-pub use self::pair::{class_pair, event_pair};
-pub use self::target::{Kind, Target};
+pub use self::features::Input;
+pub use self::layout::text_column;
+pub use self::prediction::{DEFAULT_FAMILY, Draft, EpsilonTarget, FAMILIES};
+pub use self::target::Target;
 pub use self::tuning::{Texts, TuningDraft};
-use tributary_job::spec::{BoundsFrom, FeatureSpec, JobSpec, SpecError, Transform};
+use crate::columns::{Columns, MergedColumn};
 
-/// The tabular model families that a draft can use. `mlp` supports every label except time to event, and `cox` supports
-/// only time to event.
-pub const FAMILIES: [&str; 3] = ["trees", "mlp", "cox"];
+/// Maximum number of columns that a note lists by name.
+const MAX_LISTED_COLUMNS: usize = 10;
 
-/// The comment above `bounds_from = "table"` in a job that was drafted from a table.
-const TABLE_BOUNDS_COMMENT: &str = "# Bounds, values and classes were read from the table, and epsilon does not cover them. For a real job, enter\n\
- # publicly known ones, then delete the next line.";
-
-/// The model family used when the author specifies none.
-pub const DEFAULT_FAMILY: &str = FAMILIES[0];
-
-/// Minimum number of records for a draft to enable early stopping. Such a draft holds out an eighth of the records for
-/// evaluation.
-const MIN_RECORDS_FOR_STOPPING: u64 = 400;
-
-/// Minimum number of records at which the held-out loss is stable enough for early stopping after 4 evaluations without
-/// improvement, instead of 8.
-const MIN_RECORDS_FOR_SHORT_PATIENCE: u64 = 20_000;
-
-/// Line width at which lists are wrapped.
-const MAX_LINE_WIDTH: usize = 110;
-
-/// A target epsilon, or `None` (written as the text `none`) for no differential privacy. The default is 2.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct EpsilonTarget(pub Option<f64>);
-
-impl Default for EpsilonTarget {
-    fn default() -> Self {
-        Self(Some(2.0))
-    }
-}
-
-impl FromStr for EpsilonTarget {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if text == "none" {
-            return Ok(Self(None));
-        }
-        let epsilon = text.parse().ok().filter(|e: &f64| e.is_finite() && *e > 0.0);
-        epsilon.map(|epsilon| Self(Some(epsilon))).ok_or("must be a positive number, or none")
-    }
-}
-
-impl fmt::Display for EpsilonTarget {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            Some(epsilon) => write!(f, "{epsilon}"),
-            None => f.write_str("none"),
-        }
-    }
-}
-
-/// The inputs of a generated job file.
+/// The settings of a job that do not depend on its columns.
 #[derive(Debug, Clone)]
-pub struct Draft {
+pub struct JobSettings {
     /// The draft's source, for the comment on the first line.
     pub origin: String,
     /// The dataset's name, which is also used as the job's name.
     pub dataset: String,
     /// The agencies.
     pub agencies: Vec<String>,
-    /// The label's column.
-    pub column: String,
-    /// The type and values of the label.
-    pub target: Target,
-    /// The model's features.
-    pub features: Vec<FeatureSpec>,
-    /// The source of the features' numeric bounds and category values.
-    pub bounds_from: BoundsFrom,
-    /// The columns that the job does not use, each with the reason.
-    pub left_out: Vec<(String, String)>,
-    /// The person identifier column, if the privacy unit is a person.
-    pub person: Option<String>,
+    /// The total number of records at all agencies.
+    pub records: u64,
     /// The target epsilon; `None` for no differential privacy.
     pub epsilon: Option<f64>,
     /// The target delta.
     pub delta: f64,
-    /// The model family.
+    /// The model family of a prediction job.
     pub family: String,
-    /// The total number of records at all agencies.
-    pub records: u64,
 }
 
-impl Draft {
+/// A job of either kind.
+#[derive(Debug, Clone)]
+pub enum Task {
+    /// A model that predicts one column from others.
+    Prediction(Draft),
+    /// The fine-tuning of a language model.
+    Tuning(TuningDraft),
+}
+
+/// A drafted job, with the choices that were made for the user.
+#[derive(Debug, Clone)]
+pub struct DraftedJob {
+    /// The job.
+    pub task: Task,
+    /// The decisions other than those about omitted columns, which can still change.
+    notes: Vec<Decision>,
+}
+
+/// Drafts a job from the agencies' merged cards. `hints` are the findings about a local table, and are empty for real
+/// agencies. `ask` prompts the user where a wrong guess would invert the model.
+///
+/// # Errors
+/// If the options contradict each other or the cards, no usable input remains, or the user does not answer a prompt.
+pub fn draft_job(
+    columns: &Columns,
+    hints: &TableHints,
+    options: &JobOptions,
+    settings: JobSettings,
+    ask: Ask<'_>,
+) -> Result<DraftedJob, String> {
+    let names: Vec<&str> = columns.iter().map(MergedColumn::name).collect();
+    let options = options.resolve(&names, columns.person())?;
+    let person = options.person.clone();
+    let (task, mut notes) = if let Some(base) = options.tuning.base.clone() {
+        let layout::Layout { texts, left_out } = layout::choose(columns, &options, hints)?;
+        let note = Decision::new(Topic::Kind, texts.column(), texts.describe());
+        let context = options.tuning.context;
+        let draft = TuningDraft { settings, base, texts, context, person, left_out };
+        (Task::Tuning(draft), vec![note.with_option("--target", "COLUMN")])
+    } else {
+        let column = options.target.clone().ok_or("use --target to name the column to predict")?;
+        let label::Label { target, mut decisions } =
+            label::derive(&column, columns, &options, hints, ask)?;
+        let features::Features { inputs, left_out } = features::derive(columns, &options, hints)?;
+        let bounds_from = BoundsFrom::Public;
+        let mut draft = Draft { settings, column, target, inputs, bounds_from, left_out, person };
+        let (proposed, described): (Vec<&str>, Vec<&str>) =
+            draft.columns().partition(|name| hints.is_proposed(name));
+        if !described.is_empty() && !hints.is_card_from_records {
+            decisions.extend(undescribed_note(&proposed));
+        }
+        for disagreement in columns.disagreements(described) {
+            let warning = Decision::new(Topic::Cards, &disagreement.column, &disagreement.text);
+            decisions.push(warning.warn_if(true));
+        }
+        if hints.is_card_from_records || !proposed.is_empty() {
+            draft.bounds_from = BoundsFrom::Table;
+        }
+        (Task::Prediction(draft), decisions)
+    };
+    notes.extend(hints.decisions.iter().cloned());
+    Ok(DraftedJob { task, notes })
+}
+
+impl DraftedJob {
     /// Generates the job file.
     ///
     /// # Errors
     /// If the result is not a valid job.
     pub fn to_toml(&self) -> Result<String, SpecError> {
-        let (is_time_to_event, family) =
-            (matches!(self.target, Target::Event { .. }), &self.family);
-        let problem = match family.as_str() {
-            "mlp" if is_time_to_event => {
-                "family \"mlp\" does not support time-to-event targets; \"trees\" and \"cox\" do"
-            }
-            "cox" if !is_time_to_event => {
-                "family \"cox\" supports only time-to-event targets, and no duration column is given"
-            }
-            _ => "",
+        match &self.task {
+            Task::Prediction(draft) => draft.to_toml(),
+            Task::Tuning(draft) => Ok(draft.to_toml()),
+        }
+    }
+
+    /// Returns the choices to report to the user, which include every column that the job leaves out.
+    #[must_use]
+    pub fn decisions(&self) -> Vec<Decision> {
+        let (left_out, bounds_warning) = match &self.task {
+            Task::Prediction(draft) => (
+                &draft.left_out,
+                draft.settings.epsilon.and(draft.bounds_from.warning_with_remedy()),
+            ),
+            Task::Tuning(draft) => (&draft.left_out, None),
         };
-        if !problem.is_empty() {
-            return Err(SpecError::new("model.family", problem));
-        }
-        let text = self.write();
-        JobSpec::from_toml(&text).map(|_| text)
-    }
-
-    fn write(&self) -> String {
-        let Self { origin, dataset, column, .. } = self;
-        let mut out =
-            format!("# {origin}\n# To list all settings, run `aggregator reference job`.\n");
-        let mut line = |text: String| _ = writeln!(out, "{text}");
-        line(format!("name = {}", quoted(dataset)));
-        let target_name: String =
-            column.chars().filter(|c| tributary_job::spec::is_printable(*c)).take(200).collect();
-        line(format!("description = {}", quoted(&format!("Predicts {target_name}"))));
-        line(format!("agencies = {}", list_to_toml(&self.agencies)));
-        line(format!("dataset = {}\n", quoted(dataset)));
-        line("# Rounds, learning rate, clip norm and other hyperparameters are derived from the model, epsilon and record count.".into());
-        line(format!("[model]\n{}\n", self.model_section()));
-        line(self.privacy_section());
-        if self.stops_early() {
-            let patience = if self.records >= MIN_RECORDS_FOR_SHORT_PATIENCE { 4 } else { 8 };
-            line("# An eighth of the records is held out, and training stops once their loss no longer falls.".into());
-            line("[evaluation]\nholdout = 0.125\nevery = 5\nkeep = \"best\"".into());
-            line(format!("stopping = {{ metric = \"log_loss\", patience = {patience} }}\n"));
-        }
-        line("[data]".into());
-        self.target.comment().into_iter().for_each(&mut line);
-        line(format!("label = {}", self.target.to_toml(column)));
-        if let Some(person) = &self.person {
-            line(format!("person_column = {}", quoted(person)));
-        }
-        line(match self.bounds_from {
-            BoundsFrom::Public => {
-                "# Bounds and values are those that the agencies publish.".to_owned()
-            }
-            BoundsFrom::Table => format!("{TABLE_BOUNDS_COMMENT}\nbounds_from = \"table\""),
-        });
-        line("features = [".into());
-        self.features.iter().for_each(|feature| line(format!("  {},", feature_to_toml(feature))));
-        line("]".into());
-        if !self.left_out.is_empty() {
-            line("\n# Columns that the job does not use:".into());
-        }
-        for (column, reason) in &self.left_out {
-            let shown = format!("#   {column}: {reason}");
-            line(shown.chars().filter(|c| tributary_job::spec::is_printable(*c)).collect());
-        }
-        out
-    }
-
-    /// Whether the draft enables early stopping, without which non-private trees overfit. Time-to-event targets are
-    /// excluded, because evaluation rounds do not support them.
-    fn stops_early(&self) -> bool {
-        let is_non_private_trees = self.epsilon.is_none() && self.family == FAMILIES[0];
-        is_non_private_trees
-            && self.records >= MIN_RECORDS_FOR_STOPPING
-            && !matches!(self.target, Target::Event { .. })
-    }
-
-    fn model_section(&self) -> String {
-        if let Target::Event { duration, intervals, .. } = &self.target {
-            let other = if self.family == FAMILIES[0] { FAMILIES[2] } else { FAMILIES[0] };
-            return format!(
-                "family = {}     # or {other:?}\n\
-                 # End points of the time intervals, in the unit of {}.\n\
-                 intervals = {intervals:?}",
-                quoted(&self.family),
-                quoted(duration)
-            );
-        }
-        match self.family.as_str() {
-            "mlp" => "family = \"mlp\"       # a neural network; with hidden = [] a logistic regression\nhidden = [8]"
-                .to_owned(),
-            family => format!("family = {}     # or \"mlp\", a neural network, with hidden = [8]", quoted(family)),
-        }
-    }
-
-    fn privacy_section(&self) -> String {
-        let Some(epsilon) = self.epsilon else {
-            return "[privacy]\n\
-             mode = \"none\"        # secure aggregation only; for differential privacy, use \"record\" with epsilon \
-             and delta\n".into();
-        };
-        let (mode, unit_phrase) = match self.person {
-            Some(_) => ("person", "whether any one person"),
-            None => ("record", "whether any one record"),
-        };
-        format!(
-            "[privacy]\nmode = \"{mode}\"      # hides {unit_phrase} took part\nepsilon = {epsilon:?}\ndelta = {:e}\n",
-            self.delta
-        )
+        let privacy = bounds_warning.map(|text| Decision::about_job(Topic::Privacy, &text));
+        let left_out = left_out.iter().map(LeftOut::decision);
+        self.notes.iter().cloned().chain(left_out).chain(privacy).collect()
     }
 }
 
-/// Formats a feature as an inline TOML table.
-fn feature_to_toml(feature: &FeatureSpec) -> String {
-    match feature {
-        FeatureSpec::Numeric { column, min, max, transform, .. } => {
-            let transform = match transform {
-                Transform::Identity => "",
-                Transform::Log1p => ", transform = \"log1p\"",
-            };
-            let column = quoted(column);
-            format!(
-                "{{ kind = \"numeric\", column = {column}, min = {min:?}, max = {max:?}{transform} }}"
-            )
-        }
-        FeatureSpec::Category { column, values } => {
-            format!(
-                "{{ kind = \"category\", column = {}, values = {} }}",
-                quoted(column),
-                list_to_toml(values)
-            )
-        }
-        FeatureSpec::Block { prefix, count, min, max } => {
-            let prefix = quoted(prefix);
-            format!(
-                "{{ kind = \"block\", prefix = {prefix}, count = {count}, min = {min:?}, max = {max:?} }}"
-            )
-        }
-    }
+/// Returns the description of a column that all agencies share, or the reason why there is none. A proposed description
+/// is not merged, so that it keeps the spellings of its table.
+fn shared_card<'a>(column: &'a MergedColumn, hints: &TableHints) -> Result<&'a ColumnCard, String> {
+    let proposed = column.only_card().filter(|_| hints.is_proposed(column.name()));
+    proposed.map_or_else(|| column.shared_card(), Ok)
 }
 
-fn quoted(text: &str) -> String {
-    Value::from(text).to_string()
-}
-
-/// Formats a TOML array of strings, wrapping long lists.
-fn list_to_toml(texts: &[String]) -> String {
-    let (mut out, mut width) = ("[".to_owned(), 0);
-    for (index, text) in texts.iter().enumerate() {
-        let text = quoted(text);
-        if index > 0 {
-            out += ",";
-            out += if width > MAX_LINE_WIDTH { "\n    " } else { " " };
-        }
-        width = if width > MAX_LINE_WIDTH { text.len() } else { width + text.len() + 2 };
-        out += &text;
-    }
-    out + "]"
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use tributary_job::spec::{LabelValues, PrivacyMode};
-
-    fn draft() -> Draft {
-        let numeric = |column: &str| FeatureSpec::numeric(column, 0.0, 1500.0, Transform::Log1p);
-        let values = (0..90).map(|index| format!("value \"{index}\"")).collect();
-        Draft {
-            origin: "From a test.".into(),
-            dataset: sanitise_name("Bad Loans (2019).csv"),
-            agencies: ["a", "b", "c"].map(str::to_owned).to_vec(),
-            column: "Wie war's?\u{202e}".into(),
-            target: Target::from_two_values("no", "yes \\ no"),
-            features: vec![
-                numeric("amount, $"),
-                FeatureSpec::Category { column: "k".into(), values },
-            ],
-            bounds_from: BoundsFrom::Table,
-            left_out: vec![("id\n[data]".into(), "an identifier".into())],
-            person: None,
-            epsilon: Some(1.0),
-            delta: default_delta(5_000_000),
-            family: DEFAULT_FAMILY.into(),
-            records: 5_000_000,
-        }
-    }
-
-    #[test]
-    fn generated_job_file_parses_to_the_drafted_settings() {
-        let draft = draft();
-        let job = JobSpec::from_toml(&draft.to_toml().unwrap()).unwrap();
-        assert_eq!((job.name.as_str(), job.privacy.delta), ("bad-loans-2019-csv", 1e-8));
-        assert_eq!((&job.data.label.column, &job.data.features), (&draft.column, &draft.features));
-        let LabelValues::Binary { positive, negative: Some(_) } = job.data.label.values else {
-            panic!()
-        };
-        assert_eq!(positive, "yes \\ no");
-        // The draft omits some hyperparameters, so that they get derived defaults.
-        assert!(job.open.any());
-        assert_eq!(job.data.bounds_from, BoundsFrom::Table);
-        let person = Draft { person: Some("who".into()), ..draft.clone() };
-        let job = JobSpec::from_toml(&person.to_toml().unwrap()).unwrap();
-        assert_eq!(
-            (job.privacy.mode, job.data.person_column.as_deref()),
-            (PrivacyMode::Person, Some("who"))
-        );
-        let non_private =
-            Draft { epsilon: None, target: Target::Classes(vec!["p".into(), "q".into()]), ..draft };
-        assert_eq!(
-            JobSpec::from_toml(&non_private.to_toml().unwrap()).unwrap().privacy.mode,
-            PrivacyMode::None
-        );
-    }
-
-    #[test]
-    fn epsilon_target_is_a_positive_number_or_none() {
-        assert_eq!(
-            ["none", "0.5"].map(str::parse),
-            [Ok(EpsilonTarget(None)), Ok(EpsilonTarget(Some(0.5)))]
-        );
-        assert!(
-            ["0", "-1", "nan", "much"].iter().all(|text| text.parse::<EpsilonTarget>().is_err())
-        );
-    }
-
-    #[test]
-    fn time_to_event_draft_sets_the_duration_column_and_the_time_intervals() {
-        let event = draft().target.with_duration("days, in all", vec![7.0, 30.5]).unwrap();
-        for family in ["trees", "cox"] {
-            let draft = Draft { target: event.clone(), family: family.into(), ..draft() };
-            let job = JobSpec::from_toml(&draft.to_toml().unwrap()).unwrap();
-            assert_eq!(job.data.label.duration.as_deref(), Some("days, in all"));
-            assert_eq!(job.model.family().intervals(), [7.0, 30.5], "{family}");
-        }
-        let network = Draft { target: event, family: "mlp".into(), ..draft() };
-        assert!(
-            network.to_toml().unwrap_err().to_string().contains("does not support time-to-event")
-        );
-    }
-
-    #[test]
-    fn draft_with_too_few_agencies_is_rejected() {
-        let two_agencies = Draft { agencies: vec!["a".into(), "b".into()], ..draft() };
-        assert!(
-            two_agencies
-                .to_toml()
-                .unwrap_err()
-                .to_string()
-                .contains("agencies are supported, but the job lists 2")
-        );
-    }
+/// Returns a note on the columns that a job uses although the card beside its table does not describe them.
+fn undescribed_note(proposed: &[&str]) -> Option<Decision> {
+    let shown = proposed.get(..MAX_LISTED_COLUMNS).unwrap_or(proposed);
+    let more = match proposed.len() - shown.len() {
+        0 => String::new(),
+        count => format!(" and {count} more columns"),
+    };
+    let text = format!(
+        "The card gives no bounds or values for {shown:?}{more}, so they are read from the table. A job drafted at real \
+         agencies uses only the columns that their cards describe."
+    );
+    (!proposed.is_empty()).then(|| Decision::about_job(Topic::Cards, &text))
 }

@@ -1,11 +1,9 @@
 //! The prediction target of a draft (a generated starter job file): binary, multiclass, numeric, count or time to
 //! event.
 
-use std::str::FromStr;
+use tributary_decisions::{Decision, Kind, Topic};
 
-use super::{list_to_toml, quoted};
-use crate::decision::{Decision, Topic};
-use crate::event::means_yes;
+use super::prediction::{list_to_toml, quoted};
 
 /// The prediction target.
 #[derive(Debug, Clone, PartialEq)]
@@ -16,6 +14,11 @@ pub enum Target {
         positive: String,
         /// The negative class.
         negative: String,
+    },
+    /// One value, as opposed to all others.
+    OneAgainstRest {
+        /// The positive class.
+        positive: String,
     },
     /// One of several values.
     Classes(Vec<String>),
@@ -37,8 +40,8 @@ pub enum Target {
     Event {
         /// The value that marks an event.
         positive: String,
-        /// The value that marks a censored record.
-        negative: String,
+        /// The value that marks a censored record; `None` if all other values do.
+        negative: Option<String>,
         /// The follow-up time column.
         duration: String,
         /// End points of the time intervals.
@@ -46,54 +49,21 @@ pub enum Target {
     },
 }
 
-/// The user's choice of target type for an ambiguous column.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    /// Classes, even if the values are numbers.
-    Classes,
-    /// A continuous number.
-    Number,
-    /// A count.
-    Count,
-}
-
-impl Kind {
-    /// The accepted option values.
-    pub const NAMES: [&str; 3] = ["classes", "number", "count"];
-}
-
-impl FromStr for Kind {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "classes" => Ok(Self::Classes),
-            "number" => Ok(Self::Number),
-            "count" => Ok(Self::Count),
-            _ => Err("must be classes, number or count"),
-        }
-    }
-}
-
 impl Target {
-    /// Builds a binary target. The positive class is the value that means yes, or otherwise the `rarer` one.
-    #[must_use]
-    pub fn from_two_values(common: &str, rarer: &str) -> Self {
-        let (positive, negative) =
-            if means_yes(common, rarer) { (common, rarer) } else { (rarer, common) };
-        Self::Pair { positive: positive.to_owned(), negative: negative.to_owned() }
-    }
-
     /// Converts a binary target to a time-to-event target with the follow-up time in `duration`.
     ///
     /// # Errors
     /// If the target is not binary. The message is worded to follow the column's name.
     pub fn with_duration(self, duration: &str, intervals: Vec<f64>) -> Result<Self, String> {
-        let Self::Pair { positive, negative } = self else {
-            return Err(format!(
-                "is not an event indicator: with the duration column {duration:?}, the target must have two values, \
-                 one for an event and one for a censored row"
-            ));
+        let (positive, negative) = match self {
+            Self::Pair { positive, negative } => (positive, Some(negative)),
+            Self::OneAgainstRest { positive } => (positive, None),
+            _ => {
+                return Err(format!(
+                    "is not an event indicator: with the duration column {duration:?}, the target must have two \
+                     values, one for an event and one for a censored row"
+                ));
+            }
         };
         Ok(Self::Event { positive, negative, duration: duration.to_owned(), intervals })
     }
@@ -103,12 +73,18 @@ impl Target {
     /// `other_kind` is the value of `--kind` that the user is most likely to want instead, or `None` if no other kind
     /// suits the column.
     #[must_use]
-    pub fn decisions(&self, column: &str, other_kind: Option<&str>) -> Vec<Decision> {
+    pub fn decisions(&self, column: &str, other_kind: Option<Kind>) -> Vec<Decision> {
         let decision = |topic, text: String| Decision::new(topic, column, text);
         let (kind, detail) = match self {
             Self::Pair { positive, negative } => {
                 let text = format!("The positive class is {positive:?}, not {negative:?}.");
                 let detail = decision(Topic::Positive, text).with_option("--positive", negative);
+                ("two classes".to_owned(), Some(detail))
+            }
+            Self::OneAgainstRest { positive } => {
+                let text =
+                    format!("The positive class is {positive:?}; all other values are negative.");
+                let detail = decision(Topic::Positive, text).with_option("--positive", "VALUE");
                 ("two classes".to_owned(), Some(detail))
             }
             Self::Classes(classes) => (format!("{} classes", classes.len()), None),
@@ -122,17 +98,29 @@ impl Target {
                 (format!("a count from 0 to {max}"), Some(detail))
             }
             Self::Event { positive, negative, duration, .. } => {
-                let text = format!("The event is {positive:?}; {negative:?} means censored.");
-                let detail = decision(Topic::Event, text).with_option("--event", negative);
+                let censored = negative
+                    .as_ref()
+                    .map_or("every other value".to_owned(), |value| format!("{value:?}"));
+                let text = format!("The event is {positive:?}; {censored} means censored.");
+                let other = negative.as_deref().unwrap_or("VALUE");
+                let detail = decision(Topic::Event, text).with_option("--event", other);
                 (format!("a time to event, with the follow-up time in {duration:?}"), Some(detail))
             }
         };
         let mut kind =
             decision(Topic::Kind, format!("The target {column:?} is learned as {kind}."));
         if let Some(other) = other_kind {
-            kind = kind.with_option("--kind", other);
+            kind = kind.with_option("--kind", other.name());
         }
-        [kind].into_iter().chain(detail).collect()
+        let horizon = match self {
+            Self::Event { intervals, .. } => intervals.last(),
+            _ => None,
+        };
+        let horizon = horizon.map(|end| {
+            let text = format!("The model gives the probability of the event by time {end}.");
+            decision(Topic::Kind, text)
+        });
+        [kind].into_iter().chain(detail).chain(horizon).collect()
     }
 
     /// Returns the comment that precedes the label in the job file, if any.
@@ -160,12 +148,14 @@ impl Target {
             Self::Pair { positive, negative } => {
                 format!("positive = {}, negative = {}", quoted(positive), quoted(negative))
             }
+            Self::OneAgainstRest { positive } => format!("positive = {}", quoted(positive)),
             Self::Classes(values) => format!("classes = {}", list_to_toml(values)),
             Self::Number { min, max } => format!("min = {min:?}, max = {max:?}"),
             Self::Event { positive, negative, duration, .. } => {
-                let [positive, negative, duration] =
-                    [positive, negative, duration].map(|text| quoted(text));
-                format!("positive = {positive}, negative = {negative}, duration = {duration}")
+                let negative =
+                    negative.as_ref().map(|value| format!(", negative = {}", quoted(value)));
+                let (positive, negative) = (quoted(positive), negative.unwrap_or_default());
+                format!("positive = {positive}{negative}, duration = {}", quoted(duration))
             }
             Self::Count { max, exposure } => {
                 let exposure = exposure
@@ -184,31 +174,15 @@ mod tests {
     use tributary_job::spec::LabelSpec;
 
     #[test]
-    fn positive_class_is_the_affirmative_or_the_rarer_value() {
-        for (common, rarer, expected) in [
-            ("Yes", "No", "Yes"),
-            ("No", "Yes", "Yes"),
-            ("0", "1", "1"),
-            ("1.0", "0.0", "1.0"),
-            ("Ja", "Nein", "Ja"),
-            ("zero", "one", "one"),
-            ("on time", "late", "late"),
-            ("2", "1", "1"),
-            ("1.0", "5.397605346934028e-79", "1.0"),
-        ] {
-            let Target::Pair { positive, .. } = Target::from_two_values(common, rarer) else {
-                panic!()
-            };
-            assert_eq!(positive, expected);
-        }
-    }
-
-    #[test]
     fn target_toml_parses_to_the_matching_label() {
         let count = |exposure| Target::Count { max: 40.0, exposure };
         let by_days = LabelSpec { exposure: Some("days".into()), ..LabelSpec::count("y", 40.0) };
         for (target, label) in [
-            (Target::from_two_values("a", "b"), LabelSpec::binary("y", "b", "a")),
+            (
+                Target::Pair { positive: "b".into(), negative: "a".into() },
+                LabelSpec::binary("y", "b", "a"),
+            ),
+            (Target::OneAgainstRest { positive: "b".into() }, LabelSpec::one_versus_rest("y", "b")),
             (Target::Classes(vec!["a".into(), "b".into()]), LabelSpec::classes("y", ["a", "b"])),
             (Target::Number { min: -1.5, max: 2.0 }, LabelSpec::number("y", -1.5, 2.0)),
             (count(None), LabelSpec::count("y", 40.0)),

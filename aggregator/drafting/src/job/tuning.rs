@@ -2,6 +2,10 @@
 //! model's files.
 
 use toml::Value;
+use tributary_decisions::LeftOut;
+
+use super::JobSettings;
+use super::prediction::{left_out_comment, quoted};
 
 /// The structure of a dataset's texts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +21,13 @@ pub enum Texts {
     },
     /// A column of conversations.
     Conversations(String),
+    /// Conversations whose leading messages and whose continuation are in separate columns.
+    Continuations {
+        /// The column of leading messages, which the model does not learn.
+        prompt: String,
+        /// The column of the following messages.
+        completion: String,
+    },
 }
 
 impl Texts {
@@ -25,6 +36,7 @@ impl Texts {
         match self {
             Self::Plain(column) | Self::Conversations(column) => column,
             Self::Answers { answer, .. } => answer,
+            Self::Continuations { completion, .. } => completion,
         }
     }
 
@@ -42,6 +54,10 @@ impl Texts {
             Self::Conversations(column) => format!(
                 "The model learns the assistant's messages in column {column:?}. Each conversation is one record."
             ),
+            Self::Continuations { prompt, completion } => format!(
+                "The model learns the assistant's messages in column {completion:?}, which follow the messages in column \
+                 {prompt:?}. Each conversation is one record."
+            ),
         }
     }
 }
@@ -49,12 +65,8 @@ impl Texts {
 /// The contents of the job file.
 #[derive(Debug, Clone)]
 pub struct TuningDraft {
-    /// The comment on the job file's first line, which says how the draft was generated.
-    pub origin: String,
-    /// The dataset's name, which is also used as the job's name.
-    pub dataset: String,
-    /// The agencies.
-    pub agencies: Vec<String>,
+    /// The settings that do not depend on the columns.
+    pub settings: JobSettings,
     /// The base model: a name on the model hub, or a folder.
     pub base: String,
     /// The training texts.
@@ -63,16 +75,13 @@ pub struct TuningDraft {
     pub context: Option<u32>,
     /// The column that identifies persons, if the privacy unit is a person.
     pub person: Option<String>,
-    /// The target epsilon; `None` for no differential privacy.
-    pub epsilon: Option<f64>,
-    /// The target delta.
-    pub delta: f64,
+    /// The columns that the job does not use.
+    pub left_out: Vec<LeftOut>,
 }
 
 impl TuningDraft {
     /// Generates the job file.
     pub fn to_toml(&self) -> String {
-        let quoted = |text: &str| Value::from(text).to_string();
         let texts = match &self.texts {
             Texts::Plain(column) => format!("column = {}", quoted(column)),
             Texts::Answers { prompt, answer } => format!(
@@ -81,6 +90,13 @@ impl TuningDraft {
                 quoted(answer)
             ),
             Texts::Conversations(column) => format!("messages = {}", quoted(column)),
+            Texts::Continuations { prompt, completion } => {
+                format!(
+                    "prompt = {}\nmessages = {}",
+                    quoted(&format!("{{{prompt}}}")),
+                    quoted(completion)
+                )
+            }
         };
         let context =
             self.context.map(|tokens| format!("context = {tokens}\n")).unwrap_or_default();
@@ -88,25 +104,29 @@ impl TuningDraft {
         let person = person
             .map(|column| format!("[data]\nperson_column = {column}\n\n"))
             .unwrap_or_default();
-        let privacy = match self.epsilon {
+        let privacy = match self.settings.epsilon {
             Some(epsilon) => {
                 let mode = if self.person.is_some() { "person" } else { "record" };
-                format!("mode = \"{mode}\"\nepsilon = {epsilon:?}\ndelta = {:e}", self.delta)
+                format!(
+                    "mode = \"{mode}\"\nepsilon = {epsilon:?}\ndelta = {:e}",
+                    self.settings.delta
+                )
             }
             None => "mode = \"none\"".to_owned(),
         };
         format!(
             "# {}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n\n{person}\
-             [data.text]\n{texts}\n{context}\n[model]\nbase = {}\n\n[privacy]\n{privacy}\n",
-            self.origin,
+             [data.text]\n{texts}\n{context}\n[model]\nbase = {}\n\n[privacy]\n{privacy}\n{}",
+            self.settings.origin,
             quoted(&format!(
                 "Tunes a language model on the column {} of {}.",
                 self.texts.column(),
-                self.dataset
+                self.settings.dataset
             )),
-            Value::from(self.agencies.clone()),
+            Value::from(self.settings.agencies.clone()),
             quoted(&self.base),
-            dataset = quoted(&self.dataset),
+            left_out_comment(&self.left_out),
+            dataset = quoted(&self.settings.dataset),
         )
     }
 }

@@ -281,3 +281,38 @@ fn space_aligned_table_error_does_not_suggest_a_delimiter() {
         "{error}"
     );
 }
+
+#[test]
+fn rating_scale_named_like_an_identifier_stays_a_number() {
+    let text = table("party_id,clinic_id,y", 3000, |_, random| {
+        let (party, clinic) = (random.between(1, 7), random.between(1, 7));
+        let risk = 0.08 * party as f64 + [0.3, 0.0, 0.3, 0.1, 0.0, 0.3, 0.0][clinic - 1];
+        format!("{party},{clinic},{}", random.flip(risk))
+    });
+    let drafted = run_new(&text, "");
+    assert_eq!(drafted.scale("party_id"), (1.0, 7.0, Transform::Identity));
+    assert_eq!(drafted.values("clinic_id").len(), 7);
+}
+
+#[test]
+fn kept_dates_become_time_month_weekday_and_hour() {
+    let names = |cell: fn(usize) -> String| {
+        let drafted = run_new(&table_with_feature(300, |row, _| cell(row)), "--keep x");
+        assert_eq!(
+            (&drafted.job.data.dates[..], drafted.rows_used()),
+            (&["x".to_owned()][..], 300)
+        );
+        let names = drafted.job.data.features.iter().map(|feature| feature.name());
+        names.collect::<Vec<_>>().join(" ")
+    };
+    let parts = "decimal_year(x) month(x) weekday(x)";
+    assert_eq!(
+        names(|row| format!("{}.{}.2020", 1 + row % 28, 1 + row % 12)),
+        format!("{parts} z")
+    );
+    let timestamp = |row: usize| match row {
+        7 => "pending".to_owned(),
+        _ => format!("2021-03-{:02} {:02}:30:00", 1 + row % 28, row % 24),
+    };
+    assert_eq!(names(timestamp), format!("{parts} hour(x) z"));
+}

@@ -8,7 +8,7 @@ use tributary_job::JobSpec;
 use tributary_job::spec::{FeatureSpec, LabelValues, Transform};
 use tributary_scenario_loader::scenario::Scenario;
 
-use crate::{Options, write};
+use crate::{DraftContents, Options, write};
 
 #[derive(Parser)]
 struct CommandLine {
@@ -61,7 +61,32 @@ pub struct Drafted {
 
 /// Runs `simulate new --target y` with more `arguments`, which are separated by blanks.
 pub fn run_new_with_prompts(table: &str, arguments: &str, ask: Ask<'_>) -> Result<Drafted, String> {
+    run_in(tempfile::tempdir().unwrap(), table, arguments, ask)
+}
+
+/// Runs `simulate new --target y` on a table with `card` beside it.
+pub fn run_new_with_card(table: &str, card: &str, arguments: &str) -> Result<Drafted, String> {
     let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("t.card.toml"), card).unwrap();
+    run_in(folder, table, arguments, &mut |_| None)
+}
+
+/// Drafts a tuning job from rows of JSON, without the base model that writing the files would need.
+pub fn draft_tuning(rows: &str, arguments: &[&str]) -> Result<DraftContents, String> {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("t.jsonl");
+    std::fs::write(&path, rows).unwrap();
+    let fixed = ["new", path.to_str().unwrap(), "--base", "maker/model"];
+    let options = CommandLine::parse_from(fixed.iter().chain(arguments)).options;
+    crate::draft(&options, &mut |_| None).map_err(|error| error.to_string())
+}
+
+fn run_in(
+    folder: tempfile::TempDir,
+    table: &str,
+    arguments: &str,
+    ask: Ask<'_>,
+) -> Result<Drafted, String> {
     let [path, out] = ["t.csv", "new"].map(|name| folder.path().join(name));
     std::fs::write(&path, table).unwrap();
     let fixed = ["new", path.to_str().unwrap(), "--target", "y", "--out", out.to_str().unwrap()];

@@ -1,14 +1,15 @@
 //! Tests how the job that `simulate new` drafts from a realistic table uses each column.
 
+mod cards;
 mod features;
 mod fixture;
+mod remedies;
 mod sites;
 mod targets;
 
 use std::fmt::Write as _;
 
 use tributary_drafting::{EpsilonTarget, Kind};
-use tributary_federation::tables::user_tables::TableFormat;
 use tributary_job::JobSpec;
 use tributary_job::spec::{FeatureSpec, LabelValues, PrivacyMode, Transform};
 
@@ -118,7 +119,7 @@ fn every_column_is_read_or_left_out_with_a_reason() {
         ("Nr", "a row number"),
         ("name", "a name"),
         ("ward", "identifies the agency"),
-        ("seen", "month(`seen`)"),
+        ("seen", "holds dates"),
         ("unit", "the same in every row"),
         ("return code", "gives the target away"),
         ("remark", "free text"),

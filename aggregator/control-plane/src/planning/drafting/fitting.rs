@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use tributary_drafting::{DEFAULT_FAMILY, Draft, EpsilonTarget};
+use tributary_drafting::{DEFAULT_FAMILY, Draft, EpsilonTarget, Reason};
 use tributary_job::catalogue::Limits;
-use tributary_job::spec::{FeatureSpec, PLACEHOLDER_RECORDS, SecureAggregationSpec};
+use tributary_job::spec::{PLACEHOLDER_RECORDS, SecureAggregationSpec};
 use tributary_job::{JobSpec, Operation, Plan};
 
 use super::{DraftRequest, Scope, dataset_entries};
@@ -94,7 +94,8 @@ impl<'a> AdjustableSettings<'a> {
     /// Returns the requested model family. If none was requested, returns the default family, or `mlp` (`cox` for a
     /// survival target) if more agencies allow that family than the default.
     pub(super) fn family(&self) -> &str {
-        let alternative_family = if self.request.duration.is_some() { "cox" } else { "mlp" };
+        let alternative_family =
+            if self.request.options.duration.is_some() { "cox" } else { "mlp" };
         let count_allowing_agencies = |family: &str| {
             let allows = |limits: &&Limits| {
                 limits.model_families.iter().any(|allowed_family| allowed_family == family)
@@ -124,7 +125,7 @@ impl<'a> AdjustableSettings<'a> {
         let mut notes = self.keep_to_study_columns(draft, &text)?;
         let mut findings = Vec::new();
         for _ in 0..MAX_ADJUSTMENTS {
-            draft.epsilon = self.epsilon;
+            draft.settings.epsilon = self.epsilon;
             text = self.render(draft)?;
             let (spec, plan) = self.plan(&text)?;
             self.check_study_operations(&plan)?;
@@ -183,7 +184,7 @@ impl<'a> AdjustableSettings<'a> {
                 .push(format!("note: epsilon is {}, to fit {reason}", EpsilonTarget(self.epsilon)));
         }
         if self.request.family.is_none()
-            && self.request.tuning.base.is_none()
+            && self.request.options.tuning.base.is_none()
             && self.family() != DEFAULT_FAMILY
         {
             notes.push(format!(
@@ -241,7 +242,7 @@ impl<'a> AdjustableSettings<'a> {
                 && self.limits.iter().all(allows_operation)
         };
         self.request.learning_curve
-            && self.request.duration.is_none()
+            && self.request.options.duration.is_none()
             && Operation::allowed_by_default()
                 .into_iter()
                 .filter(|kind| kind.is_evaluation())
@@ -270,26 +271,12 @@ impl<'a> AdjustableSettings<'a> {
     /// needs such a column.
     fn keep_to_study_columns(&self, draft: &mut Draft, text: &str) -> Result<Vec<String>, String> {
         let Some(status) = self.scope.named_study() else { return Ok(Vec::new()) };
-        let mut uncovered =
-            status.study.uncovered_columns(&parse(text)?, self.request.person.as_deref());
-        let (left_out, short_hash) = (&mut draft.left_out, status.short_hash());
-        draft.features.retain(|feature| {
-            let (FeatureSpec::Numeric { column, .. } | FeatureSpec::Category { column, .. }) =
-                feature
-            else {
-                return true;
-            };
-            let Some(at) = uncovered.iter().position(|name| name.eq_ignore_ascii_case(column))
-            else {
-                return true;
-            };
-            left_out.push((
-                uncovered.remove(at),
-                format!("study {short_hash} does not cover this column"),
-            ));
-            false
+        let mut uncovered = status.study.uncovered_columns(&parse(text)?, draft.person.as_deref());
+        let short_hash = status.short_hash();
+        uncovered.retain(|column| {
+            !draft.leave_out(column, Reason::OutsideStudy(short_hash.to_string()))
         });
-        if draft.features.is_empty() {
+        if draft.inputs.is_empty() {
             return Err(format!(
                 "study {short_hash} covers no feature column: request access to more columns"
             ));

@@ -1,27 +1,24 @@
 //! Drafts a job file from the dataset cards and policy limits that agencies publish, for `aggregator job new` and the
 //! portal.
 //!
-//! Column bounds and categories come from the dataset cards, so the job contains only public information. The agencies,
-//! epsilon, rounds and secure aggregation thresholds are adjusted to the published limits, the study and the project.
+//! [`draft_job`] derives the target and the inputs from the cards, so the job contains only public information. This
+//! module chooses the agencies, and adjusts epsilon, rounds and secure aggregation thresholds to the published limits,
+//! the study and the project.
 
 mod fitting;
-mod merged_column;
 
 use std::collections::BTreeMap;
 
+use tributary_drafting::columns::Columns;
 use tributary_drafting::{
-    Ask, Decision, Draft, EpsilonTarget, Kind, Target, Texts, Topic, TuningDraft, default_delta,
-    intervals_up_to, sanitise_name,
+    Ask, EpsilonTarget, JobOptions, JobSettings, TableHints, Task, default_delta, draft_job,
+    find_name, sanitise_name, text_column,
 };
-use tributary_job::catalogue::{ColumnCard, DatasetCard};
-use tributary_job::spec::BoundsFrom;
+use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_process::shell::quoted;
 use tributary_settings::nearest::nearest;
 
 use self::fitting::{AdjustableSettings, Attempt};
-use self::merged_column::{
-    MergedColumn, alternative_target_kind, derive_feature, derive_target, merge_columns,
-};
 use crate::catalogue::Entry;
 use crate::planning::forecast::Spending;
 use crate::projects::ProjectStatus;
@@ -30,58 +27,25 @@ use crate::studies::{StudyStatus, refusal_at};
 /// Minimum number of agencies in a job.
 const MIN_AGENCIES: usize = 3;
 
+/// The last note on a tuning job.
+const PIN_HINT: &str =
+    "Before you submit the job, pin its base model: `simulate pin JOB.toml --out pinned.toml`.";
+
 /// A researcher's options for a drafted job.
 #[derive(Debug, Clone, Default)]
 pub struct DraftRequest {
     /// The name under which agencies list the dataset in the catalogue.
     pub dataset: String,
-    /// The column to predict.
-    pub target: String,
-    /// The column with each record's follow-up time. The target column then states whether an event occurred, and the
-    /// job learns the time until that event.
-    pub duration: Option<String>,
-    /// With `duration`, the value of the target that means that the event happened.
-    pub event: Option<String>,
-    /// The class whose probability is predicted. The default is the value that means yes (such as `yes` or `true`), or
-    /// else the second value on the dataset cards.
-    pub positive: Option<String>,
-    /// The type of the target column. Needed if the column's bounds or values on the dataset cards fit more than one
-    /// type.
-    pub kind: Option<Kind>,
-    /// For a count target, the column with the exposure, such as the observation time.
-    pub exposure: Option<String>,
-    /// The column that identifies a record's person. Setting it makes the person the privacy unit.
-    pub person: Option<String>,
-    /// Columns that the researcher excludes from the features.
-    pub ignore: Vec<String>,
+    /// The target and the columns.
+    pub options: JobOptions,
     /// Privacy parameter epsilon, or `Some(EpsilonTarget(None))` for a model without differential privacy. `None`
     /// selects the default of 2, lowered as needed to fit the agencies' policies and budgets, the study and the
     /// project.
     pub epsilon: Option<EpsilonTarget>,
-    /// The only columns that may be features. An empty list allows all columns.
-    pub columns: Vec<String>,
     /// Whether records are held out to evaluate the model during training.
     pub learning_curve: bool,
     /// The model family. The default: trees.
     pub family: Option<String>,
-    /// Options for fine-tuning a language model.
-    pub tuning: Tuning,
-}
-
-/// The options of a job that fine-tunes a pretrained language model.
-#[derive(Debug, Clone, Default)]
-pub struct Tuning {
-    /// The pretrained language model to fine-tune on the text in the target column. The value is a name on the Hugging
-    /// Face hub, or a folder.
-    pub base: Option<String>,
-    /// With `base`, the prompt to which the target column holds the answers. A column name in braces is replaced by the
-    /// record's value, as in "Summarize: {report}".
-    pub prompt: Option<String>,
-    /// With `base`, whether the target column holds conversations. A target column called "messages" is read as
-    /// conversations even if this is false.
-    pub conversations: bool,
-    /// With `base`, the maximum number of tokens per record. The default: 256, or 512 for conversations.
-    pub context: Option<u32>,
 }
 
 /// The catalogue, project and study that constrain a draft.
@@ -99,23 +63,6 @@ pub struct Scope<'a> {
     /// The privacy budget that the study's earlier jobs have used.
     pub spending: Option<&'a Spending>,
 }
-
-impl Tuning {
-    fn texts(&self, target: &str) -> Texts {
-        let column = target.to_owned();
-        match &self.prompt {
-            Some(prompt) => Texts::Answers { prompt: prompt.clone(), answer: column },
-            None if self.conversations || target.eq_ignore_ascii_case("messages") => {
-                Texts::Conversations(column)
-            }
-            None => Texts::Plain(column),
-        }
-    }
-}
-
-/// Maps a column's lowercase name to its spelling on the first dataset card, and to a list of (agency, that agency's
-/// description of the column).
-type ColumnDescriptions<'a> = BTreeMap<String, (&'a str, Vec<(&'a str, &'a ColumnCard)>)>;
 
 /// Returns each agency's catalogue entry for the dataset `name`, ignoring case.
 pub fn dataset_entries<'a>(entries: &'a [Entry], name: &str) -> impl Iterator<Item = &'a Entry> {
@@ -195,203 +142,121 @@ fn attempt(
             suggestion.unwrap_or_default()
         ));
     }
-    let (mut notes, mut cards) = (Vec::new(), Vec::new());
-    for entry in per_agency {
-        let agency = entry.report.agency.as_str();
-        let why = match &entry.card {
-            Some(card) => {
-                match exclusion_reason(card, request)
-                    .or_else(|| refusal_reasons.get(agency).cloned())
-                {
-                    Some(why) => why,
-                    None => {
-                        cards.push((agency, entry.report.declared_records, card));
-                        continue;
-                    }
-                }
-            }
-            None => "it publishes no card".to_owned(),
+    let Participants { members, notes } =
+        participants(request, per_agency.collect(), refusal_reasons)?;
+    let records = members.iter().map(|(entry, _)| entry.report.declared_records);
+    let records = records.fold(0, u64::saturating_add);
+    let agencies: Vec<String> =
+        members.iter().map(|(entry, _)| entry.report.agency.as_str().to_owned()).collect();
+    let dataset = members.first().map_or(&request.dataset, |(_, card)| &card.facts.dataset);
+    let fitting = AdjustableSettings::new(request, scope, &agencies, default_delta(records));
+    let settings = JobSettings {
+        origin: format!(
+            "Written by `aggregator job new` from the cards of {} agencies.",
+            members.len()
+        ),
+        dataset: sanitise_name(dataset),
+        agencies,
+        records,
+        epsilon: fitting.epsilon,
+        delta: fitting.delta,
+        family: fitting.family().to_owned(),
+    };
+    let mut job =
+        draft_job(&merge_cards(&members), &TableHints::default(), &request.options, settings, ask)?;
+    let (text, fitting_notes, pin_hint) = match &mut job.task {
+        Task::Tuning(draft) => {
+            (fitting.complete(&draft.to_toml()), fitting.notes(), Some(PIN_HINT))
+        }
+        Task::Prediction(draft) => match fitting.fit(draft)? {
+            Attempt::Fits(text, fitting_notes) => (text, fitting_notes, None),
+            refused @ Attempt::RefusedBy(_) => return Ok(refused),
+        },
+    };
+    let mut notes: Vec<String> = notes.iter().map(|note| format!("note: {note}")).collect();
+    notes.extend(fitting_notes);
+    notes.extend(job.decisions().iter().map(|decision| decision.line(|value| quoted(value))));
+    notes.extend(pin_hint.map(str::to_owned));
+    Ok(Attempt::Fits(text, notes))
+}
+
+/// An agency's catalogue entry, and the card in it.
+type Member<'a> = (&'a Entry, &'a DatasetCard);
+
+/// The agencies that take part in a job.
+struct Participants<'a> {
+    members: Vec<Member<'a>>,
+    /// For each other agency, why it does not.
+    notes: Vec<String>,
+}
+
+/// Selects the agencies whose cards describe the target, and which would accept the job.
+fn participants<'a>(
+    request: &DraftRequest,
+    entries: Vec<&'a Entry>,
+    refusal_reasons: &BTreeMap<String, String>,
+) -> Result<Participants<'a>, String> {
+    let with_card = |entry: &&'a Entry| Some((*entry, entry.card.as_ref()?));
+    let mut members: Vec<Member<'a>> = entries.iter().filter_map(with_card).collect();
+    let without_card = entries.iter().filter(|entry| entry.card.is_none());
+    let mut notes: Vec<String> = without_card
+        .map(|entry| format!("without {}: it publishes no card", entry.report.agency.as_str()))
+        .collect();
+    let target = match &request.options.target {
+        Some(target) => target.clone(),
+        None => text_column(&merge_cards(&members), &request.options)?,
+    };
+    let mut exclude =
+        |members: &mut Vec<Member<'a>>, reason: &dyn Fn(&str, &DatasetCard) -> Option<String>| {
+            members.retain(|(entry, card)| {
+                let agency = entry.report.agency.as_str();
+                let Some(why) = reason(agency, card) else { return true };
+                notes.push(format!("without {agency}: {why}"));
+                false
+            });
         };
-        notes.push(format!("without {agency}: {why}"));
+    exclude(&mut members, &|agency, card| {
+        missing_target(card, &target).or_else(|| refusal_reasons.get(agency).cloned())
+    });
+    let columns = merge_cards(&members);
+    let names: Vec<&str> = columns.iter().map(|column| column.name()).collect();
+    let has_person = request.options.person_column(&names, columns.person()).is_some();
+    if !has_person && request.epsilon.unwrap_or_default().0.is_some() {
+        let why = "its budget protects each person: --person must name the column that identifies the person";
+        exclude(&mut members, &|_, card| (card.facts.unit == "person").then(|| why.to_owned()));
     }
-    if cards.len() < MIN_AGENCIES {
+    if members.len() < MIN_AGENCIES {
         let reasons: String = notes.iter().map(|note| format!("\n  {note}")).collect();
         let acceptance_clause =
             if refusal_reasons.is_empty() { "" } else { " and would accept the job" };
         return Err(format!(
-            "too few agencies ({}) describe the column {:?} of the dataset {:?}{acceptance_clause}; a job needs \
+            "too few agencies ({}) describe the column {target:?} of the dataset {:?}{acceptance_clause}; a job needs \
              {MIN_AGENCIES}: `aggregator catalogue search` lists the available datasets{reasons}",
-            cards.len(),
-            request.target,
+            members.len(),
             request.dataset
         ));
     }
-    let records = cards.iter().fold(0u64, |sum, (_, records, _)| sum.saturating_add(*records));
-    let dataset_name =
-        cards.first().map_or(request.dataset.as_str(), |(_, _, card)| card.facts.dataset.as_str());
-    let origin =
-        format!("Written by `aggregator job new` from the cards of {} agencies.", cards.len());
-    let agencies: Vec<String> = cards.iter().map(|(agency, ..)| (*agency).to_owned()).collect();
-    let fitting = AdjustableSettings::new(request, scope, &agencies, default_delta(records));
-    let (dataset, delta, epsilon) = (sanitise_name(dataset_name), fitting.delta, fitting.epsilon);
-    let notes = notes.iter().map(|note| format!("note: {note}"));
-    if let Some(base) = request.tuning.base.clone() {
-        let (texts, context, person) =
-            (request.tuning.texts(&request.target), request.tuning.context, request.person.clone());
-        let draft =
-            TuningDraft { origin, dataset, agencies, base, texts, context, person, epsilon, delta };
-        let pin_hint =
-            "Before you submit the job, pin its base model: `simulate pin JOB.toml --out pinned.toml`."
-                .to_owned();
-        let notes = notes.chain(fitting.notes()).chain([draft.texts.describe(), pin_hint]);
-        return Ok(Attempt::Fits(fitting.complete(&draft.to_toml()), notes.collect()));
-    }
-    let columns = group_columns(cards.iter().map(|(agency, _, card)| (*agency, *card)));
-    let is_column = |key: &str, name: &str| key == name.to_lowercase();
-    if let Some(name) =
-        request.ignore.iter().find(|name| !columns.contains_key(&name.to_lowercase()))
-    {
-        return Err(format!("no dataset card describes {name:?}, which --ignore names"));
-    }
-    let (mut features, mut left_out) = (Vec::new(), Vec::new());
-    let (mut target, mut duration, mut exposure) = (None, None, None);
-    for (key, (name, per_agency)) in &columns {
-        let merged = if per_agency.len() < cards.len() {
-            Err(describe_missing_column(per_agency, &cards))
-        } else {
-            merge_columns(per_agency)
-        };
-        let column_error = |why: String| format!("column {name:?}: {why}");
-        if is_column(key, &request.target) {
-            target = Some((*name, merged.map_err(column_error)?));
-        } else if request.duration.as_ref().is_some_and(|duration| is_column(key, duration)) {
-            duration = Some((*name, merged.map_err(column_error)?));
-        } else if request.person.as_ref().is_some_and(|person| is_column(key, person)) {
-            left_out.push(((*name).to_owned(), "it identifies the person".to_owned()));
-        } else if request.exposure.as_ref().is_some_and(|exposure| is_column(key, exposure)) {
-            exposure = Some((*name, merged.map_err(column_error)?));
-            left_out.push(((*name).to_owned(), "it holds the exposure".to_owned()));
-        } else if request.ignore.iter().any(|ignored| is_column(key, ignored)) {
-            left_out.push(((*name).to_owned(), "it is ignored on request".to_owned()));
-        } else if !request.columns.is_empty()
-            && !request.columns.iter().any(|chosen| is_column(key, chosen))
-        {
-            left_out.push(((*name).to_owned(), "it was not chosen".to_owned()));
-        } else {
-            match merged {
-                Ok(column) => features.push(derive_feature(name, column)),
-                Err(why) => left_out.push(((*name).to_owned(), why)),
-            }
-        }
-    }
-    let (column, target) =
-        target.ok_or_else(|| format!("no dataset card describes {:?}", request.target))?;
-    let exposure = match (&request.exposure, exposure) {
-        (None, _) => None,
-        (Some(_), Some((name, MergedColumn::Number { max, .. }))) if max > 0.0 => {
-            Some(name.to_owned())
-        }
-        (Some(name), Some(_)) => {
-            return Err(format!("{name:?} has no numbers above 0, which an exposure requires"));
-        }
-        (Some(name), None) => {
-            return Err(format!("no dataset card describes the exposure column {name:?}"));
-        }
-    };
-    let other_kind = alternative_target_kind(&target, request);
-    let mut target = derive_target((column, target), request, exposure, ask)?;
-    if let Some(duration_column) = &request.duration {
-        let (name, ends) = match duration {
-            Some((name, MergedColumn::Number { max, .. })) => (name, intervals_up_to(max)),
-            Some((name, _)) => return Err(format!("{name:?} is not numeric on the dataset cards")),
-            None => return Err(format!("no dataset card describes {duration_column:?}")),
-        };
-        target = target.with_duration(name, ends).map_err(|why| format!("{column:?} {why}"))?;
-    }
-    let mut draft = Draft {
-        origin,
-        dataset,
-        agencies,
-        column: column.to_owned(),
-        target,
-        features,
-        bounds_from: BoundsFrom::Public,
-        left_out,
-        person: request.person.clone(),
-        epsilon,
-        delta,
-        records,
-        family: fitting.family().to_owned(),
-    };
-    let (text, fitting_notes) = match fitting.fit(&mut draft)? {
-        Attempt::Fits(text, fitting_notes) => (text, fitting_notes),
-        refused @ Attempt::RefusedBy(_) => return Ok(refused),
-    };
-    let decisions = decisions(&draft, other_kind);
-    let lines = decisions.iter().map(|decision| decision.line(|value| quoted(value)));
-    Ok(Attempt::Fits(text, notes.chain(fitting_notes).chain(lines).collect()))
+    Ok(Participants { members, notes })
 }
 
-/// Returns the choices to report to the user: the target's kind, its positive class, event value or exposure, and every
-/// omitted column.
-fn decisions(draft: &Draft, other_kind: Option<&str>) -> Vec<Decision> {
-    let other_kind = other_kind.filter(|_| !matches!(draft.target, Target::Event { .. }));
-    let left_out = draft.left_out.iter().map(|(column, why)| {
-        Decision::new(Topic::LeftOut, column, format!("Column {column:?} is left out: {why}."))
-    });
-    draft.target.decisions(&draft.column, other_kind).into_iter().chain(left_out).collect()
+fn merge_cards(members: &[Member<'_>]) -> Columns {
+    let codebooks: Vec<(&str, Codebook)> = members
+        .iter()
+        .map(|(entry, card)| (entry.report.agency.as_str(), card.codebook()))
+        .collect();
+    Columns::merge(codebooks.iter().map(|(agency, codebook)| (*agency, codebook)))
 }
 
-/// Returns the reason, if any, why an agency's dataset cannot be used in the job.
-fn exclusion_reason(card: &DatasetCard, request: &DraftRequest) -> Option<String> {
-    let target =
-        |(name, _): &(&String, &ColumnCard)| name.to_lowercase() == request.target.to_lowercase();
-    match card.columns.iter().find(target) {
-        None => {
-            let names = card.columns.iter().filter(|(_, column)| !column.hidden);
-            let suggestion = nearest(&request.target, names.map(|(name, _)| name.as_str()));
-            let suggestion =
-                suggestion.map(|name| format!(" (did you mean {name:?}?)")).unwrap_or_default();
-            return Some(format!("its card does not describe {:?}{suggestion}", request.target));
-        }
-        Some((_, column)) if column.hidden => {
-            return Some(format!("it hides {:?}", request.target));
-        }
-        _ => {}
+/// Returns the reason, if any, why a card does not offer the target.
+fn missing_target(card: &DatasetCard, target: &str) -> Option<String> {
+    let names: Vec<&str> = card.columns.keys().map(String::as_str).collect();
+    if let Some(column) = find_name(&names, target).and_then(|name| card.columns.get(name)) {
+        return column.hidden.then(|| format!("it hides {target:?}"));
     }
-    let protects_persons = card.facts.unit == "person";
-    (protects_persons
-        && request.person.is_none()
-        && request.epsilon.unwrap_or_default().0.is_some())
-    .then(|| {
-        "its budget protects each person: --person must name the column that identifies the person"
-            .to_owned()
-    })
-}
-
-/// Groups the cards' columns by lowercase name.
-fn group_columns<'a>(
-    cards: impl Iterator<Item = (&'a str, &'a DatasetCard)>,
-) -> ColumnDescriptions<'a> {
-    let mut columns = ColumnDescriptions::new();
-    for (agency, card) in cards {
-        for (name, column) in &card.columns {
-            let (_, per_agency) = columns.entry(name.to_lowercase()).or_insert((name, Vec::new()));
-            per_agency.push((agency, column));
-        }
-    }
-    columns
-}
-
-fn describe_missing_column(
-    per_agency: &[(&str, &ColumnCard)],
-    cards: &[(&str, u64, &DatasetCard)],
-) -> String {
-    let missing_agencies = cards.iter().map(|(agency, ..)| *agency);
-    let missing_agencies = missing_agencies.filter(|agency| {
-        per_agency.iter().all(|(describing_agency, _)| describing_agency != agency)
-    });
-    format!("not on the card of {}", missing_agencies.collect::<Vec<_>>().join(", "))
+    let visible = card.columns.iter().filter(|(_, column)| !column.hidden);
+    let suggestion = nearest(target, visible.map(|(name, _)| name.as_str()));
+    let suggestion = suggestion.map(|name| format!(" (did you mean {name:?}?)"));
+    Some(format!("its card does not describe {target:?}{}", suggestion.unwrap_or_default()))
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Tests of jobs drafted from dataset cards, read back with the job file parser.
 
+use tributary_drafting::{Kind, TuningOptions};
 use tributary_job::JobSpec;
 use tributary_job::catalogue::{Limits, RegistrationFacts};
-use tributary_job::spec::{FeatureSpec, LabelValues, PrivacyMode, Transform};
+use tributary_job::spec::{BoundsFrom, FeatureSpec, LabelValues, PrivacyMode, Transform};
 use tributary_wire::control::CatalogueEntry;
 
 use super::*;
@@ -39,8 +40,13 @@ fn entry(agency: &str, columns: Option<&str>, unit: &str) -> Entry {
 }
 
 fn draft_request(target: &str) -> DraftRequest {
+    request_with(target, JobOptions::default())
+}
+
+fn request_with(target: &str, options: JobOptions) -> DraftRequest {
     let (dataset, family) = ("Flights".into(), Some("mlp".into()));
-    DraftRequest { dataset, target: target.into(), family, ..DraftRequest::default() }
+    let options = JobOptions { target: Some(target.into()), ..options };
+    DraftRequest { dataset, options, family, ..DraftRequest::default() }
 }
 
 /// Drafts the job non-interactively, and returns the job file and the notes for the user.
@@ -58,9 +64,11 @@ fn survival_intervals_end_at_the_published_maximum_duration() {
     let entries = ["ua", "dl", "aa"]
         .map(|agency| entry(agency, Some(&port_column_toml("\"EWR\"")), "record"));
     let survival_request = |duration: &str| DraftRequest {
-        duration: Some(duration.into()),
         family: Some("trees".into()),
-        ..draft_request("late")
+        ..request_with(
+            "late",
+            JobOptions { duration: Some(duration.into()), ..JobOptions::default() },
+        )
     };
     let job =
         JobSpec::from_toml(&draft_job(&survival_request("Distance"), &entries).unwrap().0).unwrap();
@@ -68,7 +76,7 @@ fn survival_intervals_end_at_the_published_maximum_duration() {
     assert_eq!(job.model.family().intervals().last(), Some(&5000.0));
     assert_eq!(job.data.features.len(), 1);
     for (duration, expected) in
-        [("port", "is not numeric"), ("day", "holds dates"), ("weeks", "no dataset card")]
+        [("port", "is not numeric"), ("day", "is not numeric"), ("weeks", "no dataset card")]
     {
         let error = draft_job(&survival_request(duration), &entries).unwrap_err();
         assert!(error.contains(expected), "{error}");
@@ -149,7 +157,7 @@ fn exposure_makes_a_numeric_target_a_count() {
     let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(hours), "record"));
     let label = |target: &str, kind, exposure: Option<&str>| {
         let exposure = exposure.map(str::to_owned);
-        let request = DraftRequest { kind, exposure, ..draft_request(target) };
+        let request = request_with(target, JobOptions { kind, exposure, ..JobOptions::default() });
         draft_job(&request, &entries).map(|(text, _)| JobSpec::from_toml(&text).unwrap().data)
     };
     let data_spec = label("distance", None, None).unwrap();
@@ -175,7 +183,10 @@ fn the_event_does_not_depend_on_the_order_of_values_on_the_cards() {
         let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&status), "record"));
         let (duration, event) = (Some("distance".into()), event_option.map(str::to_owned));
         let (text, notes) = draft_job(
-            &DraftRequest { duration, event, family: None, ..draft_request("status") },
+            &DraftRequest {
+                family: None,
+                ..request_with("status", JobOptions { duration, event, ..JobOptions::default() })
+            },
             &entries,
         )?;
         let label = JobSpec::from_toml(&text).unwrap().data.label;
@@ -187,29 +198,28 @@ fn the_event_does_not_depend_on_the_order_of_values_on_the_cards() {
     assert_eq!(event("'readmitted', 'not readmitted'", None).unwrap(), "readmitted");
     assert!(event("'1', '2'", None).unwrap_err().contains("--event 1 or --event 2"));
     assert_eq!(event("'1', '2'", Some("1")).unwrap(), "1");
-    assert!(event("'a', 'b', 'c'", Some("a")).unwrap_err().contains("two values"));
+    assert!(event("'a', 'b', 'c'", None).unwrap_err().contains("two values"));
+    assert_eq!(event("'a', 'b', 'c'", Some("a")).unwrap(), "a");
 }
 
 #[test]
 fn decisions_are_printed_with_the_options_that_change_them() {
     let entries =
         ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port_column_toml("'x'")), "record"));
-    let request = DraftRequest {
-        positive: Some("0".into()),
-        ignore: vec!["PORT".into()],
-        ..draft_request("late")
-    };
+    let (positive, ignore) = (Some("0".into()), vec!["PORT".into()]);
+    let request = request_with("late", JobOptions { positive, ignore, ..JobOptions::default() });
     let (text, notes) = draft_job(&request, &entries).unwrap();
     for line in [
         "The target \"Late\" is learned as two classes.",
         "The positive class is \"0\", not \"1\". [--positive 1]",
         "Column \"port\" is left out: it is ignored on request.",
-        "Column \"tail\" is left out: hidden by ua.",
+        "Column \"tail\" is left out: hidden by ua. To use it, all cards must describe it alike.",
     ] {
         assert!(notes.iter().any(|note| note == line), "{line}: {notes:?}");
     }
     assert_eq!(JobSpec::from_toml(&text).unwrap().data.bounds_from, BoundsFrom::Public);
-    let unknown = DraftRequest { ignore: vec!["prot".into()], ..draft_request("late") };
+    let unknown =
+        request_with("late", JobOptions { ignore: vec!["prot".into()], ..JobOptions::default() });
     assert!(draft_job(&unknown, &entries).unwrap_err().contains("--ignore"));
 }
 
@@ -217,13 +227,14 @@ fn decisions_are_printed_with_the_options_that_change_them() {
 fn base_model_yields_an_unpinned_fine_tuning_job() {
     let entries =
         ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port_column_toml("\"x\"")), "record"));
-    let tuning = Tuning {
+    let tuning = TuningOptions {
         base: Some("maker/model".into()),
         prompt: Some("{late}: ".into()),
-        ..Tuning::default()
+        ..TuningOptions::default()
     };
     let (text, notes) =
-        draft_job(&DraftRequest { tuning, ..draft_request("port") }, &entries).unwrap();
+        draft_job(&request_with("port", JobOptions { tuning, ..JobOptions::default() }), &entries)
+            .unwrap();
     for line in [
         "base = \"maker/model\"",
         "prompt = \"{late}: \"",
@@ -316,6 +327,14 @@ fn draft_stays_within_the_studys_epsilon_columns_and_agencies() {
     assert_eq!((job.study.as_ref(), job.privacy.epsilon), (Some(&status.hash), Some(0.9)));
     assert_eq!((job.agencies.len(), job.data.features.len()), (4, 1), "{notes}");
     assert!(notes.contains("without dl: study 777777777777 is refused"), "{notes}");
+    let advice =
+        "\"port\" is left out: it is not covered by study 777777777777. To use it, request a study";
+    assert!(notes.contains(advice), "{notes}");
+    let mut wider = status.clone();
+    wider.study.columns.push("port".into());
+    let (job, _) =
+        draft_accepted_job(&draft_request("late"), &Scope { study: Some(&wider), ..scope });
+    assert_eq!(job.data.features.len(), 2);
     // A study that was selected by default limits the epsilon, but the job does not refer to that study.
     let (job, _) =
         draft_accepted_job(&draft_request("late"), &Scope { is_study_implied: true, ..scope });

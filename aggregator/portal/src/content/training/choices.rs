@@ -9,7 +9,7 @@ use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope};
 use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::projects;
-use tributary_drafting::FAMILIES;
+use tributary_drafting::{FAMILIES, JobOptions};
 use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::{MAX_DESCRIPTION_CHARS, is_printable};
 
@@ -30,12 +30,12 @@ pub struct DraftedJob {
     pub notes: Vec<String>,
 }
 
-/// The columns of a dataset that some card describes as numbers or categories, sorted by name.
+/// The columns of a dataset that some card describes as numbers, dates or categories, sorted by name.
 pub fn usable_columns<'a>(entries: &'a [Entry], dataset: &str) -> Vec<(&'a str, &'a ColumnCard)> {
     let cards = drafting::dataset_entries(entries, dataset).filter_map(|entry| entry.card.as_ref());
     let mut columns = BTreeMap::new();
     for (name, column) in cards.flat_map(|card| &card.columns) {
-        if !column.hidden && (column.number.is_some() || column.category.is_some()) {
+        if column.has_type() && !column.hidden && !column.messages {
             columns.entry(name.to_lowercase()).or_insert((name.as_str(), column));
         }
     }
@@ -127,21 +127,22 @@ impl Choices {
         // event.
         let (event, positive) =
             if duration.is_some() { (text("positive"), None) } else { (None, text("positive")) };
-        Ok(DraftRequest {
-            dataset: self.value("dataset").to_owned(),
-            target,
+        let options = JobOptions {
+            target: Some(target),
             columns,
-            epsilon,
+            // Ticking a column of dates is the request to use it.
+            keep_all: true,
             kind: kind.map_err(|problem| FieldError::new("kind", format!("the kind {problem}")))?,
-            family,
             duration,
             event,
             positive,
             exposure: text("exposure"),
             person: text("person"),
-            learning_curve: self.values("curve").next().is_some(),
-            ..DraftRequest::default()
-        })
+            ..JobOptions::default()
+        };
+        let (dataset, learning_curve) =
+            (self.value("dataset").to_owned(), self.values("curve").next().is_some());
+        Ok(DraftRequest { dataset, options, epsilon, learning_curve, family })
     }
 
     /// Replaces the draft's description with the form's `purpose` field unless that is blank, and keeps the draft's

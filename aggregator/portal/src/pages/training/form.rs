@@ -86,7 +86,8 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Er
     let form = Form { choices: &choices, columns: &columns, field_error: field_error.as_ref() };
     let cards =
         drafting::dataset_entries(&entries, &dataset).filter_map(|entry| entry.card.as_ref());
-    let needs_person = cards.into_iter().any(|card| card.facts.unit == "person");
+    let needs_person =
+        cards.into_iter().any(|card| card.facts.unit == "person" && card.person.is_none());
     let fields = html! {
         input type="hidden" name="dataset" value=(dataset);
         (form.main_fields())
@@ -126,7 +127,7 @@ async fn draft_and_review(
 
 /// Sets the defaults of a new form. It selects the study named in the URL, or else the study approved by the most
 /// agencies among those that allow training. It ticks the checkbox for the learning curve, and the checkboxes of that
-/// study's columns, or of all columns if no study restricts them.
+/// study's columns, or of all columns if no study restricts them. Columns of dates are never ticked.
 fn preselect(choices: &mut Choices, columns: &[(&str, &ColumnCard)], studies: &[StudyStatus]) {
     let requested_study = choices.value("study");
     let fits = |status: &&StudyStatus| {
@@ -152,8 +153,9 @@ fn preselect(choices: &mut Choices, columns: &[(&str, &ColumnCard)], studies: &[
         };
         allowed.is_empty() || allowed.iter().any(covers)
     };
+    let without_dates = columns.iter().filter(|(_, column)| column.date.is_none());
     let ticked =
-        columns.iter().map(|(name, _)| *name).filter(is_allowed).map(|name| ("columns", name));
+        without_dates.map(|(name, _)| *name).filter(is_allowed).map(|name| ("columns", name));
     let study = study.map(|status| ("study", status.hash.as_str()));
     let fields = ticked.chain(study).chain([("curve", "yes")]);
     choices.0.extend(fields.map(|(name, value)| (name.to_owned(), value.to_owned())));
@@ -225,7 +227,7 @@ impl Form<'_> {
     }
 
     fn main_fields(&self) -> Markup {
-        let targets = self.column_list("Choose a column", |_| true);
+        let targets = self.column_list("Choose a column", |column| column.date.is_none());
         let label = |(name, column): &(&str, &ColumnCard)| {
             if column.about.is_empty() {
                 (*name).to_owned()
@@ -289,8 +291,8 @@ impl Form<'_> {
             "For a survival model: the column with each record's follow-up time (--duration).";
         let exposure = "For a count target: the column with the time or amount over which events were counted \
             (--exposure).";
-        let person = "Needed if the dataset's privacy unit is a person. Ask the contact on the dataset card for the \
-         column's name (--person).";
+        let person = "Needed if the dataset's privacy unit is a person and its cards do not name the column. Ask the \
+         contact on the dataset card (--person).";
         html! {
             details open[is_open] {
                 summary { "Further settings" }

@@ -1,0 +1,381 @@
+//! Proposes how a model reads a column: as numbers, as a category, as dates, or not at all.
+//!
+//! A *word* is a non-numeric cell, a *sentinel* is a placeholder number such as -999, and a *leak* is a column that
+//! reveals the target.
+
+use tributary_decisions::{Decision, Reading, Reason, Topic};
+use tributary_job::catalogue::ColumnCard;
+use tributary_job::spec::Transform;
+use tributary_value::number::format_thousands;
+
+use super::categories::{self, Threshold};
+use super::cleaning::Cleaning;
+use super::identifiers::{Identifier, identifier, is_dense};
+use super::label::number_card;
+use super::leaks::{Leak, MANY_VALUES, Outcomes};
+use super::plan::Plan;
+use super::{bounds, codes, dates};
+use crate::counts::{Column, Measurements, Value, quote_values};
+use crate::rules::sentinels::FEATURE_STRICTNESS;
+use crate::wording::count_of_rows;
+
+/// A column's texts count as sentences if they have at least this many whitespace-separated parts on average.
+const SENTENCE_WORDS: usize = 4;
+
+/// Number of values inspected to distinguish free text from other strings.
+const INSPECTED_VALUES: usize = 200;
+
+/// A column of texts is left out if its common values (those that meet the `Threshold`) cover less than this share of
+/// its cells.
+const MIN_COVERAGE: f64 = 0.05;
+
+/// A column of numbers or of sentences is read as categorical only if the common values cover at least this share of
+/// the cells.
+const GOOD_COVERAGE: f64 = 0.5;
+
+/// A column classified as `Identifier::OfGroups` with at most this many rows per value may be a person identifier.
+const MAX_ROWS_PER_PERSON: f64 = 50.0;
+
+/// The inputs of the decision, apart from the column.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Context<'a> {
+    pub outcomes: &'a Outcomes,
+    pub threshold: Threshold,
+    /// Whether the model is boosted trees, which can isolate sentinels that are clamped to a bound. Other families read
+    /// sentinels as missing unless one of the sentinels could be a top-coded value, such as an income of "99999 or
+    /// more".
+    pub is_for_trees: bool,
+    /// Whether columns that determine the target are used anyway.
+    pub keeps_leaks: bool,
+}
+
+/// The proposal for a feature.
+#[derive(Debug)]
+pub(super) struct Feature {
+    pub card: ColumnCard,
+    /// Whether a logarithm spreads the numbers more evenly.
+    pub is_skewed: bool,
+}
+
+/// Returns the proposal for a column, or the reason to exclude it. A categorical feature lists its most common values
+/// first. `is_text` states that the cells are texts, even if they look like numbers or dates.
+pub(super) fn propose(
+    column: &mut Column,
+    reading: Reading,
+    is_text: bool,
+    context: Context<'_>,
+    plan: &mut Plan<'_>,
+) -> Result<Feature, Reason> {
+    let is_numeric = reads_as_numbers(column, reading, is_text, context.threshold);
+    let may_be_dates = !is_numeric && !is_text && reading != Reading::Category;
+    let dates = may_be_dates.then(|| dates::propose(column)).flatten();
+    let identifier = identifier(column, is_numeric);
+    if reading == Reading::Automatic {
+        check_content(column, is_numeric, dates.is_some(), context.threshold)?;
+        check_identifier(column, identifier, context.threshold, plan)?;
+    }
+    // If the user explicitly asked for the column, a leak causes only a warning.
+    let keeps_leaks = context.keeps_leaks || reading != Reading::Automatic;
+    check_leak(column, identifier, Context { keeps_leaks, ..context }, plan)?;
+    report_missing_markers(column, is_numeric, plan);
+    if let Some(card) = dates {
+        dates::clean(column, &card, plan);
+        return Ok(Feature { card, is_skewed: false });
+    }
+    if is_numeric {
+        let evidence =
+            code_evidence(column, identifier, context).filter(|_| reading != Reading::Number);
+        let Some(evidence) = evidence else { return Ok(numeric(column, context, plan)) };
+        report_category(column, evidence, plan);
+    } else if reading == Reading::Automatic && context.threshold.coverage(column) < MIN_COVERAGE {
+        return Err(Reason::FewCommonValues(context.threshold.to_string()));
+    } else if reading != Reading::Category
+        && !is_text
+        && column.numbers.count > 0
+        && column.values().count() > 2
+    {
+        let evidence = format!("it has {} among its numbers", quote_values(column.words()));
+        report_category(column, &evidence, plan);
+    }
+    let values = categories::common_values(column, context.threshold);
+    if values.is_empty() {
+        return Err(Reason::NoCommonValue(context.threshold.to_string()));
+    }
+    Ok(Feature { card: categories::card(values), is_skewed: false })
+}
+
+/// Checks a column that a card describes for identifiers and leaks. With `may_exclude` false, they cause only warnings.
+pub(super) fn review(
+    column: &Column,
+    is_numeric: bool,
+    may_exclude: bool,
+    context: Context<'_>,
+    plan: &mut Plan<'_>,
+) -> Result<(), Reason> {
+    let identifier = identifier(column, is_numeric);
+    match check_identifier(column, identifier, context.threshold, plan) {
+        // Texts that a card lists are categories, however rarely they occur.
+        Err(Reason::RowNames) | Ok(()) => {}
+        Err(reason) if may_exclude => return Err(reason),
+        Err(reason) => {
+            let name = &column.name;
+            let text =
+                format!("Column {name:?} is used because the card describes it, but it {reason}.");
+            let decision = Decision::new(Topic::Identifier, name, text);
+            plan.decisions.push(decision.with_option("--ignore", name).warn_if(true));
+        }
+    }
+    let keeps_leaks = context.keeps_leaks || !may_exclude;
+    check_leak(column, identifier, Context { keeps_leaks, ..context }, plan)
+}
+
+/// Whether `--keep` would fail for a column, because it would list no value.
+pub(super) fn has_only_rare_values(column: &Column, is_text: bool, threshold: Threshold) -> bool {
+    !reads_as_numbers(column, Reading::Keep, is_text, threshold)
+        && (is_text || dates::propose(column).is_none())
+        && categories::common_values(column, threshold).is_empty()
+}
+
+/// Whether texts with this many words in all are as long as sentences.
+pub(super) fn are_sentences(texts: usize, words: usize) -> bool {
+    texts > 0 && words >= SENTENCE_WORDS * texts
+}
+
+fn has_sentences(column: &Column) -> bool {
+    let inspected: Vec<&Value> = column.words().take(INSPECTED_VALUES).collect();
+    let words = inspected.iter().map(|value| value.text.split_whitespace().count());
+    are_sentences(inspected.len(), words.sum())
+}
+
+fn reads_as_numbers(
+    column: &Column,
+    reading: Reading,
+    is_text: bool,
+    threshold: Threshold,
+) -> bool {
+    match reading {
+        Reading::Category => false,
+        Reading::Number => true,
+        Reading::Keep | Reading::Automatic => {
+            !is_text && (column.texts == 0 || column.is_mostly_numeric(threshold.min_persons))
+        }
+    }
+}
+
+/// Leaves out columns that are empty or constant, that contain dates or free text, or that mix non-numeric cells with
+/// numbers written with a decimal comma.
+fn check_content(
+    column: &Column,
+    is_numeric: bool,
+    has_dates: bool,
+    threshold: Threshold,
+) -> Result<(), Reason> {
+    if column.present() == 0 {
+        Err(Reason::Empty)
+    } else if column.missing == 0 && column.values().count() == 1 {
+        Err(Reason::Constant)
+    } else if let Some(word) = column.word_among_decimal_commas() {
+        Err(Reason::DecimalCommas(word.text.clone()))
+    } else if has_dates {
+        Err(Reason::Dates)
+    } else if !is_numeric && has_sentences(column) && threshold.coverage(column) < GOOD_COVERAGE {
+        Err(Reason::FreeText)
+    } else {
+        Ok(())
+    }
+}
+
+/// Excludes a column that looks like an identifier, or warns if the evidence is weak.
+fn check_identifier(
+    column: &Column,
+    identifier: Option<Identifier>,
+    threshold: Threshold,
+    plan: &mut Plan<'_>,
+) -> Result<(), Reason> {
+    let name = &column.name;
+    match identifier {
+        Some(Identifier::OfRows) if column.is_nearly_numeric() => Err(Reason::RowNumbers),
+        Some(Identifier::OfRows) => Err(Reason::RowNames),
+        Some(Identifier::Possible) => {
+            let text = format!(
+                "Column {name:?} is used, but its whole numbers never repeat. If it is an identifier, the model will look \
+                 better than it is."
+            );
+            let decision = Decision::new(Topic::Identifier, name, text);
+            plan.decisions.push(decision.with_option("--ignore", name).warn_if(true));
+            Ok(())
+        }
+        Some(Identifier::OfPersons) => {
+            suggest_person(column, threshold, plan);
+            Err(Reason::PersonIdentifier)
+        }
+        Some(Identifier::OfGroups) => {
+            if column.values().count() >= MANY_VALUES
+                && column.rows_per_value() <= MAX_ROWS_PER_PERSON
+            {
+                suggest_person(column, threshold, plan);
+            }
+            if column.values().count() >= MANY_VALUES && threshold.coverage(column) < MIN_COVERAGE {
+                Err(Reason::SparseIdentifier)
+            } else {
+                Ok(())
+            }
+        }
+        None => Ok(()),
+    }
+}
+
+/// Excludes a column that reveals the target, or warns if the column is kept.
+fn check_leak(
+    column: &Column,
+    identifier: Option<Identifier>,
+    context: Context<'_>,
+    plan: &mut Plan<'_>,
+) -> Result<(), Reason> {
+    let name = &column.name;
+    let reason = match context.outcomes.leak(column) {
+        None => return Ok(()),
+        Some(Leak::ConstantPerValue) => {
+            suggest_person(column, context.threshold, plan);
+            // If a column is measured once per person, as birth weight is, rows with the same value can also share the
+            // same target. Such a column is not a leak.
+            let is_measurement =
+                column.is_nearly_numeric() && identifier.is_none() && !is_dense(column);
+            let most_values_have_one_person =
+                column.values().filter(|value| value.persons == 1).count() * 2
+                    > column.values().count();
+            if is_measurement || (context.threshold.counts_persons && most_values_have_one_person) {
+                return Ok(());
+            }
+            Some(Reason::SameTargetPerValue)
+        }
+        Some(Leak::Derived) => Some(Reason::Leak),
+        Some(Leak::SeparatesClasses) => None,
+    };
+    if let Some(reason) = reason.filter(|_| !context.keeps_leaks) {
+        return Err(reason);
+    }
+    let text = format!(
+        "Column {name:?} is used, and it alone determines the target. Check that its value is known before the target's."
+    );
+    plan.decisions
+        .push(Decision::new(Topic::Leak, name, text).with_option("--ignore", name).warn_if(true));
+    Ok(())
+}
+
+/// Suggests `--person`, once for each column, unless the user has named a person column.
+fn suggest_person(column: &Column, threshold: Threshold, plan: &mut Plan<'_>) {
+    let name = &column.name;
+    let text = format!(
+        "Column {name:?} has {} values with {:.1} rows each. If these are persons, pass the column to --person: \
+         otherwise a person can be in both training and test rows, and epsilon protects single rows only.",
+        format_thousands(column.values().count()),
+        column.rows_per_value()
+    );
+    let decision =
+        Decision::new(Topic::Identifier, name, text).with_option("--person", name).warn_if(true);
+    if !threshold.counts_persons && !plan.decisions.contains(&decision) {
+        plan.decisions.push(decision);
+    }
+}
+
+/// Returns the evidence that a column's numbers are categorical codes, or `None` if they look like measurements.
+fn code_evidence(
+    column: &Column,
+    identifier: Option<Identifier>,
+    context: Context<'_>,
+) -> Option<&'static str> {
+    if !column.is_numeric()
+        || !column.has_all_values
+        || context.threshold.coverage(column) < GOOD_COVERAGE
+    {
+        None
+    } else if identifier == Some(Identifier::OfGroups)
+        && !codes::may_be_scale(column, context.outcomes)
+    {
+        Some("it has repeated whole numbers and is named like an identifier")
+    } else if column.is_zero_padded() {
+        Some("its numbers have leading zeros")
+    } else if column.numbers.all_integers && codes::is_unordered(column, context.outcomes) {
+        Some("the target depends on its values but not on their order")
+    } else {
+        None
+    }
+}
+
+/// Reports missing-value markers that might be real values: any marker in a text column, and `none` or `nil` in a
+/// numeric one.
+fn report_missing_markers(column: &Column, is_numeric: bool, plan: &mut Plan<'_>) {
+    let may_be_zero =
+        |text: &str| ["none", "nil"].iter().any(|word| text.eq_ignore_ascii_case(word));
+    let markers: Vec<&Value> = column
+        .missing_markers()
+        .filter(|marker| !is_numeric || may_be_zero(&marker.text))
+        .collect();
+    if !markers.is_empty() {
+        let rows = count_of_rows(markers.iter().map(|marker| marker.rows).sum());
+        let text = format!(
+            "Column {:?} has {} in {rows}; such a cell is read as missing.",
+            column.name,
+            quote_values(markers)
+        );
+        plan.decisions.push(Decision::new(Topic::Words, &column.name, text));
+    }
+}
+
+fn report_category(column: &Column, evidence: &str, plan: &mut Plan<'_>) {
+    let text = format!("Column {:?} is read as a category, because {evidence}.", column.name);
+    plan.decisions.push(
+        Decision::new(Topic::Category, &column.name, text).with_option("--number", &column.name),
+    );
+}
+
+/// Builds a numeric feature: cleans non-numeric cells, handles sentinels, and chooses bounds and transform.
+fn numeric(column: &mut Column, context: Context<'_>, plan: &mut Plan<'_>) -> Feature {
+    let name = column.name.clone();
+    let mut cleaning = Cleaning::apply(column, ("--category", &name), &mut plan.decisions);
+    if column.numbers.count == 0 {
+        plan.clean(&name, &cleaning);
+        return Feature { card: number_card(0.0, 1.0), is_skewed: false };
+    }
+    let numbers = Measurements::new(column, Some(FEATURE_STRICTNESS));
+    let mut feature_target_pairs = Vec::new();
+    if context.outcomes.is_numeric {
+        feature_target_pairs =
+            context.outcomes.paired_with(column.sample.iter().map(|cell| cell.number));
+        feature_target_pairs.retain(|(number, _)| (numbers.min..=numbers.max).contains(number));
+    }
+    let bounds::Scale { min, max, transform } = bounds::scale(&numbers, &feature_target_pairs);
+    if !numbers.sentinels.is_empty() {
+        // Prefer clamping sentinels to reading them as missing. Bounds are part of the model, whereas mapping rules
+        // are not, so an exported model then predicts the same on uncleaned tables.
+        let (sentinel_description, texts) =
+            (numbers.describe_sentinels(&name), numbers.sentinel_texts());
+        let decision = if context.is_for_trees || !numbers.has_remote_sentinels() {
+            let text = format!(
+                "{sentinel_description}. Such a cell is clamped to the bounds, {min} to {max}."
+            );
+            Decision::new(Topic::Bounds, &name, text).with_option("--missing", &texts.join(","))
+        } else {
+            cleaning.missing.extend(texts);
+            Decision::new(
+                Topic::Bounds,
+                &name,
+                format!("{sentinel_description}. Such a cell is read as missing."),
+            )
+        };
+        plan.decisions.push(decision.warn_if(true));
+    }
+    let clamped = numbers.sorted.iter().filter(|number| !(min..=max).contains(*number)).count();
+    if clamped > 0 {
+        let rows = clamped as f64 / numbers.sorted.len() as f64 * column.numbers.count as f64;
+        let text = format!(
+            "Column {name:?} has long tails. The bounds, {min} to {max}, clamp about {}, so that the other values \
+             stay distinguishable. The bounds can be changed in the job.",
+            count_of_rows(rows.round() as u64)
+        );
+        plan.decisions.push(Decision::new(Topic::Bounds, &name, text));
+    }
+    plan.clean(&name, &cleaning);
+    Feature { card: number_card(min, max), is_skewed: transform == Transform::Log1p }
+}

@@ -1,0 +1,226 @@
+//! Proposes the target, its follow-up time and the features of a prediction job, in this order.
+
+use tributary_decisions::{Ask, Kind, LeftOut, ProposedColumn, Reading, Reason};
+use tributary_job::catalogue::ColumnCard;
+
+use super::categories::{self, Threshold};
+use super::choice::{self, Context, Feature};
+use super::follow_up::{FollowUp, exposure_hint};
+use super::leaks::Outcomes;
+use super::plan::Plan;
+use super::{Request, TrainingProposal, described, label};
+use crate::counts::{Column, Columns};
+
+/// With `--keep-all`, the job lists every category value if the table has fewer rows than this and no person column. In
+/// such a table, hardly any value would occur often enough to be listed otherwise.
+const TINY_TABLE_ROWS: u64 = 100;
+
+/// Describes a table for a job that predicts one of its columns. `ask` prompts the user where a wrong guess would ruin
+/// the model.
+///
+/// # Errors
+/// If the target is unusable, or the user does not answer a prompt.
+pub fn propose_for_prediction(
+    columns: &mut Columns,
+    request: &Request<'_>,
+    ask: Ask<'_>,
+) -> Result<TrainingProposal, String> {
+    let options = request.options;
+    let has_persons = options.person.is_some();
+    for column in &mut columns.all {
+        let category =
+            request.card.columns.get(&column.name).and_then(|card| card.category.as_ref());
+        if let Some(category) = category {
+            let listed = categories::index(&category.values);
+            column.read_markers_as_values(|marker| listed.find(marker.as_bytes()).is_some());
+        }
+    }
+    let names = columns.all.iter().map(|column| column.name.clone()).collect();
+    let mut proposer = Proposer {
+        request,
+        proposal: TrainingProposal::from_card(request.card, names),
+        plan: Plan::new(request.mapping),
+        threshold: Threshold::new(columns.rows, request.epsilon.is_some(), has_persons),
+    };
+    let target = find(columns, &options.target).ok_or("the table has no such target column")?;
+    let outcomes = proposer.propose_target(target, ask)?;
+    for (role, name) in
+        [(FollowUp::Duration, &options.duration), (FollowUp::Exposure, &options.exposure)]
+    {
+        if let Some(column) = find(columns, name) {
+            proposer.propose_follow_up(role, column);
+        }
+    }
+    let kind = options.target_kind()?.or(proposer.proposal.hints.kind);
+    if kind == Some(Kind::Count) && options.exposure.is_none() {
+        let others =
+            columns.all.iter().filter(|other| Some(&other.name) != options.target.as_ref());
+        proposer.plan.decisions.extend(others.filter_map(exposure_hint));
+    }
+    if let Some(person) = find(columns, &options.person) {
+        proposer.plan.require_value(person);
+    }
+    if options.keep_all && columns.rows < TINY_TABLE_ROWS && !has_persons {
+        proposer.threshold.min_persons = 1;
+    }
+    proposer.propose_features(columns, &outcomes);
+    let Proposer { mut proposal, mut plan, .. } = proposer;
+    if let Some(target) = find(columns, &options.target)
+        && !proposal.hints.proposed.is_empty()
+        && !proposal.hints.is_proposed(&target.name)
+        && let Some(card) = proposal.codebook.columns.get_mut(&target.name)
+    {
+        plan.decisions.extend(described::drop_absent_levels(target, card));
+    }
+    proposal.hints.decisions = plan.decisions;
+    proposal.hints.is_card_from_records = request.is_card_from_records;
+    Ok(TrainingProposal { conditions: plan.conditions, rules: plan.rules, ..proposal })
+}
+
+/// A proposal in progress. Its hints list a column as proposed only if the job uses that column.
+struct Proposer<'a> {
+    request: &'a Request<'a>,
+    proposal: TrainingProposal,
+    plan: Plan<'a>,
+    threshold: Threshold,
+}
+
+/// The result for a candidate feature: its proposal, `None` if its card stands, or the reason to leave it out.
+type Verdict = Result<Option<Feature>, Reason>;
+
+impl<'a> Proposer<'a> {
+    /// Returns the card's description of a column, if that decides how the column is read.
+    fn description(&self, column: &Column) -> Option<&'a ColumnCard> {
+        let card = self.request.card.columns.get(&column.name)?;
+        let reading = self.request.options.reading(&column.name);
+        // Levels that were read from the records may be too rare to appear in a model.
+        let has_raw_levels = self.known_levels(column).is_some();
+        (!has_raw_levels && described::is_described(card, reading)).then_some(card)
+    }
+
+    /// Returns the levels that a card from the records lists for a column of texts.
+    fn known_levels(&self, column: &Column) -> Option<&'a [String]> {
+        let category = self.request.card.columns.get(&column.name)?.category.as_ref()?;
+        self.request.is_card_from_records.then_some(category.values.as_slice())
+    }
+
+    fn record(&mut self, column: &Column, card: ColumnCard, found: ProposedColumn) {
+        self.proposal.codebook.columns.insert(column.name.clone(), card);
+        self.proposal.hints.proposed.insert(column.name.clone(), found);
+    }
+
+    fn propose_target(&mut self, column: &mut Column, ask: Ask<'_>) -> Result<Outcomes, String> {
+        let Request { options, epsilon, .. } = *self.request;
+        if let Some(card) = self.description(column) {
+            self.plan.decisions.extend(described::check_bounds(column, card));
+            return Ok(described::outcomes(column, card, options));
+        }
+        let event = self.request.card.columns.get(&column.name).and_then(|card| card.event.clone());
+        let has_classes = event.is_some() || self.known_levels(column).is_some();
+        let kind = options.target_kind()?.or(has_classes.then_some(Kind::Classes));
+        let request = label::Request { options, kind, epsilon, threshold: self.threshold };
+        let proposed = label::propose(column, request, &mut self.plan, ask)?;
+        self.proposal.hints.kind = Some(proposed.kind);
+        self.proposal.hints.other_kind = label::other_kind(column, &proposed);
+        let card = ColumnCard { event: proposed.card.event.clone().or(event), ..proposed.card };
+        self.record(column, card, ProposedColumn::default());
+        Ok(proposed.outcomes)
+    }
+
+    fn propose_follow_up(&mut self, role: FollowUp, column: &mut Column) {
+        if let Some(card) = self.description(column) {
+            self.plan.decisions.extend(described::check_bounds(column, card));
+            return;
+        }
+        let keeps_sentinels = self.request.options.keeps(&column.name);
+        let numbers = role.prepare(column, keeps_sentinels, &mut self.plan);
+        // The draft refuses a column without bounds.
+        let card = numbers.map(|numbers| label::number_card(0.0, numbers.max));
+        self.record(column, card.unwrap_or_default(), ProposedColumn::default());
+    }
+
+    fn propose_features(&mut self, columns: &mut Columns, outcomes: &Outcomes) {
+        let Request { options, is_for_trees, .. } = *self.request;
+        let context =
+            Context { outcomes, threshold: self.threshold, is_for_trees, keeps_leaks: false };
+        let mut candidates: Vec<&mut Column> = columns.all.iter_mut().collect();
+        candidates.retain(|column| {
+            Some(&column.name) != options.target.as_ref()
+                && options.exclusion(&column.name).is_none()
+        });
+        // Whether the table may exclude a described column depends on whether the job uses a proposed one.
+        candidates.sort_by_key(|column| self.description(column).is_some());
+        let mut uses_table =
+            self.request.is_card_from_records || !self.proposal.hints.proposed.is_empty();
+        let mut judged: Vec<(&mut Column, Verdict)> = Vec::new();
+        for column in candidates {
+            let verdict = self.judge(column, uses_table, context);
+            uses_table |= matches!(verdict, Ok(Some(_)));
+            judged.push((column, verdict));
+        }
+        if judged.iter().all(|(_, verdict)| verdict.is_err()) {
+            // No feature remains, so use the columns that were left out for target leakage. A model with a warning is
+            // more useful than no model.
+            for (column, verdict) in &mut judged {
+                if matches!(verdict, Err(Reason::Leak | Reason::SameTargetPerValue)) {
+                    *verdict =
+                        self.judge(column, uses_table, Context { keeps_leaks: true, ..context });
+                }
+            }
+        }
+        let lists = judged.iter_mut().filter_map(|(column, verdict)| {
+            let category = verdict.as_mut().ok()?.as_mut()?.card.category.as_mut()?;
+            Some((&**column, &mut category.values))
+        });
+        self.plan.decisions.extend(categories::finish(lists.collect(), self.threshold));
+        for (column, verdict) in judged {
+            self.record_verdict(column, verdict);
+        }
+    }
+
+    fn judge(&mut self, column: &mut Column, uses_table: bool, context: Context<'_>) -> Verdict {
+        let reading = self.request.options.reading(&column.name);
+        let Some(card) = self.description(column) else {
+            let is_text = self.known_levels(column).is_some();
+            return choice::propose(column, reading, is_text, context, &mut self.plan).map(Some);
+        };
+        if card.date.is_some() && reading == Reading::Automatic {
+            return Err(Reason::Dates);
+        }
+        if card.number.is_some() || card.category.is_some() {
+            let may_exclude = uses_table && reading == Reading::Automatic;
+            choice::review(column, card.number.is_some(), may_exclude, context, &mut self.plan)?;
+            described::check_cells(column, card, &mut self.plan);
+        }
+        Ok(None)
+    }
+
+    fn record_verdict(&mut self, column: &Column, verdict: Verdict) {
+        let known_levels = self.known_levels(column);
+        match verdict {
+            Ok(None) => {}
+            Ok(Some(Feature { mut card, is_skewed })) => {
+                if let (Some(category), Some(order)) = (&mut card.category, known_levels) {
+                    let index = categories::index(order);
+                    category.values.sort_by_cached_key(|value| index.find(value.as_bytes()));
+                }
+                self.record(
+                    column,
+                    card,
+                    ProposedColumn { is_skewed, ..ProposedColumn::default() },
+                );
+            }
+            Err(reason) => {
+                let has_only_rare_values = self.description(column).is_none()
+                    && choice::has_only_rare_values(column, known_levels.is_some(), self.threshold);
+                let left_out =
+                    LeftOut { has_only_rare_values, ..LeftOut::new(&column.name, reason) };
+                self.proposal.hints.left_out.push(left_out);
+            }
+        }
+    }
+}
+
+fn find<'a>(columns: &'a mut Columns, name: &Option<String>) -> Option<&'a mut Column> {
+    columns.all.iter_mut().find(|column| Some(&column.name) == name.as_ref())
+}

@@ -1,0 +1,102 @@
+//! Describes a table for a tuning job: which columns hold lists of messages, and which hold sentences.
+//!
+//! The job contains column names but no text, so the first rows suffice.
+
+use tributary_data::language::conversation::parse_messages;
+use tributary_data::source::{Row, Table};
+use tributary_decisions::{Decision, ProposedColumn, Topic};
+use tributary_job::catalogue::Codebook;
+use tributary_job::spec::ChatRole;
+
+use super::TrainingProposal;
+use super::choice::are_sentences;
+use crate::{DistinctLimits, Profiler, Purpose};
+
+/// Number of rows from which the contents of the columns are judged.
+const SAMPLED_ROWS: usize = 1000;
+
+/// The contents of a table's first rows.
+#[derive(Debug)]
+pub struct TextSample {
+    names: Vec<String>,
+    columns: Vec<TextCounts>,
+    rows: usize,
+}
+
+#[derive(Debug, Clone)]
+struct TextCounts {
+    profiler: Profiler,
+    /// Number of non-empty cells.
+    texts: usize,
+    words: usize,
+}
+
+impl TextSample {
+    /// Starts a sample of the rows of `table`. `names` are its selected columns, as the card spells them.
+    #[must_use]
+    pub fn new(names: &[String], table: &dyn Table) -> Self {
+        let profiler = Profiler::new(DistinctLimits::CARD, names.len(), table);
+        let columns = vec![TextCounts { profiler, texts: 0, words: 0 }; names.len()];
+        Self { names: names.to_vec(), columns, rows: 0 }
+    }
+
+    /// Whether the sample needs no further rows.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.rows >= SAMPLED_ROWS
+    }
+
+    /// Adds a row.
+    pub fn add(&mut self, row: &Row) {
+        self.rows += 1;
+        for (at, counts) in self.columns.iter_mut().enumerate() {
+            let text = cell_text(row, at).trim_ascii();
+            counts.profiler.observe(row, at);
+            counts.texts += usize::from(!text.is_empty());
+            counts.words +=
+                text.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).count();
+        }
+    }
+
+    /// Describes the columns to which `card`, the card beside the table, gives no type.
+    #[must_use]
+    pub fn propose(self, card: &Codebook) -> TrainingProposal {
+        let mut proposal = TrainingProposal::from_card(card, self.names.clone());
+        for (name, counts) in self.names.into_iter().zip(self.columns) {
+            let Some(column) = proposal.codebook.columns.get_mut(&name) else { continue };
+            if column.has_type() {
+                continue;
+            }
+            column.messages = counts.profiler.finish().propose(&name, Purpose::Card).card.messages;
+            if column.messages && card.columns.contains_key(&name) {
+                let text = format!(
+                    "Column {name:?} holds lists of messages, but its card does not say so. Add `messages = true` to \
+                     it, so that real agencies get the same job."
+                );
+                proposal
+                    .hints
+                    .decisions
+                    .push(Decision::new(Topic::Kind, &name, text).warn_if(true));
+            }
+            let has_sentences = are_sentences(counts.texts, counts.words);
+            proposal
+                .hints
+                .proposed
+                .insert(name, ProposedColumn { has_sentences, is_skewed: false });
+        }
+        proposal
+    }
+}
+
+/// Whether a cell of the row is a list of messages that includes one from a user.
+#[must_use]
+pub fn has_user_message(row: &Row) -> bool {
+    (0..row.len()).any(|at| {
+        let messages = parse_messages(cell_text(row, at)).unwrap_or_default();
+        messages.iter().any(|(role, _)| *role == ChatRole::User)
+    })
+}
+
+fn cell_text(row: &Row, at: usize) -> &[u8] {
+    row.list(at).unwrap_or(row.untrimmed_text(at))
+}

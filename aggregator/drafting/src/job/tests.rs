@@ -1,0 +1,189 @@
+//! Tests of jobs that are drafted from cards alone, as for real agencies.
+
+use tributary_decisions::{Kind, TuningOptions};
+use tributary_job::JobSpec;
+use tributary_job::catalogue::Codebook;
+use tributary_job::spec::LabelValues;
+
+use super::*;
+
+const TARGET: &str =
+    "y = { number = { min = 0, max = 1 } }\nx = { number = { min = 0, max = 9 } }\n";
+
+/// Drafts a job from three agencies' lists of columns.
+fn draft(cards: [&str; 3], options: &JobOptions) -> Result<DraftedJob, String> {
+    let codebooks = cards.map(|card| Codebook::from_toml(&format!("[columns]\n{card}")).unwrap());
+    let agencies = ["a", "b", "c"];
+    let settings = JobSettings {
+        origin: "From a test.".into(),
+        dataset: "test".into(),
+        agencies: agencies.map(str::to_owned).into(),
+        records: 9000,
+        epsilon: Some(1.0),
+        delta: 1e-6,
+        family: DEFAULT_FAMILY.into(),
+    };
+    let columns = Columns::merge(agencies.into_iter().zip(&codebooks));
+    draft_job(&columns, &TableHints::default(), options, settings, &mut |_| None)
+}
+
+fn predict() -> JobOptions {
+    JobOptions { target: Some("y".into()), ..JobOptions::default() }
+}
+
+fn spec(job: &DraftedJob) -> JobSpec {
+    JobSpec::from_toml(&job.to_toml().unwrap()).unwrap()
+}
+
+fn left_out(job: &DraftedJob) -> Vec<Decision> {
+    job.decisions().into_iter().filter(|decision| decision.topic == Topic::LeftOut).collect()
+}
+
+fn tuning(target: Option<&str>) -> JobOptions {
+    let tuning = TuningOptions { base: Some("maker/model".into()), ..TuningOptions::default() };
+    JobOptions { target: target.map(str::to_owned), tuning, ..JobOptions::default() }
+}
+
+/// Drafts a tuning job from columns whose names are separated by blanks. A name that ends in `*` holds messages.
+fn tune(names: &str, options: &JobOptions) -> Result<DraftedJob, String> {
+    let line = |name: &str| match name.strip_suffix('*') {
+        Some(name) => format!("{name} = {{ messages = true }}\n"),
+        None => format!("{name} = {{ about = \"Text.\" }}\n"),
+    };
+    draft([names.split(' ').map(line).collect::<String>().as_str(); 3], options)
+}
+
+fn texts(job: &DraftedJob) -> &Texts {
+    let Task::Tuning(draft) = &job.task else { panic!("{job:?}") };
+    &draft.texts
+}
+
+fn answers(prompt: &str, answer: &str) -> Texts {
+    Texts::Answers { prompt: prompt.into(), answer: answer.into() }
+}
+
+#[test]
+fn usual_layouts_are_read_and_every_other_column_is_named() {
+    let continuations = |completion: &str| Texts::Continuations {
+        prompt: "prompt".into(),
+        completion: completion.into(),
+    };
+    for (names, target, expected, unused) in [
+        ("file label text", None, Texts::Plain("text".into()), "file label"),
+        ("label text", Some("label"), answers("{text}", "label"), ""),
+        ("question answer", None, answers("{question}", "answer"), ""),
+        ("question answer", Some("Question"), Texts::Plain("question".into()), "answer"),
+        ("prompt completion", None, answers("{prompt}", "completion"), ""),
+        ("prompt* completion*", None, continuations("completion"), ""),
+        ("prompt* chosen* rejected*", Some("chosen"), continuations("chosen"), "rejected"),
+        ("id Messages prompt", None, Texts::Conversations("Messages".into()), "id prompt"),
+        ("id dialog*", None, Texts::Conversations("dialog".into()), "id"),
+        (
+            "input instruction output text",
+            None,
+            answers("{instruction}\n\n{input}", "output"),
+            "text",
+        ),
+        (
+            "instruction context response category",
+            None,
+            answers("{instruction}\n\n{context}", "response"),
+            "category",
+        ),
+    ] {
+        let job = tune(names, &tuning(target)).unwrap();
+        let named: Vec<String> =
+            left_out(&job).into_iter().filter_map(|each| each.column).collect();
+        assert_eq!((texts(&job), named.join(" ").as_str()), (&expected, unused), "{names}");
+    }
+    let error = tune("kind note", &tuning(None)).unwrap_err();
+    assert!(error.contains("--target") && error.contains("\"kind\", \"note\""), "{error}");
+    assert!(tune("prompt* completion", &tuning(None)).unwrap_err().contains("both as lists"));
+}
+
+#[test]
+fn options_change_the_prompt() {
+    let with_prompt = |prompt: &str| {
+        let mut options = tuning(None);
+        options.tuning.prompt = Some(prompt.into());
+        tune("question topic answer", &options).unwrap()
+    };
+    assert_eq!(*texts(&with_prompt("")), Texts::Plain("answer".into()));
+    let job = with_prompt("{{question}} on {Topic}: ");
+    assert_eq!(left_out(&job)[0].option.as_deref(), Some("--keep question"));
+    let changed =
+        JobOptions { keep: vec!["topic".into()], ignore: vec!["context".into()], ..tuning(None) };
+    let job = tune("question context topic answer", &changed).unwrap();
+    assert_eq!(*texts(&job), answers("{question}\n\n{topic}", "answer"));
+    let mut lists = tuning(None);
+    lists.tuning.conversations = true;
+    assert!(matches!(
+        texts(&tune("prompt completion", &lists).unwrap()),
+        Texts::Continuations { .. }
+    ));
+}
+
+#[test]
+fn lists_of_messages_are_used_once_they_are_the_target() {
+    let card = format!("{TARGET}chat = {{ messages = true }}\n");
+    let advice = left_out(&draft([card.as_str(); 3], &predict()).unwrap());
+    assert!(advice[0].text.contains("make it the target"), "{advice:?}");
+    let job = draft([card.as_str(); 3], &tuning(Some("chat"))).unwrap();
+    assert_eq!(*texts(&job), Texts::Conversations("chat".into()));
+    assert!(left_out(&job)[0].text.contains("put its text into the messages"));
+}
+
+#[test]
+fn column_is_used_once_all_cards_describe_it_alike() {
+    let good = format!("{TARGET}w = {{ number = {{ min = 0, max = 5 }} }}\n");
+    for (odd, reason) in [
+        ("", "not on the card of c"),
+        ("w = { hidden = true }", "hidden by c"),
+        ("w = { about = \"Weight.\" }", "neither bounds nor values"),
+        ("w = { category = { values = [\"low\", \"high\"] } }", "its type at c differs"),
+    ] {
+        let job = draft([&good, &good, &format!("{TARGET}{odd}")], &predict()).unwrap();
+        let text = &left_out(&job)[0].text;
+        assert!(
+            text.contains(reason) && text.contains("all cards must describe it alike"),
+            "{text}"
+        );
+        assert_eq!(spec(&job).data.features.len(), 1);
+    }
+    assert_eq!(spec(&draft([good.as_str(); 3], &predict()).unwrap()).data.features.len(), 2);
+}
+
+#[test]
+fn dates_become_features_with_the_offered_option() {
+    let card =
+        format!("{TARGET}seen = {{ date = {{ min = \"2020-01-01\", max = \"2021-12-31\" }} }}\n");
+    let job = draft([card.as_str(); 3], &predict()).unwrap();
+    assert_eq!(left_out(&job)[0].option.as_deref(), Some("--keep seen"));
+    let kept = JobOptions { keep: vec!["seen".into()], ..predict() };
+    let data = spec(&draft([card.as_str(); 3], &kept).unwrap()).data;
+    assert_eq!((data.dates, data.features.len()), (vec!["seen".to_owned()], 4));
+}
+
+#[test]
+fn whole_numbers_can_be_classes_and_categories() {
+    let card = "y = { number = { min = 1, max = 3, whole = true } }\nx = { number = { min = 0, max = 9, values = [0, 9] } }\n";
+    let options = JobOptions { kind: Some(Kind::Classes), category: vec!["x".into()], ..predict() };
+    let data = spec(&draft([card; 3], &options).unwrap()).data;
+    assert_eq!(data.label.values, LabelValues::Classes(["1", "2", "3"].map(str::to_owned).into()));
+    assert_eq!(data.features[0].width(), 2);
+    assert!(draft([TARGET; 3], &options).unwrap_err().contains("--category needs a list"));
+}
+
+#[test]
+fn class_order_and_cards_that_disagree_cause_warnings() {
+    let card = |sexes: &str| {
+        format!(
+            "y = {{ category = {{ values = ['A', 'B'] }} }}\nsex = {{ category = {{ values = [{sexes}] }} }}\n"
+        )
+    };
+    let [words, letters] = ["'female', 'male'", "'F', 'M'"].map(card);
+    let decisions = draft([&words, &words, &letters], &predict()).unwrap().decisions();
+    let warned =
+        decisions.iter().filter(|decision| decision.warning).map(|decision| decision.topic);
+    assert_eq!(Vec::from_iter(warned), [Topic::Positive, Topic::Cards], "{decisions:?}");
+}

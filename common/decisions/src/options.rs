@@ -1,0 +1,246 @@
+//! The options that say what a job learns, and the role that they give each column.
+//!
+//! `simulate new`, `aggregator job new` and the portal all fill in the same [`JobOptions`].
+
+use tributary_settings::nearest::nearest;
+use tributary_value::matching::fold;
+
+use crate::kind::Kind;
+use crate::left_out::Reason;
+
+/// The value of `--person` that overrides the person column of the dataset cards.
+const NO_PERSON: &str = "none";
+
+/// A user's choices about the target and the columns of a job.
+#[derive(Debug, Clone, Default)]
+pub struct JobOptions {
+    /// The column to predict. A tuning job may omit it if its column of texts has a conventional name.
+    pub target: Option<String>,
+    /// The column with each record's follow-up time. The target then states whether an event occurred.
+    pub duration: Option<String>,
+    /// With `duration`, the value of the target that means that the event happened.
+    pub event: Option<String>,
+    /// The class whose probability is predicted.
+    pub positive: Option<String>,
+    /// The type of the target, if its column fits several.
+    pub kind: Option<Kind>,
+    /// For a count target, the column with the exposure, such as the observation time.
+    pub exposure: Option<String>,
+    /// The column that identifies a record's person, or `none`. The default is the person column of the cards.
+    pub person: Option<String>,
+    /// In a simulation, the column that names each row's agency.
+    pub site: Option<String>,
+    /// Columns to use although a draft would leave them out.
+    pub keep: Vec<String>,
+    /// Whether `keep` applies to every column that has no other role.
+    pub keep_all: bool,
+    /// Columns to leave out.
+    pub ignore: Vec<String>,
+    /// Columns to read as categories.
+    pub category: Vec<String>,
+    /// Columns to read as numbers.
+    pub number: Vec<String>,
+    /// The only columns that may be features. An empty list allows all columns.
+    pub columns: Vec<String>,
+    /// Options for fine-tuning a language model.
+    pub tuning: TuningOptions,
+}
+
+/// The options of a job that fine-tunes a pretrained language model.
+#[derive(Debug, Clone, Default)]
+pub struct TuningOptions {
+    /// The pretrained model: a name on the Hugging Face hub, or a folder.
+    pub base: Option<String>,
+    /// The prompt to which the target holds the answers, with column names in braces. If it is empty, the target holds
+    /// whole texts or conversations.
+    pub prompt: Option<String>,
+    /// Whether the target and its prompt hold lists of messages, even if the cards do not say so.
+    pub conversations: bool,
+    /// The maximum number of tokens per record.
+    pub context: Option<u32>,
+}
+
+/// How the user wants a column to be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reading {
+    /// As the draft sees fit.
+    Automatic,
+    /// As the draft sees fit, but never left out for its content.
+    Keep,
+    /// As a category.
+    Category,
+    /// As numbers.
+    Number,
+}
+
+impl JobOptions {
+    /// Returns the options with every column spelled as in `names`, and with the person column filled in from
+    /// `card_person`. The other methods compare names exactly, so they need this form.
+    ///
+    /// # Errors
+    /// If an option names an unknown column, or two options contradict each other.
+    pub fn resolve(&self, names: &[&str], card_person: Option<&str>) -> Result<Self, String> {
+        let known = |flag: &str, name: &String| {
+            find_name(names, name).map(str::to_owned).ok_or_else(|| {
+                let similar = nearest(name, names.iter().copied());
+                let suggestion = similar.map(|name| format!(" (did you mean {name:?}?)"));
+                let suggestion = suggestion.unwrap_or_default();
+                format!("no dataset card describes {name:?}, which {flag} names{suggestion}")
+            })
+        };
+        let one = |flag, name: &Option<String>| name.as_ref().map(|n| known(flag, n)).transpose();
+        let all = |flag, list: &[String]| -> Result<Vec<String>, String> {
+            list.iter().map(|name| known(flag, name)).collect()
+        };
+        // Cards need not describe the columns that only identify a person or an agency.
+        let spelled = |name: &str| find_name(names, name).unwrap_or(name).to_owned();
+        let mut resolved = Self {
+            target: one("--target", &self.target)?,
+            duration: one("--duration", &self.duration)?,
+            exposure: one("--exposure", &self.exposure)?,
+            person: self.person_column(names, None).map(spelled),
+            site: self.site.as_deref().map(spelled),
+            keep: all("--keep", &self.keep)?,
+            ignore: all("--ignore", &self.ignore)?,
+            category: all("--category", &self.category)?,
+            number: all("--number", &self.number)?,
+            columns: self.columns.iter().map(|name| spelled(name)).collect(),
+            ..self.clone()
+        };
+        resolved.check_conflicts()?;
+        resolved.person = self.person_column(names, card_person).map(spelled);
+        Ok(resolved)
+    }
+
+    /// Returns the column that identifies the person: the option's, or else `card_person`. `names` are the dataset's
+    /// columns.
+    #[must_use]
+    pub fn person_column<'a>(
+        &'a self,
+        names: &[&str],
+        card_person: Option<&'a str>,
+    ) -> Option<&'a str> {
+        match self.person.as_deref() {
+            Some(NO_PERSON) if find_name(names, NO_PERSON).is_none() => None,
+            person => person.or(card_person),
+        }
+    }
+
+    /// Returns the value that the user has named as the event or the positive class.
+    #[must_use]
+    pub fn positive_value(&self) -> Option<&str> {
+        self.event.as_deref().or(self.positive.as_deref())
+    }
+
+    /// Returns the option that names the event or the positive class.
+    #[must_use]
+    pub fn positive_flag(&self) -> &'static str {
+        if self.duration.is_some() { "--event" } else { "--positive" }
+    }
+
+    /// Returns the kind of target that the user has named, either with `--kind` or by the reading of its column.
+    #[must_use]
+    pub fn named_kind(&self) -> Option<Kind> {
+        self.kind.or(match self.reading(self.target.as_deref()?) {
+            Reading::Category => Some(Kind::Classes),
+            Reading::Number if self.exposure.is_none() => Some(Kind::Number),
+            _ => None,
+        })
+    }
+
+    /// Returns the kind of target that the options name or imply.
+    ///
+    /// # Errors
+    /// If the options contradict each other.
+    pub fn target_kind(&self) -> Result<Option<Kind>, String> {
+        let has_classes = self.duration.is_some() || self.positive_value().is_some();
+        let implied = match self.exposure {
+            Some(_) => Some(Kind::Count),
+            None => has_classes.then_some(Kind::Classes),
+        };
+        match (self.named_kind(), implied) {
+            (Some(kind), Some(implied)) if kind != implied => {
+                Err("--exposure needs --kind count; --duration and --positive need --kind classes"
+                    .to_owned())
+            }
+            (kind, implied) => Ok(kind.or(implied)),
+        }
+    }
+
+    /// Returns how the user wants a column to be read.
+    #[must_use]
+    pub fn reading(&self, column: &str) -> Reading {
+        if lists(&self.category, column) {
+            Reading::Category
+        } else if lists(&self.number, column) {
+            Reading::Number
+        } else if self.keep_all || self.keeps(column) {
+            Reading::Keep
+        } else {
+            Reading::Automatic
+        }
+    }
+
+    /// Whether `--keep` names the column.
+    #[must_use]
+    pub fn keeps(&self, column: &str) -> bool {
+        lists(&self.keep, column)
+    }
+
+    /// Returns why the options exclude a column from the model's inputs, if they do.
+    #[must_use]
+    pub fn exclusion(&self, column: &str) -> Option<Reason> {
+        let is = |role: &Option<String>| role.as_deref() == Some(column);
+        [
+            (is(&self.person), Reason::Person),
+            (is(&self.duration), Reason::Duration),
+            (is(&self.exposure), Reason::Exposure),
+            (is(&self.site) && !self.keeps(column), Reason::Site),
+            (lists(&self.ignore, column), Reason::Ignored),
+            (!self.columns.is_empty() && !lists(&self.columns, column), Reason::NotChosen),
+        ]
+        .into_iter()
+        .find_map(|(applies, reason)| applies.then_some(reason))
+    }
+
+    fn check_conflicts(&self) -> Result<(), String> {
+        let roles = [
+            ("--target", self.target.as_slice()),
+            ("--person", self.person.as_slice()),
+            ("--duration", self.duration.as_slice()),
+            ("--exposure", self.exposure.as_slice()),
+            ("--ignore", &self.ignore),
+        ];
+        let readings = [
+            ("--ignore", self.ignore.as_slice()),
+            ("--category", &self.category),
+            ("--number", &self.number),
+        ];
+        let keeping = [("--ignore", self.ignore.as_slice()), ("--keep", &self.keep)];
+        // Within each group, a column may be named by only one option.
+        for group in [&roles[..], &readings, &keeping] {
+            for (index, (first, names)) in group.iter().enumerate() {
+                for (second, others) in group.iter().skip(index + 1) {
+                    if let Some(name) = names.iter().find(|name| lists(others, name)) {
+                        return Err(format!(
+                            "{first} and {second} both name column {name:?}: name it in only one of these options"
+                        ));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Finds a column as a reader does: an exact match takes precedence over one that ignores case.
+#[must_use]
+pub fn find_name<'a>(names: &[&'a str], wanted: &str) -> Option<&'a str> {
+    let key = fold(wanted);
+    let exact = names.iter().find(|name| **name == wanted);
+    exact.or_else(|| names.iter().find(|name| fold(name) == key)).copied()
+}
+
+fn lists(names: &[String], column: &str) -> bool {
+    names.iter().any(|name| name == column)
+}

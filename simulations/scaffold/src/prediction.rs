@@ -1,0 +1,57 @@
+//! Drafts a job that predicts one column of a table, and the rules with which the scenario reads that table.
+
+use toml::Table;
+use tributary_data::source::column_key;
+use tributary_drafting::{Ask, FAMILIES, Task};
+use tributary_federation::error::SimulationError;
+use tributary_federation::tables::text_table::TextTable;
+use tributary_profile::training::{Request, propose_for_prediction};
+
+use crate::source::Source;
+use crate::{DraftContents, labels};
+
+/// Drafts the job.
+///
+/// # Errors
+/// If the table cannot be read, has no usable target or feature, or the user does not answer a prompt.
+pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, SimulationError> {
+    let mut columns = source.count(TextTable::open(source.file)?, &source.names)?;
+    let request = Request {
+        options: &source.resolved,
+        card: &source.card,
+        is_card_from_records: source.file.card().is_some_and(|card| card.is_from_records),
+        mapping: source.file.mapping(),
+        epsilon: source.options.epsilon.0,
+        // The first model family is boosted trees.
+        is_for_trees: source.family() == FAMILIES[0],
+    };
+    let proposal = propose_for_prediction(&mut columns, &request, ask);
+    let mut proposal = proposal.map_err(|problem| source.error(&problem))?;
+    proposal.hints.durations = labels::read_durations(source, &proposal)?;
+    let job = source.draft(&mut proposal, &columns, ask)?;
+    let mut contents = DraftContents::new(source, &job)?;
+    if let Task::Prediction(draft) = &job.task {
+        let skipped = labels::find_unusable_rows(source, draft, &proposal.hints)?;
+        proposal.conditions.extend(skipped.conditions);
+        contents.decisions.extend(skipped.decisions);
+    }
+    let rules = with_empty_namesakes(proposal.rules, &source.names);
+    contents.tables = contents.tables.with_row_filter(&proposal.conditions).with_rules(rules);
+    contents.tables.check().map_err(|problem| {
+        source.error(&format!(
+            "there are too many rare classes or non-numeric values to exclude them automatically; clean the table first \
+             ({problem})"
+        ))
+    })?;
+    Ok(contents)
+}
+
+/// A column's rule would also apply to a column whose name differs only in case, so this function gives that other
+/// column an empty rule of its own.
+fn with_empty_namesakes(mut rules: Table, names: &[String]) -> Table {
+    let keys: Vec<String> = rules.keys().map(|name| column_key(name)).collect();
+    for name in names.iter().filter(|name| keys.contains(&column_key(name))) {
+        rules.entry(name.clone()).or_insert_with(|| Table::new().into());
+    }
+    rules
+}

@@ -1,0 +1,154 @@
+//! The table of `simulate new`, the card beside it, and the options as they apply to its columns.
+
+use std::collections::HashSet;
+
+use tributary_data::source::table_name;
+use tributary_drafting::columns::Columns as CardColumns;
+use tributary_drafting::{
+    Ask, DEFAULT_FAMILY, Decision, DraftedJob, JobOptions, JobSettings, LeftOut, Reason, Topic,
+    default_delta, draft_job, sanitise_name,
+};
+use tributary_federation::error::SimulationError;
+use tributary_federation::tables::text_table::TextTable;
+use tributary_federation::tables::user_tables::TableFile;
+use tributary_job::catalogue::Codebook;
+use tributary_profile::counts::{Columns, ColumnsBuilder};
+use tributary_profile::training::TrainingProposal;
+use tributary_value::terminal::printable;
+
+use crate::options::Options;
+use crate::split::{agencies, site_decisions};
+
+/// What stands for the agency in messages about the card beside a table.
+const CARD_OWNER: &str = "the card";
+
+/// A table from which a job is drafted.
+pub(super) struct Source<'a> {
+    pub options: &'a Options,
+    pub file: &'a TableFile,
+    /// The card beside the table. It is empty if there is none.
+    pub card: Codebook,
+    /// The readable columns, spelled as on the card, so that the job names them as one from real agencies does.
+    pub names: Vec<String>,
+    /// The options, resolved against `names`.
+    pub resolved: JobOptions,
+    unreadable: Vec<String>,
+}
+
+/// Returns the name of the dataset, which is also that of the job.
+pub(super) fn dataset_name(options: &Options) -> String {
+    sanitise_name(&table_name(&options.table))
+}
+
+impl<'a> Source<'a> {
+    /// Reads the table's header.
+    ///
+    /// # Errors
+    /// If the table lacks a column that an option or the card's `person` names, or two options contradict each other.
+    pub fn new(options: &'a Options, file: &'a TableFile) -> Result<Self, SimulationError> {
+        let table = TextTable::open(file)?;
+        let card = file.card().map(|found| found.codebook.clone()).unwrap_or_default();
+        let mut names = table.names().to_vec();
+        for listed in card.columns.keys() {
+            let name = table.column_index(listed).ok().and_then(|index| names.get_mut(index));
+            if let Some(name) = name.filter(|name| !card.columns.contains_key(name.as_str())) {
+                name.clone_from(listed);
+            }
+        }
+        let spellings: Vec<&str> = names.iter().map(String::as_str).collect();
+        let job = options.for_job();
+        let single = [&job.target, &job.site, &job.duration, &job.exposure].into_iter().flatten();
+        let repeated = [&job.keep, &job.ignore, &job.category, &job.number].into_iter().flatten();
+        let person = job.person_column(&spellings, card.person.as_deref());
+        for name in single.chain(repeated).map(String::as_str).chain(person) {
+            // The reader's error names the file and suggests a similar column.
+            table.column_index(name)?;
+        }
+        let resolved = job.resolve(&spellings, card.person.as_deref());
+        let resolved = resolved.map_err(SimulationError::Settings)?;
+        let unreadable = unreadable_columns(file, table.names());
+        Ok(Self { options, file, card, names, resolved, unreadable })
+    }
+
+    /// Returns a data error that consists of the table's path and `problem`.
+    pub fn error(&self, problem: &str) -> SimulationError {
+        SimulationError::Data(format!("{}: {problem}", self.options.table.display()))
+    }
+
+    /// Returns the model family of a prediction job.
+    pub fn family(&self) -> &str {
+        self.options.family.as_deref().unwrap_or(DEFAULT_FAMILY)
+    }
+
+    /// Counts the values of `table`, whose columns are `names`.
+    ///
+    /// # Errors
+    /// If a row cannot be read.
+    pub fn count(
+        &self,
+        mut table: TextTable<'_>,
+        names: &[String],
+    ) -> Result<Columns, SimulationError> {
+        let position = |wanted: &String| names.iter().position(|name| name == wanted);
+        let person = self.resolved.person.as_ref().and_then(position);
+        let categories = self.resolved.category.iter().chain(&self.resolved.site);
+        let categories: Vec<usize> = categories.filter_map(position).collect();
+        let mut builder = ColumnsBuilder::new(names, person, &categories, table.table());
+        while let Some(row) = table.next()? {
+            builder.add(row);
+        }
+        Ok(builder.finish())
+    }
+
+    /// Drafts the job from the table's description. `columns` must include the site column, if there is one.
+    ///
+    /// # Errors
+    /// If there are too few sites, the description allows no job, or the user does not answer a prompt.
+    pub fn draft(
+        &self,
+        proposal: &mut TrainingProposal,
+        columns: &Columns,
+        ask: Ask<'_>,
+    ) -> Result<DraftedJob, SimulationError> {
+        let site =
+            columns.all.iter().find(|column| Some(&column.name) == self.resolved.site.as_ref());
+        let agencies = agencies(site, columns.rows).map_err(|problem| self.error(&problem))?;
+        let TrainingProposal { codebook, hints, .. } = proposal;
+        hints.decisions.extend(site.iter().flat_map(|site| site_decisions(site, agencies.len())));
+        hints.decisions.splice(..0, self.card_note());
+        for name in self.unreadable.iter().cloned() {
+            hints.left_out.retain(|left_out| left_out.column != name);
+            hints.left_out.push(LeftOut::new(&name, Reason::Unreadable));
+            codebook.columns.entry(name).or_default();
+        }
+        let file_name = self.options.table.file_name().unwrap_or_default().to_string_lossy();
+        let settings = JobSettings {
+            origin: format!("Written by `simulate new` from {}.", printable(&file_name)),
+            dataset: dataset_name(self.options),
+            agencies,
+            records: columns.rows,
+            epsilon: self.options.epsilon.0,
+            delta: default_delta(columns.rows),
+            family: self.family().to_owned(),
+        };
+        let cards = CardColumns::merge([(CARD_OWNER, &*codebook)]);
+        draft_job(&cards, hints, &self.options.for_job(), settings, ask)
+            .map_err(|problem| self.error(&problem))
+    }
+
+    /// Returns a note that names the card, unless there is none or it was derived from the records.
+    fn card_note(&self) -> Option<Decision> {
+        let path = &self.file.card().filter(|card| !card.is_from_records)?.path;
+        let text = format!("The card in {} describes the table.", path.display());
+        Some(Decision::about_job(Topic::Cards, &text))
+    }
+}
+
+/// Returns the distinct header names that the reader cannot select, because they are duplicated or have an unsupported
+/// type.
+fn unreadable_columns(file: &TableFile, readable: &[String]) -> Vec<String> {
+    let mut names = file.open().ok().and_then(|table| table.names()).unwrap_or_default();
+    let mut known: HashSet<String> = readable.iter().cloned().collect();
+    names.retain(|name| known.insert(name.clone()));
+    names
+}
