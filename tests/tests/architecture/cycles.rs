@@ -86,7 +86,7 @@ fn modules(src: &Path) -> Modules {
 }
 
 /// Strips comments and the trailing test module.
-fn production_code(text: &str) -> String {
+pub(super) fn production_code(text: &str) -> String {
     let lines: Vec<&str> = text.lines().collect();
     let is_cfg_test =
         |line: &str| line.starts_with("#[cfg(test)]") || line.starts_with("#[cfg(all(test");

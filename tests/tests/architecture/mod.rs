@@ -6,6 +6,7 @@
 mod cycles;
 mod graph;
 mod layout;
+mod meaning;
 mod rules;
 mod samples;
 mod sources;

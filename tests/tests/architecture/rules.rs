@@ -92,6 +92,27 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "datasets are independent of trainers, and this crate must be unable to send records",
     ),
     (
+        "tributary-profile",
+        &["tributary-data", "tributary-decisions", "tributary-job", "tributary-value"],
+        "a proposed card describes records, so this crate must be unable to send it",
+    ),
+    (
+        "tributary-drafting",
+        &[
+            "tributary-decisions",
+            "tributary-job",
+            "tributary-settings",
+            "tributary-sql",
+            "tributary-value",
+        ],
+        "it sees only cards and options, so that local commands draft the same job as a federation",
+    ),
+    (
+        "tributary-decisions",
+        &["tributary-settings", "tributary-value"],
+        "the agency's proposals and the researcher's drafts share it, so it must depend on neither",
+    ),
+    (
         "tributary-convert",
         &["tributary-data", "tributary-value", "tributary-job"],
         "it sees records and writes them to a local file: it must have no way to send them",
@@ -248,6 +269,7 @@ const AGGREGATOR: &[&str] = &[
     "tributary-coordinator",
     "tributary-evidence",
     "tributary-sql",
+    "tributary-drafting",
     "tributary-statistics",
     "tributary-store",
     "tributary-control-plane",
@@ -265,6 +287,7 @@ const TRAINER: &[&str] = &["tributary-torch"];
 /// Everything below `agency-node/`.
 const AGENCY: &[&str] = &[
     "tributary-data",
+    "tributary-profile",
     "tributary-convert",
     "tributary-training",
     "tributary-torch",
@@ -375,7 +398,13 @@ const FORBIDDEN_EXTERNAL_CRATES: &[(&[&str], &[&str], &str)] = &[
         "it performs no IO: it receives events and returns effects",
     ),
     (
-        &["tributary-data", "tributary-convert", "tributary-training", "tributary-torch"],
+        &[
+            "tributary-data",
+            "tributary-profile",
+            "tributary-convert",
+            "tributary-training",
+            "tributary-torch",
+        ],
         &["tokio", "tonic", "hyper", "rustls", "socket2"],
         "this crate reads records, so it must have no network access",
     ),
