@@ -104,6 +104,9 @@ class Converting(unittest.TestCase):
         self.convert(path)
         levels = {"values": ["Not asked", "None", "Mild", "Severe"], "codes": ["-1", "0", "1", "2"]}
         self.assertEqual(self.card()["pain"], {"about": "Pain at admission", "category": levels})
+        drafted = self.run_program("new", "out.parquet", "--target", "died", "--out", "job")
+        data = tomllib.loads((self.folder / "job" / "job.toml").read_text(encoding="utf-8"))["data"]
+        self.assertEqual((data["label"]["positive"], data["bounds_from"]), ("Died", "table"), drafted.stderr)
         odds = frame.groupby("pain")["died"].mean().pipe(lambda share: share / (1 - share))
         for files in (["out.parquet", "out.card.toml"], ["out.parquet"]):
             with self.subTest(files):

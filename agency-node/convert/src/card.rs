@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use tributary_data::card_file::{find_card, is_card_file};
 use tributary_data::source::table_name;
-use tributary_job::catalogue::{Codebook, ColumnCard, card_digest, card_path};
+use tributary_job::catalogue::{Codebook, ColumnCard, FROM_RECORDS_KEY, card_digest, card_path};
 
 use crate::labels::join_first;
 use crate::output::put_in_place;
@@ -15,8 +15,7 @@ use crate::{ConvertError, temporary_beside};
 
 const HEADER: &str = "\
 # The meaning of the columns, as the converted file declares it. You may edit this card: a later
-# conversion replaces it only while it is unedited. Check the labels before you publish them, because
-# some programs create labels from the records.
+# conversion replaces it only while it is unedited.
 ";
 
 /// The number of hexadecimal digits in the checksum.
@@ -99,8 +98,17 @@ impl Card {
     }
 }
 
+/// Serialises a codebook, which gives an empty text if it is empty. The card counts as read from the records, because
+/// labels can be records: Stata's `encode` creates one for each text in a column.
 pub(crate) fn to_toml(codebook: &Codebook) -> Result<String, ConvertError> {
-    codebook.to_toml().map_err(|error| ConvertError(error.to_string()))
+    if codebook.columns.is_empty() {
+        return Ok(String::new());
+    }
+    let columns = codebook.to_toml().map_err(|error| ConvertError(error.to_string()))?;
+    Ok(format!(
+        "# Some programs create labels from the records. Delete the next line if all labels are public.\n\
+         {FROM_RECORDS_KEY} = true\n\n{columns}"
+    ))
 }
 
 fn with_header(body: &str) -> String {

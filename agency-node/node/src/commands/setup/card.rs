@@ -8,7 +8,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use toml::{Table, Value};
-use tributary_data::card_file::find_card;
+use tributary_data::card_file::{CardFile, find_card};
 use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard, DateCard, NumberCard};
 use tributary_process::eprintln_hint;
 use tributary_profile::propose_codebook;
@@ -135,8 +135,7 @@ fn prompt_for_card(
     );
     let mut described = codebook::with_person(Codebook::default(), person, &records)?;
     // A converted file brings the labels and missing markers that its metadata declare.
-    let beside = find_card(Path::new(&row.path))?.filter(|file| !file.is_from_records);
-    let stated = beside.map(|file| file.codebook).unwrap_or_default();
+    let stated = find_card(Path::new(&row.path))?.map(declared_columns).unwrap_or_default();
     let records = records.with_codebook(&stated);
     let proposals =
         records.open_mapped().and_then(|mut table| propose_codebook(&mut table, &stated, &columns));
@@ -164,6 +163,17 @@ fn prompt_for_card(
     let terms = table([("permission", permission)]);
     card.extend(table([("contact", contact.into()), ("terms", terms.into())]));
     Ok(Some(codebook::card_text(card, &described)?))
+}
+
+/// Returns the descriptions that a prompt may offer. Of a card that was read from the records, these are only the ones
+/// that a file's metadata declare: those with codes, and those without bounds or values.
+fn declared_columns(file: CardFile) -> Codebook {
+    let CardFile { mut codebook, is_from_records, .. } = file;
+    codebook.columns.retain(|_, column| {
+        let has_codes = column.category.as_ref().is_some_and(|category| !category.codes.is_empty());
+        !is_from_records || has_codes || !column.has_type()
+    });
+    codebook
 }
 
 /// Parses an answer into the column's description. An empty answer gives `None`, which omits the column.
