@@ -115,14 +115,24 @@ impl<'a> Proposer<'a> {
             self.plan.decisions.extend(described::check_bounds(column, card));
             return Ok(described::outcomes(column, card, options));
         }
-        let event = self.request.card.columns.get(&column.name).and_then(|card| card.event.clone());
+        let stated = self.request.card.columns.get(&column.name);
+        let event = stated.and_then(|card| card.event.clone());
         let has_classes = event.is_some() || self.known_levels(column).is_some();
         let kind = options.target_kind()?.or(has_classes.then_some(Kind::Classes));
         let request = label::Request { options, kind, epsilon, threshold: self.threshold };
         let proposed = label::propose(column, request, &mut self.plan, ask)?;
         self.proposal.hints.kind = Some(proposed.kind);
         self.proposal.hints.other_kind = label::other_kind(column, &proposed);
-        let card = ColumnCard { event: proposed.card.event.clone().or(event), ..proposed.card };
+        let mut card = ColumnCard { event: proposed.card.event.clone().or(event), ..proposed.card };
+        if let (Some(own), Some(stated)) =
+            (&mut card.category, stated.and_then(|card| card.category.as_ref()))
+        {
+            // The codes can decide which class is the event.
+            let index = categories::index(&stated.values);
+            let code =
+                |value: &String| stated.codes.get(index.find(value.as_bytes())? as usize).cloned();
+            own.codes = own.values.iter().map(code).collect::<Option<_>>().unwrap_or_default();
+        }
         self.record(column, card, ProposedColumn::default());
         Ok(proposed.outcomes)
     }

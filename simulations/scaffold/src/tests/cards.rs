@@ -97,6 +97,11 @@ fn card_from_the_records_keeps_texts_and_their_order_but_is_not_public() {
     let drafted = run_new_with_card(&text, card, "").unwrap();
     assert_eq!(drafted.values("x"), ["None", "low", "high"]);
     assert_eq!(drafted.job.data.bounds_from, BoundsFrom::Table);
+    let coded = card.replace("\"b\"]", "\"b\"], codes = ['1', '0']");
+    assert_eq!(
+        (drafted.positive(), run_new_with_card(&text, &coded, "").unwrap().positive()),
+        ("b", "a")
+    );
     let numbers = "from_records = true\n[columns]\nage.number = { min = 5, max = 95, coded = { '90+' = 90 } }\n\
                    y.number = { min = 0, max = 1 }\n";
     let drafted =
