@@ -135,7 +135,7 @@ def _regression(program: Program, frame: pandas.DataFrame, numbers: Sequence[str
 
 
 def _fit(rows: pandas.DataFrame, event: str | None, references: dict[str, str]) -> Any:
-    """The model of the first column by statsmodels, or ``None`` if the rows do not determine one."""
+    """The model of the first column by statsmodels, with robust errors, or ``None`` if the rows do not determine one."""
     outcome, *predictors = rows.columns
     design = pandas.DataFrame({"(Intercept)": 1.0}, index=rows.index)
     for name in predictors:
@@ -155,9 +155,10 @@ def _fit(rows: pandas.DataFrame, event: str | None, references: dict[str, str]) 
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")
         if event is None:
-            linear = statsmodels.api.OLS(rows[outcome].astype(float), design).fit()
+            linear = statsmodels.api.OLS(rows[outcome].astype(float), design).fit(cov_type="HC0")
             return linear if 0 <= linear.rsquared < 1 - 1e-6 else None
-        logistic = statsmodels.api.GLM((rows[outcome] == event).astype(float), design, statsmodels.api.families.Binomial()).fit()
+        model = statsmodels.api.GLM((rows[outcome] == event).astype(float), design, statsmodels.api.families.Binomial())
+        logistic = model.fit(cov_type="HC0")
     # Probabilities of 0 or 1 show separation, under which no finite estimate exists.
     return logistic if logistic.converged and logistic.fittedvalues.between(1e-6, 1 - 1e-6).all() else None
 

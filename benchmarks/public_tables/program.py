@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-#: Every result without noise says that it is not private. That is no warning about the table.
-PRIVACY_NOTICE = re.compile(r"no privacy|not private|without noise|no noise", re.IGNORECASE)
+#: Every exact query has this notice, which says nothing about the table.
+PRIVACY_NOTICE = "without noise every group is shown, however small: nothing is protected"
 
 
 class Refused(Exception):
@@ -51,7 +51,7 @@ class Program:
         done = self._run(command, "--data", str(self.data), *words)
         result = json.loads(done.stdout)
         said = dict.fromkeys([*_warnings(done.stderr), *result.get("warnings", [])])
-        return Answer(result, [text for text in said if not PRIVACY_NOTICE.search(text)])
+        return Answer(result, [text for text in said if text != PRIVACY_NOTICE])
 
     def _run(self, *words: str) -> subprocess.CompletedProcess[str]:
         done = subprocess.run([self.simulate, *words], capture_output=True, text=True, stdin=subprocess.DEVNULL, check=False)

@@ -42,9 +42,14 @@ pub(crate) enum Coverage {
 }
 
 impl ValueLabels {
-    /// Orders the labels by code. A label that only repeats its code, as in an age labelled "1" to "89", is omitted.
+    /// Orders the labels by code. If most labels only repeat their code, as in an age labelled "1" to "89", those are
+    /// omitted.
     pub(crate) fn new(mut labels: Vec<Label>) -> Self {
-        labels.retain(|label| !label.text.trim().is_empty() && label.text.trim() != label.code);
+        labels.retain(|label| !label.text.trim().is_empty());
+        let repeats_code = |label: &Label| label.text.trim() == label.code;
+        if 2 * labels.iter().filter(|label| repeats_code(label)).count() > labels.len() {
+            labels.retain(|label| !repeats_code(label));
+        }
         let number = |label: &Label| label.code.parse().unwrap_or(f64::INFINITY);
         labels.sort_by(|a, b| number(a).total_cmp(&number(b)).then_with(|| a.code.cmp(&b.code)));
         labels.dedup_by(|a, b| a.code == b.code);
@@ -162,11 +167,13 @@ mod tests {
     }
 
     #[test]
-    fn labels_are_ordered_by_number_without_those_that_repeat_their_code() {
+    fn labels_are_ordered_by_number_and_omitted_if_most_repeat_their_code() {
         let label = |(code, text): (&str, &str)| Label { code: code.into(), text: text.into() };
         let labels = [("10", "a"), ("2", "b"), ("3", "3"), ("-1", "a"), ("4", " ")].map(label);
         let labels = ValueLabels::new(labels.into());
-        assert_eq!(labels.quote(), r#"-1 = "a", 2 = "b", 10 = "a""#);
+        assert_eq!(labels.quote(), r#"-1 = "a", 2 = "b", 3 = "3", 10 = "a""#);
+        let ages = [("1", "1"), ("2", "2"), ("3", "3+")].map(label);
+        assert_eq!(ValueLabels::new(ages.into()).quote(), r#"3 = "3+""#);
         assert_eq!(labels.repeated(), [("a", vec!["-1", "10"])].into());
     }
 }
