@@ -53,8 +53,8 @@ pub enum DataError {
     #[error("{0}")]
     Unsupported(String),
     /// A row has a different number of cells from the header.
-    #[error("{}the row has {found} {}, but the header has {expected}: remove notes and titles, and quote fields \
-        that contain the separator", line_prefix(*.line), if *.found == 1 { "cell" } else { "cells" })]
+    #[error("{}the row has {found} {}, but the header has {expected}: quote fields that contain the \
+        separator, and skip notes with --skip-rows notes and titles with --lines-above", line_prefix(*.line), if *.found == 1 { "cell" } else { "cells" })]
     Ragged {
         /// Line in the file, 1-based.
         line: u64,
@@ -89,8 +89,8 @@ pub enum DataError {
     },
     /// A required column is not in the header, but its name appears on a later line.
     #[error(
-        "the header has no column {column:?}, but line {line} has one: if that is the header, remove the lines above \
-         it"
+        "the header has no column {column:?}, but line {line} has one: if that is the header, use --lines-above {}",
+        .line.saturating_sub(1)
     )]
     HeaderBelow {
         /// The column of the specification.

@@ -11,12 +11,12 @@ from types import FrameType
 
 #: Options of ``simulate new`` that ``fit`` takes as arguments; those in ``REPEATED`` take a list.
 SINGLE = "positive|event|kind|exposure|duration|person|site|target|family|epsilon|encoding|delimiter|decimal|timezone"
-SINGLE += "|sheet|member|layout|lines-above|base|prompt|context"
+SINGLE += "|sheet|member|layout|lines-above|positions|skip-rows|base|prompt|context"
 REPEATED = "keep|ignore|category|number|missing"
 #: Such an option in a sentence, with its value if that is quoted, a placeholder, a kind of target or one of some choices.
 OPTION = re.compile(
     rf"""(?<![\w"'-])--({SINGLE}|{REPEATED}|keep-all)(?![\w-])"""
-    r"""(?: ("(?:[^"\\]|\\.)*"|'[^']*'|(?:COLUMN|classes|number|count)\b|\w+(?= or --|$)))?"""
+    r"""(?: ("(?:[^"\\]|\\.)*"|'[^']*'|(?:COLUMN|classes|number|count|bytes|characters)\b|(?<=skip-rows )[\w,=-]+(?:\.\w+)*|\w+(?= or --|$)))?"""
 )
 
 

@@ -45,7 +45,9 @@ def predict(
                 model.with_name(name).write_bytes(content)
         out = Path(folder, "rows.npy")
         file = table_file(table, Path(folder, "table.csv"), options.get("encoding"))
-        call("predict", file, out, {"model": model, **options}, shown)
+        # The result for a table in memory has a row for each of its rows, even for one that looks like a total.
+        every_row = {} if isinstance(table, (str, os.PathLike)) else {"skip_rows": "none"}
+        call("predict", file, out, {"model": model, **every_row, **options}, shown)
         rows: NDArray[numpy.float32] = numpy.load(out, allow_pickle=False)
     warn([] if quiet else shown.warnings)
     return rows

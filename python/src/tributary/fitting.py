@@ -123,6 +123,8 @@ def fit(
     member: Optional[str] = None,
     layout: Optional[AnyPath] = None,
     lines_above: Optional[int] = None,
+    positions: Optional[str] = None,
+    skip_rows: Optional[str] = None,
     class_weight: Union[Mapping[Any, float], str, None] = None,
     seed: Any = None,
     random_state: Any = None,
@@ -169,6 +171,9 @@ def fit(
         member: The file to read in a zip archive that has several.
         layout: For fixed-width text, a CSV file with the columns ``name``, ``start`` and ``end`` or ``width``.
         lines_above: The number of lines or rows above the header, where it is not found automatically.
+        positions: Whether the positions of ``layout`` count ``"characters"`` or ``"bytes"``, if the lines do not show it.
+        skip_rows: The rows to skip because they are not records, such as ``"totals,notes"``. If the table has such
+            rows, the error names the value. ``"none"`` reads every row as a record.
         class_weight: Weights by label, or ``"balanced"``. Weights shift the predicted probabilities.
         seed: The seed of the split into agencies, the trees and the noise. ``random_state`` is another name for it.
         settings: Overrides of job and scenario settings, such as ``{"evaluation.every": 5}``. The value ``None``
@@ -192,7 +197,7 @@ def fit(
     given = Given(table, roles)
     if given.columns and (delimiter or encoding):
         raise TypeError("delimiter and encoding describe a file, and this table is in memory: leave them out")
-    part = {"sheet": sheet, "member": member, "layout": layout, "lines_above": lines_above}
+    part = {"sheet": sheet, "member": member, "layout": layout, "lines_above": lines_above, "positions": positions}
     if given.columns and any(value is not None for value in part.values()):
         raise TypeError(f"{', '.join(part)} describe a file, and this table is in memory: leave them out")
     shortcuts = {key: more.pop(name, None) for name, key in _settings.SHORTCUTS.items()}
@@ -208,7 +213,7 @@ def fit(
         **given.column_options(choices, infers_kind=kind is None and exposure is None),
         **{name: given.label_text(value) for name, value in (("positive", positive), ("event", event))},
         "kind": kind, "family": family, "keep_all": keep_all, "missing": _texts(missing), "delimiter": delimiter,
-        "decimal": decimal, "encoding": encoding, "timezone": timezone, **part,
+        "decimal": decimal, "encoding": encoding, "timezone": timezone, "skip_rows": skip_rows, **part,
     }
     folder = _scenario.folder(out)
     decisions = _training.draft(given.file(folder / GIVEN / "table.csv", encoding), folder / GIVEN, epsilon, options)

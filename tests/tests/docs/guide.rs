@@ -177,6 +177,8 @@ fn five_agencies_with_five_file_formats_train_and_answer_queries() {
         .find_map(|line| line.split(',').next()?.parse::<f64>().ok());
     // Each agency has 6,000 rows, and the noise has a standard deviation of about 25.
     assert!((count.unwrap() - 30_000.0).abs() < 500.0, "{stdout}");
+    let totals = chapter(&stdout, "Totals, notes and further headers");
+    assert!(totals.contains("2 rows are skipped as totals, notes or headers"), "{totals}");
     for (title, name) in [
         ("gzip and zip", "packed"),
         ("Excel", "workbook"),

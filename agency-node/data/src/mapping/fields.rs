@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::source::column_format::ColumnFormat;
-use crate::source::{ColumnType, Field, Format, Quoting, Shape, TextRule};
+use crate::source::{ColumnType, Field, Format, Positions, Quoting, Shape, TextRule};
 
 /// A mapping file.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -56,6 +56,12 @@ pub(super) struct File {
     /// Number of lines (in a worksheet, rows) to skip before the header. For fixed-width text, the number of lines to
     /// skip before the first record.
     pub lines_above: Option<usize>,
+    /// Whether the positions of `layout` count `characters` or `bytes`; inferred at registration if left out.
+    pub positions: Option<Positions>,
+    /// The rows to skip because they are not records, such as `"totals,notes"`: a comma-separated list of `totals`,
+    /// `notes`, `headers` and `COLUMN=TEXT`. Adding `no-others` confirms that all other rows are
+    /// records, and `"none"` that all rows are.
+    pub skip_rows: Option<String>,
     /// The quoting convention of a CSV file; inferred at registration if left out.
     pub quoting: Option<Quoting>,
     /// The column names of a dataset that is a folder of Parquet files. By default, a column is included if, at
@@ -88,6 +94,11 @@ pub(super) struct DetectedFormat {
     pub types: Option<BTreeMap<String, ColumnType>>,
     /// The encoding of JSON lines or fixed-width text.
     pub encoding: Option<String>,
+    /// The unit of the positions of a fixed-width layout; `characters` if left out.
+    pub positions: Option<Positions>,
+    /// Whether the rows that a workbook declares to be totals or notes are skipped.
+    #[serde(default)]
+    pub skip_declared_rows: bool,
     /// The columns of a folder of Parquet files.
     pub columns: Option<Vec<String>>,
     /// The table's location in a workbook or archive.

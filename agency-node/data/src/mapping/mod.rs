@@ -105,7 +105,11 @@ impl Mapping {
             return Err(MappingError::new("file.layout", problem));
         }
         let (sheet, member) = (fields.file.sheet, fields.file.member);
-        let part = Part { sheet, member, layout, lines_above: fields.file.lines_above };
+        let skip_rows = fields.file.skip_rows.as_deref().map(str::parse).transpose();
+        let skip_rows =
+            skip_rows.map_err(|problem: String| MappingError::new("file.skip_rows", problem))?;
+        let (lines_above, positions) = (fields.file.lines_above, fields.file.positions);
+        let part = Part { sheet, member, layout, lines_above, positions, skip_rows };
         if let Some(shape) = fields.file.picture {
             shape.check().map_err(|problem| MappingError::new("file.picture", problem))?;
         }
@@ -192,7 +196,12 @@ impl Mapping {
         let DetectedPart { sheet, member } = self.detected.part.clone();
         ReadOptions {
             format: self.format.or(by_layout).unwrap_or(from_file_name.format),
-            part: self.part.clone().or(Part { sheet, member, ..Part::default() }),
+            part: self.part.clone().or(Part {
+                sheet,
+                member,
+                positions: self.detected.positions,
+                ..Part::default()
+            }),
             csv: CsvDialect {
                 delimiter: self.delimiter,
                 // Defaults for datasets that were registered before these settings were stored: the first non-empty
@@ -209,6 +218,8 @@ impl Mapping {
             types: self.types.clone(),
             stored_encoding: self.stored_encoding,
             folder_columns: self.folder_columns.clone().or_else(|| self.detected.columns.clone()),
+            // A workbook that an earlier release registered is read as it was then.
+            skips_declared_rows: self.detected.skip_declared_rows || !self.has_detected_format(),
             ..from_file_name
         }
     }

@@ -281,7 +281,11 @@ mod tests {
                 "x;y\n523;1\n1.234;2\n",
                 "x: the separator in 1,234 or 1.234 may be a thousands",
             ),
-            ("x,y\n2024-03-01,1\n", "x,y\n3/1/2024,1\n", "x: 3/4/2020 may be March or April"),
+            (
+                "x,y\n2024-03-01,1\n",
+                "x,y\n3/1/2024,1\n",
+                "x: the dates do not show whether the day",
+            ),
             ("x,y\n2024-03-01,1\n", "x,y\n3/1/24,1\n", "x: two-digit years"),
             (
                 "x\n13/1/2024\n14/1/2024\n",

@@ -8,6 +8,7 @@
 mod changes;
 mod columns;
 mod inspection;
+mod non_records;
 mod pushdown;
 mod registration;
 
@@ -23,6 +24,7 @@ use tributary_job::spec::DataSpec;
 pub use self::changes::{Extent, FormatChanges};
 pub use self::columns::ColumnContent;
 pub use self::inspection::Inspection;
+pub use self::non_records::examine_rows;
 pub use self::registration::{Registration, RegistrationError};
 use crate::mapping::{CardRules, MappedTable, Mapping};
 use crate::query::pushdown::Database;
@@ -283,7 +285,10 @@ impl Records {
     /// # Errors
     /// If the file or folder cannot be read, or no file of a folder can be used.
     pub fn survey(&self) -> Result<Findings, DataError> {
-        let mut options = self.read_options();
+        self.survey_with(self.survey_options())
+    }
+
+    fn survey_with(&self, options: ReadOptions) -> Result<Findings, DataError> {
         let has_file_per_record = matches!(options.format, Format::Texts | Format::Images);
         if self.path.is_dir() && has_file_per_record && !self.is_external() {
             let files = bad_files(source::open(&self.path, options)?.as_mut());
@@ -293,15 +298,20 @@ impl Records {
         if self.is_external() {
             return Ok(Findings::default());
         }
+        let mut table = source::open(&self.path, options)?;
+        survey(table.as_mut(), &self.mapping.missing()).map_err(|e| e.with_file(&self.path))
+    }
+
+    /// Returns the options with which the file is read while its format is detected.
+    fn survey_options(&self) -> ReadOptions {
+        let mut options = self.read_options();
         if !self.mapping.has_detected_format() {
             // The mapping stores no detected format, so keep only the delimiter and quoting that it declares, and
             // detect the header and multi-line cells from the file.
             let CsvDialect { delimiter, quoting, .. } = options.csv;
             options.csv = CsvDialect { delimiter, quoting, ..CsvDialect::default() };
         }
-        (options.types, options.is_registered) = (ColumnTypes::default(), false);
-        let mut table = source::open(&self.path, options)?;
-        survey(table.as_mut(), &self.mapping.missing()).map_err(|e| e.with_file(&self.path))
+        ReadOptions { types: ColumnTypes::default(), is_registered: false, ..options }
     }
 
     /// Returns the mapping section that stores the automatically selected worksheet or archive member, for a mapping

@@ -93,7 +93,8 @@ impl Display for ReportDisplay<'_> {
             0 => Ok(()),
             count => writeln!(f, "  {:>12}  {description}", format_thousands(count)),
         };
-        line(report.rows + report.filtered, "in the table")?;
+        line(report.rows + report.filtered + report.non_records, "in the table")?;
+        line(report.non_records, "skipped: totals, notes or headers")?;
         line(report.filtered, "dropped by the mapping's row filter")?;
         line(report.skipped.ragged, "skipped: a different number of cells from the header")?;
         line(report.skipped.malformed, "skipped: cannot be read in this format")?;

@@ -41,6 +41,8 @@ pub struct Report {
     pub rows: u64,
     /// Number of rows that the mapping's row filter drops.
     pub filtered: u64,
+    /// Number of rows that are skipped as totals, notes or headers.
+    pub non_records: u64,
     /// The rows that a job would skip, by reason.
     pub skipped: Skipped,
     /// Rows that a job would train on.
@@ -190,6 +192,7 @@ impl Report {
         report.single_label_warning =
             missing_class.map(|missing_class| format!("{}: {missing_class}", spec.label.column));
         let notes = table.notes();
+        report.non_records = notes.non_records.map_or(0, |skipped| skipped.rows);
         (report.filtered, report.unmapped) = (notes.filtered, notes.unmapped);
         report.persons = grouping.map(|persons| persons.finish().len() as u64);
         report.columns = features.into_iter().map(|feature| feature.report).collect();

@@ -58,11 +58,14 @@ impl<R: Read> Utf8Reader<R> {
         (self.declared, self.is_fixed) = (Some(encoding), true);
     }
 
+    /// Returns the encoding in use. Valid after the first read.
+    pub(super) fn encoding(&self) -> &'static Encoding {
+        self.transcoder.as_ref().map_or(UTF_8, |transcoder| transcoder.decoder.encoding())
+    }
+
     /// Returns table notes that record the encoding in use, for formats without a header. Valid after the first read.
     pub(super) fn notes(&self) -> Notes {
-        let encoding = Some(
-            self.transcoder.as_ref().map_or(UTF_8, |transcoder| transcoder.decoder.encoding()),
-        );
+        let encoding = Some(self.encoding());
         Notes { structure: Structure { encoding, ..Structure::default() }, ..Notes::default() }
     }
 

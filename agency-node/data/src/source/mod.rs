@@ -14,6 +14,7 @@ pub(crate) mod dictionary;
 mod error_context;
 pub(crate) mod format;
 pub(crate) mod names;
+pub mod non_records;
 mod part;
 mod restored;
 pub(crate) mod row;
@@ -33,16 +34,17 @@ use std::path::Path;
 pub use self::batch::Batch;
 pub use self::column_type::{ColumnType, ColumnTypes};
 pub use self::names::{Names, column_key};
+use self::non_records::{AllColumns, SkipRows, SkippingTable};
 pub use self::part::Part;
 use self::restored::TypeRestoringTable;
 pub use self::row::{Cell, Defect, Number, Row};
-pub use self::table::{Notes, Structure, Table, UnmappedCodes};
+pub use self::table::{Notes, SkippedRows, Structure, Table, UnmappedCodes, WholeRow};
 pub use self::text_file::detected_part;
 pub use self::zone::Zone;
 use crate::error::{DataError, MappingError};
 pub use format::container::{Container, Unpacked, open_unpacked};
 pub use format::csv::{CsvDialect, CsvTable, OpenEnds, QuoteEvidence, Quoting, TextRule};
-pub use format::fixed_width::{Field, Layout};
+pub use format::fixed_width::{Field, Layout, PositionEvidence, Positions};
 pub(crate) use format::folder::record_file_name;
 pub use format::folder::{Content, Folder, Shape};
 pub use format::json::JsonLines;
@@ -142,6 +144,12 @@ pub struct ReadOptions {
     /// Whether the table is a registered dataset. If so, one invalid file in a folder must not make the whole table
     /// unreadable.
     pub is_registered: bool,
+    /// Whether the rows that a workbook declares to be totals or notes are skipped.
+    pub skips_declared_rows: bool,
+    /// The columns of a workbook in which a formula's stored result is a placeholder, so that its row is unreadable.
+    pub uncalculated: Vec<String>,
+    /// Whether [`Table::whole_row`] is called. A columnar format then reads all columns.
+    pub needs_whole_rows: bool,
 }
 
 impl ReadOptions {
@@ -162,6 +170,9 @@ impl ReadOptions {
             stored_encoding: None,
             folder_columns: None,
             is_registered: false,
+            skips_declared_rows: true,
+            uncalculated: Vec::new(),
+            needs_whole_rows: false,
         }
     }
 }
@@ -177,6 +188,10 @@ const FOLDER_ADVICE: &str = "the path is a folder without Parquet files: use --f
 /// folder without Parquet files) or [`DataError::Mapping`] (no image size is declared). None of them depends on a cell.
 pub fn open(path: &Path, options: ReadOptions) -> Result<Box<dyn Table>, DataError> {
     let (types, zone) = (options.types.clone(), options.zone.clone());
+    let rules = options.part.skip_rows.clone().filter(SkipRows::has_rules);
+    let rules = rules.filter(|_| !matches!(options.format, Format::Texts | Format::Images));
+    let reads_all_columns =
+        options.format == Format::Parquet && (options.needs_whole_rows || rules.is_some());
     let table: Result<Box<dyn Table>, DataError> = match (options.format, options.shape) {
         (Format::Csv | Format::Jsonl | Format::Xlsx | Format::Fixed, _) => {
             if path.is_dir() {
@@ -203,6 +218,13 @@ pub fn open(path: &Path, options: ReadOptions) -> Result<Box<dyn Table>, DataErr
             Err(MappingError::new("file.picture", problem).into())
         }
     };
-    let table = table.map_err(|error| error.with_file(path))?;
+    let mut table = table.map_err(|error| error.with_file(path))?;
+    if reads_all_columns {
+        let names = table.names().unwrap_or_default();
+        table = Box::new(AllColumns::new(table, names));
+    }
+    if let Some(rules) = rules {
+        table = Box::new(SkippingTable::new(table, rules));
+    }
     Ok(if types.is_empty() { table } else { Box::new(TypeRestoringTable::new(table, types, zone)) })
 }

@@ -1,9 +1,11 @@
-//! The settings that locate a table within a file: the worksheet, the archive member and the fixed-width layout.
+//! The settings that locate a table within a file: the worksheet, the archive member, the fixed-width layout and
+//! the rows that do not belong to the table.
 
 use serde::Serialize;
 use tributary_value::terminal::printable;
 
-use super::Layout;
+use super::non_records::SkipRows;
+use super::{Layout, Positions};
 use crate::error::DataError;
 
 /// Maximum number of names that a message lists.
@@ -20,6 +22,10 @@ pub struct Part {
     pub layout: Option<Layout>,
     /// Number of rows above the header, or above the first record of fixed-width text.
     pub lines_above: Option<usize>,
+    /// The unit of the layout's positions.
+    pub positions: Option<Positions>,
+    /// The rules for skipping rows that are not records.
+    pub skip_rows: Option<SkipRows>,
 }
 
 impl Part {
@@ -31,6 +37,8 @@ impl Part {
             member: self.member.or(fallback.member),
             layout: self.layout.or(fallback.layout),
             lines_above: self.lines_above.or(fallback.lines_above),
+            positions: self.positions.or(fallback.positions),
+            skip_rows: self.skip_rows.or(fallback.skip_rows),
         }
     }
 

@@ -160,7 +160,7 @@ fn has_at(bytes: &[u8], offset: usize, expected: &[u8]) -> bool {
 }
 
 /// Quotes a text as one word of a POSIX shell command.
-fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "-_./".contains(c));
+pub(super) fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "-_./,:=".contains(c));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }

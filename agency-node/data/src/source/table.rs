@@ -57,6 +57,12 @@ pub trait Table {
         Ok(None)
     }
 
+    /// Fills the empty `whole` with all cells of the row that was last read, whichever columns are selected and even
+    /// if the row is defective. Sources that cannot have rows other than records leave it empty.
+    fn whole_row(&self, whole: &mut WholeRow) {
+        self.wrapped().into_iter().for_each(|table| table.whole_row(whole));
+    }
+
     /// Returns whether the format distinguishes texts from numbers. If so, the texts `1E2` and `007` are not numbers.
     fn has_typed_texts(&self) -> bool {
         self.wrapped().is_some_and(Table::has_typed_texts)
@@ -73,6 +79,68 @@ pub trait Table {
     }
 }
 
+/// All cells of a row, from which it is decided whether the row is a record.
+#[derive(Debug, Clone, Default)]
+pub struct WholeRow {
+    pub(super) cells: Row,
+    /// The name of each cell, in a format without fixed columns.
+    pub(super) keys: Vec<String>,
+    /// Whether the cells do not correspond to the table's columns.
+    pub(super) is_ragged: bool,
+    pub(super) declared: Option<Declared>,
+}
+
+impl WholeRow {
+    pub(super) fn clear(&mut self) {
+        self.cells.start(0, 0);
+        self.keys.clear();
+        (self.is_ragged, self.declared) = (false, None);
+    }
+
+    /// Makes this a line of text that is not divided into the table's columns.
+    pub(super) fn set_undivided(&mut self, line: u64, text: &[u8]) {
+        self.cells.start(line, 1);
+        self.cells.set_text(0, text);
+        self.is_ragged = true;
+    }
+}
+
+/// What a workbook declares a row to be, if not a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Declared {
+    Total,
+    Note,
+}
+
+/// The rows that were skipped because they are not records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SkippedRows {
+    /// Their number.
+    pub rows: u64,
+    /// The line of the first.
+    pub first_line: u64,
+}
+
+impl SkippedRows {
+    pub(super) fn count(skipped: &mut Option<Self>, line: u64) {
+        skipped.get_or_insert(Self { rows: 0, first_line: line }).rows += 1;
+    }
+}
+
+impl std::fmt::Display for SkippedRows {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match *self {
+            Self { rows: 1, first_line } => {
+                write!(f, "1 row is skipped as a total, note or header, at line {first_line}")
+            }
+            Self { rows, first_line } => write!(
+                f,
+                "{rows} rows are skipped as totals, notes or headers, the first at line {first_line}"
+            ),
+        }
+    }
+}
+
 /// Observations made while a table is read, for the data's owner only.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Notes {
@@ -85,6 +153,8 @@ pub struct Notes {
     pub misread_multiline_rows: Option<(u64, u64)>,
     /// All-empty CSV rows between other rows, as (number of such rows, line number of the first). They are skipped.
     pub blank_rows: Option<(u64, u64)>,
+    /// The rows that were skipped because they are not records.
+    pub non_records: Option<SkippedRows>,
     /// The selected columns that are typed as UTC timestamps.
     pub instants: Vec<String>,
     /// The types of the selected columns, if the format has a schema.
@@ -112,6 +182,12 @@ pub struct Structure {
     /// The columns of a Parquet folder that are one row short of being present in a majority of rows, so that a single
     /// row could change the folder's schema.
     pub tied_columns: Vec<String>,
+    /// Whether the file is a workbook whose declared totals and notes are skipped.
+    pub skips_declared_rows: bool,
+    /// The columns of a workbook that asks to be calculated in which every formula has the result 0.
+    pub uncalculated_columns: Vec<String>,
+    /// The unit of a fixed-width layout's positions, if it was inferred.
+    pub positions: Option<super::Positions>,
 }
 
 /// Codes of one column that its code table does not list.

@@ -16,7 +16,16 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>,
     if container == Container::Workbook {
         return Ok(Box::new(WorkbookTable::open(path, options)?));
     }
-    let Unpacked { start, bytes, member } = open_unpacked(path, &options.part)?;
+    open_text(path, container, open_unpacked(path, &options.part)?, options)
+}
+
+/// Opens the unpacked content of a file that is not a workbook.
+pub(super) fn open_text(
+    path: &Path,
+    container: Container,
+    Unpacked { start, bytes, member }: Unpacked,
+    options: &ReadOptions,
+) -> Result<Box<dyn Table>, DataError> {
     // CSV is also the fallback format for an unrecognised archive name such as `export.zip`, so in that case the
     // format is inferred from the member's name.
     let format = match member {

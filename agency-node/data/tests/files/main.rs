@@ -5,12 +5,16 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
+mod declarations;
+mod non_records;
 mod writers;
 
 use tributary_data::DataError;
 use tributary_data::mapping::Mapping;
+use tributary_data::source::non_records::Depth;
 use tributary_data::source::{self, CsvDialect, Layout, Row};
 
+use self::non_records::{Export, count_and_sum};
 use self::writers::{gzip, workbook, zip};
 
 /// Reads a file as a node does when a dataset is registered. Returns the table with `|` between rows and `,` between
@@ -56,6 +60,7 @@ fn container_is_detected_from_content_not_name() {
     let two_members = [gzip(b"a,b\n1,"), gzip(b"2\n")].concat();
     for (name, content) in [
         ("t.csv.gz", two_members),
+        ("padded.csv.gz", [gzip(b"a,b\n1,2\n"), vec![0; 40_000]].concat()),
         ("t.csv", gzip(b"a\tb\n1\t2\n")),
         ("t.csv.gz", b"a,b\n1,2\n".to_vec()),
         ("t.csv", sheet("a,b|1,2")),
@@ -188,6 +193,11 @@ fn sheet_header_is_detected_or_lines_above_is_required() {
     for (text, expected) in [
         ("Visits||Exported:,today|Year,2024|a,b,c|1,2,3||4,,'007", "a,b,c|1,2,3|4,,007"),
         ("Visits|a,b|1,2", "a,b|1,2"),
+        ("Report:,Admissions,Run date:,today|a,b,c|1,2,3", "a,b,c|1,2,3"),
+        (
+            "Many|people,,,write|at,the,,top|a,b,c,d|x,1,2,3|y,4,5,6|z,7,8,9",
+            "a,b,c,d|x,1,2,3|y,4,5,6|z,7,8,9",
+        ),
         (",a,b|0,x,y|1,z,", "a,b|x,y|z,"),
         ("state,2023,2024|AK,1,2", "state,2023,2024|AK,1,2"),
         ("a|1|2", "a|1|2"),
@@ -211,21 +221,99 @@ fn sheet_header_is_detected_or_lines_above_is_required() {
 }
 
 #[test]
-fn a_total_or_footnote_is_not_taken_for_a_record() {
-    for end in ["Total,,3", "Source: made up", "|Figures are provisional"] {
-        let text = format!("a,b,c|x,y,1|x,y,2|{end}");
-        assert_refused(read("t.xlsx", &sheet(&text), ""), "looks like a total or a footnote");
+fn a_row_of_captions_is_not_the_header_of_a_csv_file() {
+    let text = b"Report:,Admissions,Run date:,today\na,b,c,d\n1,2,3,4\n";
+    assert_eq!(read("t.csv", text, "").unwrap(), "a,b,c,d|1,2,3,4");
+}
+
+#[test]
+fn documentation_is_not_offered_as_the_table() {
+    let book = |other| workbook(&[(other, rows("b|2")), ("2024", rows("a|1"))]);
+    for other in ["Variable Descriptions", "Table notes", "READ_ME"] {
+        assert_eq!(read("t.xlsx", &book(other), "").unwrap(), "a|1", "{other}");
     }
-    for text in ["a,b,c|x,y,1|Total,knee,2", "a,b,c|x,y,1|x,,", "a,b,c|Total,,1|x,y,2"] {
-        assert_eq!(read("t.xlsx", &sheet(text), "").unwrap(), text);
+    assert_refused(read("t.xlsx", &book("Clinical notes"), ""), "--sheet");
+    let members = [("x/ds1_county_codebook.txt", "Codebook"), ("x/ds1_county.csv", "a\n1\n")];
+    assert_eq!(read("t.zip", &zip(&members), "").unwrap(), "a|1");
+}
+
+#[test]
+fn deflate64_is_unpacked_and_other_methods_are_named() {
+    // One block with fixed codes: "a\n1\n", and a copy of 1,000 bytes from 2 bytes back. Only Deflate64 has such long
+    // copies. Codes are written from their highest bit, and numbers from their lowest (RFC 1951, section 3.1.1).
+    let code =
+        |value: u32, bits: u32| (0..bits).rev().map(|at| value >> at & 1).collect::<Vec<_>>();
+    let literals = b"a\n1\n".iter().flat_map(|byte| code(0x30 + u32::from(*byte), 8)).collect();
+    let length = code(1000 - 3, 16).into_iter().rev().collect();
+    let bits = [vec![1, 1, 0], literals, code(0xc5, 8), length, code(1, 5), code(0, 7)].concat();
+    let to_byte = |bits: &[u32]| bits.iter().rev().fold(0, |byte, bit| 2 * byte + *bit as u8);
+    let packed: Vec<u8> = bits.chunks(8).map(to_byte).collect();
+    let text = format!("a\n{}", "1\n".repeat(501));
+    let mut checksum = flate2::Crc::new();
+    checksum.update(text.as_bytes());
+    let archive = |method: u8, checksum: u32| {
+        let mut writer = zip::ZipWriter::new(std::io::Cursor::new(Vec::new()));
+        let stored = zip::write::SimpleFileOptions::default()
+            .compression_method(zip::CompressionMethod::Stored);
+        writer.start_file("t.csv", stored).unwrap();
+        std::io::Write::write_all(&mut writer, &packed).unwrap();
+        let mut bytes = writer.finish().unwrap().into_inner();
+        let entry = bytes.windows(4).rposition(|bytes| bytes == b"PK\x01\x02").unwrap();
+        // The offsets of the method in the member's header and in its directory entry.
+        for at in [8, entry + 10] {
+            bytes[at] = method;
+            bytes[at + 6..at + 10].copy_from_slice(&checksum.to_le_bytes());
+            bytes[at + 14..at + 18].copy_from_slice(&(text.len() as u32).to_le_bytes());
+        }
+        bytes
+    };
+    assert_eq!(
+        read("t.zip", &archive(9, checksum.sum()), "").unwrap(),
+        text.trim().replace('\n', "|")
+    );
+    assert_refused(read("t.zip", &archive(9, !checksum.sum()), ""), "corrupt");
+    assert_refused(
+        read("t.zip", &archive(14, checksum.sum()), ""),
+        "other than Deflate and Deflate64: unpack it",
+    );
+}
+
+#[test]
+fn an_oversized_line_is_refused_for_its_size() {
+    let text = [b"a,b\n1,2\n".as_slice(), &vec![b'x'; 65 << 20]].concat();
+    assert_refused(
+        read("t.csv", &text, "file.lines_above = 0"),
+        "line 3: the line is longer than the limit of 64 MiB",
+    );
+}
+
+#[test]
+fn positions_in_bytes_are_detected_and_stored_or_asked_for() {
+    let layout = "[file]\nlayout = [{ name = 'town', width = 6 }, { name = 'n', width = 3 }]\n";
+    let (by_bytes, by_characters) = ("Ulm   100\nKöln 200\n", "Ulm   100\nKöln  200\n");
+    let export = Export::new("t.txt", by_characters);
+    let (in_characters, _) = export.register(layout).unwrap();
+    assert_eq!(count_and_sum(&in_characters), (2, 300));
+    export.replace(by_bytes);
+    assert!(in_characters.suspicious_rows(Depth::AllRows)[0].contains("bytes or characters"));
+    let (in_bytes, _) = export.register(layout).unwrap();
+    export.replace(format!("{by_bytes}Åre  400 and more\n"));
+    assert_eq!(count_and_sum(&in_bytes), (3, 700));
+    // The lines disagree, or are longer than the layout.
+    for unclear in [format!("{by_bytes}Åre   400\n"), "Ulm   100 x\nKöln 200 x\n".to_owned()] {
+        export.replace(&unclear);
+        let error = export.register(layout).map(drop).unwrap_err().to_string();
+        assert!(error.contains("positions = \"bytes\""), "{unclear}: {error}");
     }
+    let (declared, _) = export.register(&format!("{layout}positions = 'bytes'")).unwrap();
+    assert_eq!(count_and_sum(&declared), (2, 300));
 }
 
 const LAYOUT: &str = "file.layout = [{ name = 'town', width = 5 }, { name = 'pay', end = 9, decimals = 2 }, \
                       { name = 'zip', start = 11, width = 5 }, { name = 'area', start = 11, end = 12 }]\n";
 
 #[test]
-fn fixed_width_positions_count_characters_not_bytes() {
+fn fixed_width_positions_count_characters_by_default() {
     let text = "\u{feff}Köln 1250 01001\r\nPAR1 -005x99999 more\n\nUlm   1.5\n\x1a";
     let expected = "town,pay,zip,area|Köln,12.5,01001,01|PAR1,-0.05,99999,99|Ulm,1.5,,";
     assert_eq!(read("t.txt", text.as_bytes(), LAYOUT).unwrap(), expected);

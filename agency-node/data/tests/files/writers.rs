@@ -23,11 +23,17 @@ pub fn zip<N: AsRef<str>, C: AsRef<[u8]>>(members: &[(N, C)]) -> Vec<u8> {
 }
 
 /// A workbook of named sheets. A cell that Rust parses as a finite number is stored as a number, unless it starts with
-/// `'`.
+/// `'`. A cell that starts with `<c` is the cell's XML.
 pub fn workbook(sheets: &[(&str, Vec<Vec<String>>)]) -> Vec<u8> {
+    zip(&workbook_parts(sheets))
+}
+
+/// The name and content of each file in a [`workbook`].
+pub fn workbook_parts(sheets: &[(&str, Vec<Vec<String>>)]) -> Vec<(String, String)> {
     const RELATION: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
     let cell = |text: &String| match text.parse::<f64>() {
         _ if text.is_empty() => "<c/>".to_owned(),
+        _ if text.starts_with("<c") => text.clone(),
         Ok(number) if number.is_finite() => format!("<c><v>{number}</v></c>"),
         _ => {
             let text = text.trim_start_matches('\'').replace('&', "&amp;").replace('<', "&lt;");
@@ -62,5 +68,5 @@ pub fn workbook(sheets: &[(&str, Vec<Vec<String>>)]) -> Vec<u8> {
         ),
     ];
     members.extend(parts.map(|(name, content)| (name.to_owned(), content)));
-    zip(&members)
+    members
 }

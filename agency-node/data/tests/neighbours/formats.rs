@@ -47,6 +47,11 @@ pub const FORMATS: &[FileFormat] = &[
         mapping: LAYOUT,
         write: |path, rows| save(path, fixed_width(rows)),
     },
+    FileFormat {
+        file: "bytes.txt",
+        mapping: LAYOUT,
+        write: |path, rows| save(path, fixed_width_in_bytes(rows)),
+    },
 ];
 
 fn save(path: &Path, bytes: impl AsRef<[u8]>) {
@@ -80,7 +85,19 @@ const LAYOUT: &str = "[file]\nlayout = [{ name = 'port', width = 1 }, { name = '
 /// Fixed-width text has no way to write a line break within a field, so line breaks are replaced with spaces.
 fn fixed_width(rows: &[Row]) -> String {
     let line = |row: &Row| {
-        format!("{}{:>12}{:4}{}\n", row.port, row.x, row.dose, row.note.replace('\n', " "))
+        format!("{:1.1}{:>12}{:4}{}\n", row.port, row.x, row.dose, row.note.replace('\n', " "))
+    };
+    rows.iter().map(line).collect()
+}
+
+/// Pads every field to a number of bytes, so that each line has the length of the layout.
+fn fixed_width_in_bytes(rows: &[Row]) -> String {
+    let field = |(text, width): (&str, usize)| {
+        let text = &text[..text.floor_char_boundary(width)];
+        text.replace('\n', " ") + &" ".repeat(width - text.len())
+    };
+    let line = |row: &Row| {
+        row.cells().into_iter().zip([1, 12, 4, 200]).map(field).collect::<String>() + "\n"
     };
     rows.iter().map(line).collect()
 }

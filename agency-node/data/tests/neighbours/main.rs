@@ -9,6 +9,7 @@
 
 mod columns;
 mod formats;
+mod non_records;
 #[path = "../files/writers.rs"]
 mod writers;
 

@@ -8,6 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
 use tributary_data::records::{Extent, FormatChanges};
+use tributary_data::source::non_records::Depth;
 
 use crate::datasets::records::Records;
 
@@ -27,7 +28,17 @@ pub fn warning(dataset: &str, changed: &[String]) -> Option<String> {
 /// about individual rows or cells that do not match the format.
 pub fn warnings(dataset: &str, records: &Records, extent: Extent) -> Vec<String> {
     let FormatChanges { changed, outliers } = records.format_changes(extent);
-    warning(dataset, &changed).into_iter().chain(outliers).collect()
+    let depth = if extent == Extent::Full { Depth::AllRows } else { Depth::Bounded };
+    let rows = row_warnings(dataset, records, depth);
+    warning(dataset, &changed).into_iter().chain(rows).chain(outliers).collect()
+}
+
+/// Returns warnings about rows that jobs read as records although they look like totals, notes or headers, and about
+/// rows that may be misread.
+pub fn row_warnings(dataset: &str, records: &Records, depth: Depth) -> Vec<String> {
+    let advice =
+        format!("`agency-node dataset map {dataset} --redetect` corrects this or names the remedy");
+    records.suspicious_rows(depth).iter().map(|problem| format!("{problem}. {advice}")).collect()
 }
 
 /// Logs the warnings of a dataset once for each new modification time of its file.
@@ -60,5 +71,30 @@ impl FormatWatch {
         // If the thread cannot start, only the log warning is lost, because `agency-node status` makes its own
         // comparison.
         _ = std::thread::Builder::new().name("format-check".into()).spawn(compare);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::datasets::records::Kind;
+
+    #[test]
+    fn a_total_in_a_refreshed_table_is_named_by_its_line_only() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, table) = (dir.path().join("t.csv"), "ward,cost\na,412\nb,377\nc,958\n");
+        let records = Records::new(path.clone(), Kind::File, None).unwrap();
+        for extent in [Extent::FirstRows, Extent::Full] {
+            std::fs::write(&path, table).unwrap();
+            assert_eq!(warnings("d", &records, extent), [""; 0]);
+            std::fs::write(&path, format!("{table}All wards,1747\n")).unwrap();
+            let warning = warnings("d", &records, extent).concat();
+            assert!(
+                warning.contains("line 5 looks like a total")
+                    && warning.contains("map d --redetect"),
+                "{warning}"
+            );
+            assert!(!warning.contains("wards"), "the daemon's log must hold no cell: {warning}");
+        }
     }
 }

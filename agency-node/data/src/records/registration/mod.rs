@@ -8,12 +8,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Records;
+use super::non_records::{examine_rows, uncalculated_problem};
 use crate::DataError;
 use crate::error::UNCLOSED_QUOTE;
-use crate::mapping::Mapping;
+use crate::mapping::{Mapping, MappingError};
 use crate::source::column_format::ColumnFormat;
+use crate::source::non_records::{Depth, NonRecords};
 use crate::source::survey::{Findings, MAX_KEYS, Setting};
-use crate::source::{ColumnType, CsvDialect, Format, Quoting, column_key};
+use crate::source::{ColumnType, CsvDialect, Format, PositionEvidence, Quoting, column_key};
+
+/// Where the setting for rows that are not records belongs.
+const FILE_SECTION: &str = "or under [file] of the mapping";
 
 /// A table that can be registered.
 #[derive(Debug)]
@@ -23,6 +28,8 @@ pub struct Registration {
     /// The survey's findings, except for settings that the mapping declares. Remaining `ambiguous` columns do not
     /// prevent registration.
     pub findings: Findings,
+    /// Remarks on the rows that are skipped, and on rows that may not be records.
+    pub remarks: Vec<String>,
 }
 
 /// Why a table cannot be registered.
@@ -31,6 +38,9 @@ pub enum RegistrationError {
     /// The table cannot be read.
     #[error(transparent)]
     Data(#[from] DataError),
+    /// Some rows are not records. A total depends on every record, so one person would change two rows.
+    #[error("{}", .0.message(FILE_SECTION))]
+    NonRecords(Box<NonRecords>),
     /// The table's format cannot be inferred unambiguously.
     #[error(
         "the table's format has to be declared, because otherwise a single row or person could determine how all \
@@ -78,7 +88,7 @@ impl Records {
     /// # Errors
     /// If the table cannot be read, or needs settings.
     pub fn register(&self) -> Result<Registration, RegistrationError> {
-        self.register_findings(self.survey().map_err(|error| self.to_registration_error(error))?)
+        self.register_findings(self.examine()?)
     }
 
     /// Like [`Records::register`], for a dataset whose privacy unit is a person. The inferred format must then be
@@ -87,15 +97,59 @@ impl Records {
     /// # Errors
     /// If the table cannot be read, or needs settings.
     pub fn register_for_persons(&self) -> Result<Registration, RegistrationError> {
-        let mut findings = self.survey().map_err(|error| self.to_registration_error(error))?;
+        let mut registration = self.examine()?;
+        let findings = &mut registration.findings;
         findings.ambiguous.append(&mut findings.ambiguous_for_persons);
-        self.register_findings(findings)
+        self.register_findings(registration)
     }
 
-    fn register_findings(&self, mut findings: Findings) -> Result<Registration, RegistrationError> {
-        if !self.has_inferred_formats() {
-            return Ok(Registration { stored: String::new(), findings });
+    /// Refuses a table with rows that would be misread, and surveys any other. Nothing is stored yet.
+    fn examine(&self) -> Result<Registration, RegistrationError> {
+        let (mut options, mut remarks, mut positions) = (self.survey_options(), Vec::new(), None);
+        if self.has_inferred_formats() {
+            // The survey reports a file that cannot be read.
+            if options.part.positions.is_none() && !self.mapping.has_detected_format() {
+                match PositionEvidence::collect(&self.path, &options) {
+                    Ok(PositionEvidence::Clear(unit)) => positions = Some(unit),
+                    Ok(PositionEvidence::Unclear { line }) => {
+                        let mut missing_settings = MissingSettings::default();
+                        let setting = "positions = \"bytes\"  # or \"characters\"".to_owned();
+                        missing_settings.add_file_key(PositionEvidence::problem(line), setting);
+                        return Err(missing_settings.into_error());
+                    }
+                    Ok(PositionEvidence::Irrelevant) | Err(_) => {}
+                }
+                options.part.positions = positions;
+            }
+            let rows = examine_rows(&self.path, &options, &self.mapping, Depth::AllRows)
+                .unwrap_or_default();
+            if let Some(problem) = uncalculated_problem(&rows.uncalculated) {
+                return Err(DataError::Unsupported(problem).into());
+            }
+            remarks.extend(rows.skipped.map(|skipped| skipped.to_string()));
+            match rows.found {
+                Some(found) if found.is_certain => {
+                    return Err(RegistrationError::NonRecords(Box::new(found)));
+                }
+                found => remarks
+                    .extend(found.map(|found| format!("warning: {}", found.message(FILE_SECTION)))),
+            }
+        } else if options.part.skip_rows.as_ref().is_some_and(|rules| !rules.is_none()) {
+            let problem =
+                "applies only to a table in a file: use `rows` to leave out other records";
+            return Err(DataError::from(MappingError::new("file.skip_rows", problem)).into());
         }
+        let mut findings =
+            self.survey_with(options).map_err(|error| self.to_registration_error(error))?;
+        findings.structure.positions = positions;
+        Ok(Registration { stored: String::new(), findings, remarks })
+    }
+
+    fn register_findings(&self, examined: Registration) -> Result<Registration, RegistrationError> {
+        if !self.has_inferred_formats() {
+            return Ok(examined);
+        }
+        let Registration { mut findings, remarks, .. } = examined;
         let mut missing_settings = MissingSettings::default();
         self.resolve_structure(&mut findings, &mut missing_settings);
         resolve_columns(&self.mapping, &mut findings, &mut missing_settings);
@@ -117,6 +171,7 @@ impl Records {
         Ok(Registration {
             stored: structure + &types + &findings.written_toml() + &self.detected_part()?,
             findings,
+            remarks,
         })
     }
 

@@ -93,7 +93,7 @@ impl ColumnStats {
             }
             Inferred::Dates(None) => (
                 counts.sum(|class| matches!(class, Class::OrderedDate(_, Order::Ambiguous))),
-                "a date such as 3/4/2020, which is read as missing",
+                "a date in which either the day or the month may come first, which is read as missing",
             ),
             Inferred::Dates(Some((separator_index, order))) => (
                 counts.sum(|class| match class {
@@ -167,9 +167,11 @@ impl ColumnStats {
                 "the column mixes decimal points and decimal commas: use one decimal mark",
                 decimal.to_owned(),
             ),
-            UnresolvedSetting::DateOrder(separator_index) => {
-                (Setting::Date, "3/4/2020 may be March or April", date(separator_index))
-            }
+            UnresolvedSetting::DateOrder(separator_index) => (
+                Setting::Date,
+                "the dates do not show whether the day or the month comes first",
+                date(separator_index),
+            ),
             UnresolvedSetting::MixedDates(separator_index) => (
                 Setting::Date,
                 "the column mixes day-first and month-first dates: use one order",

@@ -10,7 +10,7 @@ use super::inference::{
     unresolved_for_persons,
 };
 use crate::source::column_format::ColumnFormat;
-use crate::source::{ColumnType, CsvDialect, Structure, TextRule, column_key};
+use crate::source::{ColumnType, CsvDialect, Positions, Structure, TextRule, column_key};
 
 /// The detected formats of a table and its columns.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -190,6 +190,12 @@ impl Findings {
         }
         if let Some(columns) = &self.structure.columns {
             text += &format!("columns = {}\n", serde_json::Value::from(columns.as_slice()));
+        }
+        if self.structure.skips_declared_rows {
+            text += "skip_declared_rows = true\n";
+        }
+        if self.structure.positions == Some(Positions::Bytes) {
+            text += "positions = \"bytes\"\n";
         }
         if text.is_empty() { text } else { format!("[found]\n{text}") }
     }

@@ -129,7 +129,10 @@ pub(super) async fn redetect(dir: &DataDir, name: &str) -> anyhow::Result<()> {
         store_mapping(dir, &before, (!owner_mapping.is_empty()).then(|| owner_mapping.to_owned()))
             .await;
     let needs_settings = |error: &anyhow::Error| {
-        matches!(error.downcast_ref(), Some(RegistrationError::NeedsSettings { .. }))
+        matches!(
+            error.downcast_ref(),
+            Some(RegistrationError::NeedsSettings { .. } | RegistrationError::NonRecords(_))
+        )
     };
     if stored.as_ref().is_err_and(needs_settings) {
         if !owner_mapping.trim().is_empty() {

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use tributary_data::mapping::Mapping;
 use tributary_data::records::Registration;
-use tributary_data::source::column_key;
 use tributary_data::source::survey::{Ambiguity, Findings};
+use tributary_data::source::{Positions, column_key};
 
 use super::card::toml_key;
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
@@ -56,7 +56,7 @@ pub(super) fn detect_format(
     let mapping = source.mapping.clone().unwrap_or_default();
     // Explicit settings take precedence.
     let explicit = Mapping::parse(&mapping)?;
-    let Registration { stored: detected_toml, findings } = match unit {
+    let Registration { stored: detected_toml, findings, remarks } = match unit {
         ProtectedUnit::Person => records.register_for_persons()?,
         _ => records.register()?,
     };
@@ -68,6 +68,10 @@ pub(super) fn detect_format(
         detected_toml.split_once("[found.part]\n").and_then(|(_, rest)| rest.lines().next())
     {
         println!("the table is read from {name}");
+    }
+    remarks.iter().for_each(|remark| println!("{remark}"));
+    if findings.structure.positions == Some(Positions::Bytes) {
+        println!("the positions of the layout count bytes");
     }
     let separator = findings.dialect.and_then(|dialect| dialect.delimiter);
     match separator.map(char::from) {

@@ -1,7 +1,8 @@
 //! The options that locate a table within its file. They are stored under `[file]` in the dataset's mapping.
 
 use tributary_data::mapping::Mapping;
-use tributary_data::source::{Layout, Part};
+use tributary_data::source::non_records::SkipRows;
+use tributary_data::source::{Layout, Part, Positions};
 
 // Options of `dataset add`.
 #[derive(Debug, Default, clap::Args)]
@@ -19,19 +20,30 @@ pub(crate) struct TableLocationArgs {
     /// Number of lines or worksheet rows to skip above the header, or above the first record of fixed-width text.
     #[arg(long, value_name = "N")]
     lines_above: Option<usize>,
+    /// Whether the positions of --layout count `characters` or `bytes`, if the lines do not show it.
+    #[arg(long, value_name = "UNIT")]
+    positions: Option<Positions>,
+    /// The rows to skip because they are not records, such as `totals,notes`. If the table has such rows, the command
+    /// stops and names the value. `none` reads every row as a record.
+    #[arg(long, value_name = "RULE,..")]
+    skip_rows: Option<SkipRows>,
 }
 
 impl TableLocationArgs {
     /// Returns the mapping with these options added. They override keys that the mapping already has.
     pub(crate) fn add_to_mapping(self, mapping: Option<String>) -> anyhow::Result<Option<String>> {
-        let Self { sheet, member, layout, lines_above } = self;
-        merge_file_settings(mapping, Part { sheet, member, layout, lines_above }.to_table())
+        let Self { sheet, member, layout, lines_above, positions, skip_rows } = self;
+        merge_file_settings(
+            mapping,
+            Part { sheet, member, layout, lines_above, positions, skip_rows }.to_table(),
+        )
     }
 }
 
 /// Returns the `new` mapping with the worksheet, archive member and fixed-width layout of the `stored` one, unless
 /// `new` sets them itself or names a file format. Without these settings, a different table would be read from the
-/// file. If `stored` has any of the three, `lines_above` is inherited in the same way.
+/// file. If `stored` has any of the three, `lines_above` and `positions` are inherited in the same way.
+/// `skip_rows` is always inherited.
 pub(super) fn inherit_table_location(
     new: Option<String>,
     stored: Option<&str>,
@@ -41,7 +53,7 @@ pub(super) fn inherit_table_location(
     let mut keys = stored.part().to_table();
     let has_location = ["sheet", "member", "layout"].iter().any(|key| keys.contains_key(*key));
     if !has_location || parsed.declares_format() {
-        return Ok(new);
+        keys.retain(|key, _| key == "skip_rows");
     }
     let explicit_keys = parsed.part().to_table();
     keys.retain(|key, _| !explicit_keys.contains_key(key));

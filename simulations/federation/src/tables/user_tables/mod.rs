@@ -5,6 +5,7 @@
 
 mod encoding;
 mod errors;
+mod examination;
 mod file;
 mod folder;
 mod lookup;
@@ -17,9 +18,10 @@ use toml::Value;
 use tributary_data::card_file::find_card;
 use tributary_data::mapping::{CardRules, Mapping, MappingError};
 use tributary_data::source::column_format::ColumnFormat;
+use tributary_data::source::non_records::SkipRows;
 use tributary_data::source::survey::{Ambiguity, Findings, Setting, survey_columns};
 use tributary_data::source::{
-    CsvDialect, Format, Layout, Part, Table, column_key, open_unpacked, unpacked_name,
+    CsvDialect, Format, Layout, Part, Positions, Table, column_key, open_unpacked, unpacked_name,
 };
 use tributary_data::{Assets, DataError};
 use tributary_job::catalogue::Codebook;
@@ -66,6 +68,13 @@ pub struct TableFormat {
     /// Number of lines or worksheet rows to skip before the header, or before the first record of fixed-width text.
     #[arg(long, value_name = "N")]
     lines_above: Option<usize>,
+    /// Whether the positions of --layout count `characters` or `bytes`, if the lines do not show it.
+    #[arg(long, value_name = "UNIT")]
+    positions: Option<Positions>,
+    /// The rows to skip because they are not records, such as `totals,notes`. If a table has such rows, the command
+    /// stops and names the value. `none` reads every row as a record.
+    #[arg(long, value_name = "RULE,..")]
+    skip_rows: Option<SkipRows>,
     /// A row filter expression, as in an agency's mapping.
     #[arg(skip)]
     rows: Option<String>,
@@ -173,6 +182,8 @@ impl TableFormat {
             member: self.member.as_ref().or(run_format.member.as_ref()).cloned(),
             layout: self.layout.as_ref().or(run_format.layout.as_ref()).cloned(),
             lines_above: self.lines_above.or(run_format.lines_above),
+            positions: self.positions.or(run_format.positions),
+            skip_rows: self.skip_rows.as_ref().or(run_format.skip_rows.as_ref()).cloned(),
             ..with_derived.clone()
         };
         // The last candidate is for a table that already has the derived columns.
@@ -209,7 +220,7 @@ impl TableFormat {
         // Leave the header position and multiline cells to be detected from the file.
         read_options.csv =
             CsvDialect { delimiter: read_options.csv.delimiter, ..CsvDialect::default() };
-        let Self { sheet, member, layout, lines_above, .. } = self.clone();
+        let Self { sheet, member, layout, lines_above, positions, skip_rows, .. } = self.clone();
         // All agencies share these settings, so apply the fixed-width layout only if the file's name does not indicate
         // another format.
         let extension = unpacked_name(path).extension().unwrap_or_default();
@@ -217,7 +228,7 @@ impl TableFormat {
         if layout.is_some() && read_options.format == Format::Csv && !is_delimited {
             read_options.format = Format::Fixed;
         }
-        read_options.part = Part { sheet, member, layout, lines_above };
+        read_options.part = Part { sheet, member, layout, lines_above, positions, skip_rows };
         // All agencies share these settings, so ignore the encoding for a file that is valid UTF-8.
         let has_encoding_setting = read_options.encoding.is_some() && path.is_file();
         if has_encoding_setting {
@@ -227,6 +238,7 @@ impl TableFormat {
                 read_options.encoding = None;
             }
         }
+        self.examine(path, &mut read_options, &mapping)?;
         let card = find_card(path).map_err(|error| SimulationError::Data(error.to_string()))?;
         let codebook = card.as_ref().map(|card| &card.codebook).or(self.card.as_ref());
         let mapping = mapping.with_card_rules(codebook.map(CardRules::new).unwrap_or_default());
@@ -250,8 +262,9 @@ impl TableFormat {
         {
             return Err(file.ambiguity_error(ambiguous));
         }
-        let has_card_rules = !file.mapping.card_rules().is_empty();
-        if found.column_formats.is_empty() && *self == Self::default() && !has_card_rules {
+        let has_rules =
+            !file.mapping.card_rules().is_empty() || !file.read_options.uncalculated.is_empty();
+        if found.column_formats.is_empty() && *self == Self::default() && !has_rules {
             return Ok(TableFile::plain(path).with_card(file.card().cloned()));
         }
         self.apply_findings(file, &found)

@@ -291,3 +291,16 @@ fn test_table_is_read_with_the_card_of_the_training_tables() {
     let stored = user_tables.test_format(&job.agencies).section().unwrap();
     assert!(stored.contains("[tables.card.columns.stadt"), "{stored}");
 }
+
+#[test]
+fn totals_and_notes_stop_a_run_until_the_named_setting_skips_them() {
+    let report = format!("{PLAIN}Total,,4254,,\nSource: the registry\n");
+    let error = read("csv", report.as_bytes(), "").unwrap_err();
+    assert!(
+        error.contains("line 5 looks like a total") && error.contains("line 6 looks like a note"),
+        "{error}"
+    );
+    let (_, advice) = error.split_once("[tables]: ").unwrap();
+    let (setting, _) = advice.split_once(')').unwrap();
+    assert_eq!(read("csv", report.as_bytes(), setting).unwrap(), PLAIN);
+}

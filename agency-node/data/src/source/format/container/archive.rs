@@ -4,12 +4,14 @@ use std::fs::File;
 use std::io::{self, BufReader, Cursor, Read};
 use std::path::Path;
 
-use zip::ZipArchive;
+use deflate64::Deflate64Decoder;
 use zip::result::ZipError;
+use zip::{CompressionMethod, ZipArchive};
 
 use super::{Container, decompression_error, io_error, limits};
 use crate::error::DataError;
 use crate::source::background::Background;
+use crate::source::format::conventions::only_table;
 use crate::source::part::choice_needed;
 
 /// Size in bytes of each chunk that the unpacking thread sends to the reader.
@@ -79,20 +81,25 @@ pub(in crate::source) fn unpack(
         let remedy = "unpack it with its password, and use the unpacked file";
         return Err(io::Error::other(format!("the {file_kind} is encrypted: {remedy}")));
     }
-    let mut member = archive.by_index(index).map_err(|error| match error {
-        ZipError::UnsupportedArchive(_) | ZipError::CompressionMethodNotSupported(_) => {
-            let problem = "uses a compression method other than deflate: unpack it";
-            io::Error::other(format!("the {file_kind} {problem}"))
-        }
-        error => decompression_error(file_kind, error.into()),
-    })?;
+    let corrupt = |error: ZipError| decompression_error(file_kind, error.into());
+    let entry = archive.by_index_data(index).map_err(corrupt)?;
+    let (method, checksum, mut remaining) = (entry.compression(), entry.crc32(), entry.size());
+    // The zip crate verifies the checksum of what it unpacks itself.
+    let mut own_checksum = (method == CompressionMethod::DEFLATE64).then(flate2::Crc::new);
+    let mut member: Box<dyn Read> = if own_checksum.is_some() {
+        Box::new(Deflate64Decoder::new(archive.by_index_raw(index).map_err(corrupt)?))
+    } else if [CompressionMethod::STORE, CompressionMethod::DEFLATE].contains(&method) {
+        Box::new(archive.by_index(index).map_err(corrupt)?)
+    } else {
+        let problem = "uses a compression method other than Deflate and Deflate64: unpack it";
+        return Err(io::Error::other(format!("the {file_kind} {problem}")));
+    };
     let wrong_size = || {
         decompression_error(
             file_kind,
             io::Error::other("an archive member does not have its declared size"),
         )
     };
-    let mut remaining = member.size();
     loop {
         let mut chunk = Vec::with_capacity(remaining.min(CHUNK_BYTES) as usize);
         let read = (&mut member).take(CHUNK_BYTES).read_to_end(&mut chunk);
@@ -100,7 +107,11 @@ pub(in crate::source) fn unpack(
         // The size limits were checked only against the member's declared size, so the member must not unpack to more
         // than that.
         remaining = remaining.checked_sub(count).ok_or_else(wrong_size)?;
+        own_checksum.iter_mut().for_each(|own| own.update(&chunk));
         if count == 0 {
+            if own_checksum.is_some_and(|own| own.sum() != checksum) {
+                return Err(decompression_error(file_kind, io::Error::other("invalid checksum")));
+            }
             return if remaining == 0 { Ok(()) } else { Err(wrong_size()) };
         }
         if !consume(chunk) {
@@ -155,7 +166,10 @@ fn choose<'a>(names: &'a [String], wanted: Option<&str>) -> Result<(usize, &'a S
     };
     let tables = matching(&|name| !is_companion(name));
     let candidates = match wanted {
-        None => tables.clone(),
+        None => {
+            let only = only_table(&tables, |(_, name)| stem(base_name(name)));
+            only.map_or_else(|| tables.clone(), |only| vec![*only])
+        }
         Some(wanted) => match matching(&|name| name == wanted) {
             exact if exact.is_empty() => matching(&|name| base_name(name) == wanted),
             exact => exact,
@@ -175,6 +189,10 @@ fn choose<'a>(names: &'a [String], wanted: Option<&str>) -> Result<(usize, &'a S
 
 fn base_name(name: &str) -> &str {
     name.rsplit('/').next().unwrap_or(name)
+}
+
+fn stem(name: &str) -> &str {
+    name.rsplit_once('.').map_or(name, |(stem, _)| stem)
 }
 
 /// Returns whether a member is a regular file: not a folder, a hidden file or a macOS resource fork.

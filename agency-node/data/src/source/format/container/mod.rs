@@ -7,10 +7,10 @@ pub(crate) mod archive;
 pub(crate) mod limits;
 
 use std::fs::File;
-use std::io::{self, BufReader, Cursor, Read};
+use std::io::{self, BufRead as _, BufReader, Cursor, Read};
 use std::path::Path;
 
-use flate2::bufread::MultiGzDecoder;
+use flate2::bufread::GzDecoder;
 
 use crate::error::DataError;
 use crate::source::Part;
@@ -103,25 +103,46 @@ fn decompression_error(file_kind: &str, error: io::Error) -> io::Error {
 /// The content of a gzip file. gzip declares no reliable size, so the limits against decompression bombs are checked
 /// while the file is read.
 struct Gunzip {
-    /// `Take` counts the compressed bytes down from `u64::MAX`.
-    decoder: MultiGzDecoder<BufReader<io::Take<File>>>,
+    /// The decoder of the current member, or `None` after the last. `Take` counts the compressed bytes down from
+    /// `u64::MAX`.
+    decoder: Option<GzDecoder<BufReader<io::Take<File>>>>,
     unpacked_bytes: u64,
 }
 
 impl Gunzip {
     fn new(file: File) -> Self {
         let compressed = BufReader::with_capacity(1 << 15, file.take(u64::MAX));
-        Self { decoder: MultiGzDecoder::new(compressed), unpacked_bytes: 0 }
+        Self { decoder: Some(GzDecoder::new(compressed)), unpacked_bytes: 0 }
     }
 }
 
 impl Read for Gunzip {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let count =
-            self.decoder.read(out).map_err(|error| decompression_error("gzip file", error))?;
-        self.unpacked_bytes += count as u64;
-        let packed = u64::MAX - self.decoder.get_ref().get_ref().limit();
-        limits::check_archive(packed, self.unpacked_bytes).map_err(io::Error::other)?;
-        Ok(count)
+        while let Some(decoder) = self.decoder.as_mut().filter(|_| !out.is_empty()) {
+            let count =
+                decoder.read(out).map_err(|error| decompression_error("gzip file", error))?;
+            if count > 0 {
+                self.unpacked_bytes += count as u64;
+                let packed = u64::MAX - decoder.get_ref().get_ref().limit();
+                limits::check_archive(packed, self.unpacked_bytes).map_err(io::Error::other)?;
+                return Ok(count);
+            }
+            let has_next_member = skip_zeros(decoder.get_mut())?;
+            let ended = self.decoder.take().filter(|_| has_next_member);
+            self.decoder = ended.map(|decoder| GzDecoder::new(decoder.into_inner()));
+        }
+        Ok(0)
+    }
+}
+
+/// Skips the zeros with which tapes and some transfers fill a file's last block. Returns whether other bytes follow.
+fn skip_zeros(source: &mut BufReader<io::Take<File>>) -> io::Result<bool> {
+    loop {
+        let bytes = source.fill_buf()?;
+        let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
+        if zeros == 0 {
+            return Ok(!bytes.is_empty());
+        }
+        source.consume(zeros);
     }
 }

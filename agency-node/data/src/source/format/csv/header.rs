@@ -11,6 +11,7 @@ use super::record::Record;
 use super::records::{MultilineMode, RecordReader};
 use super::title;
 use crate::error::DataError;
+use crate::source::format::conventions::is_caption_row;
 
 /// Candidate delimiters, the most likely first.
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
@@ -139,6 +140,24 @@ fn find_header_candidate(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
         let names = split_cells(line, delimiter);
         let non_empty_names = names.iter().filter(|name| !name.is_empty()).count();
         if non_empty_names == 1 && matches!(text.first(), Some(b'#' | b'%')) {
+            continue;
+        }
+        let ends_with_colon = |cell: &&[u8]| cell.ends_with(b":") || cell.ends_with(b":\"");
+        let is_caption = |cells: &[&[u8]]| {
+            is_caption_row(cells.iter().filter(|cell| !cell.is_empty()).map(ends_with_colon))
+        };
+        // Without a line of names below it, such a line is a header with a colon in a name.
+        let has_names_below = || {
+            let mut below =
+                lines.iter().skip(above + 1).map(|line| split_cells(line, best_delimiter(line)));
+            let is_wide =
+                |cells: &Vec<&[u8]>| cells.iter().filter(|cell| !cell.is_empty()).count() > 1;
+            below
+                .find(|cells| is_wide(cells) && !is_caption(cells))
+                .is_some_and(|cells| are_names(&cells))
+        };
+        if is_caption(&names) && has_names_below() {
+            seen_empty_line = true;
             continue;
         }
         match title {

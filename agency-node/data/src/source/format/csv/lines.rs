@@ -8,7 +8,7 @@ use memchr::{memchr, memchr_iter, memchr2};
 pub(super) const CHUNK: usize = 1 << 18;
 
 /// Maximum line length in bytes. The remainder of a longer line is treated as the next line.
-const MAX_LINE_BYTES: usize = 64 << 20;
+pub(super) const MAX_LINE_BYTES: usize = 64 << 20;
 
 /// A line reader. Its methods take and return byte offsets relative to the start of the next line.
 pub(super) struct Lines<R> {

@@ -26,7 +26,10 @@ use crate::source::dictionary::Dictionary;
 use crate::source::names::Names;
 use crate::source::row::{Defect, Row};
 use crate::source::signature::{first_line, foreign_format};
-use crate::source::{Notes, Structure, Table};
+use crate::source::{Notes, Structure, Table, WholeRow};
+
+/// The message for a line that exceeds [`lines::MAX_LINE_BYTES`].
+const LONG_LINE: &str = "the line is longer than the limit of 64 MiB: shorten its cells, or check that each row ends with a line break";
 
 /// Unwraps a cell written as `="01001"`, the notation that makes Excel keep leading zeros.
 fn unwrap_excel_text(cell: &[u8]) -> &[u8] {
@@ -76,6 +79,9 @@ pub struct CsvTable<R> {
     /// The index of each selected column in the header.
     positions: Vec<usize>,
     record: Record,
+    /// The line at which `record` begins, and whether its last quoted cell is never closed.
+    record_line: u64,
+    is_unclosed: bool,
     /// The all-empty rows anywhere between the header and the latest non-empty row, as (number of rows, line number of
     /// the first).
     blank: (u64, u64),
@@ -146,6 +152,8 @@ impl<R: Read> CsvTable<R> {
             header_position: position,
             positions,
             record,
+            record_line: 0,
+            is_unclosed: false,
             blank,
             blank_since,
             keeps_blank_rows,
@@ -209,7 +217,12 @@ impl<R: Read> Table for CsvTable<R> {
                 (self.blank.0 + rows, if self.blank.0 == 0 { first } else { self.blank.1 });
         }
         row.start(line, self.positions.len());
-        if found == RecordStatus::Unclosed {
+        (self.record_line, self.is_unclosed) = (line, found == RecordStatus::Unclosed);
+        if record.size() > lines::MAX_LINE_BYTES && (self.is_unclosed || !record.fits(width)) {
+            row.set_defect(Defect::Malformed(LONG_LINE));
+            return Ok(true);
+        }
+        if self.is_unclosed {
             row.set_defect(Defect::Malformed(UNCLOSED_QUOTE));
             return Ok(true);
         }
@@ -230,6 +243,15 @@ impl<R: Read> Table for CsvTable<R> {
             row.set_text(i, unwrap_excel_text(record.get(*at)));
         }
         Ok(true)
+    }
+
+    fn whole_row(&self, whole: &mut WholeRow) {
+        let width = self.header.len();
+        whole.is_ragged = self.is_unclosed || !self.record.fits(width);
+        // A note has few cells, and a damaged line may have millions.
+        let cells = self.record.len().min(if whole.is_ragged { width + 100 } else { width });
+        whole.cells.start(self.record_line, cells);
+        (0..cells).for_each(|at| whole.cells.set_text(at, unwrap_excel_text(self.record.get(at))));
     }
 
     fn next_batch(&mut self, batch: &mut Batch) -> Result<bool, DataError> {

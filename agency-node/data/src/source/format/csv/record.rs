@@ -22,6 +22,11 @@ impl Record {
         range.and_then(|(start, end)| self.text.get(*start..*end)).unwrap_or_default()
     }
 
+    /// The size of all cells in bytes.
+    pub(super) fn size(&self) -> usize {
+        self.text.len()
+    }
+
     /// All cells.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> {
         (0..self.len()).map(|at| self.get(at))

@@ -4,6 +4,8 @@
 //! that already parses correctly keeps its header. The evidence for a header is a line of names with numbers below
 //! them.
 
+use std::collections::BTreeSet;
+
 use super::header::{
     MAX_TITLE_LINES, are_names, declared_delimiter, has_open_quote, header_delimiter, split_cells,
 };
@@ -68,11 +70,19 @@ pub(super) fn line_with<'a>(
 }
 
 /// Returns whether `names` look like column names and at least one column below them is mostly numeric. The first
-/// non-empty line of `below`, and more than half of its non-empty lines, must have as many cells as `names`.
+/// non-empty line of `below`, and its first three or more than half of them, must have as many cells as `names`.
 fn is_header(names: &[&[u8]], candidate_delimiter: u8, below: &[&[u8]]) -> bool {
     let width = names.len();
     let non_empty_names = names.iter().filter(|name| !name.is_empty()).count();
-    if non_empty_names < 2 || !are_names(names) || names.iter().copied().any(is_number) {
+    // A wide header may repeat a name, such as that of a confidence limit, and may have a long one.
+    let is_name = |name: &&[u8]| are_names(&[name]) && !is_number(name);
+    let distinct: BTreeSet<&[u8]> = names.iter().copied().filter(is_name).collect();
+    let is_bare_number =
+        |name: &&[u8]| is_number(name) && !name.iter().any(u8::is_ascii_alphabetic);
+    let are_mostly_names =
+        width > 4 && 2 * distinct.len() > width && !names.iter().any(is_bare_number);
+    let are_all_names = are_names(names) && !names.iter().copied().any(is_number);
+    if non_empty_names < 2 || !(are_all_names || are_mostly_names) {
         return false;
     }
     let below: Vec<&[u8]> = below.iter().copied().filter(|line| !line.is_empty()).collect();
@@ -87,7 +97,11 @@ fn is_header(names: &[&[u8]], candidate_delimiter: u8, below: &[&[u8]]) -> bool 
         let numbers = rows.iter().filter(|row| row.get(at).copied().is_some_and(is_number));
         2 * numbers.count() > rows.len()
     };
-    below.first().is_some_and(is_row) && 2 * rows.len() > below.len() && (0..width).any(has_numbers)
+    // Notes below a short table may outnumber its rows.
+    let first_rows = below.iter().take_while(|line| is_row(line)).count();
+    let has_rows =
+        first_rows > 0 && (2 * rows.len() > below.len() || (first_rows > 2 && width > 2));
+    has_rows && (0..width).any(has_numbers)
 }
 
 /// Returns whether a line is a row of `width` cells. With a white-space delimiter, trailing empty cells may be absent.

@@ -1,19 +1,23 @@
 //! Fixed-width text: one record per line, with each field at the positions that a [`Layout`] gives.
 //!
-//! Positions count characters. A line may end early, because many programs trim trailing blanks. The fields beyond its
-//! end are then missing.
+//! Positions count characters or bytes. A line may end early, because many programs trim trailing blanks. The fields
+//! beyond its end are then missing.
 
 mod layout;
+mod positions;
 
 use std::io::{self, BufRead, BufReader, Read};
 
+use tributary_value::number::parse;
+
 pub use self::layout::{Field, Layout};
 use self::layout::{MAX_RECORD_BYTES, Span};
+pub use self::positions::{PositionEvidence, Positions};
 use crate::error::DataError;
 use crate::source::decode::Utf8Reader;
 use crate::source::names::Names;
 use crate::source::row::{Defect, Row};
-use crate::source::{Notes, ReadOptions, Table};
+use crate::source::{Notes, ReadOptions, Table, WholeRow};
 
 const NO_LINE_BREAKS: &str =
     "the line is longer than 1 MiB or holds a carriage return: end each record with a line feed";
@@ -31,7 +35,8 @@ pub(crate) struct FixedWidthTable<R> {
     selected: Vec<Span>,
     /// The current line, without its line break.
     text: Vec<u8>,
-    /// The byte offset of each character of `text` and of its end. Empty if each character is one byte.
+    positions: Positions,
+    /// The offset in `text` of each position and of its end. Empty if each position is one byte of `text`.
     offsets: Vec<usize>,
     line: u64,
     /// The number of lines to skip at the start of the file.
@@ -51,6 +56,7 @@ impl<R: Read> FixedWidthTable<R> {
             layout,
             selected: Vec::new(),
             text: Vec::new(),
+            positions: options.part.positions.unwrap_or(Positions::Characters),
             offsets: Vec::new(),
             line: 0,
             lines_above: options.part.lines_above.unwrap_or(0) as u64,
@@ -78,13 +84,7 @@ impl<R: Read> FixedWidthTable<R> {
         while matches!(self.text.last(), Some(&(b'\n' | b'\r' | END_OF_FILE))) {
             self.text.pop();
         }
-        self.offsets.clear();
-        // A line that is not UTF-8 is in a single-byte encoding, so its bytes are its characters.
-        if !self.text.is_ascii()
-            && let Ok(text) = std::str::from_utf8(&self.text)
-        {
-            self.offsets.extend(text.char_indices().map(|(at, _)| at).chain([text.len()]));
-        }
+        self.measure(self.positions);
         let is_cut =
             self.checks_last_line && !has_break && self.length() < self.layout.record_length();
         Ok(Some(match self.text.trim_ascii() {
@@ -94,21 +94,61 @@ impl<R: Read> FixedWidthTable<R> {
         }))
     }
 
-    /// Returns the number of characters in the current line.
+    /// Finds the positions of the current line in this unit.
+    fn measure(&mut self, unit: Positions) {
+        self.offsets.clear();
+        if self.text.is_ascii() {
+            return;
+        }
+        // A line that is not UTF-8 is in a single-byte encoding, so its bytes are its characters.
+        let Ok(text) = std::str::from_utf8(&self.text) else { return };
+        let encoding = self.source.get_ref().encoding();
+        if unit == Positions::Bytes && encoding == encoding_rs::UTF_8 {
+            return;
+        }
+        // The bytes that count are those of the file's own encoding. Layouts of UTF-16 never count bytes.
+        let counts_bytes = unit == Positions::Bytes && encoding.output_encoding() == encoding;
+        for (at, letter) in text.char_indices() {
+            let mut buffer = [0; 4];
+            let encoded = counts_bytes.then(|| encoding.encode(letter.encode_utf8(&mut buffer)));
+            let width =
+                encoded.filter(|(.., has_errors)| !has_errors).map_or(1, |(bytes, ..)| bytes.len());
+            self.offsets.extend(std::iter::repeat_n(at, width));
+        }
+        self.offsets.push(text.len());
+    }
+
+    /// Returns the number of positions in the current line.
     fn length(&self) -> usize {
         self.offsets.len().checked_sub(1).unwrap_or(self.text.len())
     }
 
     /// A field of the current line, without the blanks that pad it.
     fn field(&self, span: &Span) -> &[u8] {
+        self.padded_field(span).trim_ascii()
+    }
+
+    fn padded_field(&self, span: &Span) -> &[u8] {
         let offset = |position: usize| {
             let position = position.min(self.length());
             self.offsets.get(position).copied().unwrap_or(position)
         };
-        self.text
-            .get(offset(span.range.start)..offset(span.range.end))
-            .unwrap_or_default()
-            .trim_ascii()
+        self.text.get(offset(span.range.start)..offset(span.range.end)).unwrap_or_default()
+    }
+
+    /// Whether the current line is running text or a ruled line, which the layout would cut at arbitrary places.
+    fn is_running_text(&self) -> bool {
+        let text = self.text.trim_ascii();
+        let count =
+            |is_counted: fn(&u8) -> bool| text.iter().filter(|byte| is_counted(byte)).count();
+        let has_words = text.contains(&b' ') && !text.windows(2).any(|pair| pair == b"  ");
+        let has_number = || self.layout.0.iter().any(|span| parse(self.field(span)).is_some());
+        let is_introduced = || text.starts_with(b"*") || text.windows(2).any(|pair| pair == b": ");
+        let is_prose = has_words
+            && count(u8::is_ascii_alphabetic) > 2 * count(u8::is_ascii_digit)
+            && self.length() != self.layout.record_length()
+            && (is_introduced() || !has_number());
+        is_prose || (text.starts_with(b"--") && count(u8::is_ascii_alphanumeric) == 0)
     }
 
     /// Whether the current line has each field's name in its place, as a header or a page heading does.
@@ -155,6 +195,16 @@ impl<R: Read> Table for FixedWidthTable<R> {
             }
         }
         Ok(true)
+    }
+
+    fn whole_row(&self, whole: &mut WholeRow) {
+        if self.is_running_text() {
+            return whole.set_undivided(self.line, &self.text);
+        }
+        whole.cells.start(self.line, self.layout.0.len());
+        for (at, span) in self.layout.0.iter().enumerate() {
+            whole.cells.set_text(at, self.field(span));
+        }
     }
 
     fn names(&self) -> Option<Vec<String>> {

@@ -13,11 +13,12 @@ use std::fmt;
 use std::io::{BufRead, BufReader, Read};
 
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::{Map, Value as Json};
 
 use crate::error::{DataError, NOT_UTF8};
 use crate::source::decode::Utf8Reader;
 use crate::source::row::{Cell, Defect, Row};
-use crate::source::{Notes, Table};
+use crate::source::{Notes, Table, WholeRow};
 use tributary_value::matching::fold;
 
 /// Maximum line length in bytes.
@@ -196,6 +197,30 @@ impl<R: Read> Table for JsonLines<R> {
             && (texts::visit(text, on_text)
                 || replace_non_finite(text).is_some_and(|text| texts::visit(&text, on_text)));
         Ok(Some(is_parsed))
+    }
+
+    fn whole_row(&self, whole: &mut WholeRow) {
+        let text = self.text.trim_ascii();
+        if !text.starts_with(b"{") && !text.starts_with(b"[") {
+            return whole.set_undivided(self.line, text);
+        }
+        whole.cells.start(self.line, 0);
+        if text.len() > MAX_LINE_WITH_LISTS {
+            return;
+        }
+        let parse = |text: &[u8]| serde_json::from_slice::<Map<String, Json>>(text).ok();
+        let object = parse(text).or_else(|| parse(&replace_non_finite(text)?));
+        for (key, value) in object.into_iter().flatten() {
+            let at = whole.cells.push();
+            match value {
+                Json::Null => {}
+                Json::String(text) => whole.cells.set_text(at, text.as_bytes()),
+                Json::Number(number) => whole.cells.set_real(at, number.as_f64().unwrap_or(0.0)),
+                // These values are no caption and no note, so any number can stand for them.
+                Json::Bool(_) | Json::Array(_) | Json::Object(_) => whole.cells.set_integer(at, 0),
+            }
+            whole.keys.push(key);
+        }
     }
 
     fn names(&self) -> Option<Vec<String>> {
@@ -406,7 +431,7 @@ impl<'de> Visitor<'de> for Value<'_> {
         while let Some(item) = seq.next_element()? {
             items.push(item);
         }
-        let json = serde_json::Value::Array(items).to_string();
+        let json = Json::Array(items).to_string();
         self.positions.iter().for_each(|at| self.row.set_list(*at, json.as_bytes()));
         Ok(())
     }

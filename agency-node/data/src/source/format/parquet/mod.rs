@@ -219,6 +219,36 @@ impl ParquetTable {
         Ok(chunks)
     }
 
+    /// Advances row-wise reading to the last `rows` rows of the last row group, unless it has passed that point. Whole
+    /// pages are skipped without being decompressed. Row numbers then no longer count from the start of the file.
+    pub(in crate::source) fn skip_to_last(&mut self, rows: usize) -> Result<(), DataError> {
+        let groups = self.reader.num_row_groups();
+        if self.group < groups {
+            (self.group, self.remaining_rows) = (groups - 1, 0);
+            let chunks = self.next_group(|group, leaf| group.get_column_reader(leaf))?;
+            self.chunks = chunks.unwrap_or_default();
+        }
+        let skipped = self.remaining_rows.saturating_sub(rows);
+        for chunk in &mut self.chunks {
+            let skip = || match chunk {
+                ColumnReader::BoolColumnReader(reader) => reader.skip_records(skipped),
+                ColumnReader::Int32ColumnReader(reader) => reader.skip_records(skipped),
+                ColumnReader::Int64ColumnReader(reader) => reader.skip_records(skipped),
+                ColumnReader::Int96ColumnReader(reader) => reader.skip_records(skipped),
+                ColumnReader::FloatColumnReader(reader) => reader.skip_records(skipped),
+                ColumnReader::DoubleColumnReader(reader) => reader.skip_records(skipped),
+                ColumnReader::ByteArrayColumnReader(reader) => reader.skip_records(skipped),
+                ColumnReader::FixedLenByteArrayColumnReader(reader) => reader.skip_records(skipped),
+            };
+            check_length(catch_decoder_panic(skip)?, skipped)?;
+        }
+        self.remaining_rows -= skipped;
+        if skipped > 0 {
+            self.at = self.decoded_rows;
+        }
+        Ok(())
+    }
+
     /// Decodes the next rows; `false` if there are none.
     fn decode(&mut self) -> Result<bool, DataError> {
         if let Some(chunks) = self.next_group(|group, leaf| group.get_column_reader(leaf))? {

@@ -1,6 +1,6 @@
 //! Converts one worksheet cell to a value, using only that cell's type and number format.
 
-use calamine::{DataRef, ExcelDateTime};
+use calamine::{DataRef, ExcelDateTime, ExcelDateTimeType};
 use tributary_value::calendar::{Moment, SECONDS_PER_DAY};
 use tributary_value::number::MAX_EXACT_INTEGER;
 
@@ -37,11 +37,11 @@ impl Value {
             DataRef::Empty => has_formula.then_some(Self::Uncalculated),
             DataRef::Int(number) => Some(Self::Number(number as f64)),
             DataRef::Float(number) => Some(Self::Number(number)),
-            DataRef::String(string) | DataRef::DurationIso(string) => text(string),
+            DataRef::String(string) => text(string),
             DataRef::SharedString(shared) => text(shared.to_owned()),
             DataRef::Bool(truth) => text(truth.to_string()),
             DataRef::DateTime(serial) => Some(Self::from_serial(serial, is_1904)),
-            DataRef::DateTimeIso(date) => Some(Self::Date(date)),
+            DataRef::DateTimeIso(iso) | DataRef::DurationIso(iso) => Some(Self::from_iso(iso)),
             DataRef::Error(_) => Some(Self::Error),
         }
     }
@@ -78,6 +78,20 @@ impl Value {
         Self::Date(Moment { days, seconds: (time > 0).then_some(time as u32) }.to_string())
     }
 
+    /// Converts a date, a time or a duration that is stored in ISO 8601, as in strict OOXML, like a serial number.
+    fn from_iso(iso: String) -> Self {
+        if let Some(days) = parse_iso_duration(&iso) {
+            return Self::Number(days);
+        }
+        let Some(days) = parse_iso_serial(&iso) else { return Self::Date(iso) };
+        Self::from_serial(ExcelDateTime::new(days, ExcelDateTimeType::DateTime, false), false)
+    }
+
+    /// Whether this is the result that libraries store for a formula that they cannot calculate.
+    pub(super) fn is_zero(&self) -> bool {
+        *self == Self::Number(0.0) || matches!(self, Self::Date(time) if time == "00:00:00")
+    }
+
     /// Writes the value into cell `at` of a row.
     pub(super) fn put(&self, row: &mut Row, at: usize) {
         match self {
@@ -98,4 +112,34 @@ impl Value {
             Self::Error | Self::Uncalculated => String::new(),
         }
     }
+}
+
+/// Converts `2024-01-31T08:30:00.5`, or a date or time alone, to a serial number of the 1900 date system. Returns
+/// `None` for other texts, for a time with an offset from UTC, and for dates that have no serial number.
+pub(super) fn parse_iso_serial(iso: &str) -> Option<f64> {
+    let iso = iso.trim_end_matches('Z');
+    let alone = if iso.contains(':') { ("", iso) } else { (iso, "00:00:00") };
+    let (date, time) = iso.split_once('T').unwrap_or(alone);
+    let mut parts = time.split(':').map(|part| part.parse::<f64>().ok());
+    let seconds =
+        3600.0 * parts.next()?? + 60.0 * parts.next()?? + parts.next().unwrap_or(Some(0.0))?;
+    let day = if date.is_empty() { 0 } else { Moment::parse(date)?.days - EPOCH_1900 };
+    // The inverse of the correction for 29 February 1900.
+    let day = if (1..=60).contains(&day) { day - 1 } else { day };
+    (day >= 0 && parts.next().is_none()).then(|| day as f64 + seconds / SECONDS_PER_DAY as f64)
+}
+
+/// Converts a duration such as `PT36H` or `P1DT12H0M0.5S` to days.
+fn parse_iso_duration(iso: &str) -> Option<f64> {
+    let (mut days, mut rest) = (0.0, iso.strip_prefix('P')?);
+    for (unit, per_day) in [('D', 1.0), ('H', 24.0), ('M', 1440.0), ('S', 86_400.0)] {
+        // Without the `T` that begins the time, an `M` means months.
+        if unit == 'H' && !rest.is_empty() {
+            rest = rest.strip_prefix('T')?;
+        }
+        if let Some((number, after)) = rest.split_once(unit) {
+            (days, rest) = (days + number.parse::<f64>().ok()? / per_day, after);
+        }
+    }
+    rest.is_empty().then_some(days)
 }

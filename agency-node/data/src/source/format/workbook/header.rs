@@ -1,12 +1,13 @@
-//! Finds the header of a worksheet below its title rows, and recognises a total or footnote below its records.
+//! Finds the header of a worksheet below its title rows.
 //!
-//! The header candidate depends only on the rows up to and including itself. Later rows can cause the sheet to be
-//! refused but never move the header, so two sheets that differ in one record get the same header, or one of them is
-//! refused.
+//! Two sheets that differ in one record must get the same header, or one of them must be refused. A header that the
+//! workbook declares depends on no record. Any other is accepted only if leaving out a row would not change it.
 
 use super::cell::Value;
+use super::declarations::DeclaredTable;
 use super::sheet::SheetRow;
 use crate::error::DataError;
+use crate::source::format::conventions::is_caption_row;
 
 /// Maximum number of non-empty rows that are searched for the header.
 const MAX_TITLE_ROWS: usize = 20;
@@ -18,8 +19,60 @@ pub(super) const SAMPLE_ROWS: usize = 2 * MAX_TITLE_ROWS;
 ///
 /// # Errors
 /// If there are no rows, or the first row below the titles does not look like a header for the rows that follow it.
-pub(super) fn detect(rows: &[SheetRow]) -> Result<u32, DataError> {
+pub(super) fn detect(rows: &[SheetRow], tables: &[DeclaredTable]) -> Result<u32, DataError> {
+    let rows: Vec<&SheetRow> = rows.iter().take(SAMPLE_ROWS + 1).collect();
+    let is_declared = |row: &SheetRow| tables.iter().any(|table| is_header_of(row, table));
+    if let Some(header) = widest_so_far(&rows).find(|header| is_declared(header)) {
+        return Ok(header.index);
+    }
+    let header = infer(&rows)?;
+    let first = rows.iter().position(|row| !is_title(row)).unwrap_or(rows.len());
+    for left_out in first + 1..rows.len() {
+        let mut others = rows.clone();
+        let row = others.remove(left_out);
+        if infer(&others).is_ok_and(|other| other != header) {
+            return Err(unclear_header_error(rows.get(first).copied().unwrap_or(row)));
+        }
+    }
+    Ok(header)
+}
+
+/// Whether a row is the header of a declared table, and has no cell beside that table.
+pub(super) fn is_header_of(row: &SheetRow, table: &DeclaredTable) -> bool {
+    row.index == *table.rows.start() && row.cells.iter().all(|(at, _)| table.columns.contains(at))
+}
+
+/// Returns the rows at the top that have more cells than every row above them, other than captions.
+fn widest_so_far<'a>(rows: &[&'a SheetRow]) -> impl Iterator<Item = &'a SheetRow> {
+    let mut widest = 0;
+    rows.iter().copied().take(MAX_TITLE_ROWS).filter(|row| !has_captions(row)).filter(move |row| {
+        let is_wider = row.cells.len() > widest;
+        widest = widest.max(row.cells.len());
+        is_wider
+    })
+}
+
+fn infer(rows: &[&SheetRow]) -> Result<u32, DataError> {
     let rows = rows.get(..SAMPLE_ROWS).unwrap_or(rows);
+    below_titles(rows).or_else(|error| below_scattered_notes(rows).ok_or(error))
+}
+
+/// Finds a header below two or more rows of scattered text. It is the widest row, and has numbers below it. A single
+/// such row is more likely the upper level of a header.
+fn below_scattered_notes(rows: &[&SheetRow]) -> Option<u32> {
+    let header = widest_so_far(rows).last()?;
+    let at = rows.iter().position(|row| row.index == header.index)?;
+    let is_text =
+        |row: &&SheetRow| row.cells.iter().all(|(_, cell)| matches!(cell, Value::Text(_)));
+    let (upper, below) = rows.split_at_checked(at + 1)?;
+    let is_named = |row: &&SheetRow| row.cells.iter().all(|(at, _)| header.get(*at).is_some());
+    let has_records = below.first().is_some_and(|row| !is_text(row)) && below.iter().all(is_named);
+    (at > 1 && header.cells.len() > 2 && upper.iter().all(is_text) && has_records)
+        .then_some(header.index)
+}
+
+/// Takes the first row that is not a title for the header.
+fn below_titles(rows: &[&SheetRow]) -> Result<u32, DataError> {
     let first = rows.first().ok_or(DataError::Empty)?;
     let is_one_column = rows.iter().all(|row| row.cells.len() == 1);
     let at = if is_one_column {
@@ -41,8 +94,9 @@ pub(super) fn detect(rows: &[SheetRow]) -> Result<u32, DataError> {
     };
     // If the supposed titles have the same shape as the rows below, they may really be the header and first records of
     // a narrow table.
-    let resembles_titles = titles.iter().any(|title| title.cells.len() >= header.cells.len())
-        || (!titles.is_empty() && holds_for_most_records(&|row| row.cells.len() == 1));
+    let resembles_titles =
+        titles.iter().any(|title| title.cells.len() >= header.cells.len() && !has_captions(title))
+            || (!titles.is_empty() && holds_for_most_records(&|row| row.cells.len() == 1));
     let has_names = header.cells.iter().any(|(_, value)| matches!(value, Value::Text(_)));
     if !has_names || resembles_titles || holds_for_most_records(&has_unnamed_cell) {
         return Err(unclear_header_error(header));
@@ -50,35 +104,19 @@ pub(super) fn detect(rows: &[SheetRow]) -> Result<u32, DataError> {
     Ok(header.index)
 }
 
-/// Whether a row has a single cell, or two cells that could be a caption and its value, such as "Exported:" followed by
-/// a date.
+/// Whether a row has a single cell, or consists of captions and their values, such as "Exported:" followed by a date.
 fn is_title(row: &SheetRow) -> bool {
     match row.cells.as_slice() {
         [(_, Value::Text(caption)), (_, Value::Text(_))] => caption.trim_end().ends_with(':'),
         [_] | [_, _] => true,
-        _ => false,
+        _ => has_captions(row),
     }
 }
 
-/// Refuses a last row that is a total or a footnote, which would otherwise be read as a record. The table has `width`
-/// columns, and `follows_gap` is true if an empty row precedes this one.
-pub(super) fn check_last_row(
-    row: &SheetRow,
-    width: usize,
-    follows_gap: bool,
-) -> Result<(), DataError> {
-    let [(_, Value::Text(first)), others @ ..] = row.cells.as_slice() else { return Ok(()) };
-    let caption = first.trim().trim_end_matches(':').to_lowercase();
-    let is_total = ["total", "totals", "grand total", "sum"].contains(&caption.as_str())
-        && !others.iter().any(|(_, value)| matches!(value, Value::Text(_)));
-    let is_footnote = others.is_empty() && width > 2 && (follows_gap || first.contains(": "));
-    if !is_total && !is_footnote {
-        return Ok(());
-    }
-    Err(DataError::Unsupported(format!(
-        "row {}, the last of the sheet, looks like a total or a footnote: delete it. If it is a record, move it up",
-        u64::from(row.index) + 1
-    )))
+fn has_captions(row: &SheetRow) -> bool {
+    let has_colon =
+        |value: &Value| matches!(value, Value::Text(text) if text.trim_end().ends_with(':'));
+    is_caption_row(row.cells.iter().map(|(_, value)| has_colon(value)))
 }
 
 fn unclear_header_error(candidate: &SheetRow) -> DataError {

@@ -5,13 +5,15 @@
 //! streamed; only the workbook's distinct texts and styles are held in memory.
 
 mod cell;
+mod declarations;
 mod header;
 mod sheet;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 
 use self::cell::Value;
+use self::declarations::DeclaredTable;
 use self::sheet::SheetRow;
 pub(crate) use self::sheet::default_sheet;
 use super::container::io_error;
@@ -19,11 +21,12 @@ use crate::error::DataError;
 use crate::source::background::Background;
 use crate::source::names::Names;
 use crate::source::row::{Defect, Row};
-use crate::source::{CsvDialect, Notes, ReadOptions, Table};
+use crate::source::table::Declared;
+use crate::source::{CsvDialect, Notes, ReadOptions, SkippedRows, Structure, Table, WholeRow};
 
 /// The message for a formula that a library wrote and no spreadsheet program has calculated.
-const UNCALCULATED: &str =
-    "a formula has no stored result: open the workbook in Excel or LibreOffice and save it";
+const UNCALCULATED: &str = "a formula has no stored result, or a placeholder, because it was never calculated: open the workbook in Excel or \
+     LibreOffice, recalculate it and save it";
 
 /// A worksheet.
 pub(crate) struct WorkbookTable {
@@ -39,11 +42,17 @@ pub(crate) struct WorkbookTable {
     /// Index of the row after the last one that was returned.
     next_index: u32,
     keeps_blank_rows: bool,
-    /// Whether a trailing total or footnote row is an error. This is false for a registered dataset, where no row may
-    /// make a job fail, and for prediction, which covers every row.
-    checks_last_row: bool,
-    /// The last row that was returned, and whether empty rows came directly before it.
-    last: Option<(SheetRow, bool)>,
+    /// The declared table that has this header, if there is one.
+    declared_table: Option<DeclaredTable>,
+    skips_declared_rows: bool,
+    skipped: Option<SkippedRows>,
+    /// For each sheet column with a formula, whether every result so far was 0. It is `None` if the workbook does not
+    /// ask to be calculated.
+    only_zero_results: Option<BTreeMap<u32, bool>>,
+    /// The sheet columns in which the results of formulas are known to be placeholders.
+    uncalculated: Vec<u32>,
+    /// The last row that was returned, unless it was empty.
+    last: Option<SheetRow>,
     /// The count of empty rows between data rows, and the one-based row number of the first such empty row.
     blank_rows: Option<(u64, u64)>,
 }
@@ -51,24 +60,29 @@ pub(crate) struct WorkbookTable {
 impl WorkbookTable {
     /// Opens the sheet that `options` names (by default the only sheet with data), and reads its header.
     pub(crate) fn open(path: &Path, options: &ReadOptions) -> Result<Self, DataError> {
+        let (batches, declarations) = sheet::stream(path, options.part.sheet.as_deref())?;
+        let keeps_all_rows = options.part.skip_rows.as_ref().is_some_and(|rules| rules.is_none());
         let mut table = Self {
-            batches: sheet::stream(path, options.part.sheet.as_deref())?,
+            batches,
             pending: VecDeque::new(),
             columns: Vec::new(),
             selected: Vec::new(),
             rows_above_header: 0,
             next_index: 0,
             keeps_blank_rows: options.keeps_blank_rows,
-            // `csv.lines_above` is always `Some` for a registered dataset.
-            checks_last_row: options.csv.lines_above.is_none() && !options.keeps_blank_rows,
+            declared_table: None,
+            skips_declared_rows: options.skips_declared_rows && !keeps_all_rows,
+            skipped: None,
+            only_zero_results: declarations.needs_calculation.then(BTreeMap::new),
+            uncalculated: Vec::new(),
             last: None,
             blank_rows: None,
         };
         let above = match options.part.lines_above.or(options.csv.lines_above) {
             Some(above) => above,
             None => {
-                while table.pending.len() < header::SAMPLE_ROWS && table.receive(path)? {}
-                header::detect(table.pending.make_contiguous())? as usize
+                while table.pending.len() <= header::SAMPLE_ROWS && table.receive(path)? {}
+                header::detect(table.pending.make_contiguous(), &declarations.tables)? as usize
             }
         };
         let header = loop {
@@ -82,7 +96,30 @@ impl WorkbookTable {
             (header.index, header.index.saturating_add(1));
         let names = header.cells.iter().map(|(column, value)| (value.to_name(), *column));
         table.columns = names.collect();
+        let mut tables = declarations.tables.into_iter();
+        table.declared_table = tables.find(|declared| header::is_header_of(&header, declared));
+        let uncalculated =
+            table.columns.iter().filter(|(name, _)| options.uncalculated.contains(name));
+        table.uncalculated = uncalculated.map(|(_, column)| *column).collect();
         Ok(table)
+    }
+
+    /// Returns what the row's own formulas, or the range of the declared table, say that the row is.
+    fn declared(&self, row: &SheetRow) -> Option<Declared> {
+        let is_named = |at: &u32| self.columns.iter().any(|(_, column)| column == at);
+        if row.summaries.iter().any(is_named) {
+            return Some(Declared::Total);
+        }
+        let table = self.declared_table.as_ref().filter(|table| row.index >= *table.rows.end())?;
+        let cells: Vec<&Value> = self.columns.iter().filter_map(|(_, at)| row.get(*at)).collect();
+        let has_gaps = cells.len() < self.columns.len();
+        // Libraries add rows without extending the table's range, so a row that looks like a record stays one.
+        if row.index == *table.rows.end() {
+            let is_total = table.has_totals_row && (has_gaps || !row.formulas.is_empty());
+            return is_total.then_some(Declared::Total);
+        }
+        let is_text = cells.iter().all(|value| matches!(value, Value::Text(_)));
+        (is_text && 2 * cells.len() <= self.columns.len()).then_some(Declared::Note)
     }
 
     /// Adds the next batch to the pending rows; `false` after the last one.
@@ -108,21 +145,21 @@ impl Table for WorkbookTable {
                 if self.receive(Path::new(""))? {
                     continue;
                 }
-                if let Some((last, follows_gap)) =
-                    self.last.as_ref().filter(|_| self.checks_last_row)
-                {
-                    header::check_last_row(last, self.columns.len(), *follows_gap)?;
-                }
                 return Ok(false);
             };
             // A note beside the table is not a record.
             if !self.columns.iter().any(|(_, column)| source.get(*column).is_some()) {
                 continue;
             }
+            if self.skips_declared_rows && self.declared(&source).is_some() {
+                SkippedRows::count(&mut self.skipped, u64::from(source.index) + 1);
+                self.next_index = source.index.saturating_add(1);
+                continue;
+            }
             let (gap, line) = (source.index.saturating_sub(self.next_index), self.next_index);
             if gap > 0 && self.keeps_blank_rows {
                 self.pending.push_front(source);
-                self.next_index += 1;
+                (self.next_index, self.last) = (self.next_index + 1, None);
                 row.start(u64::from(line) + 1, self.selected.len());
                 return Ok(true);
             }
@@ -134,13 +171,34 @@ impl Table for WorkbookTable {
             for (at, column) in self.selected.iter().enumerate() {
                 match source.get(*column) {
                     Some(Value::Uncalculated) => row.set_defect(Defect::Malformed(UNCALCULATED)),
+                    Some(_)
+                        if self.uncalculated.contains(column)
+                            && source.formulas.contains(column) =>
+                    {
+                        row.set_defect(Defect::Malformed(UNCALCULATED));
+                    }
                     Some(value) => value.put(row, at),
                     None => {}
                 }
             }
-            self.last = Some((source, gap > 0));
+            if let Some(only_zeros) = &mut self.only_zero_results {
+                for column in &source.formulas {
+                    *only_zeros.entry(*column).or_insert(true) &=
+                        source.get(*column).is_some_and(Value::is_zero);
+                }
+            }
+            self.last = Some(source);
             return Ok(true);
         }
+    }
+
+    fn whole_row(&self, whole: &mut WholeRow) {
+        let Some(source) = &self.last else { return };
+        whole.cells.start(u64::from(source.index) + 1, self.columns.len());
+        for (at, (_, column)) in self.columns.iter().enumerate() {
+            source.get(*column).into_iter().for_each(|value| value.put(&mut whole.cells, at));
+        }
+        whole.declared = self.declared(source);
     }
 
     fn names(&self) -> Option<Vec<String>> {
@@ -155,6 +213,20 @@ impl Table for WorkbookTable {
         let above = Some(self.rows_above_header as usize);
         let dialect =
             CsvDialect { lines_above: above, multiline: Some(false), ..CsvDialect::default() };
-        Notes { dialect: Some(dialect), blank_rows: self.blank_rows, ..Notes::default() }
+        let has_only_zeros =
+            |column| self.only_zero_results.as_ref().and_then(|all| all.get(column)) == Some(&true);
+        let uncalculated = self.columns.iter().filter(|(_, column)| has_only_zeros(column));
+        let structure = Structure {
+            skips_declared_rows: self.skips_declared_rows,
+            uncalculated_columns: uncalculated.map(|(name, _)| name.clone()).collect(),
+            ..Structure::default()
+        };
+        Notes {
+            dialect: Some(dialect),
+            structure,
+            blank_rows: self.blank_rows,
+            non_records: self.skipped,
+            ..Notes::default()
+        }
     }
 }

@@ -1,16 +1,21 @@
 //! Opens a workbook, chooses a worksheet and streams its rows.
 
+use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, BufReader};
 use std::path::Path;
 use std::sync::mpsc::SyncSender;
 
-use calamine::{Reader as _, SheetType, SheetVisible, Xlsx, XlsxError};
+use calamine::{
+    DataRef, Reader as _, SheetType, SheetVisible, Xlsx, XlsxError, XlsxFormulaMetadata,
+};
 
-use super::cell::Value;
+use super::cell::{Value, parse_iso_serial};
+use super::declarations::{Declarations, summarises_own_column};
 use crate::error::DataError;
 use crate::source::background::Background;
 use crate::source::format::container::{archive, io_error, limits};
+use crate::source::format::conventions::only_table;
 use crate::source::part::choice_needed;
 
 /// Approximate size of a batch of rows in memory.
@@ -19,19 +24,8 @@ const BATCH_BYTES: usize = 1 << 18;
 /// Maximum size of a row in bytes. Shared strings let a small file repeat a long text in each of 16,384 columns.
 const MAX_ROW_BYTES: usize = 64 << 20;
 
-/// Names of documentation sheets, in lower case and without spaces.
-const DOCUMENTATION: [&str; 10] = [
-    "readme",
-    "notes",
-    "about",
-    "cover",
-    "contents",
-    "instructions",
-    "legend",
-    "codebook",
-    "dictionary",
-    "datadictionary",
-];
+/// The serial number below which an ISO date may be a duration. It is that of 1 January 1910.
+const MAX_DURATION_DAYS: f64 = 3654.0;
 
 type Workbook = Xlsx<BufReader<File>>;
 
@@ -42,6 +36,10 @@ pub(super) struct SheetRow {
     pub(super) index: u32,
     /// Zero-based column and value, ordered by column.
     pub(super) cells: Vec<(u32, Value)>,
+    /// The columns of the cells that hold a formula, in order.
+    pub(super) formulas: Vec<u32>,
+    /// The columns of the cells whose formula summarises other rows of that column.
+    pub(super) summaries: Vec<u32>,
 }
 
 impl SheetRow {
@@ -51,19 +49,23 @@ impl SheetRow {
     }
 }
 
-/// Returns the name of the only visible, non-empty worksheet. If there are several, those with a name in
-/// `DOCUMENTATION` are ignored.
+/// Returns the name of the only visible, non-empty worksheet. If there are several, those that are named like
+/// documentation are ignored.
 pub(crate) fn default_sheet(path: &Path) -> Result<String, DataError> {
     open(path, None).map(|(_, name)| name)
 }
 
-/// Starts reading the worksheet `wanted` or, if that is `None`, the one that `default_sheet` names.
+/// Starts reading the worksheet `wanted` or, if that is `None`, the one that `default_sheet` names. Also returns
+/// what the workbook declares about that sheet.
 pub(super) fn stream(
     path: &Path,
     wanted: Option<&str>,
-) -> Result<Background<Vec<SheetRow>>, DataError> {
+) -> Result<(Background<Vec<SheetRow>>, Declarations), DataError> {
     let (mut workbook, name) = open(path, wanted)?;
-    Background::spawn(move |queue| send_rows(&mut workbook, &name, queue)).map_err(io_error(path))
+    let declarations = Declarations::read(&mut archive::open(path, "workbook")?, &name);
+    let own_path = path.to_owned();
+    let rows = Background::spawn(move |queue| send_rows(&own_path, &mut workbook, &name, queue));
+    Ok((rows.map_err(io_error(path))?, declarations))
 }
 
 fn open(path: &Path, wanted: Option<&str>) -> Result<(Workbook, String), DataError> {
@@ -115,15 +117,11 @@ fn choose(workbook: &mut Workbook, wanted: Option<&str>) -> Result<String, DataE
     let visible = sheets.into_iter().filter(|sheet| sheet.visible == SheetVisible::Visible);
     let mut names: Vec<String> = visible.map(|sheet| sheet.name).collect();
     names.retain(|name| !is_empty(workbook, name).unwrap_or(false));
-    let is_table = |name: &&String| {
-        !DOCUMENTATION.contains(&name.to_lowercase().replace([' ', '_', '-'], "").as_str())
-    };
-    let tables: Vec<&String> = names.iter().filter(is_table).collect();
-    match (names.as_slice(), tables.as_slice()) {
-        ([], _) => Err(DataError::Empty),
-        ([only], _) | (_, &[only]) => Ok(only.clone()),
-        _ => Err(choice_needed("the workbook has several sheets", "sheet", &names)),
+    if names.is_empty() {
+        return Err(DataError::Empty);
     }
+    let several = || choice_needed("the workbook has several sheets", "sheet", &names);
+    only_table(&names, String::as_str).cloned().ok_or_else(several)
 }
 
 fn is_empty(workbook: &mut Workbook, name: &str) -> Result<bool, XlsxError> {
@@ -136,7 +134,26 @@ fn is_empty(workbook: &mut Workbook, name: &str) -> Result<bool, XlsxError> {
     Ok(true)
 }
 
+/// Returns the positions of the ISO dates that are formatted as durations, such as `[h]:mm`. This takes a pass of its
+/// own, because the parser gives either a cell's formula or its style.
+fn find_iso_durations(path: &Path, name: &str) -> Result<HashSet<(u32, u32)>, XlsxError> {
+    let mut workbook: Workbook = Xlsx::new(BufReader::new(File::open(path)?))?;
+    let (mut cells, mut found) = (workbook.worksheet_cells_reader(name)?, HashSet::new());
+    while let Some((cell, style)) = cells.next_cell_with_style_id()? {
+        let format = cells.styles().get(style).and_then(|style| style.number_format.as_ref());
+        let is_elapsed =
+            |code: &str| ["[h", "[m]", "[mm]", "[s"].iter().any(|unit| code.contains(unit));
+        if matches!(cell.get_value(), DataRef::DateTimeIso(_))
+            && format.is_some_and(|format| is_elapsed(&format.format_code))
+        {
+            found.insert(cell.get_position());
+        }
+    }
+    Ok(found)
+}
+
 fn send_rows(
+    path: &Path,
     workbook: &mut Workbook,
     name: &str,
     queue: &SyncSender<Vec<SheetRow>>,
@@ -146,9 +163,18 @@ fn send_rows(
     let mut cells =
         workbook.worksheet_cells_reader(name).map_err(|error| corruption_error(&error))?;
     let (mut batch, mut bytes, mut last): (Vec<SheetRow>, _, _) = (Vec::new(), 0, None);
-    while let Some(cell) =
+    let mut durations = None;
+    while let Some(mut cell) =
         cells.next_cell_with_formula_metadata().map_err(|e| corruption_error(&e))?
     {
+        if let DataRef::DateTimeIso(iso) = &cell.value
+            && let Some(days) = parse_iso_serial(iso).filter(|days| *days < MAX_DURATION_DAYS)
+        {
+            let find = || find_iso_durations(path, name).unwrap_or_default();
+            if durations.get_or_insert_with(find).contains(&cell.pos) {
+                cell.value = DataRef::Float(days);
+            }
+        }
         let Some(value) = Value::new(cell.value, cell.formula.is_some(), is_1904) else { continue };
         if last.replace(cell.pos).is_some_and(|last| last >= cell.pos) {
             return Err(corruption_error(&XlsxError::Unexpected("cells out of order")));
@@ -162,7 +188,8 @@ fn send_rows(
                     return Ok(());
                 }
             }
-            batch.push(SheetRow { index, cells: Vec::with_capacity(width) });
+            let (formulas, summaries) = Default::default();
+            batch.push(SheetRow { index, cells: Vec::with_capacity(width), formulas, summaries });
         }
         bytes +=
             size_of::<(u32, Value)>() + if let Value::Text(text) = &value { text.len() } else { 0 };
@@ -174,6 +201,15 @@ fn send_rows(
         }
         if let Some(row) = batch.last_mut() {
             row.cells.push((column, value));
+            row.formulas.extend(cell.formula.is_some().then_some(column));
+            if let Some(
+                XlsxFormulaMetadata::Normal { formula }
+                | XlsxFormulaMetadata::Shared { formula, .. },
+            ) = &cell.formula
+                && summarises_own_column(formula, index, column)
+            {
+                row.summaries.push(column);
+            }
         }
     }
     // An error here only means that the receiver stopped reading before the last row.

@@ -1,6 +1,7 @@
 //! The checks of `doctor` that compare datasets, dataset cards and data stewards with the policy.
 
 use tributary_daemon::doctor::Report;
+use tributary_data::source::non_records::Depth;
 use tributary_job::Operation;
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::spec::PrivacyMode;
@@ -12,6 +13,7 @@ use crate::commands::dataset::card::draft_path;
 use crate::commands::dataset::unit::mode_of;
 use crate::commands::status::DatasetState;
 use crate::consent::Consent;
+use crate::datasets::format_changes::row_warnings;
 use crate::policy::Policy;
 use crate::state::storage::Storage;
 
@@ -40,6 +42,11 @@ impl NodeDiagnostics<'_> {
                     let codebook = card.as_ref().map(DatasetCard::codebook).unwrap_or_default();
                     self.check_values(report, row, &codebook);
                 }
+            }
+            let suspicious =
+                row.records().map(|records| row_warnings(name, &records, Depth::AllRows));
+            for warning in suspicious.unwrap_or_default() {
+                report.note("rows", format!("dataset {name}: {warning}")).with_subject(name);
             }
             if let Some(excess_warning) = excess_warning {
                 report.note("declared-records", excess_warning).with_subject(name);

@@ -1,0 +1,66 @@
+//! Examines a file for what would make its rows be misread in silence: rows that are not records, formulas that were
+//! never calculated, and fixed-width positions in another unit.
+//!
+//! The results depend on records. They go only to the table's owner, and never decide whether a node runs a job.
+
+use std::path::Path;
+
+use super::Records;
+use crate::DataError;
+use crate::mapping::{MappedTable, Mapping};
+use crate::source::non_records::{Depth, Examination, examine};
+use crate::source::{PositionEvidence, Positions, ReadOptions, Table};
+
+/// Looks for rows that are not records, among those that the mapping's row filter keeps.
+///
+/// # Errors
+/// If the table cannot be read.
+pub fn examine_rows(
+    path: &Path,
+    options: &ReadOptions,
+    mapping: &Mapping,
+    depth: Depth,
+) -> Result<Examination, DataError> {
+    let filter = |table: Box<dyn Table>| -> Box<dyn Table + '_> {
+        if mapping.has_row_filter() { Box::new(MappedTable::new(table, mapping)) } else { table }
+    };
+    examine(path, options, &filter, depth)
+}
+
+/// Returns the message for the columns of [`Examination::uncalculated`], if there are any.
+pub(super) fn uncalculated_problem(columns: &[String]) -> Option<String> {
+    let names: Vec<String> = columns.iter().map(|name| format!("{name:?}")).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "the formulas in column {} were never calculated, so every result is stored as 0: open the workbook in \
+             Excel or LibreOffice, recalculate it and save it",
+            names.join(", ")
+        )
+    })
+}
+
+impl Records {
+    /// Describes the rows of a registered table that are read as records but may not be, or that may be misread. The
+    /// messages contain no cell. A table that cannot be read gives none, because every other operation reports that.
+    pub fn suspicious_rows(&self, depth: Depth) -> Vec<String> {
+        if !self.has_inferred_formats() {
+            return Vec::new();
+        }
+        let options = self.read_options();
+        let Examination { found, uncalculated, .. } =
+            examine_rows(&self.path, &options, &self.mapping, depth).unwrap_or_default();
+        let stored = options.part.positions.unwrap_or(Positions::Characters);
+        let is_declared = self.mapping.part().positions.is_some();
+        let evidence = (!is_declared).then(|| PositionEvidence::collect(&self.path, &options));
+        let positions = match evidence.and_then(Result::ok) {
+            Some(PositionEvidence::Unclear { line }) => Some(PositionEvidence::problem(line)),
+            Some(PositionEvidence::Clear(unit)) if unit != stored => Some(
+                "the lines do not fit the stored unit of the layout's positions, bytes or characters".to_owned(),
+            ),
+            _ => None,
+        };
+        let problems =
+            [found.map(|found| found.problem), positions, uncalculated_problem(&uncalculated)];
+        problems.into_iter().flatten().collect()
+    }
+}

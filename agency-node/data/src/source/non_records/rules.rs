@@ -1,0 +1,165 @@
+//! The setting `skip_rows`: its syntax, and the rows that each of its rules matches.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use super::view::{Content, Header, RowView};
+
+const SYNTAX: &str = "expected `none`, or a comma-separated list of `totals`, `notes`, `headers`, \
+    `COLUMN=TEXT` and `no-others`. Lines above the header are skipped with --lines-above or `lines_above`";
+
+/// The rules by which rows that are not records are skipped, such as `totals,notes`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct SkipRows {
+    rules: Vec<Rule>,
+    /// Whether the owner has confirmed that all other rows are records.
+    keeps_other_rows: bool,
+}
+
+/// A rule that is decided by one row and the header.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Rule {
+    /// A cell is the caption of a total.
+    Totals,
+    /// The row has a sentence in a few cells and nothing else, or text that does not fit the columns.
+    Notes,
+    /// The row repeats the header.
+    Headers,
+    /// All of these conditions hold.
+    Cells(Vec<Condition>),
+}
+
+/// The condition `COLUMN=TEXT`. An empty text matches an empty cell, and a `*` at either end matches any characters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Condition {
+    pub(super) column: String,
+    pub(super) text: String,
+}
+
+impl SkipRows {
+    /// Whether the setting is `none`, which reads every row as a record.
+    pub fn is_none(&self) -> bool {
+        self.keeps_other_rows && self.rules.is_empty()
+    }
+
+    pub(in crate::source) fn has_rules(&self) -> bool {
+        !self.rules.is_empty()
+    }
+
+    pub(super) fn keeps_other_rows(&self) -> bool {
+        self.keeps_other_rows
+    }
+
+    /// Returns the setting with the confirmation that all other rows are records.
+    pub(super) fn keeping_other_rows(&self) -> Self {
+        Self { keeps_other_rows: true, ..self.clone() }
+    }
+
+    /// Returns the setting with rules for the rows that it has left.
+    pub(super) fn extended(&self, rules: Vec<Rule>) -> Self {
+        Self { rules: [self.rules.clone(), rules].concat(), ..*self }
+    }
+
+    pub(super) fn matches(&self, row: &RowView, header: &Header) -> bool {
+        self.rules.iter().any(|rule| rule.matches(row, header))
+    }
+}
+
+impl Rule {
+    pub(super) fn matches(&self, row: &RowView, header: &Header) -> bool {
+        let is_match = match self {
+            Self::Totals => row.is_marked_as_total(),
+            Self::Notes => row.is_marked_as_note(),
+            Self::Headers => row.is_header,
+            Self::Cells(conditions) => conditions.iter().all(|each| each.holds(row, header)),
+        };
+        is_match && row.filled().next().is_some()
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let condition = |text: &str| {
+            let (column, text) =
+                text.split_once('=').filter(|(name, _)| !name.trim().is_empty())?;
+            Some(Condition { column: column.trim().to_owned(), text: text.trim().to_owned() })
+        };
+        match text {
+            "totals" => Some(Self::Totals),
+            "notes" => Some(Self::Notes),
+            "headers" => Some(Self::Headers),
+            _ => text.split('&').map(condition).collect::<Option<_>>().map(Self::Cells),
+        }
+    }
+}
+
+impl Condition {
+    fn holds(&self, row: &RowView, header: &Header) -> bool {
+        let names = header.names.as_ref().unwrap_or(&row.whole.keys);
+        let exact = names.iter().position(|name| *name == self.column);
+        let position =
+            exact.or_else(|| names.iter().position(|name| name.eq_ignore_ascii_case(&self.column)));
+        // A key that a JSON line lacks is an empty cell. A rule for a column that the header lacks matches no row,
+        // because the tables of several agencies share one setting.
+        let Some(at) = position else { return header.names.is_none() && self.text.is_empty() };
+        let (cell, text) = (row.text(at), self.text.as_str());
+        match (text.strip_prefix('*'), text.strip_suffix('*')) {
+            _ if text.is_empty() => row.content(at) == Content::Empty,
+            (Some(_), Some(_)) | (None, None) => row.holds(at, text),
+            (Some(end), None) => cell.ends_with(end),
+            (None, Some(start)) => cell.starts_with(start),
+        }
+    }
+}
+
+impl FromStr for SkipRows {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text.trim() == "none" {
+            return Ok(Self::default().keeping_other_rows());
+        }
+        let mut setting = Self::default();
+        for word in text.split(',').map(str::trim) {
+            if word == "no-others" {
+                setting.keeps_other_rows = true;
+            } else {
+                let rule = Rule::parse(word);
+                setting.rules.push(rule.ok_or_else(|| format!("{word:?} is no rule: {SYNTAX}"))?);
+            }
+        }
+        Ok(setting)
+    }
+}
+
+impl fmt::Display for SkipRows {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.rules.is_empty() {
+            return f.write_str("none");
+        }
+        let condition = |Condition { column, text }: &Condition| format!("{column}={text}");
+        let words = self.rules.iter().map(|rule| match rule {
+            Rule::Totals => "totals".to_owned(),
+            Rule::Notes => "notes".to_owned(),
+            Rule::Headers => "headers".to_owned(),
+            Rule::Cells(all) => all.iter().map(condition).collect::<Vec<_>>().join("&"),
+        });
+        let last = self.keeps_other_rows.then(|| "no-others".to_owned());
+        f.write_str(&words.chain(last).collect::<Vec<_>>().join(","))
+    }
+}
+
+impl TryFrom<String> for SkipRows {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<SkipRows> for String {
+    fn from(setting: SkipRows) -> Self {
+        setting.to_string()
+    }
+}

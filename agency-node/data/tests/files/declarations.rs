@@ -1,0 +1,99 @@
+//! What a workbook declares: totals by formula, table ranges, uncalculated formulas and ISO dates.
+
+use tributary_data::source::non_records::Depth;
+
+use super::non_records::{Export, count_and_sum};
+use super::writers::{workbook_parts, zip};
+use super::{read, rows};
+
+/// The mapping that release 0.4.0 stored for a workbook.
+const RELEASED_MAPPING: &str = "[found]\nlines_above = 0\nmultiline = false\n[found.types]\n";
+
+const RELATION: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
+
+/// Returns a workbook of one sheet. `settings` ends the workbook's main part, and `more` are further parts.
+fn workbook_with(text: &str, settings: &str, more: &[(&str, String)]) -> Vec<u8> {
+    let mut parts = workbook_parts(&[("Data", rows(text))]);
+    for (_, content) in &mut parts {
+        *content = content.replace("</workbook>", &format!("{settings}</workbook>"));
+    }
+    parts.extend(more.iter().map(|(name, content)| ((*name).to_owned(), content.clone())));
+    zip(&parts)
+}
+
+fn with_table(text: &str, attributes: &str) -> Vec<u8> {
+    let link = format!(
+        "<Relationship Id=\"t\" Type=\"{RELATION}/table\" Target=\"../tables/table1.xml\"/>"
+    );
+    let parts = [
+        ("xl/worksheets/_rels/sheet1.xml.rels", format!("<Relationships>{link}</Relationships>")),
+        ("xl/tables/table1.xml", format!("<table {attributes}/>")),
+    ];
+    workbook_with(text, "", &parts)
+}
+
+fn formula(text: &str, result: i64) -> String {
+    format!("<c><f>{text}</f><v>{result}</v></c>")
+}
+
+#[test]
+fn declared_totals_and_notes_are_skipped_without_a_setting() {
+    let records = "ward,age,n|a,41,1|b,42,2";
+    for (content, skipped) in [
+        (workbook_with(&format!("{records}|,,{}", formula("SUM(C2:C3)", 3)), "", &[]), "1 row"),
+        (with_table(&format!("{records}|Both,,3"), "ref=\"A1:C4\" totalsRowCount=\"1\""), "1 row"),
+        (with_table(&format!("Some|like,to|{records}|write|,,here"), "ref=\"A3:C5\""), "2 rows"),
+    ] {
+        let export = Export::new("t.xlsx", content);
+        let (records, remarks) = export.register("").unwrap();
+        assert_eq!(count_and_sum(&records), (2, 3));
+        assert!(remarks[0].starts_with(skipped), "{remarks:?}");
+    }
+    let export = Export::new("t.xlsx", with_table(&format!("{records}|c,43,7"), "ref=\"A1:C3\""));
+    let (records, _) = export.register("").unwrap();
+    assert_eq!(count_and_sum(&records), (3, 10), "a record below the table's range is read");
+    export.replace(with_table(
+        "ward,age,n|a,41,1|b,42,2|c,43,7|Both,,10",
+        "ref=\"A1:C5\" totalsRowCount=\"1\"",
+    ));
+    assert_eq!(count_and_sum(&records), (3, 10));
+    assert_eq!(count_and_sum(&export.register("[file]\nskip_rows = 'none'").unwrap().0), (4, 20));
+    let earlier = export.records(RELEASED_MAPPING);
+    assert_eq!(count_and_sum(&earlier), (4, 20));
+    assert!(earlier.suspicious_rows(Depth::AllRows)[0].contains("line 5 looks like a total"));
+}
+
+#[test]
+fn placeholders_for_the_results_of_formulas_are_refused() {
+    let flag = "<calcPr fullCalcOnLoad=\"1\"/>";
+    let book = |results: [i64; 2], settings| {
+        let [first, second] = results.map(|result| formula("A2-1", result));
+        workbook_with(&format!("kg,n|1,{first}|5,{second}"), settings, &[])
+    };
+    let export = Export::new("t.xlsx", book([0, 0], flag));
+    let error = export.register("").map(drop).unwrap_err().to_string();
+    assert!(error.contains("column \"n\" were never calculated"), "{error}");
+    assert_eq!(export.records(RELEASED_MAPPING).suspicious_rows(Depth::AllRows), [error]);
+    for (calculated, sum) in [(book([0, 4], flag), 4), (book([0, 0], "<calcPr/>"), 0)] {
+        export.replace(calculated);
+        assert_eq!(count_and_sum(&export.register("").unwrap().0), (2, sum));
+    }
+}
+
+#[test]
+fn iso_cells_are_read_like_serial_numbers() {
+    let styles = "<styleSheet><numFmts><numFmt numFmtId=\"164\" formatCode=\"[h]:mm\"/></numFmts><cellXfs>\
+                  <xf numFmtId=\"0\"/><xf numFmtId=\"164\"/></cellXfs></styleSheet>";
+    for (style, iso, expected) in [
+        (0, "08:29:59.99999999999680", "08:30:00"),
+        (0, "2024-03-01T23:59:59.9999997", "2024-03-02"),
+        (0, "1900-01-01T12:00:00", "1900-01-01T12:00:00"),
+        (0, "1850-06-01", "1850-06-01"),
+        (1, "1900-01-01T12:00:00", "1.5"),
+        (1, "PT36H0M0S", "1.5"),
+    ] {
+        let text = format!("a|<c t=\"d\" s=\"{style}\"><v>{iso}</v></c>");
+        let content = workbook_with(&text, "", &[("xl/styles.xml", styles.to_owned())]);
+        assert_eq!(read("t.xlsx", &content, "").unwrap(), format!("a|{expected}"));
+    }
+}

@@ -1,0 +1,347 @@
+//! Totals, notes and further headers: registration names one setting, and with that setting this export and the next
+//! are read correctly. Ordinary tables pass without a remark.
+
+use std::fs::File;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parquet::data_type::{ByteArray, ByteArrayType, Int64Type};
+use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::parser::parse_message_type;
+use tributary_data::mapping::Mapping;
+use tributary_data::records::{Records, Registration, RegistrationError, Source, examine_rows};
+use tributary_data::source::non_records::{Depth, SkipRows};
+use tributary_data::source::{Number, ReadOptions, Row};
+
+use super::sheet;
+use super::writers::{gzip, zip};
+
+/// A file that is replaced by later exports.
+pub struct Export {
+    _folder: tempfile::TempDir,
+    pub path: PathBuf,
+}
+
+impl Export {
+    pub fn new(name: &str, content: impl AsRef<[u8]>) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let export = Self { path: folder.path().join(name), _folder: folder };
+        export.replace(content);
+        export
+    }
+
+    pub fn replace(&self, content: impl AsRef<[u8]>) {
+        std::fs::write(&self.path, content).unwrap();
+    }
+
+    pub fn records(&self, mapping: &str) -> Records {
+        Records::new(self.path.clone(), Source::File, Some(mapping)).unwrap()
+    }
+
+    /// Registers the file, and returns the registered records and the remarks.
+    pub fn register(&self, mapping: &str) -> Result<(Records, Vec<String>), RegistrationError> {
+        let Registration { stored, remarks, .. } = self.records(mapping).register()?;
+        Ok((self.records(&format!("{mapping}\n{stored}")), remarks))
+    }
+}
+
+/// Returns the number of records and the sum of the column `n`.
+pub fn count_and_sum(records: &Records) -> (u64, i64) {
+    let (mut table, mut row, mut sum) = (records.open().unwrap(), Row::default(), 0.0);
+    table.select(&["n".to_owned()]).unwrap();
+    while table.next(&mut row).unwrap() {
+        sum += if let Number::Finite(number) = row.number(0) { number } else { 0.0 };
+    }
+    (records.check().unwrap(), sum as i64)
+}
+
+/// Irregular numbers between 101 and 1,009.
+fn numbers(count: usize) -> Vec<i64> {
+    (1..=count as i64).map(|at| 101 + (at * at * 37 + at * 211) % 909).collect()
+}
+
+/// Lines made from a template, in which `#` is the line's position and `$` its number.
+fn lines(template: &str, numbers: &[i64]) -> String {
+    let line = |(at, number): (usize, &i64)| {
+        template.replace('#', &at.to_string()).replace('$', &number.to_string()) + "\n"
+    };
+    numbers.iter().enumerate().map(line).collect()
+}
+
+fn total(template: &str, numbers: &[i64]) -> String {
+    lines(template, &[numbers.iter().sum()])
+}
+
+/// Groups of six records, each written by `group`.
+fn groups(numbers: &[i64], group: impl Fn(usize, &[i64]) -> String) -> String {
+    numbers.chunks(6).enumerate().map(|(at, numbers)| group(at, numbers)).collect()
+}
+
+/// Checks that an export of 30 records is refused with the expected setting, and that this setting reads that export
+/// and a later one of 47 records.
+#[track_caller]
+fn assert_remedy<T: AsRef<[u8]>>(
+    name: &str,
+    mapping: &str,
+    setting: &str,
+    write: impl Fn(&[i64]) -> T,
+) {
+    let export = Export::new(name, write(&numbers(30)));
+    let error = export.register(mapping).map(drop).unwrap_err().to_string();
+    let line = format!("skip_rows = \"{setting}\"");
+    assert!(error.contains(&line), "{name}: {error}");
+    let (records, remarks) =
+        export.register(&format!("[file]\n{line}\n{}", mapping.replace("[file]", ""))).unwrap();
+    assert!(matches!(&remarks[..], [only] if only.contains("skipped")), "{name}: {remarks:?}");
+    for count in [30, 47] {
+        export.replace(write(&numbers(count)));
+        assert_eq!(count_and_sum(&records), (count as u64, numbers(count).iter().sum()), "{name}");
+        assert_eq!(records.suspicious_rows(Depth::AllRows), [""; 0], "{name}");
+    }
+}
+
+#[test]
+fn government_downloads_need_one_setting() {
+    assert_remedy("wonder.txt", "", "totals,notes", |n| {
+        let group = |year, n: &[i64]| {
+            lines(&format!("\t\"{year}\"\t\"County #\"\t$\t7.5"), n)
+                + &total(&format!("\"Total\"\t\"{year}\"\t\t$\t7.5"), n)
+        };
+        let notes = "\"---\"\n\"Dataset: Deaths\"\n\"Caveats:\"\n\"1. Rates are marked, see\"\n\"2024.\"\n\"---\"\n";
+        format!(
+            "\"Notes\"\t\"Year\"\t\"County\"\tn\tRate\n{}{}{notes}",
+            groups(n, group),
+            total("\"Total\"\t\t\t$\t7.5", n)
+        )
+    });
+    assert_remedy("wisqars.csv", "", "totals,notes", |n| {
+        let sum = tributary_value::number::format_thousands(n.iter().sum::<i64>());
+        let notes =
+            "\"\",\"\",\"\"\n\"Injury Outcome: Fatal\",\"\",\"\"\n\"Data sources:\",\"\",\"\"\n";
+        format!(
+            "\"Year\",\"n\",\"Rate\"\n{}\"Total\",\"{sum}\",\"1.25\"\n{notes}",
+            lines("\"19#\",\"$\",\"1.25\"", n)
+        )
+    });
+    assert_remedy("profiles.csv", "", "notes", |n| {
+        let titles = "Incidence Report by County\n\n\"All Sites, 2017-2021\"\n\nSorted by Rate\n\n";
+        let rate = "Age-Adjusted Incidence Rate([rate note]) - cases per 100,000 of the population";
+        let notes =
+            "\nCreated on 10/14/2024 12:57 pm.\n\nTrend\n   Rising when above 0, or else stable.\n";
+        let records = lines("\"County #, Texas\",48#,41.5,1.5,$,stable,0.5", n);
+        format!("{titles}County, FIPS,\"{rate}\",Lower,n,Trend,Lower\n{records}{notes}")
+    });
+    assert_remedy("census.csv", "", "GEO_ID=Geography", |n| {
+        let labels = "Geography,Geographic Area Name,Estimate!!Total,Margin of Error!!Total,\n";
+        format!("GEO_ID,NAME,n,margin,\n{labels}{}", lines("0400000US#,State #,$,*****,", n))
+    });
+    assert_remedy("nation.csv", "", "name=Area,n=(persons),name=United States", |n| {
+        let labels = "Area,Resident population\n,(persons)\n";
+        format!("name,n\n{labels}{}{}", total("United States,$", n), lines("State #,$", n))
+    });
+}
+
+#[test]
+fn totals_are_found_with_any_caption_or_none() {
+    let records = |n: &[i64]| format!("ward,sex,n\n{}", lines("w#,f,$", n));
+    for (last, setting) in [
+        ("TOTAL:,,$", "totals"),
+        ("all,Total,$", "totals"),
+        ("Total,$", "totals"),
+        ("All wards,both,$", "ward=All wards"),
+        (",,$", "ward=&sex="),
+    ] {
+        assert_remedy("t.csv", "", setting, |n| records(n) + &total(last, n));
+    }
+    for (subtotal, setting) in [
+        ("w@ Total,,$", "totals"),
+        ("Total w@,,$", "ward=Total *"),
+        ("w@,All,$", "sex=All"),
+        ("w@,,$", "sex="),
+    ] {
+        for is_above in [false, true] {
+            assert_remedy("t.csv", "", setting, |n| {
+                let group = |at: usize, n: &[i64]| {
+                    let mut parts = [lines("w@,f,$", n), total(subtotal, n)];
+                    parts.rotate_left(usize::from(is_above));
+                    parts.concat().replace('@', &at.to_string())
+                };
+                format!("ward,sex,n\n{}", groups(n, group))
+            });
+        }
+    }
+    assert_remedy("counties.csv", "", "level=040", |n| {
+        let group = |at, n: &[i64]| {
+            total(&format!("040,S{at},$"), n) + &lines(&format!("050,C{at}-#,$"), n)
+        };
+        format!("level,name,n\n{}", groups(n, group))
+    });
+}
+
+#[test]
+fn every_format_is_examined() {
+    let csv = |n: &[i64]| {
+        format!(
+            "ward,age,n\n{}{}* Provisional figures.,,\n",
+            lines("w#,4#,$", n),
+            total("Total,,$", n)
+        )
+    };
+    assert_remedy("t.csv.gz", "", "totals,notes", |n| gzip(csv(n).as_bytes()));
+    assert_remedy("t.zip", "", "totals,notes", |n| zip(&[("t.csv", csv(n))]));
+    assert_remedy("t.xlsx", "", "totals,notes", |n| sheet(&csv(n).replace('\n', "|")));
+    assert_remedy("t.jsonl", "", "totals,notes", |n| {
+        lines(r#"{"ward": "w#", "n": $}"#, n)
+            + &total(r#"{"n": $, "ward": "Total"}"#, n)
+            + r#"{"note": "Source: registry"}"#
+    });
+    let layout = "[file]\nlayout = [{ name = 'ward', width = 6 }, { name = 'n', width = 6 }]";
+    assert_remedy("t.txt", layout, "totals,notes", |n| {
+        let records: String = n.iter().map(|n| format!("heart {n:6}\n")).collect();
+        format!("{records}Total {:6}\nSource: made up in 2024\n", n.iter().sum::<i64>())
+    });
+    assert_remedy("t.parquet", "", "totals", |n| parquet(n, true));
+    assert_remedy("months.csv.gz", "", "headers", |n| {
+        let month = |n| gzip(format!("\u{feff}ward,n\n{}", lines("w#,$", n)).as_bytes());
+        n.chunks(12).flat_map(month).collect::<Vec<u8>>()
+    });
+}
+
+/// Returns a Parquet file with a row for each number, and optionally their total.
+fn parquet(numbers: &[i64], has_total: bool) -> Vec<u8> {
+    let (mut wards, mut numbers) =
+        (vec![ByteArray::from("heart"); numbers.len()], numbers.to_vec());
+    if has_total {
+        wards.push("Total".into());
+        numbers.push(numbers.iter().sum());
+    }
+    let export = Export::new("t.parquet", "");
+    let schema = parse_message_type("message t { required binary ward (UTF8); required int64 n; }");
+    let (file, schema) = (File::create(&export.path).unwrap(), Arc::new(schema.unwrap()));
+    let mut writer = SerializedFileWriter::new(file, schema, Default::default()).unwrap();
+    let mut group = writer.next_row_group().unwrap();
+    let mut column = group.next_column().unwrap().unwrap();
+    column.typed::<ByteArrayType>().write_batch(&wards, None, None).unwrap();
+    column.close().unwrap();
+    let mut column = group.next_column().unwrap().unwrap();
+    column.typed::<Int64Type>().write_batch(&numbers, None, None).unwrap();
+    column.close().unwrap();
+    group.close().unwrap();
+    writer.close().unwrap();
+    std::fs::read(&export.path).unwrap()
+}
+
+#[test]
+fn ordinary_tables_get_no_remark() {
+    let n = numbers(40);
+    let knees = groups(&n, |_, n| {
+        lines("Total knee replacement,$", &n[..2])
+            + &lines("Total,$", &n[2..3])
+            + &lines("Partial,$", &n[3..])
+    });
+    for table in [
+        format!("procedure,n\n{knees}"),
+        "id,n\n1,1\n2,2\n3,3\n".to_owned(),
+        "group,n\na,10\nb,20\nc,30\nd,60\n".to_owned(),
+        format!("dose\n1\n{}", lines("$", &(0..16).map(|power| 1 << power).collect::<Vec<_>>())),
+        format!("name,age,n\nAl,unknown,Suppressed\n{}Bo,,\n", lines("P#,4#,$", &n)),
+        format!(
+            "text,n\n{}Note: I would not buy it again.,\n",
+            lines("It was as good as they say.,$", &n)
+        ),
+        format!("id,n\nP,absent\n{}Q,absent\n", lines("P#,$", &n)),
+    ] {
+        let remarks = Export::new("t.csv", &table).register("").map(|(_, remarks)| remarks);
+        assert_eq!(remarks.map_err(|error| error.to_string()), Ok(Vec::new()), "{table}");
+    }
+}
+
+#[test]
+fn a_collection_of_texts_has_no_notes() {
+    let texts = ["First Citizen:", "42", "Speak, speak.", "Source: unknown", "All:"];
+    let export =
+        Export::new("t.jsonl", texts.map(|text| format!("{{\"text\": \"{text}\"}}\n")).concat());
+    assert_eq!(export.register("").unwrap().1, [""; 0]);
+}
+
+#[test]
+fn the_owner_can_overrule_a_finding() {
+    let n = numbers(30);
+    let export = Export::new(
+        "t.csv",
+        format!("ward,n\n{}{}Source: x,\n", lines("w#,$", &n), total("Total,$", &n)),
+    );
+    for (mapping, advice, rows) in [
+        ("", "--skip-rows none", 32),
+        ("[file]\nskip_rows = 'notes'", "--skip-rows notes,no-others", 31),
+    ] {
+        let error = export.register(mapping).map(drop).unwrap_err().to_string();
+        assert!(error.ends_with(advice), "{error}");
+        let setting = advice.trim_start_matches("--skip-rows ");
+        let (records, _) = export.register(&format!("[file]\nskip_rows = '{setting}'")).unwrap();
+        assert_eq!(count_and_sum(&records).0, rows);
+    }
+    let (filtered, _) = export.register("rows = \"ward != 'Total' and not missing(n)\"").unwrap();
+    assert_eq!(count_and_sum(&filtered).0, 30);
+    assert!("3".parse::<SkipRows>().unwrap_err().contains("--lines-above"));
+}
+
+#[test]
+fn a_rule_that_would_skip_a_record_is_not_proposed() {
+    assert_remedy("t.csv", "", "ward=Total", |n| {
+        let records = lines("w#,Total,$", &n[..9]) + &lines("w#,Partial,$", &n[9..]);
+        format!("ward,knee,n\n{records}{}", total("Total,,$", n))
+    });
+    let export =
+        Export::new("t.csv", "ward,age,n\na,41,1\nNew wing,,\nb,42,2\nSource: registry,,\n");
+    assert_eq!(count_and_sum(&export.register("[file]\nskip_rows = 'notes'").unwrap().0), (3, 3));
+    let reordered = format!("a,b,n\n{0}b,a,n\n{0}", lines("x,#,$", &numbers(9)));
+    let error = Export::new("t.csv", reordered).register("").map(drop).unwrap_err().to_string();
+    assert!(
+        error.contains("line 11 looks like a header with other columns")
+            && error.contains("No rule"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_registered_table_is_read_as_before_and_its_suspicious_rows_are_named() {
+    let n = numbers(30);
+    let table = format!("ward,n\n{}", lines("w#,$", &n));
+    let export = Export::new("t.csv", &table);
+    let (records, _) = export.register("").unwrap();
+    export.replace(table + &total("Everywhere,$", &n));
+    assert_eq!(count_and_sum(&records).0, 31);
+    let expected = "not every row seems to be a record: line 32 looks like a total of other rows";
+    assert_eq!(records.suspicious_rows(Depth::AllRows), [expected]);
+}
+
+#[test]
+fn a_large_table_is_read_in_full_only_if_its_ends_are_suspicious() {
+    let n: Vec<i64> = (0..60_000).map(|at| 100_000 + at * 7919 % 100_003).collect();
+    let half = lines("a ward with a long name,$", &n[..30_000]);
+    let table = format!("ward,n\n{half}{}", lines("a ward with a long name,$", &n[30_000..]));
+    let with_total = table.clone() + &total("x,$", &n);
+    for (name, content, expected) in [
+        ("t.csv", with_total.clone().into_bytes(), Some("line 60002 looks like a total")),
+        ("t.csv.gz", gzip(with_total.as_bytes()), Some("line 60002 looks like a total")),
+        (
+            "t.csv",
+            format!("ward,n\n{half}ward,n\n{half}").into_bytes(),
+            Some("line 30002 looks like a repeated"),
+        ),
+        ("t.parquet", parquet(&n, true), Some("line 60001 looks like a total")),
+        ("t.parquet", parquet(&n, false), None),
+        // The middle of a file with ordinary ends is not parsed.
+        ("t.csv", format!("ward,n\n{half}Source: registry\n{half}").into_bytes(), None),
+    ] {
+        let export = Export::new(name, content);
+        let options = ReadOptions::from_path(&export.path);
+        let found = examine_rows(&export.path, &options, &Mapping::default(), Depth::Bounded)
+            .unwrap()
+            .found;
+        let problem = found.map(|found| found.problem);
+        assert_eq!(problem.is_some(), expected.is_some(), "{name}: {problem:?}");
+        assert!(problem.unwrap_or_default().contains(expected.unwrap_or_default()), "{name}");
+    }
+}

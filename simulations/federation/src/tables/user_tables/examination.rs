@@ -1,0 +1,85 @@
+//! Examines a user's file as registration does, for rows that are not records and for what else would be misread.
+//!
+//! Every local command opens its tables through this module, some of them several times. A file is therefore examined
+//! once per process, and the remarks on it are printed here, to standard error, so that no output format lacks them.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+use tributary_data::mapping::Mapping;
+use tributary_data::records::examine_rows;
+use tributary_data::source::non_records::Depth;
+use tributary_data::source::{PositionEvidence, Positions, ReadOptions};
+
+use super::TableFormat;
+use crate::error::SimulationError;
+
+/// Where the settings belong for commands that read a scenario.
+const SECTION: &str = "in a scenario, under [tables]";
+
+/// The verdict on each file, by its path, size, modification time and settings.
+static VERDICTS: Mutex<BTreeMap<String, Result<Adjustments, String>>> = Mutex::new(BTreeMap::new());
+
+/// The changes to the read options that a file needs.
+#[derive(Clone)]
+struct Adjustments {
+    positions: Option<Positions>,
+    uncalculated: Vec<String>,
+}
+
+impl TableFormat {
+    /// Examines a file and adjusts `options` to it.
+    ///
+    /// # Errors
+    /// If the file has rows that are certainly not records, or needs a setting to be read correctly.
+    pub(super) fn examine(
+        &self,
+        path: &Path,
+        options: &mut ReadOptions,
+        mapping: &Mapping,
+    ) -> Result<(), SimulationError> {
+        let version = path.metadata().map(|file| (file.len(), file.modified().ok())).ok();
+        let key = format!(
+            "{path:?} {version:?} {:?} {:?} {:?}",
+            options.part,
+            options.encoding,
+            (self.delimiter, &self.rows)
+        );
+        let verdicts = || VERDICTS.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = verdicts().get(&key).cloned();
+        let verdict = known.unwrap_or_else(|| judge(path, options.clone(), mapping));
+        verdicts().insert(key, verdict.clone());
+        let Adjustments { positions, uncalculated } = verdict
+            .map_err(|problem| SimulationError::Data(format!("{}: {problem}", path.display())))?;
+        (options.part.positions, options.uncalculated) = (positions, uncalculated);
+        Ok(())
+    }
+}
+
+/// A file that cannot be read passes, because the command explains that error when it reads the file.
+fn judge(path: &Path, mut options: ReadOptions, mapping: &Mapping) -> Result<Adjustments, String> {
+    if options.part.positions.is_none() {
+        match PositionEvidence::collect(path, &options) {
+            Ok(PositionEvidence::Clear(Positions::Bytes)) => {
+                eprintln!("note: {}: the positions of the layout count bytes", path.display());
+                options.part.positions = Some(Positions::Bytes);
+            }
+            Ok(PositionEvidence::Unclear { line }) => {
+                return Err(format!(
+                    "{}: use --positions bytes or --positions characters ({SECTION}: positions = \"bytes\")",
+                    PositionEvidence::problem(line)
+                ));
+            }
+            _ => {}
+        }
+    }
+    let rows = examine_rows(path, &options, mapping, Depth::Bounded).unwrap_or_default();
+    match rows.found {
+        Some(found) if found.is_certain => return Err(found.message(SECTION)),
+        Some(found) => eprintln!("warning: {}: {}", path.display(), found.message(SECTION)),
+        None => {}
+    }
+    rows.skipped.iter().for_each(|skipped| eprintln!("note: {}: {skipped}", path.display()));
+    Ok(Adjustments { positions: options.part.positions, uncalculated: rows.uncalculated })
+}
