@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard, MAX_VALUES, NumberCard};
 use tributary_value::spreadsheet::{escape_formula, is_formula};
 
-use super::measurement::Measurement;
+use super::measurement::{MAX_LOCAL_LIST, Measurement};
 use crate::{ColumnInfo, ColumnKind};
 
 /// The first lines of the card file.
@@ -22,7 +22,9 @@ pub(super) fn describe_column(column: &ColumnInfo) -> Option<ColumnCard> {
     match &column.kind {
         ColumnKind::Number { min, max, is_whole, .. } if card.number.is_some() => {
             let number = card.number.take().unwrap_or_default();
-            let values = if number.values.len() <= MAX_VALUES { number.values } else { Vec::new() };
+            // The rows keep to a proposed list only if its numbers were counted individually.
+            let max_listed = if column.is_proposed { MAX_LOCAL_LIST } else { MAX_VALUES };
+            let values = if number.values.len() <= max_listed { number.values } else { Vec::new() };
             let whole = number.whole || (values.is_empty() && *is_whole == Some(true));
             card.number = Some(NumberCard { min: *min, max: *max, whole, values, ..number });
             card.category = None;

@@ -22,6 +22,10 @@ const MAX_FILE_BYTES: u64 = 64 << 20;
 const MAX_TOTAL_BINS: usize = 10_000;
 const MAX_TOTAL_CELLS: usize = 200_000;
 
+/// Maximum number of distinct numbers in a column that are counted individually, if the column's values were read from
+/// local files rather than from dataset cards. A column with more is counted in bins, which reduces the relative noise.
+pub(super) const MAX_LOCAL_LIST: usize = 100;
+
 /// Maximum distance of a date from 1970-01-01, in days.
 const MAX_DAYS: f64 = 4e6;
 

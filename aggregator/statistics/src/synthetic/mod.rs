@@ -23,16 +23,12 @@ use tributary_analyses::marginals::{MAX_COLUMNS, MarginalColumn, Marginals};
 use self::card::SyntheticCard;
 use self::fit::Mixture;
 use self::folder::OutputFolder;
-use self::measurement::Measurement;
+use self::measurement::{MAX_LOCAL_LIST, Measurement};
 use self::random::Random;
 pub(crate) use self::report::summary;
 use self::report::{WrittenFile, WrittenOutput};
 use self::rows::{Layout, MAX_ROWS, RowWriter};
 use crate::{ColumnInfo, ColumnKind, Forecast, Outcome, Report, Request, Schema};
-
-/// Maximum number of distinct numbers in a column that are counted individually, if the column's values were read from
-/// local files rather than from dataset cards. A column with more is counted in bins, which reduces the relative noise.
-const MAX_LOCAL_LIST: usize = 100;
 
 /// The options of `synthesize`. Of the named options here, only `--columns` and `--target` affect which counts a
 /// measurement contains.

@@ -235,6 +235,16 @@ fn the_folder_carries_the_card_and_its_cells_are_valid_and_no_formulas() {
 }
 
 #[test]
+fn the_card_omits_a_long_list_of_numbers_that_was_read_from_the_rows() {
+    let values: Vec<u32> = (0..200).map(|step| 3 * step).collect();
+    let stated = column("x", &format!("number = {{ min = 0, max = 600, values = {values:?} }}"));
+    let listed =
+        |column: &ColumnInfo| card::describe_column(column).unwrap().number.unwrap().values.len();
+    assert_eq!(listed(&stated), 200);
+    assert_eq!(listed(&ColumnInfo { is_proposed: true, ..stated }), 0);
+}
+
+#[test]
 fn a_measurement_without_cards_still_gives_the_order_of_the_levels() {
     let out = tempfile::tempdir().unwrap();
     let sex = column("sex", "category = { values = ['male', 'female'] }");
