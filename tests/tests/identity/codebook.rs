@@ -44,16 +44,27 @@ fn a_script_is_told_the_mapping_and_doctor_follows_each_refresh() {
         &["NOT applied", "\"F\" = \"female\"", "sex: 2 (100 %)", "age: the table"],
     );
     let remedy =
-        setup.stderr.lines().find_map(|line| line.split_once("or run afterwards: ")).unwrap().1;
+        setup.stderr.split_once("after the set-up, run `").unwrap().1.split('`').next().unwrap();
     assert_eq!(table_fixes(&fixture, "a").len(), 1);
     fixture.run(remedy).ok();
     let check = "tributary node dataset check visits --data-dir a";
     expect_words("check", &fixture.run(check).ok(), &["age ", "sex ", "fits its card: 2 rows"]);
 
+    // In a script, the codebook does not fill the agency's own card.
+    let fields = fixture.read("card.toml").split("[columns.x]").next().unwrap().to_owned();
+    fixture.write("own.toml", &format!("person = 'age_years'\n{fields}"));
+    let own = fixture.setup("d", "d", "--card own.toml");
+    expect_words("setup", &own.stderr, &["your card omits", "age, sex"]);
+    let card = fixture.run("tributary node dataset card visits --show --data-dir d").ok();
+    assert!(card.contains("person = \"age_years\"") && !card.contains("columns"), "{card}");
+
     // An agency that enrolled without the codebook adopts it later.
     fixture.write(
         "card.toml",
-        &fixture.read("card.toml").replace("[columns.x]", "[columns.age_years]"),
+        &fixture
+            .read("card.toml")
+            .replace("[columns.x]", "[columns.age_years]")
+            .replace("max = 9", "max = 99"),
     );
     fixture.setup("b", "b", "--card card.toml").ok();
     fixture.run("tributary aggregator codebook visits --data-dir central > sent.toml").ok();
@@ -61,6 +72,11 @@ fn a_script_is_told_the_mapping_and_doctor_follows_each_refresh() {
     fixture.run(adopt).refused(&["nothing was changed", "--accept-mapping"]);
     fixture.run(&format!("{adopt} --accept-mapping")).ok();
     fixture.run("tributary node dataset check visits --data-dir b").ok();
+
+    // The card's person column takes precedence over the codebook's.
+    fixture.write("other.toml", &format!("person = 'sex'\n{CODEBOOK}"));
+    fixture.setup("c", "c", "--card own.toml --codebook other.toml").ok();
+    assert!(fixture.read("c/policy.toml").contains("visits = \"age_years\""));
 
     fixture.write("good.csv", "Gender,age_years\nF,30\nM,41\n");
     for refreshed in [

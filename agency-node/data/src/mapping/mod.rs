@@ -270,6 +270,11 @@ impl Mapping {
         rule.unwrap_or_else(|| vec![column.to_owned()])
     }
 
+    /// Returns whether an expression computes a column.
+    pub fn is_computed(&self, column: &str) -> bool {
+        self.rule(column).is_some_and(|(_, rule)| rule.is_computed())
+    }
+
     /// Returns whether a column's rule reads the codes that its code table does not list as missing values.
     pub fn drops_unlisted_codes(&self, column: &str) -> bool {
         self.rule(column).is_some_and(|(_, rule)| rule.drops_unlisted_codes())

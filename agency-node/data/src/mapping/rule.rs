@@ -188,6 +188,11 @@ impl Rule {
         self.codes.is_some()
     }
 
+    /// Returns whether the rule's input is an expression.
+    pub(super) fn is_computed(&self) -> bool {
+        matches!(self.origin, Origin::Expression(_))
+    }
+
     /// Returns whether codes that the code table does not list become missing values.
     pub(super) fn drops_unlisted_codes(&self) -> bool {
         let codes = self.codes.as_ref();

@@ -46,14 +46,15 @@ pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
     let name = &row.name;
     if let Err(DataError::Unsupported(problem)) = records.open() {
         return Some(format!(
-            "the file cannot be read any more: {problem}. `agency-node dataset map {name}` stores new settings"
+            "the file cannot be read any more: {problem}. `agency-node dataset map {name} --mapping FILE` stores \
+             new settings"
         ));
     }
     let mapped: Vec<String> = mapping.columns().map(str::to_owned).collect();
     if let Some(problem) = missing_columns_problem(&mapped) {
         return Some(format!(
             "the file no longer fits its mapping: {problem}. Correct the file, or the mapping: `agency-node dataset \
-             map {name}`"
+             map {name} --mapping FILE`"
         ));
     }
     let card = DatasetCard::from_canonical(card?).ok()?;

@@ -11,7 +11,7 @@ use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_value::matching::{exact_number, parse_bool};
 
 use super::spelling::Words;
-use super::{ColumnCounter, ColumnCounts, propose_values};
+use super::{ColumnCounter, ColumnCounts, has_name, propose_values};
 
 /// Number of rows that are examined.
 const EXAMINED_ROWS: usize = 1000;
@@ -51,7 +51,8 @@ pub struct Renames {
 }
 
 /// Proposes a source for the `absent` columns of a codebook. The columns named in `reserved`, such as hidden ones, are
-/// never a source.
+/// never a source. Neither is a column that the mapping keeps from jobs or replaces by a rule, and no expression is
+/// replaced.
 ///
 /// # Errors
 /// If the table cannot be read.
@@ -90,11 +91,19 @@ pub fn propose_renames(
     rows.retain(|row| row.defect().is_none());
     let (zone, undescribed) = (table.zone(), ColumnCard::default());
     let (mut by_name, mut by_values) = (Vec::new(), Vec::new());
-    for name in absent {
+    let (mapping, readable) = (records.mapping(), records.columns()?);
+    let is_proposable = |name: &str, source: &str| match mapping.mapped_name(source) {
+        Some(rule) => mapping.mapped_name(name) == Some(rule),
+        None => has_name(readable.as_deref(), source),
+    };
+    for name in absent.iter().filter(|name| !mapping.is_computed(name)) {
         let card = codebook.columns.get(name).unwrap_or(&undescribed);
         let mut known_names = records.source_columns(name);
         known_names.push(name.clone());
         for (at, candidate) in candidates.iter().enumerate() {
+            if !is_proposable(name, candidate) {
+                continue;
+            }
             if known_names.iter().any(|known| is_same_name(known, candidate, card)) {
                 by_name.push((name, candidate));
             } else if card.category.is_some() {

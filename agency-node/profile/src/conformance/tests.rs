@@ -157,3 +157,22 @@ fn columns_are_renamed_by_name_or_by_values_unless_another_competes() {
     assert_eq!(renames("gender,doctor,visits,mother_age\nF,M,1,30\nM,F,2,31\n", &[]), "");
     assert_eq!(renames("visits\n1\n2\n", &[]), "");
 }
+
+#[test]
+fn no_proposal_bypasses_the_agencys_mapping() {
+    let codebook = Codebook::from_toml(CODEBOOK).unwrap();
+    for (mapping, expected) in [
+        ("", "age sex"),
+        ("unmapped = 'hide'\n[columns.day]", ""),
+        // Jobs may see only rounded ages.
+        ("[columns.age_years]\nexpr = 'floor(age_years / 10) * 10'", "sex"),
+        ("[columns.age]\nexpr = 'floor(age_yrs / 10) * 10'", "sex"),
+    ] {
+        let sources =
+            with_table("t.csv", "age_years,gender,day\n31,F,\n42,M,\n", mapping, |records| {
+                let absent = compare(records, &codebook).unwrap().absent;
+                propose_renames(records, &codebook, &absent, &[]).unwrap().sources
+            });
+        assert_eq!(Vec::from_iter(sources.into_keys()).join(" "), expected, "{mapping}");
+    }
+}

@@ -8,7 +8,7 @@ use std::path::Path;
 use tributary_value::terminal::printable;
 
 use super::card::{MAX_DESCRIPTION_CHARS, MAX_TITLE_CHARS};
-use super::{CARD_FILE_SUFFIX, CardError, Codebook, MAX_CARD_BYTES};
+use super::{CARD_FILE_SUFFIX, CardError, Codebook, FROM_RECORDS_KEY, MAX_CARD_BYTES};
 use crate::spec::{ErrorCollector, check_line};
 
 /// A published codebook. All of its texts are printable lines.
@@ -66,6 +66,12 @@ impl SharedCodebook {
         let codebook = Codebook::from_toml(text)?;
         let table: toml::Table = text.trim_start_matches('\u{feff}').parse().unwrap_or_default();
         let mut mistakes = ErrorCollector::default();
+        mistakes.require(
+            table.get(FROM_RECORDS_KEY).is_none_or(|value| value.as_bool() == Some(false)),
+            FROM_RECORDS_KEY,
+            "the bounds and values were read from records, and a codebook is public: replace them by public knowledge, \
+             and then delete this line",
+        );
         let mut read_line = |key: &str, max_chars: usize| {
             let text = table.get(key).map_or(Some(""), toml::Value::as_str);
             mistakes.require(text.is_some(), key, "must be a string");
@@ -102,6 +108,7 @@ mod tests {
             (format!("title = 3\n{COLUMNS}"), "must be a string"),
             ("[columns.\"\\u001b[2J\"]\nnumber = { min = 1, max = 0 }".to_owned(), "min must"),
             ("\u{1b}[2J".to_owned(), "the file"),
+            (format!("from_records = true\n{COLUMNS}"), "read from records"),
             ("title = 't'".to_owned(), "must describe a column"),
             (format!("{COLUMNS}{}", "#".repeat(MAX_CARD_BYTES)), "bytes"),
         ] {

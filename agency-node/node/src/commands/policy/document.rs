@@ -21,6 +21,8 @@ use crate::state::storage::Storage;
 pub(crate) struct PolicyFile {
     pub(super) path: PathBuf,
     pub(super) document: Document,
+    /// The file's text before the edits.
+    original: String,
 }
 
 /// The policy's text and its parsed form.
@@ -38,7 +40,8 @@ impl PolicyFile {
         dir.policy(&config)?;
         // The policy may be a symbolic link into a configuration folder, so edit its target.
         let path = dir.path().join(&config.policy).canonicalize()?;
-        Ok(Self { document: Document::parse(tributary_files::read_text(&path)?)?, path })
+        let original = tributary_files::read_text(&path)?;
+        Ok(Self { document: Document::parse(original.clone())?, path, original })
     }
 
     /// Opens the policy file, or returns `None` if the node has none yet.
@@ -63,10 +66,15 @@ impl PolicyFile {
 
     /// Saves, prints and audits the edits of a command. Returns whether there were any.
     pub(crate) async fn save(self, storage: &Storage, command: &str) -> anyhow::Result<bool> {
-        let Self { path, document } = self;
+        let Self { path, document, original } = self;
         if document.changes.is_empty() {
             return Ok(false);
         }
+        ensure!(
+            tributary_files::read_text(&path)? == original,
+            "{} has just been edited, and was not overwritten: run the command again",
+            path.display()
+        );
         let (mode, outcome) =
             (path.metadata()?.permissions().mode() & 0o777, document.changes.join("; "));
         tributary_files::replace(&path, document.text.as_bytes(), Some(mode))
@@ -146,8 +154,12 @@ impl Document {
         )
     }
 
-    /// Allows a privacy mode. Jobs on the dataset that need no steward with another mode then need none with this one.
+    /// Allows a privacy mode wherever the mode `record` or `person` is allowed. These modes differ only in their unit,
+    /// whereas a policy with other modes, such as `record-local`, trusts the other agencies less.
     fn add_mode(&mut self, dataset: &str, mode: PrivacyMode) -> anyhow::Result<()> {
+        if !has_distributed_mode(&self.policy.modes) {
+            return Ok(());
+        }
         let name = mode.name();
         if !self.policy.modes.contains(&mode) {
             let mut intended = self.policy.clone();
@@ -158,10 +170,7 @@ impl Document {
         let mut intended = self.policy.clone();
         let Some(auto) = &mut intended.approval.auto else { return Ok(()) };
         if auto.modes.contains(&mode)
-            || !auto
-                .modes
-                .iter()
-                .any(|mode| matches!(mode, PrivacyMode::Record | PrivacyMode::Person))
+            || !has_distributed_mode(&auto.modes)
             || !auto.datasets.iter().any(|listed| listed == dataset)
         {
             return Ok(());
@@ -243,6 +252,11 @@ impl Document {
     }
 }
 
+/// Whether a list of modes allows records or persons to be protected by noise that all agencies add together.
+pub(crate) fn has_distributed_mode(modes: &[PrivacyMode]) -> bool {
+    modes.iter().any(|mode| matches!(mode, PrivacyMode::Record | PrivacyMode::Person))
+}
+
 fn quote(text: &str) -> String {
     toml::Value::from(text).to_string()
 }
@@ -279,6 +293,16 @@ mod tests {
             assert_eq!((policy.operations.len(), policy.min_survivors), (4, 4));
             assert_eq!(comments(&document.text), comments(&text));
         }
+    }
+
+    #[test]
+    fn a_policy_with_only_local_noise_gains_no_other_mode() {
+        let text = EXAMPLE.replacen("\nmodes = [\"record\"]", "\nmodes = [\"record-local\"]", 1);
+        let mut document = Document::parse(text).unwrap();
+        for mode in [PrivacyMode::Record, PrivacyMode::Person] {
+            document.add_mode("flights", mode).unwrap();
+        }
+        assert_eq!(document.policy.modes, [PrivacyMode::RecordLocal]);
     }
 
     #[test]

@@ -72,11 +72,9 @@ impl Steps {
                 Some((_, file)) => codebook::accept_command(dir, name, file),
                 None => format!("{} --accept-mapping", fit::propose_command(dir, name)),
             };
-            eprintln_hint!(
-                "To apply it, repeat the set-up with --accept-mapping, or run afterwards: {command}"
-            );
+            eprintln_hint!("To apply it after the set-up, run `{command}`");
         }
-        let described_person = target.person.as_deref().or(own.person.as_deref());
+        let described_person = own.person.as_deref().or(target.person.as_deref());
         let choice = self.choose_unit(dir, table, described_person, &mut agreement).await?;
         let card = self.prepare_card(dir, table, &descriptions, &agreement, &choice)?;
 
@@ -95,7 +93,7 @@ impl Steps {
             Some(NewCard::Confirmed(text)) => {
                 let datasets = storage.datasets().await?;
                 let row = find_dataset(&datasets, name)?;
-                card::publish_text(dir, &storage, row, text)
+                card::publish_from_codebook(dir, &storage, row, text)
                     .await
                     .context("no card was published")?;
             }
@@ -134,30 +132,26 @@ impl Steps {
         let received = received.filter(|file| file.exists() && !self.answers.no_codebook);
         let Some(file) = self.answers.codebook.clone().or(received) else { return Ok(found) };
         let shared = codebook::read(&file)?;
-        // The invitation's codebook does not replace the columns of the agency's own card. Only a repeated set-up with
-        // --accept-mapping adds those that the first run had to omit.
-        let differs = |(name, column): &(&String, _)| {
-            found.own.column(name).is_some_and(|(_, own)| !own.hidden && own != *column)
-        };
-        let different = Vec::from_iter(
-            shared.codebook.columns.iter().filter(differs).map(|(name, _)| name.as_str()),
-        );
-        let lacks = |name: &String| found.own.column(name).is_none();
-        let is_completed = found.is_published
-            && self.answers.accept_mapping
-            && self.answers.card.is_none()
-            && different.is_empty()
-            && shared.codebook.columns.keys().any(lacks);
+        // The invitation's codebook does not replace the columns of the agency's own card, and fills a card without
+        // columns only with the operator's consent.
+        let may_fill =
+            self.answers.card.is_none() || self.terminal.is_some() || self.answers.accept_mapping;
         if self.answers.codebook.is_some()
-            || is_completed
-            || (!found.is_published && found.own.columns.is_empty())
+            || (!found.is_published && found.own.columns.is_empty() && may_fill)
         {
             found.shared = Some((shared, file));
-        } else if !different.is_empty() {
+            return Ok(found);
+        }
+        let differs = |(name, column): &(&String, _)| {
+            found.own.column(name).is_none_or(|(_, own)| !own.hidden && own != *column)
+        };
+        let different =
+            shared.codebook.columns.iter().filter(differs).map(|(name, _)| name.as_str());
+        let different = Vec::from_iter(different).join(", ");
+        if !different.is_empty() {
             eprintln_hint!(
-                "warning: your card describes {} differently from the federation's codebook, so results may be wrong. \
-                 To adopt the codebook: {}",
-                different.join(", "),
+                "warning: your card omits these columns of the federation's codebook, or describes them differently: \
+                 {different}. To adopt the codebook, run `{}`",
                 codebook::accept_command(dir, name, &file)
             );
         }

@@ -57,8 +57,9 @@ impl Steps {
             (None, None) => match (default, described) {
                 (Some(column), _) => check(column).map(|()| Some(column.to_owned()))?,
                 (None, Some(column)) => bail!(
-                    "the column {column} identifies persons, but the table has no such column. Give --person COLUMN \
-                     with your name for it, or --no-person if no person has several rows"
+                    "the column {column} identifies persons, but the table has no such column. Give --accept-mapping \
+                     if the mapping above names it, --person COLUMN with your name for it, or --no-person if no person \
+                     has several rows"
                 ),
                 (None, None) if lacks_column => return Ok(current),
                 (None, None) => {

@@ -118,6 +118,18 @@ pub(crate) async fn publish_text(
     publish_draft(dir, storage, prepare(dir, storage, row, text).await?).await
 }
 
+/// Like [`publish_text`], without the warnings that a bound may come from the records, because a codebook gave it.
+pub(crate) async fn publish_from_codebook(
+    dir: &DataDir,
+    storage: &Storage,
+    row: &DatasetRow,
+    text: &str,
+) -> anyhow::Result<()> {
+    let draft = prepare(dir, storage, row, text).await?;
+    let warnings = exposure_warnings(&draft.card, &records(row)?)?;
+    publish_draft(dir, storage, Draft { warnings, ..draft }).await
+}
+
 /// Where the draft of a dataset's card is kept.
 pub(crate) fn draft_path(dir: &DataDir, dataset: &str) -> PathBuf {
     card_path(dir.path(), dataset)

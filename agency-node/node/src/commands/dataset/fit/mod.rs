@@ -125,7 +125,7 @@ pub(super) async fn propose(
     let Agreement { edits, is_pending, .. } = comparison.agree(confirmation)?;
     if is_pending {
         println_hint!(
-            "nothing was changed; to apply it: {} --accept-mapping",
+            "nothing was changed; to apply it, run `{} --accept-mapping`",
             propose_command(dir, name)
         );
     } else if edits.is_empty() {

@@ -11,6 +11,7 @@ use super::{NodeDiagnostics, edit_command};
 use crate::budget_ledger::{BudgetLedger, BudgetStatus, ProtectedUnit};
 use crate::commands::dataset::card::draft_path;
 use crate::commands::dataset::unit::mode_of;
+use crate::commands::policy::document::has_distributed_mode;
 use crate::commands::status::DatasetState;
 use crate::consent::Consent;
 use crate::datasets::format_changes::row_warnings;
@@ -90,7 +91,7 @@ impl NodeDiagnostics<'_> {
         card: Option<&DatasetCard>,
     ) {
         let Some(policy) = self.policy else { return };
-        let mut fix = format!("dataset unit {name} {unit}");
+        let mut fix = self.command(&format!("dataset unit {name} {unit}"));
         let (listed, on_card) =
             (policy.person_columns.get(name), card.and_then(|card| card.person.as_ref()));
         // The other modes protect the unit that a job chooses.
@@ -105,6 +106,9 @@ impl NodeDiagnostics<'_> {
                 "`person_columns` in the policy does not say which column identifies them",
             )
         } else if !policy.modes.is_empty() && policy.modes.iter().all(is_for_other_unit) {
+            if !has_distributed_mode(&policy.modes) {
+                fix = self.edit_policy();
+            }
             ("unit", "`modes` in the policy allows no job with that unit")
         } else if card.is_some_and(|card| card.facts.unit != unit.to_string()) {
             ("unit", "its card states another unit")
@@ -114,7 +118,7 @@ impl NodeDiagnostics<'_> {
             return;
         };
         let message = format!("the budget of {name} protects {unit}s, but {problem}");
-        report.problem(check, message, self.command(&fix)).with_subject(name);
+        report.problem(check, message, fix).with_subject(name);
     }
 
     fn check_card(&self, report: &mut Report, name: &str, card: Option<&String>) {
