@@ -23,12 +23,16 @@ from .program import Program, Refused, names_column
 #: The targets besides that of no silent difference: the share of all tables that may be refused, and the share of the
 #: agreeing tables that may have a warning.
 MAX_REFUSED, MAX_WARNED = 0.02, 0.10
+#: Like R, a regression states how many rows it omits for a missing value. That figure is compared, and is counted apart from
+#: the warnings.
+INCOMPLETE_ROWS = "Left out for a missing, unlisted or invalid value"
 
 
 class Verdict(Enum):
     """What a table gave, from best to worst."""
 
     AGREES = "agree"
+    AGREES_WITHOUT_INCOMPLETE_ROWS = "agree, with the number of incomplete rows"
     AGREES_WITH_WARNING = "agree, with a warning"
     DIFFERS_WITH_WARNING = "differ, with a warning"
     REFUSED = "refused"
@@ -47,11 +51,13 @@ class Outcome:
 
     def judge(self) -> tuple[Verdict, list[str]]:
         """The worst verdict that applies, and its reasons."""
+        warnings = [warning for warning in self.warnings if not warning.startswith(INCOMPLETE_ROWS)]
         reasons = {
             Verdict.SILENT: self.silent,
             Verdict.REFUSED: self.refusals,
-            Verdict.DIFFERS_WITH_WARNING: self.explained and [self.explained[0], *self.warnings],
-            Verdict.AGREES_WITH_WARNING: self.warnings,
+            Verdict.DIFFERS_WITH_WARNING: self.explained and [self.explained[0], *warnings],
+            Verdict.AGREES_WITH_WARNING: warnings,
+            Verdict.AGREES_WITHOUT_INCOMPLETE_ROWS: self.warnings,
         }
         return next(((verdict, found) for verdict, found in reasons.items() if found), (Verdict.AGREES, []))
 
@@ -85,9 +91,10 @@ def report(counts: dict[str, Counter[Verdict]], figures: int) -> bool:
         label = "R (imitated)" if name == "R" and not writers.has_r() else name
         print(f"| {label} | {sum(row.values())} |", *(f"{row[verdict]} |" for verdict in Verdict))
     refused = total[Verdict.REFUSED] / sum(total.values())
-    warned = total[Verdict.AGREES_WITH_WARNING] / max(1, total[Verdict.AGREES] + total[Verdict.AGREES_WITH_WARNING])
+    agreeing = total[Verdict.AGREES] + total[Verdict.AGREES_WITHOUT_INCOMPLETE_ROWS] + total[Verdict.AGREES_WITH_WARNING]
+    warned = total[Verdict.AGREES_WITH_WARNING] / max(1, agreeing)
     print(f"\n{figures:,} figures compared. Silent: {total[Verdict.SILENT]} tables (target 0).", end=" ")
-    print(f"Refused: {refused:.1%} (at most {MAX_REFUSED:.0%}). Warned needlessly: {warned:.1%} (at most {MAX_WARNED:.0%}).")
+    print(f"Refused: {refused:.1%} (at most {MAX_REFUSED:.0%}). Agreeing with a warning: {warned:.1%} (at most {MAX_WARNED:.0%}).")
     return total[Verdict.SILENT] == 0 and refused <= MAX_REFUSED and warned <= MAX_WARNED
 
 
@@ -117,7 +124,7 @@ def main() -> int:
             verdict, reasons = outcome.judge()
             counts[file_format][verdict] += 1
             figures += outcome.figures
-            if reasons:
+            if verdict not in (Verdict.AGREES, Verdict.AGREES_WITHOUT_INCOMPLETE_ROWS):
                 print(f"{table.name} ({file_format}): {verdict.value}", *reasons[:3], sep="\n    ", flush=True)
     return 0 if report(counts, figures) else 1
 
