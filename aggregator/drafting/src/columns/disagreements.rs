@@ -146,9 +146,10 @@ fn list_levels<'a>(column: &'a MergedColumn, levels: &Levels) -> Vec<ListedLevel
 }
 
 fn compare_values(column: &MergedColumn, lists: &[ListedLevels<'_>]) -> Option<String> {
-    let sets: BTreeSet<BTreeSet<&str>> =
+    let sets: Vec<BTreeSet<&str>> =
         lists.iter().map(|list| list.levels.iter().map(String::as_str).collect()).collect();
-    if sets.len() < 2 || (column.is_proposed() && !suggest_other_spellings(column, &sets)) {
+    let are_equal = sets.iter().all(|set| Some(set) == sets.first());
+    if are_equal || (column.is_proposed() && !suggest_other_spellings(column, &sets)) {
         return None;
     }
     let mut agencies_by_level: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -183,8 +184,9 @@ fn compare_values(column: &MergedColumn, lists: &[ListedLevels<'_>]) -> Option<S
 }
 
 /// Whether lists that were read from the rows differ as `F, M` does from `female, male`, or `0, 1` from `1, 2`. An
-/// agency that merely has no row with some value is no reason for a warning.
-fn suggest_other_spellings(column: &MergedColumn, sets: &BTreeSet<BTreeSet<&str>>) -> bool {
+/// agency that merely has no row with some value is no reason for a warning, and neither are values that vary
+/// from agency to agency, as regions do.
+fn suggest_other_spellings(column: &MergedColumn, sets: &[BTreeSet<&str>]) -> bool {
     if column.majority == ColumnType::Numbers {
         let has = |pair: [&str; 2]| sets.iter().any(|set| set.iter().copied().eq(pair));
         return has(["0", "1"]) && has(["1", "2"]) && sets.iter().all(|set| set.len() <= 2);
@@ -193,8 +195,28 @@ fn suggest_other_spellings(column: &MergedColumn, sets: &BTreeSet<BTreeSet<&str>
         let shared = a.intersection(b).count();
         a.len().min(b.len()) - shared > shared.max(1)
     };
+    // A code or an abbreviation is recognisable. Among three or more agencies, other words count only if two of them
+    // agree, or if all lists are equally long.
+    let is_numeric = |set: &BTreeSet<&str>| set.iter().all(|value| value.parse::<f64>().is_ok());
+    let abbreviates = |a: &BTreeSet<&str>, b: &BTreeSet<&str>| {
+        let begins =
+            |short: &str, long: &str| long.to_lowercase().starts_with(&short.to_lowercase());
+        (is_numeric(a) && !is_numeric(b))
+            || a.iter().all(|short| b.iter().any(|long| begins(short, long)))
+    };
+    let agree =
+        |a: &BTreeSet<&str>, b: &BTreeSet<&str>| a.intersection(b).count() > 1 && !differ(a, b);
+    let is_common = |a: &BTreeSet<&str>| sets.iter().filter(|&b| agree(a, b)).count() > 1;
+    let are_equally_long =
+        sets.iter().all(|set| Some(set.len()) == sets.first().map(BTreeSet::len));
+    let are_spellings = |a: &BTreeSet<&str>, b: &BTreeSet<&str>| {
+        sets.len() == 2
+            || are_equally_long
+            || abbreviates(a, b)
+            || (is_common(a) && a.len().abs_diff(b.len()) <= 1)
+    };
     let short = || sets.iter().filter(|set| set.len() <= MAX_COMPARED_PROPOSED_VALUES);
-    short().any(|a| short().any(|b| differ(a, b)))
+    short().any(|a| short().any(|b| differ(a, b) && are_spellings(a, b)))
 }
 
 fn compare_types(column: &MergedColumn) -> Option<String> {

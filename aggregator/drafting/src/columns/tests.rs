@@ -167,6 +167,16 @@ fn proposals_disagree_only_if_they_look_like_other_spellings() {
         let columns = merge_proposed(&[&category(first), &category(second)]);
         assert_eq!(!subjects(&columns).is_empty(), is_warned, "{first} and {second}");
     }
+    for (lists, is_warned) in [
+        (["female male", "female male", "man other woman"], true),
+        (["female male", "man woman", "hombre mujer"], true),
+        (["female male unknown", "F M", "male"], true),
+        (["east north", "south west", "west"], false),
+    ] {
+        let cards = lists.map(category);
+        let columns = merge_proposed(&cards.each_ref().map(String::as_str));
+        assert_eq!(!subjects(&columns).is_empty(), is_warned, "{lists:?}");
+    }
     let columns = merge_proposed(&[&category("b c"), &category("a c")]);
     assert_eq!(columns.codebook().columns["x"].category.as_ref().unwrap().values, ["a", "b", "c"]);
 }
