@@ -28,7 +28,12 @@ pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
     let context = &outcome.context;
     let totals = Totals::decode(&summary.encoding(context)?, &outcome.sums)?;
     let statistics = Table1Statistics::new(summary, context, &totals);
-    let (rows, notes) = (formatted_rows(&statistics), notes(summary, context, &statistics));
+    let (rows, mut notes) = (formatted_rows(&statistics), notes(summary, context, &statistics));
+    // Without noise, a figure is withheld only if it is undefined, which a footnote explains.
+    let mut withheld = describe_withheld(&statistics);
+    if context.is_exact {
+        notes.append(&mut withheld);
+    }
     let mut table = Table::new_text("Table 1", rows.first().cloned().unwrap_or_default())
         .rows(rows.iter().skip(1));
     table.numeric_columns = 2..table.headings.len();
@@ -75,7 +80,7 @@ pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
         json: into_fields(json),
         csv: rows,
         figure: None,
-        warnings: warnings(&statistics, &totals),
+        warnings: warnings(withheld, &totals),
         ..Report::default()
     })
 }
@@ -268,8 +273,8 @@ fn notes(summary: &Summary, context: &Context, statistics: &Table1Statistics) ->
     notes
 }
 
-/// Returns warnings that list the withheld statistics and the reasons.
-fn warnings(statistics: &Table1Statistics, totals: &Totals) -> Vec<String> {
+/// Returns sentences that list the withheld statistics and the reasons.
+fn describe_withheld(statistics: &Table1Statistics) -> Vec<String> {
     let mut columns_by_reason: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
     for block in &statistics.blocks {
         let entries = block.lines.iter().flatten().filter_map(|entry| {
@@ -294,7 +299,12 @@ fn warnings(statistics: &Table1Statistics, totals: &Totals) -> Vec<String> {
     let sentences = columns_by_reason.iter().map(|((statistic_kind, reason), columns)| {
         format!("One or more {statistic_kind} of {} are withheld: {reason}.", columns.join(", "))
     });
-    let mut warnings: Vec<String> = sentences.collect();
+    sentences.collect()
+}
+
+/// Returns the table's warnings, which begin with those about `withheld` statistics.
+fn warnings(withheld: Vec<String>, totals: &Totals) -> Vec<String> {
+    let mut warnings = withheld;
     if !warnings.is_empty() && totals.noise > 0.0 {
         warnings.push(
             "Fewer columns, narrower bounds (--clip) or a larger epsilon reduce the noise."

@@ -164,6 +164,14 @@ fn the_interval_of_a_difference_allows_for_heavy_tails() {
 }
 
 #[test]
+fn an_undefined_statistic_without_noise_has_a_footnote_and_no_warning() {
+    let rows = [[20.0, 0.0, 0.0, 0.0, 1.0]];
+    let report = analyse("--columns time", &rows, 0.0, &mut Random(0)).unwrap();
+    assert!(report.json["markdown"].as_str().unwrap().contains("of time are withheld"));
+    assert!(report.warnings.is_empty(), "{:?}", report.warnings);
+}
+
+#[test]
 fn statistics_dominated_by_noise_are_withheld() {
     let report =
         analyse("--by arm --columns time,stage", &fixed_rows(), 20.0, &mut Random(5)).unwrap();
