@@ -55,6 +55,7 @@ class Comparison:
 
 def compare(program: Program, frame: pandas.DataFrame, seed: str) -> Iterator[Comparison]:
     """Runs all commands. The seed picks the columns of Table 1 and of the regression."""
+    frame = pandas.DataFrame({name: _stripped(cells) for name, cells in frame.items()})
     names = random.Random(seed).sample(list(frame.columns), len(frame.columns))
     numbers = [name for name in names if is_number(frame[name]) and frame[name].nunique() > 1]
     numbers = [name for name in numbers if numpy.isfinite(frame[name].dropna()).all()]
@@ -148,7 +149,7 @@ def _fit(rows: pandas.DataFrame, event: str | None, references: dict[str, str]) 
         reference = next((level for level in levels if _key(level) == _key(references.get(name))), levels[0])
         for level in levels:
             if level != reference:
-                design[f"{name}={str(level).strip()}"] = (rows[name] == level).astype(float)
+                design[f"{name}={level}"] = (rows[name] == level).astype(float)
     scaled = design / design.abs().max().replace(0, 1)
     if len(rows) < 10 * design.shape[1] or numpy.linalg.cond(scaled) > 1e6:
         return None
@@ -163,13 +164,22 @@ def _fit(rows: pandas.DataFrame, event: str | None, references: dict[str, str]) 
     return logistic if logistic.converged and logistic.fittedvalues.between(1e-6, 1 - 1e-6).all() else None
 
 
+def _stripped(cells: pandas.Series) -> pandas.Series:
+    """Texts without the blanks around them, which Tributary ignores in every format. A blank text is missing."""
+    if is_number(cells) or cells.dtype == "boolean":
+        return cells
+    texts = cells.astype(object).map(lambda text: str(text).strip() or None, na_action="ignore")
+    is_coded = isinstance(cells.dtype, pandas.CategoricalDtype)
+    return texts.astype(pandas.CategoricalDtype(texts.dropna().unique().tolist())) if is_coded else texts
+
+
 def _margin(cells: pandas.Series) -> float:
     return TOLERANCE * float(cells.abs().max())
 
 
 def _key(label: object) -> str:
-    """A label without surrounding blanks, and with booleans in lower case, as programs spell them differently."""
-    text = str(label).strip()
+    """A label with booleans in lower case, as programs spell them differently."""
+    text = str(label)
     for word in ("True", "False", "TRUE", "FALSE"):
         if text == word or text.endswith(f"={word}"):
             return text.removesuffix(word) + word.lower()
