@@ -162,7 +162,7 @@ fn without_a_codebook_the_prompts_describe_persons_dates_and_spellings() {
     let _aggregator = fixture.serve();
     fixture.write(
         "visits.csv",
-        "patient,sex,days,admitted\np1,F,4,1/31/2021\np1,F,5,2/1/2021\np2,M,9,3/4/2026\n",
+        "patient,sex,days,admitted\np1,F,4,2021-01-31\np1,F,5,2021-02-01\np2,M,9,2026-03-04\n",
     );
     let mut terminal = Terminal::start(
         "tributary node setup a.invitation --data-dir a --no-serve",

@@ -44,7 +44,6 @@ impl NodeDiagnostics<'_> {
     /// Reads the whole table, and reports each column's shares of missing, unlisted and out-of-bounds values.
     pub(super) fn check_values(&self, report: &mut Report, row: &DatasetRow, codebook: &Codebook) {
         let name = &row.name;
-        let check_command = self.command(&format!("dataset check {name} --codes"));
         let compared = row.records().and_then(|records| {
             conformance::compare(&records, codebook).map_err(|error| error.to_string())
         });
@@ -56,7 +55,7 @@ impl NodeDiagnostics<'_> {
                 if Kind::parse(&row.source.kind) == Ok(Kind::Postgres) {
                     report.note("table", message).with_subject(name);
                 } else {
-                    report.problem("table", message, check_command).with_subject(name);
+                    report.problem("table", message, replace_command(row)).with_subject(name);
                 }
                 return;
             }
