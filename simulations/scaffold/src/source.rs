@@ -93,7 +93,8 @@ impl<'a> Source<'a> {
         let person = self.resolved.person.as_ref().and_then(position);
         let categories = self.resolved.category.iter().chain(&self.resolved.site);
         let categories: Vec<usize> = categories.filter_map(position).collect();
-        let mut builder = ColumnsBuilder::new(names, person, &categories, table.table());
+        let mut builder =
+            ColumnsBuilder::new(names, person, &categories, table.table()).with_card(&self.card);
         while let Some(row) = table.next()? {
             builder.add(row);
         }

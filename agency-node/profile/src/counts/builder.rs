@@ -1,10 +1,13 @@
 //! Collects the counts and the sample of every column from a table's rows.
 
+use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore as _, SeedableRng as _};
 use tributary_data::source::{Row, Table};
+use tributary_job::catalogue::Codebook;
+use tributary_value::matching::canonical_key;
 
 use super::{Column, Columns};
 use crate::survey::{DistinctLimits, Profiler};
@@ -61,6 +64,22 @@ impl ColumnsBuilder {
             hasher: RandomState::new(),
             scratch: Vec::new(),
         }
+    }
+
+    /// Counts the values that a card lists as different ones even if they are the same number, as `345.1` and `345.10` are.
+    #[must_use]
+    pub fn with_card(mut self, card: &Codebook) -> Self {
+        for (column, _) in &mut self.columns {
+            let category = card.columns.get(&column.name).and_then(|card| card.category.as_ref());
+            let mut values_by_key: HashMap<String, Vec<&String>> = HashMap::new();
+            for value in category.iter().flat_map(|category| &category.values) {
+                values_by_key.entry(canonical_key(value)).or_default().push(value);
+            }
+            let alike = values_by_key.into_values().filter(|values| values.len() > 1).flatten();
+            column.distinct_spellings =
+                alike.map(|value| (value.as_bytes().into(), None)).collect();
+        }
+        self
     }
 
     /// Adds a row.

@@ -94,6 +94,8 @@ pub struct Column {
     pub sample: Vec<SampledCell>,
     values: Vec<Value>,
     number_codes: HashMap<u64, u32>,
+    /// The spellings of one number that the card lists as different values, each with its code once it has occurred.
+    distinct_spellings: HashMap<Box<[u8]>, Option<u32>>,
     spelling_codes: HashMap<Box<[u8]>, u32>,
     word_codes: HashMap<String, u32>,
     max_values: usize,
@@ -151,6 +153,7 @@ impl Column {
             sample: Vec::new(),
             values: Vec::new(),
             number_codes: HashMap::new(),
+            distinct_spellings: HashMap::new(),
             spelling_codes: HashMap::new(),
             word_codes: HashMap::new(),
             max_values,
@@ -264,7 +267,13 @@ impl Column {
                 if !is_yes_or_no(row.untrimmed_text(column_index).trim_ascii()) =>
             {
                 self.numbers.add(number, 1);
-                (self.number_code(number, || row.cell(column_index).text(scratch).to_vec()), number)
+                let cell = row.cell(column_index);
+                let mut code = None;
+                if !self.distinct_spellings.is_empty() {
+                    code = self.distinct_spelling_code(cell.text(scratch), number);
+                }
+                let text = || cell.text(scratch).to_vec();
+                (code.unwrap_or_else(|| self.number_code(number, text)), number)
             }
             Number::Missing => {
                 self.missing += 1;
@@ -282,6 +291,16 @@ impl Column {
             value.count(person);
         }
         SampledCell { code, number }
+    }
+
+    /// Returns the code of a number's spelling, if the card lists it beside another spelling of that number.
+    fn distinct_spelling_code(&mut self, text: &[u8], number: f64) -> Option<u32> {
+        if let Some(code) = *self.distinct_spellings.get(text)? {
+            return Some(code);
+        }
+        let code = self.push(String::from_utf8_lossy(text).into_owned(), Content::Number(number));
+        self.distinct_spellings.insert(text.into(), Some(code));
+        Some(code)
     }
 
     fn number_code(&mut self, number: f64, text: impl FnOnce() -> Vec<u8>) -> u32 {
