@@ -26,5 +26,5 @@ pub use plot::Figure;
 pub use question::AnalysisQuery;
 pub use regression::RegressArgs;
 pub use request::Request;
-pub use synthetic::SynthesizeArgs;
+pub use synthetic::{SynthesizeArgs, read_declared_sizes};
 pub use tributary_drafting::columns::{ColumnInfo, ColumnKind, Schema};

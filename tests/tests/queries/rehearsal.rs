@@ -101,7 +101,15 @@ pub(super) fn a_script_for_synthetic_tables_runs_unchanged(federation: &Federati
     let data = federation.root().join("synthetic");
     federation
         .aggregator
-        .call(&["synthesize", "stays", "--from-cards", "--out", data.to_str().unwrap()])
+        .call(&[
+            "synthesize",
+            "stays",
+            "--from-cards",
+            "--rows",
+            "30000",
+            "--out",
+            data.to_str().unwrap(),
+        ])
         .ok();
     assert!(!fs::read_to_string(data.join("north/stays.csv")).unwrap().contains(",=self"));
     let [cox, logistic, curves, table] = SCRIPT.map(|step| {
@@ -122,7 +130,8 @@ pub(super) fn a_script_for_synthetic_tables_runs_unchanged(federation: &Federati
     assert_eq!(logistic["terms"][2]["term"], "payer==self");
     expect_words("regress", &logistic["warnings"].to_string(), &["I(relapse == 2) ~ age + payer"]);
     expect_words("plot", logistic["svg"].as_str().unwrap(), &["Warning: No card says"]);
-    assert_eq!(curves["curves"][0]["points"][0]["time"], 200.0);
+    // The 30,000 synthetic rows alone would give intervals of 200 days.
+    assert_eq!(curves["curves"][0]["points"][0]["time"], 500.0);
     expect_words("table1", &table["warnings"].to_string(), &["--categorical stage"]);
     let count = [
         "query",

@@ -17,6 +17,27 @@ const README: &str = "README.md";
 /// The offset basis of 64-bit FNV-1a. The checksum guards against accidents, not against forgery.
 const EMPTY_CHECKSUM: u64 = 0xcbf2_9ce4_8422_2325;
 
+/// Returns each agency's name with the number of rows that it declares for the real table, if `root` is a synthetic
+/// folder with exactly these agencies. Default time intervals and forecasts depend on these numbers, so a rehearsal uses
+/// them instead of the numbers of synthetic rows.
+///
+/// # Errors
+/// If the folder's file of declared numbers is damaged.
+pub fn read_declared_sizes(
+    root: &Path,
+    table: &str,
+    agencies: &[String],
+) -> anyhow::Result<Option<Vec<(String, u64)>>> {
+    let path = root.join(sizes_path(table));
+    let Ok(bytes) = fs::read(&path) else { return Ok(None) };
+    let declared: Vec<(String, u64)> = serde_json::from_slice(&bytes).with_context(|| {
+        format!("{} is damaged: delete it, or run `synthesize` again", path.display())
+    })?;
+    let find = |agency: &String| declared.iter().find(|(name, _)| name == agency).cloned();
+    let sizes: Option<Vec<(String, u64)>> = agencies.iter().map(find).collect();
+    Ok(sizes.filter(|sizes| sizes.len() == declared.len()))
+}
+
 /// An output folder that has been checked for writing the files of `table`.
 pub(super) struct OutputFolder {
     root: PathBuf,
@@ -61,7 +82,7 @@ impl OutputFolder {
             folder.check_agency(agency)?;
             paths.push(folder.table_path(agency));
         }
-        paths.extend([README.to_owned(), folder.card_path()]);
+        paths.extend([README.to_owned(), folder.card_path(), sizes_path(table)]);
         paths.extend(has_measurement.then(|| folder.measurement_path()));
         for relative_path in paths {
             let path = root.join(&relative_path);
@@ -82,6 +103,11 @@ impl OutputFolder {
 
     pub(super) fn write_card(&mut self, text: &str) -> anyhow::Result<PathBuf> {
         self.write(self.card_path(), text.as_bytes())
+    }
+
+    /// Saves the number of rows that each real agency declares.
+    pub(super) fn write_sizes(&mut self, agencies: &[(String, u64)]) -> anyhow::Result<PathBuf> {
+        self.write(sizes_path(&self.table), &serde_json::to_vec(agencies)?)
     }
 
     pub(super) fn write_measurement(&mut self, content: &[u8]) -> anyhow::Result<PathBuf> {
@@ -181,6 +207,10 @@ impl OutputFolder {
         tributary_files::replace(&path, &serde_json::to_vec(&self.checksums)?, None)
             .with_context(|| format!("cannot write {}", path.display()))
     }
+}
+
+fn sizes_path(table: &str) -> String {
+    format!("{table}.declared.json")
 }
 
 /// Returns whether a name is a single, non-hidden path component on every platform.

@@ -23,6 +23,7 @@ use tributary_analyses::marginals::{MAX_COLUMNS, MarginalColumn, Marginals};
 use self::card::SyntheticCard;
 use self::fit::Mixture;
 use self::folder::OutputFolder;
+pub use self::folder::read_declared_sizes;
 use self::measurement::{MAX_LOCAL_LIST, Measurement};
 use self::random::Random;
 pub(crate) use self::report::summary;
@@ -198,6 +199,7 @@ impl SynthesizeArgs {
             .then(|| folder.write_measurement(&serde_json::to_vec(measurement)?))
             .transpose()?;
         folder.write_readme(report::README)?;
+        folder.write_sizes(agencies)?;
         let card = SyntheticCard::new(measurement);
         let card_path = folder.write_card(&card.to_toml()?)?;
 

@@ -34,6 +34,8 @@ then run it on the real data. Estimates, intervals and p-values from these rows 
 - `TABLE.card.toml` describes the columns as the real agencies' cards do. Keep it here: local commands take the bounds,
   levels, event and person column from it. A value that a spreadsheet would run as a formula is written as a code, such as
   `'=x`, which the card translates back.
+- `TABLE.declared.json` has the number of rows that each real agency declares. Analyses take their default time intervals
+  and their forecasts from it.
 - `TABLE.measurement.json`, if present, has the counts that were measured. `tributary synthesize --from-measurement FILE
   --out DIR` makes more rows from it at no privacy cost. Rows made with `--from-cards` have independent columns instead.
 

@@ -245,6 +245,19 @@ fn the_card_omits_a_long_list_of_numbers_that_was_read_from_the_rows() {
 }
 
 #[test]
+fn the_folder_keeps_the_declared_sizes_whatever_the_number_of_rows() {
+    let out = tempfile::tempdir().unwrap();
+    let request = SynthesizeArgs { from_cards: true, rows: Some(10), ..args(out.path()) };
+    request.answer_without_rounds(&schema()).unwrap();
+    let agencies = ["north".to_owned(), "south".to_owned()];
+    let sizes = |table: &str, agencies: &[String]| {
+        read_declared_sizes(out.path(), table, agencies).unwrap()
+    };
+    assert_eq!(sizes("visits", &agencies), Some(schema().agencies));
+    assert_eq!((sizes("visits", &agencies[..1]), sizes("other", &agencies)), (None, None));
+}
+
+#[test]
 fn a_measurement_without_cards_still_gives_the_order_of_the_levels() {
     let out = tempfile::tempdir().unwrap();
     let sex = column("sex", "category = { values = ['male', 'female'] }");

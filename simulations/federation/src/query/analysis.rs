@@ -12,7 +12,7 @@ use tributary_job::query::QuerySpec;
 use tributary_job::{OperationPlan, Plan};
 use tributary_profile::{DistinctLimits, Purpose};
 use tributary_sql::Cost;
-use tributary_statistics::{AnalysisOutput, AnalysisQuery, Outcome, Schema};
+use tributary_statistics::{AnalysisOutput, AnalysisQuery, Outcome, Schema, read_declared_sizes};
 
 use super::columns::{ColumnRequest, Described, UnusedLevels};
 use super::files::{Tables, map_agencies};
@@ -117,7 +117,13 @@ impl LocalFiles {
         let Described { rows: row_counts, columns, .. } = described;
         let agencies: Vec<String> =
             tables.agencies.iter().map(|table| table.agency.clone()).collect();
-        let sizes = agencies.iter().cloned().zip(row_counts.iter().copied()).collect();
+        let declared = self
+            .data
+            .as_deref()
+            .map(|root| read_declared_sizes(root, question.request.dataset(), &agencies));
+        let declared = declared.transpose().map_err(with_causes)?.flatten();
+        let sizes = declared
+            .unwrap_or_else(|| agencies.iter().cloned().zip(row_counts.iter().copied()).collect());
         let (schema, unusable_column_notes) =
             question.schema(columns, sizes).map_err(with_causes)?;
         let schema = Schema { seed: self.seed, ..schema };
