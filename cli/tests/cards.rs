@@ -116,8 +116,8 @@ fn sentinel_is_named_until_a_card_declares_it() {
     assert!(remarks.starts_with("warning: school has -9 in 3 rows"), "{remarks}");
     folder.write("a/t.card.toml", "[columns.School]\nmissing = [\"-9.0\"]");
     assert_eq!(
-        folder.query("SELECT AVG(school), MIN(school) FROM t"),
-        ("10,0".to_owned(), String::new())
+        folder.query("SELECT AVG(school), COUNT(school) FROM t"),
+        ("10,21".to_owned(), String::new())
     );
 }
 
@@ -204,7 +204,7 @@ fn written_card_gives_the_same_results_and_is_never_overwritten() {
     let sql = "SELECT sex, AVG(age) FROM t WHERE day > '2024-01-05' GROUP BY sex";
     let before = (folder.query(sql).0, estimates(&folder.regress("y ~ age + sex")));
     folder.try_run(&["tables", "t", "--write-card"]).unwrap();
-    assert!(folder.read("t.card.toml").contains("from_records = true"));
+    assert!(folder.read("t.card.toml").contains("from_records = true\n# Check: age has \"90+\""));
     assert_eq!(folder.query(sql), (before.0, String::new()));
     assert_eq!(estimates(&folder.regress("y ~ age + sex")), before.1);
     assert!(

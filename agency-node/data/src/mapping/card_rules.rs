@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use tributary_job::catalogue::{Codebook, ColumnCard};
+use tributary_value::calendar::Moment;
 use tributary_value::matching::{ValueIndex, canonical_key, exact_number, fold};
 
 use crate::source::{Cell, Number, Row};
@@ -183,7 +184,9 @@ impl CellRule {
         let markers = self.by_text.iter().filter(|(_, reading)| **reading != Reading::Unchanged);
         let plain = |(text, reading): (&[u8], Reading)| {
             let text = String::from_utf8_lossy(text).into_owned();
-            let is_plain = exact_number(&text).is_some() || !text.contains(char::is_numeric);
+            // A database would take a number such as 19000101 for a date.
+            let is_number = exact_number(&text).is_some() && Moment::parse_date(&text).is_none();
+            let is_plain = is_number || !text.contains(char::is_numeric);
             (reading == Reading::Missing && is_plain).then_some(text)
         };
         markers.map(|(text, reading)| plain((text, *reading))).collect()

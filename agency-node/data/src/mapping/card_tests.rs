@@ -115,12 +115,13 @@ fn only_changes_of_the_reading_change_the_rules() {
 #[test]
 fn database_interprets_only_columns_whose_rule_is_a_list_of_plain_markers() {
     let card = format!(
-        "{CARD}[columns.cost]\nmissing = [\"-1\"]\n[columns.day]\nmissing = [\"1900-01-01\"]"
+        "{CARD}[columns.cost]\nmissing = [\"-1\"]\n[columns.day]\nmissing = [\"1900-01-01\"]\n\
+         [columns.born]\nmissing = [\"19000101\"]"
     );
     let mapping = mapping("", &card);
     assert_eq!(mapping.codes_if_unchanged("cost"), Some(vec!["-1".to_owned()]));
     assert_eq!(mapping.codes_if_unchanged("other"), Some(Vec::new()));
-    for column in ["age", "status", "day"] {
+    for column in ["age", "status", "day", "born"] {
         assert_eq!(mapping.codes_if_unchanged(column), None, "{column}");
     }
 }

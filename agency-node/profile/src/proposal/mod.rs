@@ -216,6 +216,7 @@ impl<'a> Proposer<'a> {
         }
         if is_numeric && !profile.has_numeric_codes && !profile.has_decimal_codes() {
             self.notes.sentinels(profile);
+            self.notes.words_read_both_ways(profile);
         }
         card.date = date_bounds(dates).filter(|_| has_dates);
         if has_numbers || has_dates {

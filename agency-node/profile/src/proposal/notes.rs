@@ -9,7 +9,7 @@ use tributary_value::matching::fold;
 use crate::rules::codes::find_trailing_zero_pair;
 use crate::rules::missing_markers::{is_doubtful_as_missing, is_doubtful_as_value};
 use crate::rules::sentinels::{CODES_ONLY, Sentinels, find_placeholder_dates};
-use crate::rules::words::is_code;
+use crate::rules::words::{is_code, parse_limit};
 use crate::survey::{Dates, Profile};
 use crate::wording::{count_of_rows, format_number, quote_texts};
 
@@ -132,6 +132,19 @@ impl<'a> Notes<'a> {
                 NoteTopic::Words,
                 format!("is read as {kind}. It has {}; such a cell is read as missing", describe_cells(&profile.words, words)),
                 format!("To confirm that, use --missing; to read the column otherwise, describe it on {ON_CARD}"),
+            );
+        }
+    }
+
+    /// Notes the words in a column of numbers that SQL can also use as text.
+    pub(super) fn words_read_both_ways(&mut self, profile: &Profile) {
+        let words: Vec<&String> =
+            profile.words.keys().filter(|word| parse_limit(word).is_none()).collect();
+        if !words.is_empty() {
+            self.add(
+                NoteTopic::Type,
+                format!("has {}; such a cell is missing where a number is needed, and a value elsewhere, as in COUNT", describe_cells(&profile.words, &words)),
+                format!("To make it missing everywhere, use --missing or {ON_CARD}"),
             );
         }
     }

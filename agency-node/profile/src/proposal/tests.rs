@@ -114,6 +114,7 @@ fn words_are_missing_among_many_numbers_and_levels_among_few() {
     assert_eq!((bounds(&many), topics(&many)), (Some((1.0, 39.0)), vec![NoteTopic::Words]));
     assert_eq!(many.card.missing, ["?", "unknown"]);
     assert!(many.notes[0].text.contains("\"?\", \"unknown\" in 10 rows"), "{:?}", many.notes);
+    assert_eq!(topics(&propose(1..40, &["unknown"], Purpose::Query)), [NoteTopic::Type]);
     let few = propose(1..4, &["unknown"], ANALYSIS);
     assert_eq!(
         (values(&few), topics(&few)),
@@ -127,7 +128,7 @@ fn words_are_missing_among_many_numbers_and_levels_among_few() {
 #[test]
 fn sentinels_are_noted_and_stay_numbers() {
     for (numbers, sentinel) in
-        [(0..26, "-9"), (18..90, "999"), (0..60, "-99"), (1..3, "9"), (18..90, "-1"), (1..6, "99")]
+        [(0..26, "-9"), (18..90, "999"), (0..60, "-99"), (1..4, "9"), (18..90, "-1"), (1..6, "99")]
     {
         let proposal = propose(numbers, &[sentinel], Purpose::Query);
         assert_eq!(topics(&proposal), [NoteTopic::Sentinel], "{sentinel}");

@@ -175,9 +175,14 @@ fn compare_values(column: &MergedColumn, lists: &[ListedLevels<'_>]) -> Option<S
         format!("{levels} not at {}", join_some(others, ", "))
     });
     let source = if column.is_proposed() { "tables" } else { "cards" };
+    let remedy = if column.is_proposed() {
+        "`codes` on a card beside its table"
+    } else {
+        "a column mapping"
+    };
     Some(format!(
         "{} has different values in the agencies' {source}: {}. If some of them mean the same, a filter, group or \
-         model counts them separately. An agency can translate its values with a column mapping",
+         model counts them separately. An agency can translate its values with {remedy}",
         column.name(),
         join_some(clauses, "; ")
     ))

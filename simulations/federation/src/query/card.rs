@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use tributary_data::source::table_name;
 use tributary_job::catalogue::{Codebook, ColumnCard, FROM_RECORDS_KEY, card_path};
 use tributary_profile::{DistinctLimits, Purpose};
+use tributary_value::terminal::printable;
 
 use super::columns::{ColumnRequest, UnusedLevels};
 use super::files::Tables;
@@ -20,6 +21,11 @@ const INTRODUCTION: &str = "\
 # Its bounds and values were read from the records, and are as sensitive as they are. Remove the next line once you have
 # replaced them by public knowledge.
 ";
+
+/// A written card lists a column's values if there are at most this many, or if they have this many rows on average.
+/// Rarer values are names or identifiers.
+const MIN_WRITTEN_LEVELS: u64 = 100;
+const ROWS_PER_LEVEL: u64 = 5;
 
 /// A card that was written for editing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,10 +71,12 @@ pub fn write_card(
     };
     let described = tables.describe(&request)?;
     let mut codebook = described.columns.codebook();
-    // The proposals were made without these cells, so later commands must leave them out too.
+    let max_levels = MIN_WRITTEN_LEVELS.max(described.rows.iter().sum::<u64>() / ROWS_PER_LEVEL);
     for (name, column) in &mut codebook.columns {
         if tables.agencies.iter().all(|table| table.codebook().column(name).is_none()) {
+            // The proposals were made without these cells, so later commands must leave them out too.
             column.missing.extend_from_slice(settings.tables.missing());
+            column.category.take_if(|category| category.values.len() as u64 > max_levels);
         }
     }
     let disagreements =
@@ -84,7 +92,11 @@ pub fn write_card(
             .filter(|path| tributary_data::card_file::is_card_file(path))
             .map(|path| format!("{} takes precedence for its agency", path.display())),
     );
-    save(&path, &format!("{INTRODUCTION}{FROM_RECORDS_KEY} = true\n"), &codebook)?;
+    // Later commands do not repeat these notes, because the card then describes the columns.
+    let comments = notes.iter().map(|note| format!("# Check: {}\n", printable(note)));
+    let heading =
+        format!("{INTRODUCTION}{FROM_RECORDS_KEY} = true\n{}", comments.collect::<String>());
+    save(&path, &heading, &codebook)?;
     Ok(WrittenCard { path, notes })
 }
 
