@@ -44,7 +44,7 @@ pub enum Reason {
     Empty,
     /// It has only one value.
     Constant,
-    /// This word prevents its numbers from being read with a decimal comma.
+    /// These words, joined by commas, prevent its numbers from being read with a decimal comma.
     DecimalCommas(String),
     /// It holds sentences.
     FreeText,
@@ -124,7 +124,7 @@ impl LeftOut {
             Reason::OutsideStudy(_) => Remedy::Step("To use it, request a study that covers it."),
             Reason::NotInTable => Remedy::Step("Add it to the table, or remove it from the card."),
             Reason::Unreadable => Remedy::Step("Rename or convert it in the table."),
-            Reason::DecimalCommas(word) => Remedy::Option("--missing", word),
+            Reason::DecimalCommas(words) => Remedy::Option("--missing", words),
             Reason::BesideConversations { .. } => {
                 Remedy::Step("To use it, put its text into the messages.")
             }
@@ -178,8 +178,8 @@ impl fmt::Display for Reason {
             }
             Self::Empty => "is empty",
             Self::Constant => "is the same in every row",
-            Self::DecimalCommas(word) => {
-                let word: String = word.chars().take(40).collect();
+            Self::DecimalCommas(words) => {
+                let word: String = words.chars().take_while(|letter| *letter != ',').take(40).collect();
                 return write!(f, "has words such as {word:?} among numbers with decimal commas");
             }
             Self::FreeText => "is free text, which needs a text model",

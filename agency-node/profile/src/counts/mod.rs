@@ -200,16 +200,17 @@ impl Column {
         self.numbers.all_integers && self.values().any(|value| is_zero_padded(&value.text))
     }
 
-    /// Returns the most frequent word that prevented the detection of decimal commas, if most of the column's distinct
-    /// words are numbers with a decimal comma.
-    pub fn word_among_decimal_commas(&self) -> Option<&Value> {
+    /// Returns the words that prevented the detection of decimal commas, the most frequent first. The list is empty
+    /// unless most of the column's distinct words are numbers with a decimal comma.
+    pub fn words_among_decimal_commas(&self) -> Vec<&Value> {
         let has_comma =
             |word: &&Value| number::detect_format(word.text.as_bytes()) == NumberFormat::Comma;
-        let commas = self.words().filter(has_comma).count();
-        let others = self.words().filter(|word| !has_comma(word));
+        let (commas, mut others): (Vec<&Value>, Vec<&Value>) = self.words().partition(has_comma);
+        if commas.len() <= FEW_NUMBERS || commas.len() <= others.len() {
+            return Vec::new();
+        }
+        others.sort_by_key(|word| std::cmp::Reverse(word.rows));
         others
-            .max_by_key(|word| word.rows)
-            .filter(|_| commas > FEW_NUMBERS && 2 * commas > self.words().count())
     }
 
     /// The counted values, in the order in which they first occur.
@@ -381,6 +382,13 @@ impl Column {
         let real_values: Vec<String> = real_values.map(|marker| marker.text.clone()).collect();
         self.read_markers_as_values(|marker| real_values.iter().any(|text| text == marker));
         (self.number_codes, self.spelling_codes, self.word_codes) = Default::default();
+    }
+
+    /// Adds to each value the further spelling that `spelling_of` returns for its text.
+    pub(crate) fn add_spellings(&mut self, spelling_of: impl Fn(&str) -> Option<String>) {
+        for value in &mut self.values {
+            value.spellings.extend(spelling_of(&value.text));
+        }
     }
 
     /// Counts the missing-value markers for which `is_value` holds as words.

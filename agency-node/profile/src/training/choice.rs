@@ -25,6 +25,9 @@ const SENTENCE_WORDS: usize = 4;
 /// Number of values inspected to distinguish free text from other strings.
 const INSPECTED_VALUES: usize = 200;
 
+/// Maximum number of words that a remedy declares missing.
+const MAX_SUGGESTED_WORDS: usize = 50;
+
 /// A column of texts is left out if its common values (those that meet the `Threshold`) cover less than this share of
 /// its cells.
 const MIN_COVERAGE: f64 = 0.05;
@@ -170,12 +173,15 @@ fn check_content(
     has_dates: bool,
     threshold: Threshold,
 ) -> Result<(), Reason> {
+    let words = column.words_among_decimal_commas();
     if column.present() == 0 {
         Err(Reason::Empty)
     } else if column.missing == 0 && column.values().count() == 1 {
         Err(Reason::Constant)
-    } else if let Some(word) = column.word_among_decimal_commas() {
-        Err(Reason::DecimalCommas(word.text.clone()))
+    } else if !words.is_empty() {
+        let spellings =
+            words.iter().flat_map(|word| word.all_spellings()).take(MAX_SUGGESTED_WORDS);
+        Err(Reason::DecimalCommas(spellings.collect::<Vec<_>>().join(",")))
     } else if has_dates {
         Err(Reason::Dates)
     } else if !is_numeric && has_sentences(column) && threshold.coverage(column) < GOOD_COVERAGE {

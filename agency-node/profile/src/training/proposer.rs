@@ -117,6 +117,11 @@ impl<'a> Proposer<'a> {
         }
         let stated = self.request.card.columns.get(&column.name);
         let event = stated.and_then(|card| card.event.clone());
+        let levels = stated.and_then(|card| card.category.clone()).unwrap_or_default();
+        let index = categories::index(&levels.values);
+        let code = |value: &str| levels.codes.get(index.find(value.as_bytes())? as usize).cloned();
+        // Row filters and mapping rules see the file's own cells, which may be codes.
+        column.add_spellings(code);
         let has_classes = event.is_some() || self.known_levels(column).is_some();
         let kind = options.target_kind()?.or(has_classes.then_some(Kind::Classes));
         let request = label::Request { options, kind, epsilon, threshold: self.threshold };
@@ -124,14 +129,14 @@ impl<'a> Proposer<'a> {
         self.proposal.hints.kind = Some(proposed.kind);
         self.proposal.hints.other_kind = label::other_kind(column, &proposed);
         let mut card = ColumnCard { event: proposed.card.event.clone().or(event), ..proposed.card };
-        if let (Some(own), Some(stated)) =
-            (&mut card.category, stated.and_then(|card| card.category.as_ref()))
-        {
+        if let Some(own) = &mut card.category {
             // The codes can decide which class is the event.
-            let index = categories::index(&stated.values);
-            let code =
-                |value: &String| stated.codes.get(index.find(value.as_bytes())? as usize).cloned();
-            own.codes = own.values.iter().map(code).collect::<Option<_>>().unwrap_or_default();
+            own.codes = own
+                .values
+                .iter()
+                .map(|value| code(value))
+                .collect::<Option<_>>()
+                .unwrap_or_default();
         }
         self.record(column, card, ProposedColumn::default());
         Ok(proposed.outcomes)

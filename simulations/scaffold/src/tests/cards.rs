@@ -129,3 +129,15 @@ fn rarer_class_that_means_no_event_is_not_chosen_in_silence() {
     assert!(run_new(&text, "").has_warning());
     assert!(!run_new(&text, "--positive Died").has_warning());
 }
+
+#[test]
+fn rare_class_is_filtered_by_its_code_if_the_card_comes_from_the_records() {
+    let text = table("x,y", 300, |row, random| {
+        format!("{:.2},{}", random.normal(), if row == 0 { 9 } else { row % 3 })
+    });
+    let card = "from_records = true\n[columns.y]\ncategory = { values = ['a', 'b', 'c', 'rare'], codes = ['0', '1', '2', '9'] }\n";
+    for arguments in ["", "--positive b"] {
+        let drafted = run_new_with_card(&text, card, arguments).unwrap();
+        assert_eq!((drafted.rows_used(), drafted.job_text.contains("rare")), (299, false));
+    }
+}

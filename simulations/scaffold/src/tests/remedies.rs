@@ -48,7 +48,7 @@ fn every_offered_option_makes_the_job_use_the_column() {
         case("x", "is empty", |_| String::new()),
         case("x", "the same in every row", |_| "kg".to_owned()),
         case("x", "decimal commas", |row| {
-            if row == 3 { "k.A.".to_owned() } else { format!("{},5", row % 77) }
+            if row % 10 == 3 { format!("w{}", row / 10 % 12) } else { format!("{},5", row % 77) }
         }),
         case("x", "free text", |row| {
             format!("seen by doctor {}", if row % 9 == 0 { 0 } else { row })
