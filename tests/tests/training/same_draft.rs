@@ -138,7 +138,8 @@ fn write_base_model(folder: &Path) {
 fn local_and_real_commands_draft_the_same_job_from_the_same_cards() {
     let visits = |name, person: &str| Dataset {
         name,
-        table: VISITS.to_owned(),
+        // A node refuses to register the same file twice.
+        table: VISITS.replace("p3", name),
         columns: format!("{person}{VISIT_COLUMNS}"),
     };
     let datasets = [
