@@ -198,7 +198,8 @@ fn local_and_real_commands_draft_the_same_job_from_the_same_cards() {
         assert_eq!(local_job, real_job, "{dataset} {options:?}");
         assert!(local.contains(expected), "{expected}: {local}");
         for line in real.stderr.lines().filter(|line| line.contains("is left out")) {
-            assert!(said.contains(line), "{line}: {said}");
+            // Only a table can show that an unused text is too short to deserve a warning.
+            assert!(said.contains(line.trim_start_matches("warning: ")), "{line}: {said}");
         }
     }
 }
