@@ -71,7 +71,7 @@ pub(crate) fn is_doubtful_as_missing<'a>(text: &str, words: impl Iterator<Item =
         "NA" => has_words && words.all(is_two_capitals),
         _ => {
             WORDS.contains(&text)
-                || (has_words && ["n/a", "na", "nat"].contains(&&*text.to_lowercase()))
+                || (has_words && ["n/a", "na", "nat", "\\n", "."].contains(&&*text.to_lowercase()))
         }
     }
 }
@@ -98,6 +98,14 @@ fn is_two_capitals(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn marker_that_other_programs_read_as_text_is_doubtful_among_words() {
+        for marker in ["\\N", "."] {
+            assert!(is_doubtful_as_missing(marker, ["stolen laptop"].into_iter()));
+            assert!(!is_doubtful_as_missing(marker, std::iter::empty()));
+        }
+    }
 
     #[test]
     fn missing_marker_is_a_value_if_it_matches_the_columns_style() {
