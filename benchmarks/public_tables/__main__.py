@@ -105,11 +105,12 @@ def main() -> int:
     parser.add_argument("--half", choices=sample.HALVES, default=sample.HALVES[0], help="the two halves share no package")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--tables", type=int, default=300)
+    parser.add_argument("--skip", type=int, default=0, help="leave out this many tables, which an earlier run has used")
     parser.add_argument("--all-formats", action="store_true", help="write each table in every format, not in one in turn")
     parser.add_argument("--only", nargs="+", metavar="PACKAGE/ITEM", help="skip the other tables of the sample")
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help="keep the files in this new folder")
     arguments = parser.parse_args()
-    names = sample.draw(arguments.half, arguments.seed, arguments.tables)
+    names = sample.draw(arguments.half, arguments.seed, arguments.skip + arguments.tables)[arguments.skip :]
     chosen = arguments.only or names
     if not chosen or not set(chosen) <= set(names):
         parser.error("--only must name tables of the sample, and the sample must not be empty")

@@ -160,8 +160,8 @@ def _fit(rows: pandas.DataFrame, event: str | None, references: dict[str, str]) 
             return linear if 0 <= linear.rsquared < 1 - 1e-6 else None
         model = statsmodels.api.GLM((rows[outcome] == event).astype(float), design, statsmodels.api.families.Binomial())
         logistic = model.fit(cov_type="HC0")
-    # Probabilities of 0 or 1 show separation, under which no finite estimate exists.
-    return logistic if logistic.converged and logistic.fittedvalues.between(1e-6, 1 - 1e-6).all() else None
+        # Probabilities of 0 or 1 show separation, under which no finite estimate exists.
+        return logistic if logistic.converged and logistic.fittedvalues.between(1e-6, 1 - 1e-6).all() else None
 
 
 def _stripped(cells: pandas.Series) -> pandas.Series:

@@ -36,6 +36,9 @@ def has_r() -> bool:
 
 def as_stored(frame: pandas.DataFrame, file_format: str) -> pandas.DataFrame:
     """The table as a format can hold it. Stata has strict names and no booleans, and stores categories as codes."""
+    if file_format == "Excel":
+        # A workbook does not store a row without any value.
+        return frame.dropna(how="all")
     if file_format != "Stata":
         return frame
     columns = {}
