@@ -121,7 +121,7 @@ class Estimators(unittest.TestCase):
         draw = numpy.random.default_rng(3)
         days = pandas.Timestamp("2020-01-01") + pandas.to_timedelta(draw.integers(0, 730, 1000), "D")
         X = pandas.DataFrame({"admitted": days, "noise": draw.normal(size=1000)})
-        y = X["admitted"].dt.dayofweek >= 5
+        y = X["admitted"].dt.day_of_week >= 5
         model = FederatedClassifier(epsilon=None, rounds=20).fit(X, y)
         self.assertEqual(model.model_.columns, ["admitted", "noise"])
         self.assertGreater(model.score(X, y), 0.99)

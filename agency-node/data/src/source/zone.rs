@@ -120,7 +120,7 @@ impl Zone {
 
     /// If `text` is a timestamp with a UTC offset, returns it converted to this zone's local time. Returns `None` for
     /// any other text.
-    pub(crate) fn localised(&self, text: &[u8]) -> Option<String> {
+    pub fn localised(&self, text: &[u8]) -> Option<String> {
         // Fast path: the length and last bytes rule out nearly all cells. The shortest such timestamp,
         // `20240701T1200Z`, has 14 bytes. It must end with `Z`, `UTC`, `GMT`, a zone name in brackets, or an offset of
         // at most 6 bytes such as `+05:30`.

@@ -86,11 +86,21 @@ impl<'a> TextTable<'a> {
         })
     }
 
-    /// Returns the next row, or `None` after the last. An unreadable row is an error.
+    /// Returns the next row, or `None` after the last. An unreadable row is an error. If the mapping has a time
+    /// zone, timestamps with a UTC offset are converted to it.
     #[allow(clippy::should_implement_trait, reason = "a row borrows from the table")]
     pub fn next(&mut self) -> Result<Option<&Row>, SimulationError> {
         if !self.table.next(&mut self.row).map_err(|e| self.file.explain_error(&e))? {
             return Ok(None);
+        }
+        if self.file.mapping().has_time_zone() {
+            // A copy of the table is read without the mapping, so it must hold the local times.
+            let zone = self.table.zone();
+            for at in 0..self.row.len() {
+                if let Some(local) = zone.localised(self.row.untrimmed_text(at).trim_ascii()) {
+                    self.row.set_text(at, local.as_bytes());
+                }
+            }
         }
         let line = self.row.line();
         let error = match self.row.defect() {
@@ -153,6 +163,7 @@ pub fn add_line<C: AsRef<[u8]>>(cells: impl IntoIterator<Item = C>, out: &mut Ve
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tables::user_tables::{NumberColumns, TableFormat};
 
     fn copy_as_csv(text: &str) -> Result<String, SimulationError> {
         let dir = tempfile::tempdir().unwrap();
@@ -174,6 +185,17 @@ mod tests {
         assert_eq!(copy_as_csv(text).unwrap(), text);
         assert_eq!(copy_as_csv(&copy_as_csv(text).unwrap()).unwrap(), text);
         assert_eq!(copy_as_csv("a;b\n1,5;2\n").unwrap(), "a,b\n\"1,5\",2\n");
+    }
+
+    #[test]
+    fn a_copy_holds_timestamps_in_the_declared_time_zone() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("table.csv");
+        std::fs::write(&path, "at,day\n2021-03-01T02:30:00Z,2021-03-01\n").unwrap();
+        let format: TableFormat = toml::from_str("timezone = \"-05:00\"").unwrap();
+        let file = format.detect_file_format(&path, &NumberColumns::every()).unwrap();
+        let row = TextTable::open(&file).unwrap().next().unwrap().map(cells).unwrap();
+        assert_eq!(row, ["2021-02-28T21:30:00", "2021-03-01"].map(str::as_bytes));
     }
 
     #[test]
