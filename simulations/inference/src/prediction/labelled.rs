@@ -42,6 +42,16 @@ pub(super) struct TableObservations {
     pub(super) given_exposures: usize,
     /// The first line whose exposure is negative or not a number.
     pub(super) bad_exposure: Option<u64>,
+    /// The first cell that is derived from a date that cannot be read.
+    pub(super) invalid_date: Option<InvalidDate>,
+}
+
+/// The location of a date that cannot be read.
+#[derive(Debug)]
+pub(super) struct InvalidDate {
+    pub(super) line: u64,
+    /// The column as the model names it, such as `month(admitted)`.
+    pub(super) column: String,
 }
 
 /// How many numbers a column has, and their extremes.
@@ -62,6 +72,8 @@ pub(super) struct LabelledTable<'a> {
     /// The label's index among the selected columns.
     label: Option<usize>,
     /// The current source row: the model's columns, then the exposure, then the identifier.
+    /// The selected columns of the wrapped table.
+    columns: Vec<String>,
     row: Row,
     observations: TableObservations,
 }
@@ -75,7 +87,16 @@ impl<'a> LabelledTable<'a> {
     ) -> Self {
         let (reads_text, row, observed) =
             (spec.text.is_some(), Row::default(), TableObservations::default());
-        Self { table, exposure, extras, reads_text, label: None, row, observations: observed }
+        Self {
+            table,
+            exposure,
+            extras,
+            reads_text,
+            label: None,
+            columns: Vec::new(),
+            row,
+            observations: observed,
+        }
     }
 
     pub(super) fn into_observations(self) -> TableObservations {
@@ -94,6 +115,11 @@ impl<'a> LabelledTable<'a> {
             let lacks_text = (0..width).any(|at| row.cell(at) == Cell::Missing);
             observed.without_text.extend(lacks_text.then_some(observed.rows - 1));
             return !lacks_text;
+        }
+        if observed.invalid_date.is_none() {
+            let invalid = (0..width).find(|at| row.is_invalid_date(*at));
+            let column = invalid.and_then(|at| self.columns.get(at)).cloned();
+            observed.invalid_date = column.map(|column| InvalidDate { line: row.line(), column });
         }
         if (0..width).all(|at| row.cell(at) == Cell::Missing) {
             observed.empty.get_or_insert((0, row.line())).0 += 1;
@@ -126,7 +152,8 @@ impl Table for LabelledTable<'_> {
         let empty_range = NumberRange { count: 0, min: f64::INFINITY, max: f64::NEG_INFINITY };
         self.observations.ranges = vec![empty_range; source_columns.len()];
         source_columns.extend(self.exposure.into_iter().chain(self.extras.id).map(str::to_owned));
-        self.table.select(&source_columns)
+        self.columns = source_columns;
+        self.table.select(&self.columns)
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {

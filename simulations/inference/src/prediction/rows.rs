@@ -11,7 +11,7 @@ use tributary_job::spec::{DataSpec, LabelSpec};
 use tributary_results::summary::{self, Summary};
 
 use super::labelled::{
-    LABEL, LabelledTable, PLACEHOLDER_LABEL, RetainedColumns, TableObservations,
+    InvalidDate, LABEL, LabelledTable, PLACEHOLDER_LABEL, RetainedColumns, TableObservations,
 };
 
 /// The parsed dataset, with the facts noted while reading it, such as the row count and the columns' ranges.
@@ -82,8 +82,19 @@ fn load(
     let table = DatePartsTable::new(&mut table, model_data);
     let mut table =
         LabelledTable::new(table, &spec, exposure.filter(column_exists), retained_columns);
-    let data = Dataset::read_table(&mut table, &spec, assets).map_err(explain)?;
+    let data = Dataset::read_table(&mut table, &spec, assets);
     let observed = table.into_observations();
+    if let Some(InvalidDate { line, column }) = &observed.invalid_date
+        && model_data.date_part(column).is_some()
+    {
+        return Err(SimulationError::Data(format!(
+            "{}: line {line}: column {:?} is not a date, or the table does not show whether the day or the month comes \
+             first: write dates as YYYY-MM-DD, and leave missing ones empty",
+            path.display(),
+            model_data.source_column(column)
+        )));
+    }
+    let data = data.map_err(explain)?;
     let dropped_rows = observed.rows.saturating_sub(data.len() + observed.without_text.len());
     if dropped_rows > 0 {
         let problem = format!(

@@ -464,7 +464,13 @@ fn parts_of_a_date_are_derived_from_its_column() {
     let (out, warnings) = predict("seen\n2021-07-02 12:00\n2030-01-31 00:00\n").unwrap();
     let expected = "decimal_year(seen),month(seen)=1,month(seen)=7\n0.5,0,1\n1,1,0\n";
     assert_eq!(String::from_utf8(out).unwrap(), expected);
-    assert!(matches!(&warnings[..], [one] if one.contains("beyond the period")), "{warnings:?}");
+    assert!(
+        matches!(&warnings[..], [one] if one.contains("from 2021.5 to 2030.083")),
+        "{warnings:?}"
+    );
     let ambiguous = predict("seen\n1/7/2021\n").unwrap_err().to_string();
-    assert!(ambiguous.contains("seen") && ambiguous.contains("March or April"), "{ambiguous}");
+    assert!(
+        ambiguous.contains("line 2: column \"seen\"") && ambiguous.contains("YYYY-MM-DD"),
+        "{ambiguous}"
+    );
 }

@@ -58,8 +58,11 @@ pub(super) fn input_warnings(
                     [(first, _), .., (last, _)] => format!("columns {first:?} to {last:?}"),
                     _ => format!("column {:?}", feature.name()),
                 };
-                let ranges = columns.iter().map(|(_, range)| **range);
-                let advice = if spec.date_part(feature.name()).is_some() {
+                let is_date = spec.date_part(feature.name()).is_some();
+                let ranges = columns
+                    .iter()
+                    .map(|(_, range)| if is_date { rounded(**range) } else { **range });
+                let advice = if is_date {
                     "The model does not extend a trend beyond the period on which it was trained"
                 } else {
                     "Check the unit, and codes for missing values"
@@ -82,6 +85,11 @@ pub(super) fn exposure_warning(spec: &DataSpec, observed: &TableObservations) ->
         given => format!("column {column:?} is empty in {} of the rows", observed.rows - given),
     };
     Some(format!("{problem}: the count is predicted for an exposure of 1"))
+}
+
+/// Widens a range of decimal years to three decimals, for display.
+fn rounded(NumberRange { count, min, max }: NumberRange) -> NumberRange {
+    NumberRange { count, min: (min * 1000.0).floor() / 1000.0, max: (max * 1000.0).ceil() / 1000.0 }
 }
 
 fn absent_column_warning(column: &str) -> String {
