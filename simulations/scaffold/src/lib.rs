@@ -8,6 +8,7 @@
 mod labels;
 mod options;
 mod prediction;
+mod sites;
 mod source;
 mod split;
 mod tuning;

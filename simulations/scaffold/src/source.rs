@@ -17,7 +17,7 @@ use tributary_profile::training::TrainingProposal;
 use tributary_value::terminal::printable;
 
 use crate::options::Options;
-use crate::split::{agencies, site_decisions};
+use crate::sites::{Sites, numbered_agencies};
 
 /// What stands for the agency in messages about the card beside a table.
 const CARD_OWNER: &str = "the card";
@@ -113,9 +113,13 @@ impl<'a> Source<'a> {
     ) -> Result<DraftedJob, SimulationError> {
         let site =
             columns.all.iter().find(|column| Some(&column.name) == self.resolved.site.as_ref());
-        let agencies = agencies(site, columns.rows).map_err(|problem| self.error(&problem))?;
+        let sites = site.map(|column| Sites::read(self.file, column)).transpose()?;
+        let agencies = match &sites {
+            Some(sites) => sites.agencies().map_err(|problem| self.error(&problem))?,
+            None => numbered_agencies(columns.rows),
+        };
         let TrainingProposal { codebook, hints, .. } = proposal;
-        hints.decisions.extend(site.iter().flat_map(|site| site_decisions(site, agencies.len())));
+        hints.decisions.extend(sites.iter().flat_map(Sites::decisions));
         hints.decisions.splice(..0, self.card_note());
         for name in self.unreadable.iter().cloned() {
             hints.left_out.retain(|left_out| left_out.column != name);

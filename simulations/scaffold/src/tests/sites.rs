@@ -58,3 +58,14 @@ fn spellings_of_one_site_are_reported_and_can_be_joined() {
             .contains(&vec!["BOSTON".to_owned(), "Boston".to_owned()])
     );
 }
+
+#[test]
+fn a_rare_spelling_stays_with_its_site() {
+    let rows = table("city,x,y", 180, |at, random| {
+        let city = if at == 0 { "BOSTON" } else { ["Boston", "Salem", "Lowell"][at % 3] };
+        format!("{city},{},{}", random.between(0, 99), random.flip(0.5))
+    });
+    let drafted = run_new(&rows, "--site city");
+    assert_eq!(drafted.job.agencies, ["boston", "lowell", "salem"]);
+    assert!(!drafted.printed.contains("BOSTON"), "{}", drafted.printed);
+}
