@@ -96,7 +96,7 @@ pub(super) struct DetectedFormat {
     pub encoding: Option<String>,
     /// The unit of the positions of a fixed-width layout; `characters` if left out.
     pub positions: Option<Positions>,
-    /// Whether the rows that a workbook declares to be totals or notes are skipped.
+    /// Whether a workbook's rows are skipped if one of their formulas summarises its own column, as AutoSum's does.
     #[serde(default)]
     pub skip_declared_rows: bool,
     /// The columns of a folder of Parquet files.

@@ -332,8 +332,11 @@ impl Records {
     }
 
     fn read_options(&self) -> ReadOptions {
-        let mut options =
-            ReadOptions { is_registered: true, ..self.mapping.read_options(&self.path) };
+        let mut options = ReadOptions {
+            is_registered: true,
+            trusts_table_range: false,
+            ..self.mapping.read_options(&self.path)
+        };
         if let Source::Format(format) = self.source {
             options.format = format;
         }

@@ -144,8 +144,11 @@ pub struct ReadOptions {
     /// Whether the table is a registered dataset. If so, one invalid file in a folder must not make the whole table
     /// unreadable.
     pub is_registered: bool,
-    /// Whether the rows that a workbook declares to be totals or notes are skipped.
+    /// Whether a workbook's rows are skipped if one of their formulas summarises its own column.
     pub skips_declared_rows: bool,
+    /// Whether the totals row of a workbook's declared table, and notes below that table, are skipped too. A node never
+    /// does this, because it depends on a row's position and so on other rows.
+    pub trusts_table_range: bool,
     /// The columns of a workbook in which a formula's stored result is a placeholder, so that its row is unreadable.
     pub uncalculated: Vec<String>,
     /// Whether [`Table::whole_row`] is called. A columnar format then reads all columns.
@@ -171,6 +174,7 @@ impl ReadOptions {
             folder_columns: None,
             is_registered: false,
             skips_declared_rows: true,
+            trusts_table_range: true,
             uncalculated: Vec::new(),
             needs_whole_rows: false,
         }

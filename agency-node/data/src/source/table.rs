@@ -108,8 +108,13 @@ impl WholeRow {
 /// What a workbook declares a row to be, if not a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Declared {
-    Total,
-    Note,
+    /// A formula of the row summarises its own column.
+    Summary,
+    /// The row is at the position of a declared table's totals row. Libraries insert and delete rows without updating
+    /// a table's range, so other rows can move a record to this position or the next.
+    TotalsRow,
+    /// The row is text below a declared table.
+    BelowTable,
 }
 
 /// The rows that were skipped because they are not records.

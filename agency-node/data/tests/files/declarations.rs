@@ -37,30 +37,53 @@ fn formula(text: &str, result: i64) -> String {
 }
 
 #[test]
-fn declared_totals_and_notes_are_skipped_without_a_setting() {
-    let records = "ward,age,n|a,41,1|b,42,2";
-    for (content, skipped) in [
-        (workbook_with(&format!("{records}|,,{}", formula("SUM(C2:C3)", 3)), "", &[]), "1 row"),
-        (with_table(&format!("{records}|Both,,3"), "ref=\"A1:C4\" totalsRowCount=\"1\""), "1 row"),
-        (with_table(&format!("Some|like,to|{records}|write|,,here"), "ref=\"A3:C5\""), "2 rows"),
-    ] {
-        let export = Export::new("t.xlsx", content);
+fn a_total_by_formula_is_skipped_without_a_setting_wherever_it_is() {
+    for text in ["SUM(C2:C3)", "SUBTOTAL(109,Stays[n])"] {
+        let book = |records: &str| {
+            let total = formula(&text.replace(',', "&#44;"), 3);
+            with_table(
+                &format!("ward,age,n|{records}|,,{total}"),
+                "ref=\"A1:C4\" totalsRowCount=\"1\"",
+            )
+        };
+        let export = Export::new("t.xlsx", book("a,41,1|b,,2"));
         let (records, remarks) = export.register("").unwrap();
-        assert_eq!(count_and_sum(&records), (2, 3));
-        assert!(remarks[0].starts_with(skipped), "{remarks:?}");
+        assert!(remarks[0].starts_with("1 row is skipped"), "{text}: {remarks:?}");
+        assert_eq!(
+            count_and_sum(&export.register("[file]\nskip_rows = 'none'").unwrap().0),
+            (3, 6)
+        );
+        let earlier = export.records(RELEASED_MAPPING);
+        assert_eq!(count_and_sum(&earlier), (3, 6));
+        assert!(earlier.suspicious_rows(Depth::AllRows)[0].contains("line 4 looks like a total"));
+        // A library deletes and inserts records, and updates neither the table's range nor the formula.
+        for (rows, expected) in
+            [("a,41,1|b,,2", (2, 3)), ("b,,2", (1, 2)), ("c,43,7|a,41,1|b,,2", (3, 10))]
+        {
+            export.replace(book(rows));
+            assert_eq!(count_and_sum(&records), expected, "{text}: {rows}");
+        }
     }
-    let export = Export::new("t.xlsx", with_table(&format!("{records}|c,43,7"), "ref=\"A1:C3\""));
-    let (records, _) = export.register("").unwrap();
-    assert_eq!(count_and_sum(&records), (3, 10), "a record below the table's range is read");
-    export.replace(with_table(
-        "ward,age,n|a,41,1|b,42,2|c,43,7|Both,,10",
-        "ref=\"A1:C5\" totalsRowCount=\"1\"",
-    ));
-    assert_eq!(count_and_sum(&records), (3, 10));
-    assert_eq!(count_and_sum(&export.register("[file]\nskip_rows = 'none'").unwrap().0), (4, 20));
-    let earlier = export.records(RELEASED_MAPPING);
-    assert_eq!(count_and_sum(&earlier), (4, 20));
-    assert!(earlier.suspicious_rows(Depth::AllRows)[0].contains("line 5 looks like a total"));
+}
+
+#[test]
+fn the_range_of_a_table_suffices_locally_and_names_a_rule_at_a_node() {
+    let table = "ward,age,n|a,41,1|b,42,2";
+    for (content, setting) in [
+        (
+            with_table(&format!("{table}|Both,,3"), "ref=\"A1:C4\" totalsRowCount=\"1\""),
+            "ward=Both",
+        ),
+        (with_table(&format!("Some|like,to|{table}|write|,here"), "ref=\"A3:C5\""), "n="),
+    ] {
+        assert_eq!(read("t.xlsx", &content, "").unwrap(), table);
+        let (export, line) = (Export::new("t.xlsx", content), format!("skip_rows = \"{setting}\""));
+        let error = export.register("").map(drop).unwrap_err().to_string();
+        assert!(error.contains(&line), "{error}");
+        assert_eq!(count_and_sum(&export.register(&format!("[file]\n{line}")).unwrap().0), (2, 3));
+    }
+    let appended = format!("{table}|c,43,7");
+    assert_eq!(read("t.xlsx", &with_table(&appended, "ref=\"A1:C3\""), "").unwrap(), appended);
 }
 
 #[test]

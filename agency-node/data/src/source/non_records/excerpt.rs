@@ -18,9 +18,8 @@ use crate::source::{
     parquet_parts, text_file,
 };
 
-/// The size of text, and the size of Parquet files, up to which every row is examined.
-const SMALL_TEXT_BYTES: u64 = 1 << 20;
-const SMALL_PARQUET_BYTES: u64 = 1 << 18;
+/// The size of a text or of Parquet files up to which every row is examined.
+const SMALL_BYTES: u64 = 1 << 18;
 
 /// The number of bytes that are examined at each end of a text.
 const END_BYTES: usize = 1 << 16;
@@ -39,7 +38,7 @@ pub(super) fn is_clear(path: &Path, options: &ReadOptions) -> Result<bool, DataE
     }
     let mut files = if path.is_dir() { parquet_parts(path) } else { vec![path.to_owned()] };
     let bytes = files.iter().filter_map(|file| file.metadata().ok()).map(|file| file.len());
-    if bytes.sum::<u64>() <= SMALL_PARQUET_BYTES {
+    if bytes.sum::<u64>() <= SMALL_BYTES {
         return Ok(false);
     }
     if files.len() > 2 {
@@ -66,10 +65,10 @@ fn text_ends(path: &Path, options: &ReadOptions) -> Result<Option<Box<dyn Table>
     }
     let Unpacked { start, mut bytes, member } = open_unpacked(path, &options.part)?;
     let mut text = Vec::new();
-    (&mut bytes).take(SMALL_TEXT_BYTES).read_to_end(&mut text).map_err(io_error(path))?;
+    (&mut bytes).take(SMALL_BYTES).read_to_end(&mut text).map_err(io_error(path))?;
     let head = text.get(..END_BYTES).and_then(|head| head.get(..=memrchr(b'\n', head)?));
     // UTF-16, which has zero bytes, cannot be cut at the byte of a line feed.
-    let is_large = text.len() as u64 == SMALL_TEXT_BYTES && !start.contains(&0);
+    let is_large = text.len() as u64 == SMALL_BYTES && !start.contains(&0);
     let Some(head) = head.filter(|_| is_large).map(<[u8]>::to_vec) else { return Ok(None) };
     let open = |text: Vec<u8>| {
         let (start, bytes) = (start.clone(), Box::new(Cursor::new(text)));
@@ -118,7 +117,7 @@ fn read_to_tail(
         }
         buffer.drain(..buffer.len().saturating_sub(END_BYTES));
         searched = buffer.len().saturating_sub(header.map_or(0, <[u8]>::len));
-        if rest.take(SMALL_TEXT_BYTES).read_to_end(&mut buffer)? == 0 {
+        if rest.take(SMALL_BYTES).read_to_end(&mut buffer)? == 0 {
             return Ok(Some(buffer));
         }
     }

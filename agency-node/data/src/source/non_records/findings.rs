@@ -78,6 +78,10 @@ pub(super) fn describe(rows: &BTreeMap<u64, Kind>) -> String {
             Kind::Note => ("a note", "notes"),
         };
         match lines.as_slice() {
+            [line] if kind == Kind::Labels => format!(
+                "line {line} looks like {one} (if it is the real header, use --lines-above {})",
+                line.saturating_sub(1)
+            ),
             [line] => format!("line {line} looks like {one}"),
             [first, second] => format!("lines {first} and {second} look like {several}"),
             [first, .., last] => {

@@ -9,6 +9,7 @@ use super::totals::Totals;
 use super::view::{Content, Header, RowView};
 use super::words::{is_placeholder, is_prose};
 use crate::error::DataError;
+use crate::source::table::Declared;
 use crate::source::{Notes, Row, Table};
 
 /// Maximum numbers of rows and of cells from which the [`Shape`] is learned.
@@ -145,7 +146,12 @@ pub(super) fn scan(rows: &mut Rows<'_>) -> Result<Scan, DataError> {
     let mut suspects = BTreeMap::new();
     let mut observe = |row: &RowView| {
         if row.whole.declared.is_some() || (row.whole.is_ragged && row.is_marked_as_total()) {
-            let kind = if row.is_marked_as_total() { Kind::Total } else { Kind::Note };
+            let kind =
+                if row.is_marked_as_total() || row.whole.declared == Some(Declared::TotalsRow) {
+                    Kind::Total
+                } else {
+                    Kind::Note
+                };
             suspects.insert(row.line(), Suspect { kind, certainty: Certainty::Certain });
         } else if !texts.claim(row) && !row.whole.is_ragged && !totals.claim(row) {
             texts.add_record(row);

@@ -63,8 +63,8 @@ impl RowView {
         let names = header.names.as_ref().unwrap_or(&self.whole.keys);
         let mut named = names.iter().enumerate().filter(|(_, name)| !name.is_empty()).peekable();
         self.is_header = named.peek().is_some() && named.all(|(at, name)| self.holds(at, name));
-        self.is_note = self.whole.declared == Some(Declared::Note)
-            || self.looks_like_note(header.names.as_ref().map_or(names.len().max(2), Vec::len));
+        self.is_note =
+            self.looks_like_note(header.names.as_ref().map_or(names.len().max(2), Vec::len));
     }
 
     /// Moves the cells of a row that names its own cells to their positions in `names`, and adds new names there.
@@ -121,16 +121,15 @@ impl RowView {
         self.contents.iter().any(|content| matches!(content, Content::Number(_)))
     }
 
-    /// Whether a cell is the caption of a total, or the workbook declares the row to be one.
+    /// Whether a cell is the caption of a total, or has a formula that summarises its column.
     pub(super) fn is_marked_as_total(&self) -> bool {
         matches!(self.caption, Some((Caption::Total, _)))
-            || self.whole.declared == Some(Declared::Total)
+            || self.whole.declared == Some(Declared::Summary)
     }
 
     /// Whether the row has both the shape and the wording of a note, or the shape and no place in the table.
     pub(super) fn is_marked_as_note(&self) -> bool {
-        let is_apart = self.whole.is_ragged || self.whole.declared.is_some();
-        self.is_note && (is_apart || self.texts().any(|(_, text)| is_prose(text)))
+        self.is_note && (self.whole.is_ragged || self.texts().any(|(_, text)| is_prose(text)))
     }
 
     /// Whether a cell is this column name. The first cell of a concatenated file may begin with a byte order mark.

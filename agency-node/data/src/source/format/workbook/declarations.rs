@@ -78,19 +78,30 @@ impl DeclaredTable {
     }
 }
 
-/// Returns whether the formula of a cell summarises other rows of the cell's own column, as AutoSum's does. A running
-/// total and the sum of a row refer to other columns.
-pub(super) fn summarises_own_column(formula: &str, row: u32, column: u32) -> bool {
+/// The column that a formula summarises.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Summarised {
+    /// A zero-based column of the sheet, as in `SUM(C2:C41)`.
+    Position(u32),
+    /// A column of a declared table, as in `SUBTOTAL(109,Stays[cost])`.
+    Name(String),
+}
+
+/// Returns the column that a formula summarises, if it does nothing else. In that column the formula is a total,
+/// whereas a running total and the sum of a row refer to other columns than their own.
+pub(super) fn summarised_column(formula: &str) -> Option<Summarised> {
     let formula = formula.trim_start_matches(['=', '+']);
     let formula = formula.strip_prefix("ROUND(").unwrap_or(formula);
-    let Some(arguments) = AGGREGATES.iter().find_map(|name| formula.strip_prefix(name)) else {
-        return false;
-    };
+    let arguments = AGGREGATES.iter().find_map(|name| formula.strip_prefix(name))?;
+    if let Some((_, name)) = arguments.strip_suffix("])").and_then(|start| start.split_once('[')) {
+        // An apostrophe escapes a special character of the name.
+        return Some(Summarised::Name(name.replace('\'', "")));
+    }
     // More arithmetic after the call, as in `MAX(A$2:A9)+1`, computes a value of a record.
-    let Some((arguments, rest)) = arguments.split_once(')') else { return false };
-    let mut ranges = arguments.split(',').filter_map(parse_range);
-    (rest.is_empty() || rest.starts_with(','))
-        && ranges.any(|(rows, columns)| columns == (column..=column) && !rows.contains(&row))
+    let is_end = |(_, rest): &(&str, &str)| rest.is_empty() || rest.starts_with(',');
+    let (arguments, _) = arguments.split_once(')').filter(is_end)?;
+    let (_, columns) = arguments.split(',').find_map(parse_range)?;
+    (columns.start() == columns.end()).then(|| Summarised::Position(*columns.start()))
 }
 
 /// Parses a range such as `$C$2:C41` into its rows and columns.
@@ -167,21 +178,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_summary_of_the_cells_own_column_is_a_total() {
-        let in_c42 = |formula| summarises_own_column(formula, 41, 2);
-        for total in
-            ["SUM(C2:C41)", "SUBTOTAL(9,$C$2:$C$41)", "ROUND(AVERAGE(C2:C41),1)", "SUM(C43:C50)"]
-        {
-            assert!(in_c42(total), "{total}");
+    fn only_a_plain_summary_of_one_column_can_be_a_total() {
+        for total in ["SUM(C2:C41)", "SUBTOTAL(9,$C$2:$C$41)", "ROUND(AVERAGE(C2:C41),1)"] {
+            assert_eq!(summarised_column(total), Some(Summarised::Position(2)), "{total}");
         }
-        for other in [
-            "SUM(A42:B42)",
-            "SUM(B$2:B42)",
-            "MAX(C$2:C41)+1",
-            "B42/SUM(B2:B99)",
-            "SUM(Other!C2:C41)",
-        ] {
-            assert!(!in_c42(other), "{other}");
+        let name = Summarised::Name("cost (#)".to_owned());
+        assert_eq!(summarised_column("SUBTOTAL(109,Stays[cost ('#)])"), Some(name));
+        for other in ["SUM(A42:B42)", "MAX(C$2:C41)+1", "B42/SUM(B2:B99)", "SUM(Other!C2:C41)"] {
+            assert_eq!(summarised_column(other), None, "{other}");
         }
     }
 }

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 
 use self::cell::Value;
-use self::declarations::DeclaredTable;
+use self::declarations::{DeclaredTable, Summarised};
 use self::sheet::SheetRow;
 pub(crate) use self::sheet::default_sheet;
 use super::container::io_error;
@@ -45,6 +45,7 @@ pub(crate) struct WorkbookTable {
     /// The declared table that has this header, if there is one.
     declared_table: Option<DeclaredTable>,
     skips_declared_rows: bool,
+    trusts_table_range: bool,
     skipped: Option<SkippedRows>,
     /// For each sheet column with a formula, whether every result so far was 0. It is `None` if the workbook does not
     /// ask to be calculated.
@@ -72,6 +73,7 @@ impl WorkbookTable {
             keeps_blank_rows: options.keeps_blank_rows,
             declared_table: None,
             skips_declared_rows: options.skips_declared_rows && !keeps_all_rows,
+            trusts_table_range: options.trusts_table_range,
             skipped: None,
             only_zero_results: declarations.needs_calculation.then(BTreeMap::new),
             uncalculated: Vec::new(),
@@ -106,9 +108,15 @@ impl WorkbookTable {
 
     /// Returns what the row's own formulas, or the range of the declared table, say that the row is.
     fn declared(&self, row: &SheetRow) -> Option<Declared> {
-        let is_named = |at: &u32| self.columns.iter().any(|(_, column)| column == at);
-        if row.summaries.iter().any(is_named) {
-            return Some(Declared::Total);
+        let is_of_own_column = |(at, summarised): &(u32, Summarised)| {
+            let own = self.columns.iter().find(|(_, column)| column == at);
+            own.is_some_and(|(own_name, _)| match summarised {
+                Summarised::Position(column) => column == at,
+                Summarised::Name(name) => *name == own_name.replace('\'', ""),
+            })
+        };
+        if row.summaries.iter().any(is_of_own_column) {
+            return Some(Declared::Summary);
         }
         let table = self.declared_table.as_ref().filter(|table| row.index >= *table.rows.end())?;
         let cells: Vec<&Value> = self.columns.iter().filter_map(|(_, at)| row.get(*at)).collect();
@@ -116,10 +124,10 @@ impl WorkbookTable {
         // Libraries add rows without extending the table's range, so a row that looks like a record stays one.
         if row.index == *table.rows.end() {
             let is_total = table.has_totals_row && (has_gaps || !row.formulas.is_empty());
-            return is_total.then_some(Declared::Total);
+            return is_total.then_some(Declared::TotalsRow);
         }
         let is_text = cells.iter().all(|value| matches!(value, Value::Text(_)));
-        (is_text && 2 * cells.len() <= self.columns.len()).then_some(Declared::Note)
+        (is_text && 2 * cells.len() <= self.columns.len()).then_some(Declared::BelowTable)
     }
 
     /// Adds the next batch to the pending rows; `false` after the last one.
@@ -151,7 +159,8 @@ impl Table for WorkbookTable {
             if !self.columns.iter().any(|(_, column)| source.get(*column).is_some()) {
                 continue;
             }
-            if self.skips_declared_rows && self.declared(&source).is_some() {
+            let is_trusted = |declared| declared == Declared::Summary || self.trusts_table_range;
+            if self.skips_declared_rows && self.declared(&source).is_some_and(is_trusted) {
                 SkippedRows::count(&mut self.skipped, u64::from(source.index) + 1);
                 self.next_index = source.index.saturating_add(1);
                 continue;

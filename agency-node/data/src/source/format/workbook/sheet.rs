@@ -11,7 +11,7 @@ use calamine::{
 };
 
 use super::cell::{Value, parse_iso_serial};
-use super::declarations::{Declarations, summarises_own_column};
+use super::declarations::{Declarations, Summarised, summarised_column};
 use crate::error::DataError;
 use crate::source::background::Background;
 use crate::source::format::container::{archive, io_error, limits};
@@ -38,8 +38,8 @@ pub(super) struct SheetRow {
     pub(super) cells: Vec<(u32, Value)>,
     /// The columns of the cells that hold a formula, in order.
     pub(super) formulas: Vec<u32>,
-    /// The columns of the cells whose formula summarises other rows of that column.
-    pub(super) summaries: Vec<u32>,
+    /// The columns of the cells whose formula summarises a column, each with that column.
+    pub(super) summaries: Vec<(u32, Summarised)>,
 }
 
 impl SheetRow {
@@ -206,9 +206,9 @@ fn send_rows(
                 XlsxFormulaMetadata::Normal { formula }
                 | XlsxFormulaMetadata::Shared { formula, .. },
             ) = &cell.formula
-                && summarises_own_column(formula, index, column)
+                && let Some(summarised) = summarised_column(formula)
             {
-                row.summaries.push(column);
+                row.summaries.push((column, summarised));
             }
         }
     }
