@@ -35,7 +35,7 @@ agencies = ["a", "b", "c", "d", "e"]
 dataset = "d"
 model = { family = "decoder", width = 16, layers = 1, heads = 2, hidden = 32 }
 training = { rounds = 10, learning_rate = 0.5 }
-privacy = { mode = "record", epsilon = 2.0 }
+privacy = { mode = "record", epsilon = 2.0, delta = 1e-6 }
 
 [data.text]
 column = "completion"
