@@ -100,6 +100,11 @@ fn top_coded_age_is_a_number_and_still_a_text() {
     let (mean, remarks) = folder.query("SELECT AVG(age) FROM t");
     assert!(mean == "55" && remarks.starts_with("warning: age has \"90+\""), "{mean} {remarks}");
     assert_eq!(folder.query("SELECT COUNT(*) FROM t WHERE age = '90+'").0, "2");
+    for (condition, count) in
+        [("age >= 65", "52"), ("age BETWEEN 80 AND 120", "22"), ("age = 90", "2")]
+    {
+        assert_eq!(folder.query(&format!("SELECT COUNT(*) FROM t WHERE {condition}")).0, count);
+    }
     // The warning's remedy.
     folder.write(
         "t.card.toml",
@@ -176,16 +181,32 @@ fn levels_that_no_row_has_are_left_out_of_an_analysis() {
 
 #[test]
 fn person_of_the_card_is_the_default_privacy_unit() {
-    let visits = table("who,x", 40, |row| format!("p{},1", row / 4));
+    let visits = table("who,x", 4000, |row| format!("p{},1", row / 4));
     let folder = Folder::new(&[&visits, &visits, &visits]);
     let run = |options: &[&str]| {
         let query = ["query", "--seed", "1", "--format", "csv", "SELECT COUNT(*) FROM t"];
         folder.try_run(&[&query, options].concat()).map(|printed| printed.stdout)
     };
-    let by_option = run(&["--person", "who", "--records-per-person", "2"]).unwrap();
-    assert!(run(&["--records-per-person", "2"]).unwrap_err().contains("requires --person"));
+    let (by_row, by_option) = (run(&[]).unwrap(), run(&["--person", "who"]).unwrap());
     folder.write("t.card.toml", "person = \"who\"");
-    assert_eq!(run(&["--records-per-person", "2"]), Ok(by_option));
+    assert_eq!(run(&[]), Ok(by_option.clone()));
+    assert_ne!(by_row, by_option);
+}
+
+#[test]
+fn card_may_state_only_the_event_and_a_misspelt_column_is_named() {
+    let status = |row: usize| if row % 4 < 1 + row / 20 * 2 { "muerto" } else { "vivo" };
+    let folder =
+        Folder::new(&[&table("status,x", 40, |row| format!("{},{}", status(row), row / 20))]);
+    folder.write(
+        "t.card.toml",
+        "[columns.status]\nevent = \"muerto\"\n[columns.xx]\nmissing = [\"1\"]",
+    );
+    let options = ["regress", "--family", "logistic", "--epsilon", "none", "--format", "json"];
+    let printed = folder.try_run(&[&options[..], &["status ~ x", "t"]].concat()).unwrap();
+    // The odds of death are 1 to 3 and 3 to 1.
+    assert_eq!(estimates(&serde_json::from_str(&printed.stdout).unwrap()), ["x 2.197"]);
+    assert!(printed.stderr.contains("no table has: \"xx\""), "{}", printed.stderr);
 }
 
 #[test]

@@ -82,6 +82,7 @@ impl Proposal {
     pub fn completing(mut self, stated: Option<&ColumnCard>) -> Self {
         if let Some(stated) = stated {
             self.card.about.clone_from(&stated.about);
+            self.card.event.clone_from(&stated.event);
             self.card.missing.splice(0..0, stated.missing.iter().cloned());
         }
         self
@@ -232,6 +233,7 @@ impl<'a> Proposer<'a> {
         let missing = self.read_as_missing(words, "numbers");
         self.notes.markers_read_as_missing(profile, &[]);
         self.notes.sentinels(profile);
+        self.notes.different_scales(profile);
         self.notes.merged_spellings(profile);
         if self.purpose != Purpose::Query && profile.numeric_dates.count == profile.numbers.count {
             self.notes.numbers_like_dates(&profile.numeric_dates);
@@ -255,6 +257,9 @@ impl<'a> Proposer<'a> {
         self.notes.markers_read_as_values(self.profile, &real_markers);
         let Some(values) = self.profile.values() else { return ColumnCard::default() };
         self.notes.case_variants(&values);
+        if self.profile.numbers.count == 0 {
+            self.notes.placeholder_signs(&values);
+        }
         category(values)
     }
 

@@ -78,6 +78,8 @@ fn marker_is_a_value_only_where_it_fits_the_other_values() {
         (&["ZA", "BW", "NA"], &["BW", "NA", "ZA"], true),
         (&["NY", "CA", "NA"], &["CA", "NY"], true),
         (&["Yes", "No", "N/A"], &["No", "Yes"], true),
+        (&["yes", "?"], &["?", "yes"], true),
+        (&["+", "-"], &["+", "-"], false),
     ] {
         for purpose in [Purpose::Card, ANALYSIS, Purpose::Query] {
             let proposal = propose([], cells, purpose);
@@ -165,6 +167,13 @@ fn codes_keep_their_leading_and_trailing_zeros() {
     // Two agencies may write the same number with different precision.
     let apart = profile(&[&["345.1", "120.5"], &["345.10", "120.50"]]).propose("x", ANALYSIS);
     assert_eq!((bounds(&apart), topics(&apart)), (Some((120.5, 345.1)), vec![]));
+}
+
+#[test]
+fn tables_with_very_different_numbers_may_have_different_units() {
+    let merged = |other: &[&str]| profile(&[&["150", "199"], other]).propose("x", Purpose::Query);
+    assert_eq!(topics(&merged(&["1.5", "2"])), [NoteTopic::Scale]);
+    assert_eq!(topics(&merged(&["1.5", "140"])), []);
 }
 
 #[test]

@@ -16,6 +16,9 @@ const MAX_NAMED: usize = 5;
 /// Maximum length of the proposed lists that are compared. Agencies share few of their many counties or products.
 const MAX_COMPARED_PROPOSED_VALUES: usize = 12;
 
+/// In a longer list, a single differing value is probably a rare level rather than another word for a level.
+const MAX_RENAMED_LIST: usize = 6;
+
 /// A point on which the cards of a dataset differ.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Disagreement {
@@ -221,7 +224,18 @@ fn suggest_other_spellings(column: &MergedColumn, sets: &[BTreeSet<&str>]) -> bo
             || (is_common(a) && a.len().abs_diff(b.len()) <= 1)
     };
     let short = || sets.iter().filter(|set| set.len() <= MAX_COMPARED_PROPOSED_VALUES);
-    short().any(|a| short().any(|b| differ(a, b) && are_spellings(a, b)))
+    // One agency has a word of its own in place of one that all the others have, as Caucasian for White.
+    let renames_one = |a: &BTreeSet<&str>| {
+        let others: Vec<&BTreeSet<&str>> = sets.iter().filter(|&b| b != a).collect();
+        let is_renamed = |b: &BTreeSet<&str>| b.len() == a.len() && a.difference(b).count() == 1;
+        (2..=MAX_RENAMED_LIST).contains(&a.len())
+            && sets.len() > 2
+            && others.len() + 1 == sets.len()
+            && others
+                .first()
+                .is_some_and(|first| is_renamed(first) && others.iter().all(|b| b == first))
+    };
+    short().any(|a| renames_one(a) || short().any(|b| differ(a, b) && are_spellings(a, b)))
 }
 
 fn compare_types(column: &MergedColumn) -> Option<String> {

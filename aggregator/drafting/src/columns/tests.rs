@@ -171,6 +171,7 @@ fn proposals_disagree_only_if_they_look_like_other_spellings() {
         (["female male", "female male", "man other woman"], true),
         (["female male", "man woman", "hombre mujer"], true),
         (["female male unknown", "F M", "male"], true),
+        (["Black White", "Black White", "Black Caucasian"], true),
         (["east north", "south west", "west"], false),
     ] {
         let cards = lists.map(category);

@@ -196,7 +196,8 @@ impl ColumnCard {
         }
         if let Some(event) = &self.event {
             let problem = "must be one of the column's values, or a number within its bounds";
-            mistakes.require(self.admits(event), &field(".event"), problem);
+            // A card beside a table may leave the type to be proposed.
+            mistakes.require(!self.has_type() || self.admits(event), &field(".event"), problem);
         }
     }
 

@@ -100,6 +100,7 @@ impl LocalFiles {
             columns: columns.iter().map(|name| (name.clone(), purpose(name))).collect(),
             limits: DistinctLimits::CARD,
             settings: &self.files,
+            sql: question.options.condition.as_deref().unwrap_or_default(),
             unused_levels: if drops_levels { UnusedLevels::Drop } else { UnusedLevels::Keep },
         })?;
         tables.exclude_misfits(&mut described, &question.named_columns())?;

@@ -68,6 +68,7 @@ pub fn write_card(
         limits: DistinctLimits::CARD,
         settings,
         unused_levels: UnusedLevels::Keep,
+        sql: "",
     };
     let described = tables.describe(&request)?;
     let mut codebook = described.columns.codebook();

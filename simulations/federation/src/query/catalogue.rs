@@ -101,6 +101,7 @@ fn read(
             limits: DistinctLimits::CARD,
             settings,
             unused_levels: UnusedLevels::Keep,
+            sql: "",
         })?;
         let describe = |name: String| {
             let card = found.columns.find(&name).map(|column| column.card().clone());

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use tributary_data::source::column_key;
 use tributary_drafting::columns::Columns;
 use tributary_job::catalogue::{Codebook, ColumnCard, NumberCard};
 use tributary_profile::conformance::ColumnCounts;
@@ -25,6 +26,8 @@ pub(super) struct ColumnRequest<'a> {
     pub(super) limits: DistinctLimits,
     pub(super) settings: &'a FileSettings,
     pub(super) unused_levels: UnusedLevels,
+    /// The query or condition, if there is one.
+    pub(super) sql: &'a str,
 }
 
 /// What becomes of the levels that a card lists and no table holds.
@@ -105,6 +108,7 @@ impl Tables {
         let (names, purposes): (Vec<String>, Vec<Purpose>) =
             columns.filter(|(name, _)| seen.insert(name.clone())).unzip();
         let (mut described, findings) = self.survey(&names, request)?;
+        described.remarks.extend(self.absent_card_columns(&headers));
         let mut codebooks = self.person_codebooks();
         let mut readings: Vec<Codebook> =
             self.agencies.iter().map(|table| table.codebook().clone()).collect();
@@ -117,7 +121,8 @@ impl Tables {
             for ((agency, _), card) in found.described.iter().zip(cards) {
                 codebooks[*agency].columns.insert(name.clone(), card);
             }
-            let Some(proposal) = self.propose(name, purpose, &found, &headers, &mut readings)
+            let Some(proposal) =
+                self.propose(name, purpose, request.sql, &found, &headers, &mut readings)
             else {
                 continue;
             };
@@ -237,6 +242,7 @@ impl Tables {
         &self,
         name: &str,
         purpose: Purpose,
+        sql: &str,
         found: &Findings,
         headers: &[Vec<String>],
         readings: &mut [Codebook],
@@ -245,7 +251,14 @@ impl Tables {
         let first = *found.undescribed.first()?;
         // Beside cards of other agencies, a proposal must be a card like theirs.
         let purpose = if found.described.is_empty() { purpose } else { Purpose::Card };
-        let proposal = found.profile.propose(name, purpose);
+        let mut proposal = found.profile.propose(name, purpose);
+        if is_mixed_with_coded_numbers(&proposal.card) {
+            // A condition on a text would not see the coded numbers, so the column is text only for SQL that needs it.
+            let numeric = found.profile.propose_numbers(name, purpose);
+            if !names_a_word(sql, &numeric.card) {
+                proposal = numeric;
+            }
+        }
         for agency in found.undescribed.iter().copied() {
             let listed = stated(agency).map_or(name, |(listed, _)| listed);
             add_reading_rules(
@@ -254,6 +267,23 @@ impl Tables {
             );
         }
         Some(proposal.completing(stated(first).map(|(_, card)| card)))
+    }
+
+    /// Returns a remark if cards describe columns that no table has, which may be misspelt.
+    fn absent_card_columns(&self, headers: &[Vec<String>]) -> Option<String> {
+        let keys: BTreeSet<String> =
+            headers.iter().flatten().map(|name| column_key(name)).collect();
+        let listed = self.agencies.iter().flat_map(|table| table.codebook().columns.keys());
+        let absent: BTreeSet<&str> =
+            listed.map(String::as_str).filter(|name| !keys.contains(&column_key(name))).collect();
+        // A file without a header may have any column.
+        let is_known = !absent.is_empty() && headers.iter().all(|header| !header.is_empty());
+        is_known.then(|| {
+            format!(
+                "the cards describe columns that no table has: {}. Check their spelling",
+                quote_texts(absent)
+            )
+        })
     }
 
     /// Whether some agency's description of a column was read from its records, now or when its card was written.
@@ -306,7 +336,21 @@ impl Tables {
 }
 
 fn is_warning(note: &Note) -> bool {
-    matches!(note.topic, NoteTopic::Limit | NoteTopic::Words | NoteTopic::Sentinel)
+    matches!(
+        note.topic,
+        NoteTopic::Limit | NoteTopic::Words | NoteTopic::Sentinel | NoteTopic::Scale
+    )
+}
+
+fn is_mixed_with_coded_numbers(card: &ColumnCard) -> bool {
+    card.category.is_some() && card.number.as_ref().is_some_and(|number| !number.coded.is_empty())
+}
+
+/// Whether SQL quotes one of the texts that a numeric description reads as a number or as missing.
+fn names_a_word(sql: &str, card: &ColumnCard) -> bool {
+    let sql = sql.to_lowercase();
+    let mut words = card.number.iter().flat_map(|number| number.coded.keys()).chain(&card.missing);
+    words.any(|word| sql.contains(&format!("'{}'", word.to_lowercase().replace('\'', "''"))))
 }
 
 /// Adds to a description the parts of a proposal that change how cells are read.

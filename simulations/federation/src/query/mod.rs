@@ -49,8 +49,6 @@ pub struct QueryRequest {
     pub noise: f64,
     /// The person column and the maximum number of rows per person, if the privacy unit is the person.
     pub person: Option<Person>,
-    /// The maximum number of rows per person if `person` is `None` and the cards name a person column [default: 1].
-    pub records_per_person: Option<u32>,
     /// Makes noise and rounding repeatable.
     pub seed: Option<u64>,
 }
@@ -160,7 +158,7 @@ impl QueryRequest {
         let parsed = ParsedQuery::parse(&self.sql).map_err(|e| settings_error(e.to_string()))?;
         let mut tables = Tables::find(&self.data, parsed.table(), &self.files)?;
         let mut notes = tables.notes();
-        let person = self.privacy_unit(&tables, &mut notes)?;
+        let person = self.privacy_unit(&tables, &mut notes);
         let columns = parsed.columns();
         tables.check(columns.iter().chain(person.as_ref().map(|person| &person.column)))?;
         let exact = self.noise == 0.0;
@@ -171,6 +169,7 @@ impl QueryRequest {
                 limits: if exact { EXACT_VALUE_LIMITS } else { DistinctLimits::CARD },
                 settings: &self.files,
                 unused_levels: UnusedLevels::Keep,
+                sql: &self.sql,
             })?;
             tables.exclude_misfits(&mut described, &columns)?;
         }
@@ -224,21 +223,12 @@ impl QueryRequest {
     }
 
     /// Returns the person column of the request, or else that of the cards.
-    fn privacy_unit(
-        &self,
-        tables: &Tables,
-        notes: &mut Vec<String>,
-    ) -> Result<Option<Person>, SimulationError> {
-        match (&self.person, tables.person()) {
-            (None, Some(column)) => {
-                notes.push(format!("the cards say that {column} identifies persons, so the query runs as with --person {column}"));
-                Ok(Some(Person { column, records: self.records_per_person.unwrap_or(1) }))
-            }
-            (None, None) if self.records_per_person.is_some() => Err(SimulationError::settings(
-                "--records-per-person requires --person, or a card that names the person column",
-            )),
-            (person, _) => Ok(person.clone()),
-        }
+    fn privacy_unit(&self, tables: &Tables, notes: &mut Vec<String>) -> Option<Person> {
+        self.person.clone().or_else(|| {
+            let column = tables.person()?;
+            notes.push(format!("the cards say that {column} identifies persons, so the query runs as with --person {column}"));
+            Some(Person { column, records: 1 })
+        })
     }
 
     /// Returns each agency's counts of read and omitted rows, and the sum of all agencies' vectors, each of which

@@ -471,10 +471,10 @@ pub struct QueryArgs {
     /// rows [default: the `person` of the table's card].
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
-    /// Maximum number of rows counted per person. Doubling this number doubles the noise [default: 1].
-    #[arg(long, value_name = "N",
+    /// Maximum number of rows counted per person. Doubling this number doubles the noise.
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "person",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_RECORDS_PER_PERSON)))]
-    pub records_per_person: Option<u32>,
+    pub records_per_person: u32,
     /// Seed of the noise, for a repeatable answer [default: random].
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,

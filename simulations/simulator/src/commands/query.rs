@@ -10,14 +10,13 @@ use crate::cli::{AnswerFormat, QueryArgs};
 
 /// Runs the query. Notes go to standard error, so that standard output holds only the answer.
 pub fn run(args: &QueryArgs) -> Result<()> {
-    let records = args.records_per_person.unwrap_or(1);
+    let records = args.records_per_person;
     let request = QueryRequest {
         sql: args.sql.clone(),
         data: args.data.clone(),
         files: args.files.clone(),
         noise: args.noise,
         person: args.person.clone().map(|column| Person { column, records }),
-        records_per_person: args.records_per_person,
         seed: args.seed,
     };
     if args.plan {
