@@ -40,6 +40,8 @@ pub enum Reason {
     NotInTable,
     /// The table's reader cannot select it.
     Unreadable,
+    /// It is a field of JSON lines that holds objects, or lists that are not messages.
+    Nested,
     /// It has no value.
     Empty,
     /// It has only one value.
@@ -124,6 +126,9 @@ impl LeftOut {
             Reason::OutsideStudy(_) => Remedy::Step("To use it, request a study that covers it."),
             Reason::NotInTable => Remedy::Step("Add it to the table, or remove it from the card."),
             Reason::Unreadable => Remedy::Step("Rename or convert it in the table."),
+            Reason::Nested => {
+                Remedy::Step("To use it, store it as one text or as separate fields.")
+            }
             Reason::DecimalCommas(words) => Remedy::Option("--missing", words),
             Reason::BesideConversations { .. } => {
                 Remedy::Step("To use it, put its text into the messages.")
@@ -149,6 +154,7 @@ impl Reason {
                 Self::Dates
                     | Self::NotInTable
                     | Self::Unreadable
+                    | Self::Nested
                     | Self::DecimalCommas(_)
                     | Self::FewCommonValues(_)
                     | Self::NoCommonValue(_)
@@ -176,6 +182,7 @@ impl fmt::Display for Reason {
             Self::Unreadable => {
                 "has the same name as another column, or a type that is neither number nor text"
             }
+            Self::Nested => "holds nested lists or objects",
             Self::Empty => "is empty",
             Self::Constant => "is the same in every row",
             Self::DecimalCommas(words) => {

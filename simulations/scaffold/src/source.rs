@@ -32,7 +32,8 @@ pub(super) struct Source<'a> {
     pub names: Vec<String>,
     /// The options, resolved against `names`.
     pub resolved: JobOptions,
-    unreadable: Vec<String>,
+    /// The columns of the file that cannot be read.
+    unreadable: Vec<LeftOut>,
 }
 
 /// Returns the name of the dataset, which is also that of the job.
@@ -67,6 +68,9 @@ impl<'a> Source<'a> {
         let resolved = job.resolve(&spellings, card.person.as_deref());
         let resolved = resolved.map_err(SimulationError::Settings)?;
         let unreadable = unreadable_columns(file, table.names());
+        let unreadable = unreadable.iter().map(|name| LeftOut::new(name, Reason::Unreadable));
+        let nested = table.nested_fields().iter().map(|name| LeftOut::new(name, Reason::Nested));
+        let unreadable = unreadable.chain(nested).collect();
         Ok(Self { options, file, card, names, resolved, unreadable })
     }
 
@@ -121,10 +125,10 @@ impl<'a> Source<'a> {
         let TrainingProposal { codebook, hints, .. } = proposal;
         hints.decisions.extend(sites.iter().flat_map(Sites::decisions));
         hints.decisions.splice(..0, self.card_note());
-        for name in self.unreadable.iter().cloned() {
-            hints.left_out.retain(|left_out| left_out.column != name);
-            hints.left_out.push(LeftOut::new(&name, Reason::Unreadable));
-            codebook.columns.entry(name).or_default();
+        for unreadable in &self.unreadable {
+            hints.left_out.retain(|left_out| left_out.column != unreadable.column);
+            hints.left_out.push(unreadable.clone());
+            codebook.columns.entry(unreadable.column.clone()).or_default();
         }
         let file_name = self.options.table.file_name().unwrap_or_default().to_string_lossy();
         let settings = JobSettings {

@@ -81,7 +81,10 @@ pub(super) fn propose(
     let keeps_leaks = context.keeps_leaks || reading != Reading::Automatic;
     check_leak(column, identifier, Context { keeps_leaks, ..context }, plan)?;
     report_missing_markers(column, is_numeric, plan);
-    if let Some(card) = dates {
+    if let Some(mut card) = dates {
+        if let Some(bounds) = &mut card.date {
+            dates::trim_placeholders(column, bounds, plan);
+        }
         dates::clean(column, &card, plan);
         return Ok(Feature { card, is_skewed: false });
     }

@@ -98,6 +98,12 @@ pub(super) fn choose(
     }
     let in_prompt = others.iter().map(|column| column.name()).filter(|name| mentions(&parts, name));
     let in_prompt: Vec<&str> = in_prompt.collect();
+    let mut needed = in_prompt.iter().copied().chain([target.as_str()]);
+    if let Some(LeftOut { column, reason, .. }) = needed.find_map(|name| hints.exclusion(name)) {
+        return Err(format!(
+            "column {column:?} {reason}: store it in the table as one column of texts"
+        ));
+    }
     let prompt = parts.join(PART_SEPARATOR);
     let texts = match in_prompt.as_slice() {
         _ if parts.is_empty() && is_conversation => Texts::Conversations(target.clone()),

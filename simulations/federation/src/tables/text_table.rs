@@ -3,7 +3,7 @@
 //! It reads every format that nodes support, through the same readers, and writes CSV. It is independent of jobs and of
 //! how rows are used.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::io::BufRead as _;
 
 use serde_json::{Map, Value};
@@ -22,6 +22,7 @@ pub struct TextTable<'a> {
     names: Vec<String>,
     /// Indices of the derived columns, which the mapping computes from other columns.
     derived: Vec<usize>,
+    nested_fields: Vec<String>,
     row: Row,
 }
 
@@ -30,8 +31,8 @@ impl<'a> TextTable<'a> {
     /// become plain numbers in the columns for which the file's mapping gives a number format.
     pub fn open(file: &'a TableFile) -> Result<Self, SimulationError> {
         let mut table = file.open().map_err(|e| file.explain_error(&e))?;
-        let names = match table.names() {
-            Some(names) => names,
+        let JsonFields { names, nested } = match table.names() {
+            Some(names) => JsonFields { names, nested: Vec::new() },
             None => json_lines_columns(file)?,
         };
         let mut names = select_all(table.as_mut(), names).map_err(|e| file.explain_error(&e))?;
@@ -40,7 +41,7 @@ impl<'a> TextTable<'a> {
         let derived: Vec<String> =
             file.derived_columns().filter(is_new).map(str::to_owned).collect();
         names.extend(derived);
-        Self::from_table(file, table, names)
+        Ok(Self { nested_fields: nested, ..Self::from_table(file, table, names)? })
     }
 
     /// Opens a file and selects only `columns`. An empty selection suffices for counting rows.
@@ -58,7 +59,12 @@ impl<'a> TextTable<'a> {
         table.select(&names).map_err(|e| file.explain_error(&e))?;
         let derived =
             (0..names.len()).filter(|at| file.find_derived(&names[*at]).is_some()).collect();
-        Ok(Self { file, table, names, derived, row: Row::default() })
+        Ok(Self { file, table, names, derived, nested_fields: Vec::new(), row: Row::default() })
+    }
+
+    /// Returns the fields of JSON lines that are no columns, because they hold only objects or lists of plain values.
+    pub fn nested_fields(&self) -> &[String] {
+        &self.nested_fields
     }
 
     /// Returns the mapped table, for its time zone and cell types.
@@ -120,11 +126,19 @@ impl<'a> TextTable<'a> {
     }
 }
 
-/// Returns the columns of a JSON lines file in order of first appearance. Malformed lines are reported later, when they
+/// The fields of a JSON lines file.
+struct JsonFields {
+    /// The fields that are columns.
+    names: Vec<String>,
+    /// The other fields.
+    nested: Vec<String>,
+}
+
+/// Returns the fields of a JSON lines file in order of first appearance. Malformed lines are reported later, when they
 /// are read.
-fn json_lines_columns(file: &TableFile) -> Result<Vec<String>, SimulationError> {
+fn json_lines_columns(file: &TableFile) -> Result<JsonFields, SimulationError> {
     let lines = file.bytes().map_err(|e| file.explain_error(&e))?.split(b'\n');
-    let (mut names, mut known) = (Vec::new(), HashSet::new());
+    let (mut names, mut known, mut nested) = (Vec::new(), HashSet::new(), BTreeSet::new());
     for line in lines {
         let line = line.map_err(SimulationError::io(file.path()))?;
         let Ok(object) = serde_json::from_slice::<Map<String, Value>>(&line) else { continue };
@@ -134,10 +148,16 @@ fn json_lines_columns(file: &TableFile) -> Result<Vec<String>, SimulationError> 
             Value::Array(items) => items.first().is_some_and(Value::is_object),
             other => !other.is_object(),
         };
-        let cells = object.into_iter().filter(|(_, cell)| is_cell(cell));
-        names.extend(cells.map(|(name, _)| name).filter(|name| known.insert(name.clone())));
+        for (name, cell) in object {
+            if !is_cell(&cell) {
+                nested.insert(name);
+            } else if known.insert(name.clone()) {
+                names.push(name);
+            }
+        }
     }
-    Ok(names)
+    let nested = nested.into_iter().filter(|name| !known.contains(name)).collect();
+    Ok(JsonFields { names, nested })
 }
 
 /// Returns a row's cells as text, including surrounding white space. Formatted numbers become plain numbers, and a list

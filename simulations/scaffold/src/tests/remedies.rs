@@ -145,3 +145,35 @@ fn conversations_without_a_user_are_refused_until_their_prompt_is_named() {
         (Some("{prompt}"), Some("completion"))
     );
 }
+
+#[test]
+fn nested_field_is_named_and_can_be_used_once_it_is_a_text() {
+    let rows = |choices: Value| {
+        lines(|row| json!({ "question": format!("Why {row}?"), "choices": choices, "answer": "a" }))
+    };
+    for nested in [json!(["a", "b"]), json!({ "first": "a" })] {
+        let (_, left_out) = tune(&rows(nested.clone()), &[]);
+        assert!(
+            left_out[0].warning && left_out[0].text.contains("store it as one text"),
+            "{left_out:?}"
+        );
+        let refused =
+            draft_tuning(&rows(nested), &["--prompt", "{choices}"]).map(|_| ()).unwrap_err();
+        assert!(refused.contains("\"choices\" holds nested"), "{refused}");
+    }
+    assert_eq!(tune(&rows(json!("a or b")), &["--prompt", "{question} {choices}"]).1, []);
+}
+
+#[test]
+fn placeholder_date_does_not_stretch_the_bounds_and_can_be_declared_missing() {
+    let text = table_with("x", |row| match row % 15 {
+        0 => "1900-01-01".to_owned(),
+        day => format!("2020-{:02}-{day:02}", 1 + row % 12),
+    });
+    let before = run_new(&text, "--keep x");
+    assert!(
+        before.decision(Topic::Bounds, "x").warning && before.scale("decimal_year(x)").0 >= 2020.0
+    );
+    let after = run_new(&text, &format!("--keep x {}", before.option(Topic::Bounds, "x")));
+    assert!(!after.has_warning() && after.rows_used() == 600, "{}", after.printed);
+}
