@@ -153,6 +153,9 @@ fn totals_are_found_with_any_caption_or_none() {
     ] {
         assert_remedy("t.csv", "", setting, |n| records(n) + &total(last, n));
     }
+    assert_remedy("t.csv", "", "ward=Average", |n| {
+        records(n) + &format!("Average,,{:.1}\n", n.iter().sum::<i64>() as f64 / n.len() as f64)
+    });
     for (subtotal, setting) in [
         ("w@ Total,,$", "totals"),
         ("Total w@,,$", "ward=Total *"),
@@ -241,6 +244,7 @@ fn ordinary_tables_get_no_remark() {
     });
     for table in [
         format!("procedure,n\n{knees}"),
+        format!("grade,n\n{}", lines("better,$\naverage,555", &n)),
         "id,n\n1,1\n2,2\n3,3\n".to_owned(),
         "group,n\na,10\nb,20\nc,30\nd,60\n".to_owned(),
         format!("dose\n1\n{}", lines("$", &(0..16).map(|power| 1 << power).collect::<Vec<_>>())),

@@ -175,7 +175,8 @@ impl<'a> TextRows<'a> {
             return None;
         }
         let words: BTreeSet<&str> = words_among_digits(self.shape, row).map(|(_, w)| w).collect();
-        let first = words.first()?;
+        // A table with an undetected delimiter has one column, in which only a unit is a label.
+        let first = words.first().filter(|word| self.names.len() > 1 || is_unit(word))?;
         let lacks_text =
             self.shape.gaps(row).any(|at| self.shape.column(at).texts == self.shape.rows);
         let is_clear = words.len() > 1 || is_unit(first) || count_words(first) > 1 || lacks_text;

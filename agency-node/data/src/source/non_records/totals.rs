@@ -126,10 +126,9 @@ impl<'a> Totals<'a> {
         let mut group = mark.and_then(|mark| follow(marked, mark, numbers.len()));
         if let Some(group) = &mut group {
             evidence = evidence.or(records.compare(Some(&group.records_before), numbers));
-            if let Some(Mark::Caption(Caption::Mean, _)) = mark {
-                evidence = records.compare(None, &records.scale_by_counts(numbers));
-            }
-            group.above.add(evidence);
+            let is_mean = matches!(mark, Some(Mark::Caption(Caption::Mean, _)));
+            let as_mean = || records.compare(None, &records.scale_by_counts(numbers));
+            group.above.add(if is_mean { as_mean() } else { evidence });
             group.below.add(records.compare(Some(&group.records_before), &group.latest));
         }
         // After one clear total, further ones need less evidence.
@@ -180,6 +179,11 @@ impl<'a> Totals<'a> {
 
     fn judge_marked(&self, mark: Mark, group: &Marked) -> Option<Certainty> {
         let rows = group.lines.len();
+        // Many records lie near the mean, and "average" is also a grade. A row of means is alone and at the end.
+        let is_footer = matches!(group.lines[..], [line] if line + 2 >= self.last_line);
+        if matches!(mark, Mark::Caption(Caption::Mean, _)) && !is_footer {
+            return None;
+        }
         let mut below = group.below;
         below.add(self.records.compare(Some(&group.records_before), &group.latest));
         // In a cross table the totals lie anywhere, but together they equal the other rows.

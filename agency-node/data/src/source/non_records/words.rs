@@ -90,8 +90,8 @@ pub(super) fn caption(text: &str) -> Option<Caption> {
     let (first, rest) = text.split_once([' ', ':', ',']).unwrap_or((text, ""));
     let is_qualified = matches!(first, "total" | "totals")
         && ["for ", "of ", "all ", "(", "- ", " "].iter().any(|start| rest.starts_with(start));
-    let is_subtotal =
-        first == "subtotal" || text.ends_with(" total") || text.ends_with(" subtotal");
+    let last = text.rsplit(' ').next().unwrap_or(text);
+    let is_subtotal = first == "subtotal" || matches!(last, "total" | "subtotal");
     if is_qualified || is_subtotal || TOTALS.contains(&text) {
         Some(Caption::Total)
     } else if matches!(text, "mean" | "average") {
@@ -114,7 +114,7 @@ pub(super) fn is_marked_as_note(text: &str) -> bool {
     let has_symbol = text.starts_with(['*', '†', '‡', '§', '^', '#', '©']) && count_words(text) > 1;
     let is_sentence = text.ends_with(['.', ';']) && count_words(text) > 2;
     // SQL clients end an export with "(200 rows affected)".
-    let is_row_count = text.starts_with('(') && text.contains(" row");
+    let is_row_count = text.starts_with('(') && text.split(' ').any(|word| word.starts_with("row"));
     let has_colon = text.ends_with(':') || text.contains(": ");
     is_introduced
         || has_symbol

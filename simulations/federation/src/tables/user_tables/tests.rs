@@ -250,7 +250,8 @@ fn title_lines_are_skipped_and_a_later_header_is_reported() {
     // A line of column-group headings has as many cells as the real header, so it is mistaken for the header.
     let grouped = format!("Maße,Ort,,Verlauf,\n{PLAIN}");
     let problem = read("csv", grouped.as_bytes(), "").unwrap_err();
-    assert!(problem.contains("but line 2 has one: if that is the header"), "{problem}");
+    assert!(problem.contains("if it is the real header, use --lines-above 1"), "{problem}");
+    assert_eq!(read("csv", grouped.as_bytes(), "lines_above = 1").as_deref(), Ok(PLAIN));
 }
 
 #[test]

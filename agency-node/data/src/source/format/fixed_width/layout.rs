@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::path::Path;
+use std::str::FromStr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,28 @@ pub(super) const MAX_RECORD_BYTES: usize = 1 << 20;
 
 /// Maximum number of implied decimal places.
 const MAX_DECIMALS: usize = 15;
+
+/// The unit of a layout's positions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Positions {
+    /// Every letter takes one position.
+    Characters,
+    /// Every byte takes one position, so that `ñ` takes two in UTF-8.
+    Bytes,
+}
+
+impl FromStr for Positions {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "characters" => Ok(Self::Characters),
+            "bytes" => Ok(Self::Bytes),
+            _ => Err("expected `characters` or `bytes`"),
+        }
+    }
+}
 
 /// One field of a fixed-width record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

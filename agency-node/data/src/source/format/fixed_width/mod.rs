@@ -10,9 +10,9 @@ use std::io::{self, BufRead, BufReader, Read};
 
 use tributary_value::number::parse;
 
-pub use self::layout::{Field, Layout};
+pub use self::layout::{Field, Layout, Positions};
 use self::layout::{MAX_RECORD_BYTES, Span};
-pub use self::positions::{PositionEvidence, Positions};
+pub use self::positions::PositionEvidence;
 use crate::error::DataError;
 use crate::source::decode::Utf8Reader;
 use crate::source::names::Names;

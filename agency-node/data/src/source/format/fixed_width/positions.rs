@@ -6,40 +6,15 @@
 
 use std::io::Read;
 use std::path::Path;
-use std::str::FromStr;
-
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 
 use super::FixedWidthTable;
+use super::layout::Positions;
 use crate::error::DataError;
 use crate::source::format::container::io_error;
 use crate::source::{Format, ReadOptions, open_unpacked};
 
 /// Maximum number of lines of each kind whose fields are compared.
 const MAX_COMPARED_LINES: usize = 1000;
-
-/// The unit of a layout's positions.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum Positions {
-    /// Every letter takes one position.
-    Characters,
-    /// Every byte takes one position, so that `ñ` takes two in UTF-8.
-    Bytes,
-}
-
-impl FromStr for Positions {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "characters" => Ok(Self::Characters),
-            "bytes" => Ok(Self::Bytes),
-            _ => Err("expected `characters` or `bytes`"),
-        }
-    }
-}
 
 /// What the lines of a file show about the unit of its positions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
