@@ -99,6 +99,16 @@ fn a_script_is_told_the_mapping_and_doctor_follows_each_refresh() {
             .ok();
         assert_eq!(table_fixes(&fixture, "a"), [""; 0], "{refreshed:?}");
     }
+
+    // Editing the mapping as `doctor` says keeps the accepted rules. Only the operator can tell what a code means.
+    fixture.write("visits.csv", "Gender,age_years\nF,old\nM,41\n");
+    let [fix] = &table_fixes(&fixture, "a")[..] else { panic!("expected one problem") };
+    fixture.write("edit", "sed -i 's/^from = .age_years./&\\nmissing = [\"old\"]/' $1");
+    fixture.run(&format!("EDITOR='sh edit'; {fix}")).ok();
+    fixture.run(check).ok();
+    fixture.write("visits.csv", "Gender,age_years\n1,30\n2,41\n");
+    let asked = fixture.run("tributary node dataset map visits --propose --data-dir a").ok();
+    expect_words("propose", &asked, &["sex: which of its values", "\"1\" (50.0 %)"]);
 }
 
 #[test]
@@ -167,7 +177,5 @@ fn every_way_to_protect_persons_answers_a_query_whatever_the_table_holds() {
     // Neither an empty table nor one without a listed value makes a node refuse.
     fixture.write("c.csv", "patient,sex,age\n");
     fixture.write("d.csv", "patient,sex,age\np1,?,old\n");
-    assert!(
-        (count(&format!("--person patient --records-per-person 2 {women}")) - 2000.0).abs() < 400.0
-    );
+    assert!((count(&format!("--records-per-person 2 {women}")) - 2000.0).abs() < 400.0);
 }

@@ -1,7 +1,7 @@
 //! Words the result of a comparison: a table of shares, and a sentence for each mismatch. Neither contains a cell.
 
 use tributary_job::catalogue::Codebook;
-use tributary_value::matching::fold;
+use tributary_value::matching::{exact_number, fold};
 use tributary_value::number::format_thousands;
 
 use super::{ColumnCounts, Conformance, propose_values};
@@ -110,9 +110,23 @@ impl ColumnCounts {
                 .category
                 .as_ref()
                 .is_some_and(|category| !propose_values(self, category).is_empty());
+            let has_unused_level = card
+                .category
+                .as_ref()
+                .is_some_and(|category| (1..category.values.len()).contains(&self.levels.len()));
+            let remark = if has_unused_level
+                && self.spellings.keys().any(|text| exact_number(text).is_some())
+            {
+                ". A listed value has no rows, so the table's codes may be shifted, and the other rows misread too"
+            } else {
+                ""
+            };
             add(
                 has_other_spellings || reaches(self.unlisted, self.rows, SERIOUS_SHARE),
-                format!("{} of the values {problem}", describe_part(self.unlisted, self.rows)),
+                format!(
+                    "{} of the values {problem}{remark}",
+                    describe_part(self.unlisted, self.rows)
+                ),
             );
         }
         if self.out_of_bounds > 0 {

@@ -10,8 +10,12 @@ use tributary_value::matching::{ValueIndex, exact_number, unaccented};
 use super::ColumnCounts;
 
 /// Words that mean the same in a category.
-const SYNONYMS: [&[&str]; 2] =
-    [&["f", "female", "woman", "women", "girl"], &["m", "male", "man", "men", "boy"]];
+const SYNONYMS: [&[&str]; 4] = [
+    &["f", "w", "female", "woman", "women", "girl"],
+    &["m", "male", "man", "men", "boy"],
+    &["alive", "living"],
+    &["dead", "died", "deceased"],
+];
 
 /// Short words with a meaning of their own, which abbreviate no other word than "unknown".
 const WHOLE_WORDS: [&str; 9] = ["no", "not", "non", "yes", "nk", "dk", "ns", "nd", "unk"];

@@ -101,6 +101,8 @@ fn spellings_match_only_where_they_are_unambiguous() {
         (&["female", "male"], "m.", Some("male")),
         (&["female", "male"], "Women", Some("female")),
         (&["female", "male"], "Females", Some("female")),
+        (&["female", "male"], "W", Some("female")),
+        (&["alive", "dead"], "Deceased", Some("dead")),
         (&["F", "M"], "Male", Some("M")),
         (&["F", "M"], "Missing", None),
         (&["female", "male"], "1", None),
@@ -175,4 +177,12 @@ fn no_proposal_bypasses_the_agencys_mapping() {
             });
         assert_eq!(Vec::from_iter(sources.into_keys()).join(" "), expected, "{mapping}");
     }
+}
+
+#[test]
+fn an_unlisted_code_beside_an_unused_one_suggests_shifted_codes() {
+    let is_suggested = |rows: &str| {
+        serious(&compared("t.csv", &format!("sex\n{rows}"), "")).concat().contains("shifted")
+    };
+    assert!(is_suggested("0\n1\n") && !is_suggested("1\n2\n9\n"));
 }

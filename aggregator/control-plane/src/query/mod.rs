@@ -25,7 +25,7 @@ pub use earlier_query::{EarlierQuery, find_earlier_query, is_manifest_of};
 pub use example::example;
 pub use prepared::{
     Agency, DEFAULT_NOISE, MIN_AGENCIES, Noise, OmittedAgency, PreparedQuery, UnreachableAccuracy,
-    few_agencies_warning, format_agency_count, protects_persons,
+    few_agencies_warning, format_agency_count, person_column, protects_persons,
 };
 pub use refusals::{OUTSIDE_PROJECT, QueryRefusal};
 pub use subject::{Subject, analysis_schema};

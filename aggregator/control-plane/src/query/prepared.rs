@@ -229,8 +229,8 @@ impl PreparedQuery {
         let (query, mut remarks) = subject.compile(&columns, &cards, &options)?;
         remarks.extend(person_of_cards.map(|Person { column, .. }| {
             format!(
-                "these agencies protect persons, so the query uses one row of each person; `--person {column} \
-                 --records-per-person N` uses up to N rows"
+                "these agencies protect persons, so the query uses one row of each person (by {column}); \
+                 `--records-per-person N` uses up to N rows"
             )
         }));
         let mut agencies = Vec::new();
@@ -446,9 +446,21 @@ fn too_few_message(agencies: usize, dataset: &str, why: impl Iterator<Item = Str
 /// Whether a query on this table has to name the column with the person identifier, because most agencies protect
 /// persons and no card names the column.
 pub fn protects_persons(table: &str, catalogue: &[Entry]) -> bool {
-    let has_table = |entry: &&Entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table);
-    let cards = catalogue.iter().filter(has_table).filter_map(|entry| entry.card.as_ref());
-    PrivacyUnit::are_mostly_persons(cards.clone()) && PrivacyUnit::person_of_cards(cards).is_none()
+    PrivacyUnit::are_mostly_persons(cards_of_table(table, catalogue))
+        && person_column(table, catalogue).is_none()
+}
+
+/// Returns the person column that a table's cards name, if most agencies protect persons.
+pub fn person_column(table: &str, catalogue: &[Entry]) -> Option<String> {
+    PrivacyUnit::person_of_cards(cards_of_table(table, catalogue)).map(|person| person.column)
+}
+
+fn cards_of_table<'a>(
+    table: &'a str,
+    catalogue: &'a [Entry],
+) -> impl Iterator<Item = &'a DatasetCard> + Clone {
+    let has_table = move |entry: &&Entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table);
+    catalogue.iter().filter(has_table).filter_map(|entry| entry.card.as_ref())
 }
 
 /// Returns a warning if a query has enough agencies to run, but fewer than most policies require.

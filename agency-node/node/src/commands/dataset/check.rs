@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Context, bail};
 use tributary_data::Assets;
+use tributary_data::mapping::Mapping;
 use tributary_data::records::{Extent, RegistrationError};
 use tributary_job::JobSpec;
 use tributary_job::catalogue::DatasetCard;
@@ -114,7 +115,11 @@ pub(super) async fn replace_mapping(
 ) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
     let before = find_dataset(&storage.datasets().await?, name)?.clone();
-    store_mapping(dir, &before, file.map(read_mapping).transpose()?).await?;
+    let mapping = file.map(read_mapping).transpose()?;
+    store_mapping(dir, &before, mapping.clone()).await?;
+    if let Some(remark) = mapping.and_then(|new| dropped_rules_warning(&before.source, &new)) {
+        eprintln!("warning: {remark}");
+    }
     if let Some(remark) = removed_mapping_warning(name, &before.source).filter(|_| file.is_none()) {
         eprintln!("warning: {remark}");
     }
@@ -184,6 +189,29 @@ pub(super) async fn store_mapping(
         warnings.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
     }
     Ok(())
+}
+
+/// Prints the part of a dataset's mapping that its owner wrote or accepted.
+pub(super) async fn show_mapping(dir: &DataDir, name: &str) -> anyhow::Result<()> {
+    let datasets = dir.storage_unchecked().await?.datasets().await?;
+    let (_, mapping) =
+        super::format_detection::owner_settings(&find_dataset(&datasets, name)?.source);
+    println!("{}", mapping.trim_end());
+    Ok(())
+}
+
+/// Returns a warning if the `new` mapping has no rule for a column that the earlier one mapped.
+fn dropped_rules_warning(before: &Source, new: &str) -> Option<String> {
+    let (_, text) = super::format_detection::owner_settings(before);
+    let (old, new) = (Mapping::parse(text).ok()?, Mapping::parse(new).ok()?);
+    let dropped = Vec::from_iter(old.columns().filter(|column| new.mapped_name(column).is_none()));
+    (!dropped.is_empty()).then(|| {
+        format!(
+            "the new mapping replaces the old one, and has no rule for {}. To keep these rules, copy them from the old \
+             mapping below and run the command again:\n{text}",
+            dropped.join(", ")
+        )
+    })
 }
 
 /// Returns a warning that a mapping was removed, or `None` if the owner had written none.
@@ -309,6 +337,10 @@ mod tests {
         assert!(error.contains("was not changed") && error.contains("columns.x"), "{error}");
         let remark = removed_mapping_warning("d", &stored().await.source).unwrap();
         assert!(remark.ends_with("\n[columns.x]\nfrom = \"wert\""), "{remark}");
+        let before = stored().await.source;
+        let remark = dropped_rules_warning(&before, "[columns.y]").unwrap();
+        assert!(remark.contains("no rule for x.") && remark.contains("wert"), "{remark}");
+        assert_eq!(dropped_rules_warning(&before, "[columns.X]"), None);
         replace_mapping(&dir, "d", None).await.unwrap();
         let row = stored().await;
         assert_eq!(removed_mapping_warning("d", &row.source), None);

@@ -81,7 +81,7 @@ pub enum Dataset {
     Map {
         #[command(flatten)]
         dataset: DatasetArgs,
-        /// The new mapping. If none of this option, --redetect and --propose is given, the stored mapping that you wrote earlier
+        /// The new mapping. If no option is given, the stored mapping that you wrote earlier
         /// is printed and removed.
         #[arg(long, value_name = "MAPPING.toml")]
         mapping: Option<PathBuf>,
@@ -93,6 +93,9 @@ pub enum Dataset {
         /// values. After your confirmation, they are added to the stored mapping.
         #[arg(long, conflicts_with_all = ["mapping", "redetect"])]
         propose: bool,
+        /// Print the stored mapping, so that you can edit it and store it again with --mapping.
+        #[arg(long, conflicts_with_all = ["mapping", "redetect", "propose"])]
+        show: bool,
         /// Add the proposed rules without asking.
         #[arg(long, requires = "propose")]
         accept_mapping: bool,
@@ -219,6 +222,9 @@ impl Dataset {
             } => {
                 let confirmation = Confirmation::new(accept_mapping, Terminal::open());
                 fit::propose(&dir.open()?, name.as_str(), confirmation).await
+            }
+            Self::Map { dataset: DatasetArgs { dir, name }, show: true, .. } => {
+                check::show_mapping(&dir.open()?, name.as_str()).await
             }
             Self::Unit { dataset: DatasetArgs { dir, name }, unit, person } => {
                 unit::change(&dir.open()?, name.as_str(), unit, person.as_deref()).await

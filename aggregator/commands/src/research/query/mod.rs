@@ -15,6 +15,7 @@ use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::query::driver::{self, QueryRequest};
 use tributary_control_plane::query::{
     AnswerContent, DEFAULT_NOISE, Noise, PreparedQuery, VerifiedAnswer, card_warnings,
+    person_column,
 };
 use tributary_job::query::Person;
 use tributary_job::spec::MAX_RECORDS_PER_PERSON;
@@ -60,7 +61,7 @@ pub struct Query {
     #[arg(long, value_name = "COLUMN")]
     person: Option<String>,
     /// Maximum number of rows used per person. Doubling it doubles the noise.
-    #[arg(long, value_name = "N", default_value_t = 1, requires = "person",
+    #[arg(long, value_name = "N", default_value_t = 1,
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_RECORDS_PER_PERSON)))]
     records_per_person: u32,
     /// Run under this study (its hash, or a prefix of it), at the agencies that have approved it. See
@@ -83,7 +84,7 @@ pub struct Query {
     /// Show or wait for the answer of an earlier query. JOB is the identifier that was printed when that query was
     /// submitted.
     #[arg(long, value_name = "JOB",
-        conflicts_with_all = ["sql", "noise", "within", "person", "study", "project", "plan", "again"])]
+        conflicts_with_all = ["sql", "noise", "within", "person", "records_per_person", "study", "project", "plan", "again"])]
     job: Option<String>,
 }
 
@@ -159,7 +160,15 @@ impl Query {
         let parsed_query = ParsedQuery::parse(self.sql.as_deref().unwrap_or_default())?;
         let entries = find_current_entries(client, parsed_query.table()).await?;
         let records = self.records_per_person;
-        let person = self.person.clone().map(|column| Person { column, records });
+        let mut person = self.person.clone();
+        if records > 1 && person.is_none() {
+            let problem =
+                "--records-per-person needs --person, because the cards name no person column";
+            person = Some(
+                person_column(parsed_query.table(), &entries).ok_or_else(|| anyhow!(problem))?,
+            );
+        }
+        let person = person.map(|column| Person { column, records });
         let (study, project) = (self.study.as_deref(), self.project.as_deref());
         let request = QueryRequest { query: &parsed_query, noise, person, study, project };
         let prepared_query =

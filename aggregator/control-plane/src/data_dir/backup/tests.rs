@@ -27,7 +27,7 @@ async fn backup_round_trips_without_overwriting_files() {
     let dir = populated_data_dir(&root.path().join("a")).await;
     let file = root.path().join("b.tar");
     let contents = create(&dir, (&file, None), true, 7).await.unwrap().contents;
-    assert_eq!((contents.keys, contents.files.len()), (true, 7));
+    assert_eq!((contents.keys, contents.files.len()), (true, 8));
     assert!(
         create(&dir, (&file, None), true, 7).await.unwrap_err().to_string().contains("already")
     );

@@ -251,7 +251,7 @@ pub(crate) async fn adopt(
         hidden: &fit::hidden_columns(&own),
         asks_for_person: true,
     };
-    let Agreement { edits, absent, is_pending } =
+    let Agreement { edits, absent, is_pending, .. } =
         comparison.agree(Confirmation::new(accepts_mapping, terminal))?;
     ensure!(
         !is_pending,

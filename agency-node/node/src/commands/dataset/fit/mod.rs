@@ -122,7 +122,17 @@ pub(super) async fn propose(
         hidden: &hidden_columns(&codebook),
         asks_for_person: true,
     };
-    let Agreement { edits, is_pending, .. } = comparison.agree(confirmation)?;
+    let Agreement { edits, is_pending, questions, .. } = comparison.agree(confirmation)?;
+    if !questions.is_empty() {
+        println!("open questions:\n  {}", questions.join("\n  "));
+        println_hint!(
+            "Answer them by running this command at a terminal without --accept-mapping, or add rules to the output of \
+             `agency-node dataset map {name} --show` and store it with --mapping. A rule looks like this:"
+        );
+        println!(
+            "[columns.COLUMN]\nfrom = \"YOUR-COLUMN\"\nvalues = {{ \"YOUR-VALUE\" = \"VALUE\" }}\nkeep_others = true"
+        );
+    }
     if is_pending {
         println_hint!(
             "nothing was changed; to apply it, run `{} --accept-mapping`",

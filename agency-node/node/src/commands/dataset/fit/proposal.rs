@@ -52,6 +52,8 @@ pub(crate) struct Agreement {
     pub(crate) absent: Vec<String>,
     /// Whether a mapping was shown that nobody could confirm.
     pub(crate) is_pending: bool,
+    /// The open questions that nobody could be asked. They quote cells.
+    pub(crate) questions: Vec<String>,
 }
 
 /// A mapping, and what it leaves open.
@@ -81,10 +83,13 @@ impl Comparison<'_> {
         let terminal = match confirmation {
             _ if proposal.edits.is_empty() && proposal.questions.is_empty() => return Ok(declined),
             Confirmation::Asked(terminal) => terminal,
-            _ if proposal.edits.is_empty() => return Ok(declined),
+            _ if proposal.edits.is_empty() => {
+                return Ok(Agreement { questions: proposal.questions, ..declined });
+            }
             Confirmation::Given => {
                 print!("the accepted mapping:\n{}", proposal.edits.to_toml());
-                return Ok(proposal.accept());
+                let questions = proposal.questions.clone();
+                return Ok(Agreement { questions, ..proposal.accept() });
             }
             Confirmation::Unavailable => {
                 eprint!(
@@ -92,7 +97,11 @@ impl Comparison<'_> {
                      wrong or incomplete. This mapping corrects that, but is NOT applied without --accept-mapping:\n{}",
                     proposal.edits.to_toml()
                 );
-                return Ok(Agreement { is_pending: true, ..declined });
+                return Ok(Agreement {
+                    is_pending: true,
+                    questions: proposal.questions,
+                    ..declined
+                });
             }
         };
         loop {
@@ -188,7 +197,7 @@ enum Answer {
 
 impl Proposal {
     fn accept(self) -> Agreement {
-        Agreement { edits: self.edits, absent: self.absent, is_pending: false }
+        Agreement { edits: self.edits, absent: self.absent, ..Agreement::default() }
     }
 
     fn show(&self) {

@@ -9,7 +9,7 @@ use tributary_job::catalogue::Codebook;
 use tributary_process::shell::quoted;
 use tributary_profile::conformance;
 
-use super::NodeDiagnostics;
+use super::{NodeDiagnostics, edit_command};
 use crate::commands::dataset::fit;
 use crate::datasets::header;
 use crate::datasets::records::Kind;
@@ -36,9 +36,17 @@ impl NodeDiagnostics<'_> {
         } else if card.is_some() {
             fit::propose_command(self.dir, name)
         } else {
-            self.command(&format!("dataset map {name} --mapping MAPPING.toml"))
+            self.edit_mapping(name)
         };
         report.problem("table", format!("dataset {name}: {problem}"), fix).with_subject(name);
+    }
+
+    /// Returns the commands that edit a dataset's mapping and keep its present rules.
+    fn edit_mapping(&self, name: &str) -> String {
+        let file = self.dir.path().join(format!("{name}.mapping.toml"));
+        let show = self.command(&format!("dataset map {name} --show"));
+        let store = self.command(&format!("dataset map {name} --mapping {}", quoted(&file)));
+        format!("{show} > {} && {} && {store}", quoted(&file), edit_command(&file))
     }
 
     /// Reads the whole table, and reports each column's shares of missing, unlisted and out-of-bounds values.
@@ -79,7 +87,7 @@ impl NodeDiagnostics<'_> {
             let fix = if counts.is_none_or(|counts| !counts.spellings.is_empty()) {
                 fit::propose_command(self.dir, name)
             } else {
-                self.command(&format!("dataset map {name} --mapping MAPPING.toml"))
+                self.edit_mapping(name)
             };
             let message = format!("dataset {name}, column {}", finding.text);
             let finding = if finding.is_serious {
