@@ -31,8 +31,11 @@ def gaussian_event(sigma, steps, q=1.0):
 
 
 def gaussian(delta, sigma, steps, q=1.0):
-    distribution = losses.from_gaussian_mechanism(sigma, sampling_prob=q)
-    return renyi(gaussian_event(sigma, steps, q), delta), by_losses(distribution, steps, delta)
+    bound = renyi(gaussian_event(sigma, steps, q), delta)
+    # Both accountants round up to a grid. For a small epsilon, dp-accounting's default grid is coarser than ours.
+    interval = 1e-5 if bound < 1 else 1e-4
+    distribution = losses.from_gaussian_mechanism(sigma, sampling_prob=q, value_discretization_interval=interval)
+    return bound, by_losses(distribution, steps, delta)
 
 
 def discrete_gaussian(delta, sigma, sensitivity, steps):
