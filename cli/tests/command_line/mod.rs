@@ -7,6 +7,7 @@ mod program;
 mod released;
 mod spellings;
 
+use std::cell::RefCell;
 use std::ffi::OsString;
 
 use clap::ArgMatches;
@@ -24,9 +25,15 @@ fn parse(line: &str) -> Result<(Program, ArgMatches), clap::Error> {
 /// Parses a command line of `simulate`, `aggregator` or `agency-node`.
 fn parse_separate(line: &str) -> Result<(Program, ArgMatches), clap::Error> {
     let name = line.split(' ').next().unwrap();
-    let mut programs = Program::ALL.into_iter().map(|program| (program, program.command()));
-    let (program, command) = programs.find(|(_, command)| command.get_name() == name).unwrap();
-    Ok((program, command.try_get_matches_from(line.split_whitespace())?))
+    thread_local! {
+        /// Declaring the commands takes far longer than parsing a line, and a test parses a thousand lines.
+        static COMMANDS: RefCell<[(Program, clap::Command); 3]> =
+            RefCell::new(Program::ALL.map(|program| (program, program.command())));
+    }
+    COMMANDS.with_borrow_mut(|commands| {
+        let (program, command) = commands.iter_mut().find(|(_, command)| command.get_name() == name).unwrap();
+        Ok((*program, command.try_get_matches_from_mut(line.split_whitespace())?))
+    })
 }
 
 /// The names of the subcommands, and the values of the innermost one's arguments as `id=value`.

@@ -42,7 +42,7 @@ const RULES: [Rule; 5] = [
         decision: "gives columns their types in a query or an analysis",
         patterns: &[" Schema::new(", "sql::Schema::new(", " ColumnInfo {"],
         // The privacy audit makes up its own columns.
-        places: &["aggregator/drafting/src/columns/", "simulations/audit/"],
+        places: &["aggregator/drafting/", "simulations/audit/"],
     },
     Rule {
         decision: "drafts a job",

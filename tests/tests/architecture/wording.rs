@@ -50,6 +50,12 @@ const ALLOWED: &[(&str, &str)] = &[
     ("<built-in function getitem>", "a name in PyTorch's graphs"),
     (": test", "the output of the test harness"),
     ("test ", "the output of the test harness"),
+    (" - should panic", "the output of the test harness"),
+    ("ignored, ", "the output of the test harness"),
+    (" stdout ----", "the output of the test harness"),
+    ("skipped: ", "the label with which a test reports that it was skipped"),
+    ("skipped in part: ", "the label with which a test reports that it was skipped"),
+    (" years", "part of a table's cell, as in `90+ years`"),
     ("base model", "a label passed to `Assets::find`, which is not a text search"),
     ("base model's config.json", "a label passed to `Assets::find`, which is not a text search"),
 ];
