@@ -296,9 +296,14 @@ fn positions_in_bytes_are_detected_and_stored_or_asked_for() {
     assert_eq!(count_and_sum(&in_characters), (2, 300));
     export.replace(by_bytes);
     assert!(in_characters.suspicious_rows(Depth::AllRows)[0].contains("bytes or characters"));
+    let error = export.records(layout).register_for_persons().unwrap_err().to_string();
+    assert!(error.ends_with("positions = \"bytes\""), "{error}");
     let (in_bytes, _) = export.register(layout).unwrap();
     export.replace(format!("{by_bytes}Åre  400 and more\n"));
     assert_eq!(count_and_sum(&in_bytes), (3, 700));
+    // The last line is trimmed, and has the layout's length in bytes by chance.
+    export.replace("Ulm   100\nUlm   50\nKöln  200\nÅre   400\nÅre   70\n");
+    assert_eq!(count_and_sum(&export.register(layout).unwrap().0), (5, 820));
     // The lines disagree, or are longer than the layout.
     for unclear in [format!("{by_bytes}Åre   400\n"), "Ulm   100 x\nKöln 200 x\n".to_owned()] {
         export.replace(&unclear);

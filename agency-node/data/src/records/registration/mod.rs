@@ -15,7 +15,9 @@ use crate::mapping::{Mapping, MappingError};
 use crate::source::column_format::ColumnFormat;
 use crate::source::non_records::{Depth, NonRecords};
 use crate::source::survey::{Findings, MAX_KEYS, Setting};
-use crate::source::{ColumnType, CsvDialect, Format, PositionEvidence, Quoting, column_key};
+use crate::source::{
+    ColumnType, CsvDialect, Format, PositionEvidence, Positions, Quoting, column_key,
+};
 
 /// Where the setting for rows that are not records belongs.
 const FILE_SECTION: &str = "or under [file] of the mapping";
@@ -100,6 +102,12 @@ impl Records {
         let mut registration = self.examine()?;
         let findings = &mut registration.findings;
         findings.ambiguous.append(&mut findings.ambiguous_for_persons);
+        if findings.structure.positions == Some(Positions::Bytes) {
+            let mut missing_settings = MissingSettings::default();
+            let problem = "the positions of the layout seem to count bytes".to_owned();
+            missing_settings.add_file_key(problem, "positions = \"bytes\"".to_owned());
+            return Err(missing_settings.into_error());
+        }
         self.register_findings(registration)
     }
 

@@ -1,8 +1,8 @@
 //! Whether the positions of a layout count characters or bytes. Programs differ in this, and the two readings differ
 //! after the first letter that takes several bytes.
 //!
-//! One line must not decide how others are read. A unit is therefore inferred only if every line on which the readings
-//! differ shows it by its own length. All other evidence can only lead to a question.
+//! One line must not decide how others are read. Bytes are therefore inferred only if every line on which the readings
+//! differ shows them by its own length, and one line that disagrees can only lead to a question.
 
 use std::io::Read;
 use std::path::Path;
@@ -57,8 +57,8 @@ impl<R: Read> FixedWidthTable<R> {
         // For each field, the set of the shapes that it has in lines on which both units agree.
         let (mut known, mut plain_lines) = (vec![0; self.layout.0.len()], 0);
         let (mut differing, mut first_line) = (Vec::new(), None);
-        let (mut lines, mut fitting_bytes, record_length) =
-            (0_u64, 0_u64, self.layout.record_length());
+        let record_length = self.layout.record_length();
+        let (mut lines, mut fitting_bytes, mut fitting_characters) = (0_u64, 0_u64, 0_u64);
         while let Some(defect) = self.read_line()? {
             let is_known = self.text.is_ascii() && plain_lines >= MAX_COMPARED_LINES;
             if is_known || defect == Some(super::NO_LINE_BREAKS) || self.line <= self.lines_above {
@@ -77,6 +77,8 @@ impl<R: Read> FixedWidthTable<R> {
             first_line.get_or_insert(self.line);
             lines += 1;
             fitting_bytes += u64::from(self.length() == record_length);
+            self.measure(Positions::Characters);
+            fitting_characters += u64::from(self.length() == record_length);
             if differing.len() < MAX_COMPARED_LINES {
                 let shapes =
                     |fields: Vec<Vec<u8>>| fields.iter().map(|f| shape(f)).collect::<Vec<_>>();
@@ -90,9 +92,12 @@ impl<R: Read> FixedWidthTable<R> {
             differing.iter().fold((0, 0), |(c, b), [characters, bytes]| {
                 (c + count_odd(characters), b + count_odd(bytes))
             });
+        // A line whose trailing blanks were trimmed can fit in bytes by chance. Two lines that fit in characters outweigh
+        // such lines; a single one does not, because it would then decide how the others are read.
+        let suggests_characters = fitting_bytes == 0 || fitting_characters >= 2;
         Ok(if fitting_bytes == lines && odd_by_bytes <= odd_by_characters {
             PositionEvidence::Clear(Positions::Bytes)
-        } else if fitting_bytes == 0 && odd_by_characters <= odd_by_bytes {
+        } else if suggests_characters && odd_by_characters <= odd_by_bytes {
             PositionEvidence::Clear(Positions::Characters)
         } else {
             PositionEvidence::Unclear { line }
