@@ -52,6 +52,7 @@ fn a_wrong_default_event_is_refused_with_the_formula_that_names_the_right_one() 
     for (name, card, right) in [
         ("status", "category = { values = ['Died', 'Survived'] }", "status == 'Died'"),
         ("status", "category = { values = ['Living', 'Deceased'] }", "status == 'Deceased'"),
+        ("status", "category = { values = ['Alive', 'Dead', 'Unknown'] }", "status == 'Dead'"),
         ("CNSR", "number = { min = 0, max = 1 }", "CNSR == 0"),
         ("status", "number = { min = 1, max = 3 }", "status == 3"),
     ] {
@@ -130,6 +131,17 @@ fn survival_curves_state_an_event_that_is_not_simply_yes() {
         run(&request, &[[5.0, 1.0, 0.0, 1.0, 1.0]], 0.0, &mut Random(0)).unwrap().report().unwrap();
     assert_eq!(report.json["event_value"], "II");
     assert!(report.sections[0].to_string().contains("The event is the value \"II\" of stage."));
+}
+
+#[test]
+fn an_event_that_the_column_cannot_have_is_refused() {
+    for card in ["category = { values = ['a', 'b'] }", "number = { min = 0, max = 1 }"] {
+        // A card that states only the event is completed from the rows after it has been validated.
+        let mut schema = with_column("y", card);
+        schema.columns.last_mut().unwrap().card.event = Some("7".to_owned());
+        let refusal = plan::<RegressArgs>(&["Surv(time, y) ~ arm"], &schema).unwrap_err();
+        assert!(refusal.contains("correct `event` on the card"), "{refusal}");
+    }
 }
 
 #[test]

@@ -8,6 +8,7 @@ use tributary_job::Plan;
 use tributary_job::query::QuerySpec;
 use tributary_render::{Section, format_sections};
 use tributary_sql::{Cost, DELTA, show};
+use tributary_value::terminal::printable;
 
 use crate::{AnalysisQuery, Forecast, OutputFormat, Report, Schema};
 
@@ -118,7 +119,16 @@ impl AnalysisOutput {
                     );
                 }
             }
-            OutputFormat::Csv => print!("{}", show::csv_rows(&report.csv)),
+            OutputFormat::Csv => {
+                // CSV has no title, which in the other formats says what was modelled.
+                let field = |key: &str| report.json.get(key).and_then(Value::as_str).map(printable);
+                if let Some(formula) = field("formula") {
+                    let event =
+                        field("event_value").map(|value| format!(", with the event {value:?}"));
+                    eprintln!("note: the formula is {formula}{}", event.unwrap_or_default());
+                }
+                print!("{}", show::csv_rows(&report.csv));
+            }
             OutputFormat::Json => println!("{:#}", self.to_json()),
         }
         if format != OutputFormat::Table {

@@ -2,6 +2,7 @@
 
 use tributary_value::matching::{exact_number, parse_bool};
 
+use super::wording::names_event;
 use super::{Choice, Pair, Purpose, find_index};
 use crate::columns::{ColumnInfo, ColumnKind};
 
@@ -53,11 +54,19 @@ impl FormulaEvent {
                     "{name} holds dates, but the outcome must say whether the event occurred"
                 ));
             }
-            (ColumnKind::Number { .. }, Some(event)) => return known(event),
+            (ColumnKind::Number { min, max, .. }, Some(event)) => {
+                let is_in_bounds =
+                    event.trim().parse().is_ok_and(|number: f64| (*min..=*max).contains(&number));
+                return if is_in_bounds {
+                    known(event)
+                } else {
+                    Err(refuse_stated_event(name, event))
+                };
+            }
             (ColumnKind::Category { values }, Some(event)) => {
-                if let Some(level) = find_index(values, event).and_then(|index| values.get(index)) {
-                    return known(level);
-                }
+                let level = find_index(values, event).and_then(|index| values.get(index));
+                return level
+                    .map_or_else(|| Err(refuse_stated_event(name, event)), |level| known(level));
             }
             (_, None) => {}
         }
@@ -153,6 +162,12 @@ fn find_constant_event(kind: &ColumnKind) -> Option<&str> {
     }
 }
 
+fn refuse_stated_event(name: &str, event: &str) -> String {
+    format!(
+        "the card gives {event:?} as the event of {name}, which has no such value: correct `event` on the card"
+    )
+}
+
 /// Words the refusal of an outcome that does not have two values. Its example compares the column with a value that
 /// the column can have.
 fn refuse_many_values(column: &ColumnInfo, formula: &dyn Fn(&str) -> String) -> String {
@@ -169,6 +184,7 @@ fn refuse_many_values(column: &ColumnInfo, formula: &dyn Fn(&str) -> String) -> 
             );
         }
     };
+    let example = values.iter().find(|value| names_event(value)).or(values.last());
     let shown = values.get(..MAX_SHOWN_VALUES).unwrap_or(&values);
     let omitted = if shown.len() < values.len() { " and others" } else { "" };
     format!(
@@ -176,6 +192,6 @@ fn refuse_many_values(column: &ColumnInfo, formula: &dyn Fn(&str) -> String) -> 
          every other value as no event",
         column.name,
         shown.join(", "),
-        formula(values.last().map_or("", String::as_str))
+        formula(example.map_or("", String::as_str))
     )
 }

@@ -135,13 +135,19 @@ impl Pair {
         match (purpose, self.coded, worded) {
             // A censoring flag has the code 1 for "Censored", which no model of the time to an event can mean.
             (Purpose::TimeToEvent, Some(coded), Some(worded)) if coded != worded => confirm(worded),
+            // Statistics packages model the code 1 even if it stands for "Alive", which a reader may not expect.
+            (Purpose::Probability, Some(coded), Some(worded)) if coded != worded => {
+                Choice::Assumed(coded)
+            }
             (Purpose::Probability, Some(coded), _) | (_, Some(coded), Some(_)) => {
                 Choice::Known(coded)
             }
             (Purpose::TimeToEvent, None, Some(worded)) => confirm(worded),
             (Purpose::TimeToEvent, coded, None) => {
                 let Some(yes) = coded.or(self.yes_index()) else { return assume_default };
-                match NameMeaning::from_name(&self.column) {
+                let has_codes = coded.is_some()
+                    || self.values.iter().all(|value| exact_number(value).is_some());
+                match NameMeaning::from_name(&self.column, has_codes) {
                     NameMeaning::Event if coded.is_some() => Choice::Known(yes),
                     NameMeaning::Event => confirm(yes),
                     NameMeaning::NoEvent if default == Some(yes) => Choice::Contradicted(1 - yes),

@@ -24,7 +24,7 @@ fn the_card_takes_precedence_over_codes_and_codes_over_the_default() {
         ("status", letters, TimeToEvent, Some(0), Known(1)),
         ("status", stated.as_str(), TimeToEvent, Some(1), Known(0)),
         ("CNSR", flag, TimeToEvent, Some(0), Known(0)),
-        ("CNSR", flag, Probability, Some(0), Known(1)),
+        ("CNSR", flag, Probability, Some(0), Assumed(1)),
         ("CNSR", letters, TimeToEvent, None, Unknown),
         ("CNSR", "number = { min = 0, max = 1 }\nevent = '0'", TimeToEvent, Some(1), Known(0)),
         ("status", "number = { min = 1, max = 2 }\nevent = '1.0'", TimeToEvent, Some(1), Known(0)),
@@ -59,6 +59,8 @@ fn a_wrong_default_is_contradicted_and_a_possible_one_is_kept() {
         ("CNSR", ["0", "1"], Contradicted(0), Known(1)),
         ("is_censored", ["no", "yes"], Contradicted(0), Known(1)),
         ("relapse_free", ["0", "1"], Contradicted(0), Known(1)),
+        ("censor", ["no", "yes"], Contradicted(0), Known(1)),
+        ("vital_status", ["0", "1"], Assumed(1), Known(1)),
         ("cens", ["0", "1"], Assumed(1), Known(1)),
     ] {
         let pair = Pair::from_values(column, values);

@@ -63,14 +63,20 @@ pub(super) enum NameMeaning {
 }
 
 impl NameMeaning {
-    pub(super) fn from_name(column: &str) -> Self {
+    /// `has_codes` says whether yes is written as the code 1, to which conventions give either meaning.
+    pub(super) fn from_name(column: &str, has_codes: bool) -> Self {
         let words = split_words(column);
-        let is_ambiguous = |word: &String| AMBIGUOUS_NAMES.contains(&word.as_str());
+        let is_ambiguous = |word: &String| has_codes && AMBIGUOUS_NAMES.contains(&word.as_str());
         let is_inverting = |word: &String| {
             word_score(word) < 0 || word.contains("censor") || NEGATIONS.contains(&word.as_str())
         };
         if !words.iter().any(is_inverting) {
-            Self::Event
+            // Cancer registries code the vital status as 0 for dead and 1 for alive, and many studies the other way.
+            if words.iter().any(|word| word.starts_with("vital")) {
+                Self::Unclear
+            } else {
+                Self::Event
+            }
         } else if event_score(column, "") == Some(-1) && !words.iter().any(is_ambiguous) {
             Self::NoEvent
         } else {
@@ -92,6 +98,11 @@ pub(super) fn find_yes([first, second]: [&str; 2]) -> Option<usize> {
 pub(super) fn find_worded_event([first, second]: [&str; 2]) -> Option<usize> {
     let scores = [event_score(first, second)?, event_score(second, first)?];
     (scores[0] != scores[1]).then(|| usize::from(scores[1] > scores[0]))
+}
+
+/// Whether a value's own words say that an event happened, as those of `Dead` do.
+pub(super) fn names_event(value: &str) -> bool {
+    event_score(value, "") == Some(1)
 }
 
 /// Returns the index of the value after which the column is named, as `Died` in the column `died`.

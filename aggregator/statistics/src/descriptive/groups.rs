@@ -32,6 +32,9 @@ pub(super) fn compile_factor(schema: &Schema, name: &str) -> Result<(Factor, usi
         {
             (0..=(max - min) as u32).map(|step| min + f64::from(step)).collect()
         }
+        ColumnKind::Date { .. } => bail!(
+            "{name} holds dates, which cannot be used as categories; have a mapping turn it into a year or a period"
+        ),
         _ => bail!(
             "{name} has too many values to be used as categories; choose a column with few values, or bin it in the \
              agencies' mappings"
