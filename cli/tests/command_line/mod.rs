@@ -31,7 +31,8 @@ fn parse_separate(line: &str) -> Result<(Program, ArgMatches), clap::Error> {
             RefCell::new(Program::ALL.map(|program| (program, program.command())));
     }
     COMMANDS.with_borrow_mut(|commands| {
-        let (program, command) = commands.iter_mut().find(|(_, command)| command.get_name() == name).unwrap();
+        let (program, command) =
+            commands.iter_mut().find(|(_, command)| command.get_name() == name).unwrap();
         Ok((*program, command.try_get_matches_from_mut(line.split_whitespace())?))
     })
 }
