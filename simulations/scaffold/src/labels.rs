@@ -137,7 +137,7 @@ impl Skipped {
             }
             spellings.insert(spelling);
         }
-        let unexpected = join_truncated(unexpected.into_iter(), ", ");
+        let unexpected = join_truncated(unexpected, ", ");
         if usable_rows == 0 {
             let problem = format!("no row of column {column:?} has a value that its card allows");
             let found =

@@ -59,6 +59,7 @@ fn load(
     spec: &DataSpec,
     assets: &Assets,
 ) -> Result<Rows, SimulationError> {
+    let format = format.clone().tolerating_non_records();
     let file = format.detect_file_format(path, &NumberColumns::from_spec(spec))?.with_blank_rows();
     let exposure = spec.label.exposure.as_deref();
     let model_data = spec;

@@ -169,15 +169,8 @@ fn decimal_commas_are_read_and_unknown_categories_are_reported() {
 }
 
 #[test]
-fn a_footnote_is_refused_and_rows_without_inputs_cause_a_warning() {
+fn footnote_rows_cause_a_warning() {
     let table = "who;age;town;p0;p1\nada;31;Rome;0;4\n;;;;\nSource: registry;;;;\n";
-    let error = predict_table(&example_model(), ("a.csv", table), ("inputs.csv", true));
-    let error = error.map(drop).unwrap_err().to_string();
-    assert!(
-        error.contains("line 4 looks like a note") && error.contains("--skip-rows notes"),
-        "{error}"
-    );
-    let table = "who;age;town;p0;p1\nada;31;Rome;0;4\nbob;;;;\n;;;;\n";
     let (_, notes) =
         predict_table(&example_model(), ("a.csv", table), ("inputs.csv", true)).unwrap();
     let [note] = &notes[..] else { panic!("{notes:?}") };

@@ -29,7 +29,7 @@ const DOCUMENTATION: [&str; 22] = [
 /// Returns the only one of `tables` that is not named like documentation. Names that consist of a word such as
 /// "Notes" are set aside first, and then names that contain one, such as "Variable Descriptions". "Notes" is a table
 /// in "Clinical notes", so that word counts only in "Table notes" and the like.
-pub(super) fn only_table<'a, T>(tables: &'a [T], name: impl Fn(&T) -> &str) -> Option<&'a T> {
+pub(super) fn only_table<T>(tables: &[T], name: impl Fn(&T) -> &str) -> Option<&T> {
     let words = |table: &T| -> Vec<String> {
         let words = name(table).split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty());
         words.map(str::to_lowercase).collect()

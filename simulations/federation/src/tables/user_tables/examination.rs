@@ -29,6 +29,13 @@ struct Adjustments {
 }
 
 impl TableFormat {
+    /// Returns the format for a command that treats each row on its own, and so warns of totals and notes instead of
+    /// refusing the table.
+    #[must_use]
+    pub fn tolerating_non_records(self) -> Self {
+        Self { tolerates_non_records: true, ..self }
+    }
+
     /// Examines a file and adjusts `options` to it.
     ///
     /// # Errors
@@ -44,11 +51,11 @@ impl TableFormat {
             "{path:?} {version:?} {:?} {:?} {:?}",
             options.part,
             options.encoding,
-            (self.delimiter, &self.rows)
+            (self.delimiter, &self.rows, self.tolerates_non_records)
         );
         let verdicts = || VERDICTS.lock().unwrap_or_else(PoisonError::into_inner);
         let known = verdicts().get(&key).cloned();
-        let verdict = known.unwrap_or_else(|| judge(path, options.clone(), mapping));
+        let verdict = known.unwrap_or_else(|| judge(path, options.clone(), mapping, self));
         verdicts().insert(key, verdict.clone());
         let Adjustments { positions, uncalculated } = verdict
             .map_err(|problem| SimulationError::Data(format!("{}: {problem}", path.display())))?;
@@ -58,7 +65,12 @@ impl TableFormat {
 }
 
 /// A file that cannot be read passes, because the command explains that error when it reads the file.
-fn judge(path: &Path, mut options: ReadOptions, mapping: &Mapping) -> Result<Adjustments, String> {
+fn judge(
+    path: &Path,
+    mut options: ReadOptions,
+    mapping: &Mapping,
+    format: &TableFormat,
+) -> Result<Adjustments, String> {
     if options.part.positions.is_none() {
         match PositionEvidence::collect(path, &options) {
             Ok(PositionEvidence::Clear(Positions::Bytes)) => {
@@ -76,7 +88,9 @@ fn judge(path: &Path, mut options: ReadOptions, mapping: &Mapping) -> Result<Adj
     }
     let rows = examine_rows(path, &options, mapping, Depth::Bounded).unwrap_or_default();
     match rows.found {
-        Some(found) if found.is_certain => return Err(found.message(SECTION)),
+        Some(found) if found.is_certain && !format.tolerates_non_records => {
+            return Err(found.message(SECTION));
+        }
         Some(found) => eprintln!("warning: {}: {}", path.display(), found.message(SECTION)),
         None => {}
     }

@@ -84,6 +84,10 @@ pub struct TableFormat {
     /// The column descriptions for tables that have no card beside them.
     #[arg(skip)]
     card: Option<Codebook>,
+    /// Whether a total or a note is only warned about. It spoils a sum or a model, but no other row's prediction.
+    #[arg(skip)]
+    #[serde(skip)]
+    tolerates_non_records: bool,
 }
 
 impl TableFormat {
