@@ -181,6 +181,76 @@ fn totals_are_found_with_any_caption_or_none() {
     });
 }
 
+/// Checks that a table is accepted with a warning, and that the setting in it leaves exactly the records `n`.
+#[track_caller]
+fn assert_warning(table: &str, setting: &str, n: &[i64]) {
+    let export = Export::new("t.csv", table);
+    let (line, remarks) = (format!("skip_rows = \"{setting}\""), export.register("").unwrap().1);
+    assert!(remarks.iter().any(|remark| remark.contains(&line)), "{line}: {remarks:?}");
+    let (records, _) = export.register(&format!("[file]\n{line}")).unwrap();
+    assert_eq!(count_and_sum(&records), (n.len() as u64, n.iter().sum()));
+    assert_eq!(records.suspicious_rows(Depth::AllRows), [""; 0]);
+}
+
+/// A table of counties by four years, followed by the nation's rows.
+fn counties_and_nation(n: &[i64]) -> String {
+    let county = |(at, n)| lines(&format!("County {at},202#,$"), n);
+    let counties: String = n.chunks(4).enumerate().map(county).collect();
+    let nation: Vec<i64> = (0..4).map(|year| n.iter().skip(year).step_by(4).sum()).collect();
+    format!("area,year,n\n{counties}{}", lines("United States,202#,$", &nation))
+}
+
+#[test]
+fn a_category_that_sums_the_others_is_found() {
+    let n = numbers(80);
+    assert_warning(&counties_and_nation(&n), "area=United States", &n);
+    let by_sex = |(at, n): (usize, &[i64])| {
+        total(&format!("C{at},T,$"), n) + &lines(&format!("C{at},sex #,$"), n)
+    };
+    let by_sex: String = n.chunks(2).enumerate().map(by_sex).collect();
+    let large: Vec<i64> = n.iter().map(|n| n * 10_007).collect();
+    for (table, setting) in [
+        (format!("area,sex,n\n{by_sex}"), "--skip-rows sex=T "),
+        (counties_and_nation(&large), "area=United States"),
+    ] {
+        let error = Export::new("t.csv", table).register("").map(drop).unwrap_err().to_string();
+        assert!(error.contains(setting), "{error}");
+    }
+    let export = Export::new("t.csv", counties_and_nation(&numbers(15_000)));
+    let found = export.records("").suspicious_rows(Depth::Bounded);
+    assert!(found.concat().contains("4 lines, from line 15002"), "{found:?}");
+}
+
+#[test]
+fn summaries_and_subtotals_without_strong_evidence_give_a_warning() {
+    let n = numbers(40);
+    let records = format!("ward,sex,n\n{}", lines("w#,f,$", &n));
+    assert_warning(&format!("{records}Median,,500\nMax,,999\n"), "sex=", &n);
+    assert_warning(&format!("{records}\n\nNorth,,3366\nSouth,,3062\n"), "sex=", &n);
+    let region = |name: &str, n: &[i64]| {
+        total(&format!("{name},{name},$"), n) + &lines(&format!("c#,{name},$"), n)
+    };
+    let table = format!("area,region,n\n{}{}", region("East", &n[..20]), region("West", &n[20..]));
+    assert_warning(&table, "area=East,area=West", &n);
+}
+
+#[test]
+fn a_statistic_by_formula_is_skipped_only_in_its_own_column() {
+    for (formula, expected) in [
+        ("SUMIF(A2:A3,\"a\",C2:C3)", (2, 3)),
+        ("SUMIF(Stays[ward],\"a\",Stays[n])", (2, 3)),
+        ("ROUND(STDEV(C2:C3),1)", (2, 3)),
+        ("_xlfn.QUARTILE.INC(C2:C3,1)", (2, 3)),
+        ("SUMIF(C2:C3,1,B2:B3)", (3, 10)),
+        ("SUMIF(C2:C3,1,Other!C2:C3)", (3, 10)),
+        ("LOOKUP(9,C2:C3)", (3, 10)),
+    ] {
+        let cell = format!("<c><f>{}</f><v>7</v></c>", formula.replace(',', "&#44;"));
+        let export = Export::new("t.xlsx", sheet(&format!("ward,age,n|a,41,1|b,42,2|c,43,{cell}")));
+        assert_eq!(count_and_sum(&export.register("").unwrap().0), expected, "{formula}");
+    }
+}
+
 #[test]
 fn every_format_is_examined() {
     let csv = |n: &[i64]| {
@@ -245,6 +315,16 @@ fn ordinary_tables_get_no_remark() {
     for table in [
         format!("procedure,n\n{knees}"),
         format!("grade,n\n{}", lines("better,$\naverage,555", &n)),
+        // Equal sums that follow from the design, and sums that are too small to mean anything.
+        format!("arm,n\n{}", lines("control,$\nlow,$\ncontrol,$\nhigh,$", &n)),
+        format!("arm,n\n{}", lines("before,$\nafter,$", &n)),
+        format!(
+            "arm,id,n\n{}",
+            "low,a,101\nhigh,a,303\nmid,a,202\nmid,b,202\nlow,b,101\nhigh,b,303\n".repeat(2)
+        ),
+        "arm,n\na,1\nb,0\nc,1\na,0\nb,1\nc,1\na,0\nb,0\nc,0\n".to_owned(),
+        format!("name,sex,n\n{}Max,m,7\n", lines("P#,f,$", &n)),
+        format!("name,sex,n\n{}\nAl,,7\nBo,m,9\n", lines("P#,f,$", &n)),
         "id,n\n1,1\n2,2\n3,3\n".to_owned(),
         "group,n\na,10\nb,20\nc,30\nd,60\n".to_owned(),
         format!("dose\n1\n{}", lines("$", &(0..16).map(|power| 1 << power).collect::<Vec<_>>())),

@@ -13,6 +13,8 @@ pub(super) enum Kind {
     /// A header with the columns in another order. Skipping it would mix up the columns of the rows below.
     OtherHeader,
     Total,
+    /// A statistic other than a sum, or a row of a second table.
+    Summary,
     Note,
 }
 
@@ -75,6 +77,7 @@ pub(super) fn describe(rows: &BTreeMap<u64, Kind>) -> String {
                 "headers with other columns or another order",
             ),
             Kind::Total => ("a total of other rows", "totals of other rows"),
+            Kind::Summary => ("a summary of other rows", "summaries of other rows"),
             Kind::Note => ("a note", "notes"),
         };
         match lines.as_slice() {

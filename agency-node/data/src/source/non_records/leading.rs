@@ -12,6 +12,9 @@ const MAX_GROUP_ROWS: u64 = 5000;
 /// The evidence in bits from which a sequence of subtotals is certain.
 const CHAIN_BITS: f64 = 24.0;
 
+/// The evidence from which a sequence that ends with the table's last row is doubtful.
+const DOUBTFUL_CHAIN_BITS: f64 = 12.0;
+
 /// A row that may be the total of the rows below it.
 #[derive(Clone)]
 struct Head {
@@ -71,8 +74,15 @@ impl LeadingTotals {
 
     /// Returns the lines of the subtotals.
     pub(super) fn subtotals(&self) -> impl Iterator<Item = (u64, Certainty)> {
-        let chains = self.chains.iter().filter(|c| c.lines.len() > 1 && c.bits >= CHAIN_BITS);
-        chains.flat_map(|chain| &chain.lines).map(|line| (*line, Certainty::Certain))
+        let is_likely = |chain: &&Chain| {
+            let needed = if chain.open.is_none() { DOUBTFUL_CHAIN_BITS } else { CHAIN_BITS };
+            chain.lines.len() > 1 && chain.bits >= needed
+        };
+        self.chains.iter().filter(is_likely).flat_map(|chain| {
+            let certainty =
+                if chain.bits >= CHAIN_BITS { Certainty::Certain } else { Certainty::Doubtful };
+            chain.lines.iter().map(move |line| (*line, certainty))
+        })
     }
 
     /// Compares each of the top rows with the sums of the rest, given the sums of `all` rows.

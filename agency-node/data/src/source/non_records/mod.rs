@@ -4,12 +4,15 @@
 //! setting [`SkipRows`]. Its result never changes how a row is read. Only the setting does, and each of its rules is
 //! decided by one row and the header, so that adding or removing a record never affects another.
 
+mod aggregates;
 mod excerpt;
 mod findings;
+mod footer;
 mod leading;
 mod proposal;
 mod rules;
 mod scan;
+mod shape;
 mod skipping;
 mod sums;
 mod texts;
@@ -74,8 +77,11 @@ pub fn examine(
     }
     let open = || Rows::new(filter(super::open(path, options.clone())?));
     let mut rows = open()?;
-    let scan = scan::scan(&mut rows)?;
+    let mut scan = scan::scan(&mut rows)?;
     let notes = rows.notes();
+    if !scan.aggregates.is_empty() && !declared.keeps_other_rows() {
+        scan.locate_aggregates(&mut open()?)?;
+    }
     let has_suspects = !scan.suspects.is_empty() && !declared.keeps_other_rows();
     let found = has_suspects.then(|| proposal::propose(&scan, &declared, &open)).transpose()?;
     let uncalculated = notes.structure.uncalculated_columns;

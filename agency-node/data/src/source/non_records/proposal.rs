@@ -93,7 +93,7 @@ fn suggest_cell_rules(
     mut rows: Rows<'_>,
 ) -> Result<Vec<Rule>, DataError> {
     let mut examples = BTreeSet::new();
-    for kind in [Kind::Labels, Kind::Total, Kind::Note] {
+    for kind in [Kind::Labels, Kind::Total, Kind::Summary, Kind::Note] {
         let lines = targets.iter().filter(|(_, own)| **own == kind).map(|(line, _)| *line);
         examples.extend(lines.clone().take(EXAMPLE_ROWS).chain(lines.rev().take(EXAMPLE_ROWS)));
     }

@@ -3,11 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use super::aggregates::{Aggregate, Aggregates};
 use super::findings::{Certainty, Kind, Suspect};
+use super::footer::Footer;
+use super::shape::Shape;
 use super::texts::TextRows;
 use super::totals::Totals;
-use super::view::{Content, Header, RowView};
-use super::words::{is_placeholder, is_prose};
+use super::view::{Header, RowView};
 use crate::error::DataError;
 use crate::source::table::Declared;
 use crate::source::{Notes, Row, Table};
@@ -47,82 +49,43 @@ impl<'a> Rows<'a> {
     }
 }
 
-/// The numbers of a column's cells of each kind among the first records.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct ColumnShape {
-    pub(super) filled: usize,
-    pub(super) numbers: usize,
-    codes: usize,
-    /// Texts other than placeholders and captions.
-    pub(super) texts: usize,
-    prose: usize,
-}
-
-impl ColumnShape {
-    /// Whether nearly all values begin with a digit, as numbers and dates do.
-    pub(super) fn holds_digits(self) -> bool {
-        self.numbers + self.codes > 9 * self.texts
-    }
-
-    /// Whether the column holds sentences, so that a sentence in it is no sign of a note.
-    pub(super) fn holds_prose(self) -> bool {
-        self.prose > 1 && 5 * self.prose > self.filled
-    }
-}
-
-/// What the first records of a table look like.
-#[derive(Debug, Default)]
-pub(super) struct Shape {
-    pub(super) rows: usize,
-    pub(super) columns: Vec<ColumnShape>,
-}
-
-impl Shape {
-    fn new(sample: &[RowView], width: usize) -> Self {
-        let is_regular = |row: &&RowView| !(row.is_note || row.is_header || row.whole.is_ragged);
-        let has_digits = |row: &&RowView| row.has_number() || row.contents.contains(&Content::Code);
-        let mut records: Vec<&RowView> = sample.iter().filter(is_regular).collect();
-        // A row of labels has no digits, and must not count as an example of a record.
-        if 4 * records.iter().copied().filter(has_digits).count() >= records.len() {
-            records.retain(has_digits);
-        }
-        let mut columns = vec![ColumnShape::default(); width];
-        for row in &records {
-            for (at, column) in columns.iter_mut().enumerate() {
-                let content = row.content(at);
-                column.filled += usize::from(content != Content::Empty);
-                column.numbers += usize::from(matches!(content, Content::Number(_)));
-                column.codes += usize::from(content == Content::Code);
-                if content == Content::Text && row.caption.is_none_or(|(_, own)| own != at) {
-                    column.texts += usize::from(!is_placeholder(row.text(at)));
-                    column.prose += usize::from(is_prose(row.text(at)));
-                }
-            }
-        }
-        Self { rows: records.len(), columns }
-    }
-
-    pub(super) fn column(&self, at: usize) -> ColumnShape {
-        self.columns.get(at).copied().unwrap_or_default()
-    }
-
-    /// Returns the columns that are empty in this row, although at least half of the records fill them.
-    pub(super) fn gaps<'a>(&'a self, row: &'a RowView) -> impl Iterator<Item = usize> + 'a {
-        let is_usually_filled = |at: &usize| 2 * self.column(*at).filled >= self.rows.max(1);
-        (0..self.columns.len())
-            .filter(|at| row.content(*at) == Content::Empty)
-            .filter(is_usually_filled)
-    }
-}
-
 /// The result of a pass.
 pub(super) struct Scan {
     /// The rows that do not look like records, by line.
     pub(super) suspects: BTreeMap<u64, Suspect>,
+    /// The categories that are sums of the others. Their rows become suspects in [`Scan::locate_aggregates`].
+    pub(super) aggregates: Vec<Aggregate>,
     /// Whether one of the first or last rows has a number that may be the total of a table of which this is a part.
     pub(super) has_outsized_edge: bool,
     pub(super) shape: Shape,
     pub(super) names: Vec<String>,
+}
+
+impl Scan {
+    /// Reads the table again, and adds the rows of the aggregates to the suspects.
+    pub(super) fn locate_aggregates(&mut self, rows: &mut Rows<'_>) -> Result<(), DataError> {
+        let (mut lines, mut names) =
+            (vec![Vec::<u64>::new(); self.aggregates.len()], self.names.clone());
+        while rows.advance()? {
+            rows.view.align(&mut names);
+            for (aggregate, lines) in self.aggregates.iter().zip(&mut lines) {
+                lines.extend(aggregate.includes(&rows.view).then_some(rows.view.line()));
+            }
+        }
+        for (aggregate, lines) in self.aggregates.iter().zip(lines) {
+            let known = lines.iter().filter_map(|line| self.suspects.get(line));
+            let certain = known.filter(|own| own.certainty == Certainty::Certain).count();
+            // If most of the rows are certain totals by themselves, so are the rest.
+            let certainty =
+                if 2 * certain > lines.len() { Certainty::Certain } else { aggregate.certainty };
+            for line in lines {
+                let own =
+                    self.suspects.entry(line).or_insert(Suspect { kind: Kind::Total, certainty });
+                own.certainty = own.certainty.max(certainty);
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Reads all rows.
@@ -144,7 +107,9 @@ pub(super) fn scan(rows: &mut Rows<'_>) -> Result<Scan, DataError> {
     let shape = Shape::new(&sample, names.len());
     let (mut texts, mut totals) = (TextRows::new(&shape, names.clone()), Totals::new(&shape));
     let mut suspects = BTreeMap::new();
+    let (mut aggregates, mut footer) = (Aggregates::new(&shape), Footer::default());
     let mut observe = |row: &RowView| {
+        footer.add(row, &shape);
         if row.whole.declared.is_some() || (row.whole.is_ragged && row.is_marked_as_total()) {
             let kind =
                 if row.is_marked_as_total() || row.whole.declared == Some(Declared::TotalsRow) {
@@ -153,8 +118,11 @@ pub(super) fn scan(rows: &mut Rows<'_>) -> Result<Scan, DataError> {
                     Kind::Note
                 };
             suspects.insert(row.line(), Suspect { kind, certainty: Certainty::Certain });
-        } else if !texts.claim(row) && !row.whole.is_ragged && !totals.claim(row) {
-            texts.add_record(row);
+        } else if !texts.claim(row) && !row.whole.is_ragged {
+            aggregates.add(row);
+            if !totals.claim(row) {
+                texts.add_record(row);
+            }
         }
     };
     sample.iter().for_each(&mut observe);
@@ -162,10 +130,15 @@ pub(super) fn scan(rows: &mut Rows<'_>) -> Result<Scan, DataError> {
         rows.view.align(&mut names);
         observe(&rows.view);
     }
-    let has_outsized_edge = totals.has_outsized_edge();
+    let has_outsized_edge = totals.has_outsized_edge() || aggregates.has_outsized_category();
     let totals = totals.finish().into_iter();
     suspects
         .extend(totals.map(|(line, certainty)| (line, Suspect { kind: Kind::Total, certainty })));
     suspects.extend(texts.finish());
-    Ok(Scan { suspects, has_outsized_edge, shape, names })
+    for line in footer.finish() {
+        suspects
+            .entry(line)
+            .or_insert(Suspect { kind: Kind::Summary, certainty: Certainty::Doubtful });
+    }
+    Ok(Scan { suspects, aggregates: aggregates.finish(), has_outsized_edge, shape, names })
 }

@@ -133,7 +133,7 @@ impl Sums {
 }
 
 /// Returns the step between numbers that are written like this one. Round numbers agree by chance more often.
-fn resolution(size: f64) -> f64 {
+pub(super) fn resolution(size: f64) -> f64 {
     let divides = |step: &f64| ((size / step).round() * step - size).abs() < 1e-9 * step;
     [1e6, 1e5, 1e4, 1e3, 100.0, 10.0, 5.0, 1.0, 0.5, 0.1].into_iter().find(divides).unwrap_or(0.01)
 }

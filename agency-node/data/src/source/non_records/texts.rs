@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::findings::{Certainty, Kind, Suspect};
-use super::scan::Shape;
+use super::shape::Shape;
 use super::view::{Content, RowView};
 use super::words::{count_words, is_marked_as_note, is_placeholder, is_unit};
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::findings::Certainty;
 use super::leading::LeadingTotals;
-use super::scan::Shape;
+use super::shape::Shape;
 use super::sums::{Evidence, Numbers, Sums};
 use super::view::RowView;
 use super::words::Caption;
@@ -84,9 +84,7 @@ pub(super) struct Totals<'a> {
 
 impl<'a> Totals<'a> {
     pub(super) fn new(shape: &'a Shape) -> Self {
-        let is_numeric = |at: &usize| shape.column(*at).numbers > shape.column(*at).texts;
-        let columns: Vec<usize> =
-            (0..shape.columns.len()).filter(is_numeric).take(MAX_COLUMNS).collect();
+        let columns: Vec<usize> = shape.numeric_columns().take(MAX_COLUMNS).collect();
         let zeros = Sums::new(columns.len());
         Self {
             shape,

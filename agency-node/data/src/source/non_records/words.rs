@@ -32,6 +32,23 @@ const TOTALS: [&str; 24] = [
 const COLLECTIVES: [&str; 9] =
     ["all", "overall", "both", "combined", "total", "totals", "sum", "entire", "alle"];
 
+/// Captions of statistics other than sums.
+const STATISTICS: [&str; 13] = [
+    "mean",
+    "average",
+    "avg",
+    "median",
+    "min",
+    "minimum",
+    "max",
+    "maximum",
+    "std",
+    "stdev",
+    "std dev",
+    "standard deviation",
+    "variance",
+];
+
 /// Texts that stand for a number that is not shown.
 const PLACEHOLDERS: [&str; 14] = [
     "suppressed",
@@ -99,6 +116,10 @@ pub(super) fn caption(text: &str) -> Option<Caption> {
     } else {
         COLLECTIVES.contains(&first).then_some(Caption::Collective)
     }
+}
+
+pub(super) fn is_statistic(text: &str) -> bool {
+    is_listed(&STATISTICS, text.trim_end_matches([':', '.']))
 }
 
 pub(super) fn count_words(text: &str) -> usize {

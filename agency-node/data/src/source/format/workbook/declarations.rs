@@ -15,9 +15,46 @@ const MAX_PART_BYTES: u64 = 32 << 20;
 /// Maximum number of a sheet's tables that are read.
 const MAX_TABLES: usize = 16;
 
-/// The functions with which spreadsheets summarise a column, each with its opening parenthesis.
-const AGGREGATES: [&str; 9] =
-    ["SUM(", "SUBTOTAL(", "AGGREGATE(", "AVERAGE(", "MEDIAN(", "COUNT(", "COUNTA(", "MIN(", "MAX("];
+/// The functions with which spreadsheets summarise a column. Lookups are absent, because records use them to
+/// repeat a value from above.
+const AGGREGATES: &[&str] = &[
+    "SUM",
+    "SUBTOTAL",
+    "AGGREGATE",
+    "AVERAGE",
+    "MEDIAN",
+    "COUNT",
+    "COUNTA",
+    "MIN",
+    "MAX",
+    "SUMIF",
+    "SUMIFS",
+    "SUMSQ",
+    "SUMPRODUCT",
+    "AVERAGEA",
+    "AVERAGEIF",
+    "AVERAGEIFS",
+    "COUNTIF",
+    "COUNTIFS",
+    "COUNTBLANK",
+    "MINIFS",
+    "MAXIFS",
+    "STDEV",
+    "STDEVP",
+    "VAR",
+    "VARP",
+    "MODE",
+    "PERCENTILE",
+    "QUARTILE",
+    "LARGE",
+    "SMALL",
+    "GEOMEAN",
+    "HARMEAN",
+    "TRIMMEAN",
+    "AVEDEV",
+    "SKEW",
+    "KURT",
+];
 
 /// The declarations that concern one worksheet.
 #[derive(Debug, Default)]
@@ -92,15 +129,24 @@ pub(super) enum Summarised {
 pub(super) fn summarised_column(formula: &str) -> Option<Summarised> {
     let formula = formula.trim_start_matches(['=', '+']);
     let formula = formula.strip_prefix("ROUND(").unwrap_or(formula);
-    let arguments = AGGREGATES.iter().find_map(|name| formula.strip_prefix(name))?;
-    if let Some((_, name)) = arguments.strip_suffix("])").and_then(|start| start.split_once('[')) {
+    let (function, arguments) = formula.trim_start_matches("_xlfn.").split_once('(')?;
+    // `STDEV.S` and `QUARTILE.INC` are variants.
+    let function = function.split('.').next().filter(|name| AGGREGATES.contains(name))?;
+    // These two functions take the range of the condition first, and the summarised range last.
+    let is_last = matches!(function, "SUMIF" | "AVERAGEIF");
+    let named = arguments
+        .strip_suffix("])")
+        .and_then(|start| if is_last { start.rsplit_once('[') } else { start.split_once('[') });
+    if let Some((_, name)) = named {
         // An apostrophe escapes a special character of the name.
         return Some(Summarised::Name(name.replace('\'', "")));
     }
     // More arithmetic after the call, as in `MAX(A$2:A9)+1`, computes a value of a record.
     let is_end = |(_, rest): &(&str, &str)| rest.is_empty() || rest.starts_with(',');
     let (arguments, _) = arguments.split_once(')').filter(is_end)?;
-    let (_, columns) = arguments.split(',').find_map(parse_range)?;
+    let mut ranges = arguments.split(',').filter(|argument| argument.contains(':'));
+    let range = if is_last { ranges.next_back() } else { ranges.next() };
+    let (_, columns) = parse_range(range?)?;
     (columns.start() == columns.end()).then(|| Summarised::Position(*columns.start()))
 }
 
