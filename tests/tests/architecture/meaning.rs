@@ -36,7 +36,11 @@ const RULES: [Rule; 5] = [
     Rule {
         decision: "chooses the event from a value's wording",
         patterns: &["\"deceased\"", "\"survived\"", "\"alive\""],
-        places: &["aggregator/drafting/src/event/"],
+        // Setup proposes "Living" as another spelling of "alive", which chooses no event.
+        places: &[
+            "aggregator/drafting/src/event/",
+            "agency-node/profile/src/conformance/spelling.rs",
+        ],
     },
     Rule {
         decision: "gives columns their types in a query or an analysis",
