@@ -39,8 +39,8 @@ then run it on the real data. Estimates, intervals and p-values from these rows 
 - `TABLE.measurement.json`, if present, has the counts that were measured. `tributary synthesize --from-measurement FILE
   --out DIR` makes more rows from it at no privacy cost. Rows made with `--from-cards` have independent columns instead.
 
-If a table was made from local files (`--data`), its bounds and lists of values were taken from those files and are not
-protected. If it was made with `--epsilon none`, nothing in it is protected.
+If a table was made from local files (`--data`), its bounds, lists of values and row counts were taken from those files
+and are not protected. If it was made with `--epsilon none`, nothing in it is protected.
 ";
 
 /// One agency's file.

@@ -138,8 +138,10 @@ pub(super) fn summarised_column(formula: &str) -> Option<Summarised> {
         .strip_suffix("])")
         .and_then(|start| if is_last { start.rsplit_once('[') } else { start.split_once('[') });
     if let Some((_, name)) = named {
+        // A condition on a cell, as in `SUMIF(Claims[id],[@id],Claims[cost])`, looks up a record's value in another table.
+        let is_lookup = arguments.split(',').any(refers_to_a_cell);
         // An apostrophe escapes a special character of the name.
-        return Some(Summarised::Name(name.replace('\'', "")));
+        return (!is_lookup).then(|| Summarised::Name(name.replace('\'', "")));
     }
     // More arithmetic after the call, as in `MAX(A$2:A9)+1`, computes a value of a record.
     let is_end = |(_, rest): &(&str, &str)| rest.is_empty() || rest.starts_with(',');
@@ -147,7 +149,21 @@ pub(super) fn summarised_column(formula: &str) -> Option<Summarised> {
     let mut ranges = arguments.split(',').filter(|argument| argument.contains(':'));
     let range = if is_last { ranges.next_back() } else { ranges.next() };
     let (_, columns) = parse_range(range?)?;
-    (columns.start() == columns.end()).then(|| Summarised::Position(*columns.start()))
+    // A count over a range that grows when it is filled down, as in `COUNTA(A$1:A7)`, numbers the records.
+    let (first, last) = range?.split_once(':')?;
+    let is_row_fixed =
+        |cell: &str| cell.trim_end_matches(|c: char| c.is_ascii_digit()).ends_with('$');
+    let is_serial_number =
+        function.starts_with("COUNT") && is_row_fixed(first) && !is_row_fixed(last);
+    (columns.start() == columns.end() && !is_serial_number)
+        .then(|| Summarised::Position(*columns.start()))
+}
+
+/// Whether a function's argument is one cell: `A2`, `[@id]`, or `Patients[[#This Row],[id]]` as files store it.
+fn refers_to_a_cell(argument: &str) -> bool {
+    let is_address = argument.starts_with(|c: char| c == '$' || c.is_ascii_uppercase())
+        && argument.ends_with(|c: char| c.is_ascii_digit());
+    is_address || argument.contains("[@") || argument.contains("[#This")
 }
 
 /// Parses a range such as `$C$2:C41` into its rows and columns.
@@ -230,7 +246,15 @@ mod tests {
         }
         let name = Summarised::Name("cost (#)".to_owned());
         assert_eq!(summarised_column("SUBTOTAL(109,Stays[cost ('#)])"), Some(name));
-        for other in ["SUM(A42:B42)", "MAX(C$2:C41)+1", "B42/SUM(B2:B99)", "SUM(Other!C2:C41)"] {
+        for other in [
+            "SUM(A42:B42)",
+            "MAX(C$2:C41)+1",
+            "B42/SUM(B2:B99)",
+            "SUM(Other!C2:C41)",
+            "COUNTA(A$1:A7)",
+            "SUMIF(Claims[id],A2,Claims[cost])",
+            "SUMIF(Claims[id],Patients[[#This Row],[id]],Claims[cost])",
+        ] {
             assert_eq!(summarised_column(other), None, "{other}");
         }
     }

@@ -202,11 +202,8 @@ fn send_rows(
         if let Some(row) = batch.last_mut() {
             row.cells.push((column, value));
             row.formulas.extend(cell.formula.is_some().then_some(column));
-            if let Some(
-                XlsxFormulaMetadata::Normal { formula }
-                | XlsxFormulaMetadata::Shared { formula, .. },
-            ) = &cell.formula
-                && let Some(summarised) = summarised_column(formula)
+            if let Some(summarised) =
+                cell.formula.as_ref().and_then(own_formula).and_then(summarised_column)
             {
                 row.summaries.push((column, summarised));
             }
@@ -215,4 +212,17 @@ fn send_rows(
     // An error here only means that the receiver stopped reading before the last row.
     _ = queue.send(batch);
     Ok(())
+}
+
+/// Returns a cell's formula, unless other rows share it. Only the first of those rows holds the text, so treating it as
+/// a total would let one record decide whether the next is read.
+fn own_formula(metadata: &XlsxFormulaMetadata) -> Option<&str> {
+    match metadata {
+        XlsxFormulaMetadata::Normal { formula } => Some(formula),
+        XlsxFormulaMetadata::Shared { formula, range, .. } => range
+            .as_ref()
+            .is_none_or(|range| range.start.0 == range.end.0)
+            .then_some(formula.as_str()),
+        _ => None,
+    }
 }
