@@ -227,7 +227,7 @@ pub(super) fn run_script(script: &str, dir: &Path) -> String {
     let guarded_script =
         format!("set -eu\ntrap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n{script}");
     let output = Command::new("timeout")
-        .args(["900", "bash", "-c", &guarded_script])
+        .args(["300", "bash", "-c", &guarded_script])
         .current_dir(dir)
         .env("PATH", search_path.unwrap())
         .env_remove("TRIBUTARY_IDENTITY")
