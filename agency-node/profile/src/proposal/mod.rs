@@ -103,13 +103,6 @@ impl Profile {
         let card = proposer.as_numbers();
         proposer.finish(card)
     }
-
-    /// Describes the column as a category. It has no type if it has too many values.
-    pub fn propose_category(&self, name: &str, purpose: Purpose) -> Proposal {
-        let mut proposer = Proposer::new(self, name, purpose);
-        let card = proposer.as_category();
-        proposer.finish(card)
-    }
 }
 
 /// Applies the rules to one column.
