@@ -3,8 +3,10 @@
 
 mod calibration;
 mod cards;
+mod classifiers;
 mod command_line;
 mod disclosures;
+mod evaluate;
 mod folder;
 mod forecasts;
 mod logs;

@@ -130,6 +130,22 @@ class Tables(unittest.TestCase):
         self.assertIn("number=['code']", [each["option"] for each in model.decisions if each["warning"]])
         self.assertEqual(features(fit(ordered, number=["code"]))["code"]["kind"], "numeric")
 
+    def test_a_column_of_arrays_is_read_as_vectors(self):
+        # numpy would print only six of so many numbers.
+        vectors = numpy.random.default_rng(4).normal(size=(100, 1001)).astype("float32")
+        labels = [0, 1] * 50
+        vectors[1::2, :500] += 3
+        cells = [None, vectors[1][:9], *vectors[2:]]
+        frame = pandas.DataFrame({"embedding": cells, "back": labels})
+        with tempfile.TemporaryDirectory() as folder:
+            frame.to_parquet(Path(folder, "t.parquet"))
+            model, from_file = fit(frame), fit(Path(folder, "t.parquet"))
+            self.assertEqual(features(model), features(from_file))
+        for account in (model.row_account, from_file.row_account):
+            self.assertEqual({entry["reason"] for entry in account["left_out"]}, {"missing", "invalid"})
+        self.assertEqual(model.predict(vectors).tolist(), labels)
+        numpy.testing.assert_allclose(model.predict_proba(100 * vectors), from_file.predict_proba(vectors), atol=1e-4)
+
     def test_cells_are_written_as_they_are_shown(self):
         frame = pandas.DataFrame(
             {

@@ -7,10 +7,12 @@ import csv
 import json
 import os
 import random
+import struct
 import subprocess
 import sys
 import tempfile
 import unittest
+import zlib
 from pathlib import Path
 
 import peft
@@ -47,6 +49,15 @@ def small_task(hook=None, **settings):
 def classifier(config):
     model, request = adapted(architecture.model_class(config, "text_classification")(config), "text_classification", 2)
     return IsolatedTask(ClassificationTask(model, request, 48))
+
+
+def write_picture(path, pixels):
+    """Writes a greyscale PNG of 4 by 4 pixels."""
+    lines = b"".join(bytes([0, *pixels[start : start + 4]]) for start in range(0, 16, 4))
+    chunks = [b"IHDR" + struct.pack(">IIBBBBB", 4, 4, 8, 0, 0, 0, 0), b"IDAT" + zlib.compress(lines), b"IEND"]
+    path.parent.mkdir(parents=True, exist_ok=True)
+    framed = (struct.pack(">I", len(chunk) - 4) + chunk + struct.pack(">I", zlib.crc32(chunk)) for chunk in chunks)
+    path.write_bytes(b"\x89PNG\r\n\x1a\n" + b"".join(framed))
 
 
 def text(length):
@@ -136,7 +147,7 @@ class Simulations(unittest.TestCase):
         self.folder = Path(folder.name)
 
     def classify(self, rows, sections):
-        """Trains on a table. Returns the held-out rows, their predicted probabilities, and the trained tensors."""
+        """Trains on a table. Returns the held-out rows, their predicted probabilities, and the trained model."""
         with (self.folder / "table.csv").open("w", encoding="utf-8", newline="") as file:
             writer = csv.DictWriter(file, rows[0])
             writer.writeheader()
@@ -151,12 +162,14 @@ class Simulations(unittest.TestCase):
         subprocess.run([find(), *predict], check=True)
         tables = [list(csv.reader((out / name).read_text(encoding="utf-8").splitlines(True))) for name in ("data/test.csv", "said.csv")]
         held_out = [dict(zip(tables[0][0], row)) for row in tables[0][1:]]
-        return held_out, [float(row[-1]) for row in tables[1][1:]], run.model.tensors
+        return held_out, [float(row[-1]) for row in tables[1][1:]], run.model
 
-    def assert_predictions(self, held_out, found, tensors, states):
-        head = [torch.tensor(tensors[f"base_model.model.classifier.{name}"]) for name in ("weight", "bias")]
+    def assert_predictions(self, held_out, found, model, states):
+        norm = model.description["model"].get("embedding_norm")
+        head = [torch.tensor(model.tensors[f"base_model.model.classifier.{name}"]) for name in ("weight", "bias")]
         for row, probability in list(zip(held_out, found))[:4]:
-            expected = torch.sigmoid(torch.nn.functional.linear(states(row).mean(dim=1), *head)).item()
+            mean = states(row).mean(dim=1)
+            expected = torch.sigmoid(torch.nn.functional.linear(norm * mean / mean.norm() if norm else mean, *head)).item()
             self.assertAlmostEqual(probability, expected, places=3)
         right = sum((probability > 0.5) == (row["y"] == "1") for row, probability in zip(held_out, found))
         self.assertGreater(right, 0.85 * len(found))
@@ -196,6 +209,26 @@ class Simulations(unittest.TestCase):
         tokenizer = transformers.EsmTokenizer(str(base / "vocab.txt"))
         model = peft.PeftModel.from_pretrained(transformers.AutoModel.from_pretrained(base), self.folder / "out")
         self.assert_predictions(*results, lambda row: model(**tokenizer(row["sequence"], return_tensors="pt")).last_hidden_state)
+
+    def test_a_folder_of_pictures_gives_a_classifier_with_scaled_embeddings(self):
+        torch.manual_seed(1)
+        base, draw = self.folder / "vit", random.Random(1)
+        encoder = transformers.ViTModel(transformers.ViTConfig(**SMALL, image_size=4, patch_size=2)).eval()
+        encoder.save_pretrained(base)
+        (base / "preprocessor_config.json").write_text('{"size": 4, "do_normalize": false}', encoding="utf-8")
+        pictures = {}
+        for number in range(200):
+            path = self.folder / "scans" / ["across", "down"][number % 2] / f"{number}.png"
+            pictures[path] = [200 * (place // [4, 1][number % 2] % 2) + draw.randrange(50) for place in range(16)]
+            write_picture(path, pictures[path])
+        model = tributary.tune(self.folder / "scans", base, positive="down", epsilon=None, rounds=20, progress=False)
+        self.assertEqual(model.run.model.description["model"]["embedding_norm"], 4)
+        rows = [{"y": str(int(path.parent.name == "down")), "pixels": pictures[path]} for path in sorted(pictures)]
+
+        def states(row):
+            return encoder(torch.tensor(row["pixels"]).view(1, 1, 4, 4).expand(1, 3, -1, -1) / 255).last_hidden_state
+
+        self.assert_predictions(rows, model.predict_proba(self.folder / "scans")[:, 1].tolist(), model.run.model, states)
 
     def test_a_head_on_vit_learns_small_grey_images(self):
         draw, base = random.Random(1), "google/vit-base-patch16-224"

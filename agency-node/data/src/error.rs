@@ -141,6 +141,17 @@ pub enum DataError {
         /// The exposures' column.
         column: String,
     },
+    /// No row is usable, and this one is the first whose vector is the cause.
+    #[error("{}column {column:?} is not a list of {length} finite numbers, and no other row can be used either: \
+        correct the column, or the length in the job", line_prefix(*.line))]
+    Vector {
+        /// Line in the file, 1-based.
+        line: u64,
+        /// The column of vectors.
+        column: String,
+        /// The length that the job states.
+        length: usize,
+    },
     /// No row holds a usable conversation. The fields describe the first unusable row.
     #[error("{}no usable conversation in this row or any other: {problem}", line_prefix(*.line))]
     Conversation {
@@ -240,6 +251,7 @@ impl DataError {
             | Self::Label { line, .. }
             | Self::Duration { line, .. }
             | Self::Exposure { line, .. }
+            | Self::Vector { line, .. }
             | Self::Conversation { line, .. }
             | Self::Person { line, .. }
             | Self::Number { line, .. }

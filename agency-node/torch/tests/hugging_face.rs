@@ -157,6 +157,7 @@ fn released_encoder_outputs_match_transformers() {
         lora: None,
         masking,
         pairs: false,
+        embedding_norm: None,
         microbatch: 2,
     };
     let tokens = |rows: &[f32], width: usize| -> Vec<Vec<i64>> {
@@ -239,6 +240,7 @@ fn pretrained_sentence_encoder_gives_the_same_embeddings_as_in_python() {
         }),
         masking: None,
         pairs: false,
+        embedding_norm: None,
         microbatch: 3,
     };
     let mut trainer = ClassifierTrainer::new(&model, 64, 1, &assets).unwrap();

@@ -125,6 +125,7 @@ impl Fixture {
             base: base.to_str().unwrap().to_owned(),
             lora: LoraSpec { rank: 3, alpha: 6.0, targets: LoraTarget::ALL.to_vec(), layers },
             image,
+            embedding_norm: None,
             resolved: PinnedBase {
                 revision: None,
                 licence: None,

@@ -40,8 +40,10 @@ pub enum Reason {
     NotInTable,
     /// The table's reader cannot select it.
     Unreadable,
-    /// It is a field of JSON lines that holds objects, or lists that are not messages.
+    /// It is a field of JSON lines that holds objects, or lists of neither messages nor numbers.
     Nested,
+    /// It holds lists of numbers that are no vectors, because their lengths differ or they are too short.
+    UnequalLists,
     /// It has no value.
     Empty,
     /// It has only one value.
@@ -74,6 +76,11 @@ pub enum Reason {
     /// A tuning job reads only conversations.
     BesideConversations {
         /// Whether it may hold text that the answers depend on.
+        is_text: bool,
+    },
+    /// A classifier on an encoder reads another column.
+    NotEncoded {
+        /// Whether it may hold text that the label depends on.
         is_text: bool,
     },
     /// It holds lists of messages, which the job does not read.
@@ -129,9 +136,16 @@ impl LeftOut {
             Reason::Nested => {
                 Remedy::Step("To use it, store it as one text or as separate fields.")
             }
+            Reason::UnequalLists => Remedy::Step(
+                "To use the lists of one length as vectors, write `vector = { length = N }` on the column's card.",
+            ),
             Reason::DecimalCommas(words) => Remedy::Option("--missing", words),
             Reason::BesideConversations { .. } => {
                 Remedy::Step("To use it, put its text into the messages.")
+            }
+            Reason::NotEncoded { is_text: false } => Remedy::None,
+            Reason::NotEncoded { is_text: true } => {
+                Remedy::Step("To use it too, join the texts in one column.")
             }
             Reason::Messages => Remedy::Step("To tune a model on it, make it the target."),
             Reason::FreeText if self.has_only_rare_values => {
@@ -148,13 +162,16 @@ impl Reason {
     /// Whether the model may be worse without the column, so that the user should check the exclusion.
     fn may_harm_model(&self) -> bool {
         match self {
-            Self::NotInPrompt { is_text } | Self::BesideConversations { is_text } => *is_text,
+            Self::NotInPrompt { is_text }
+            | Self::BesideConversations { is_text }
+            | Self::NotEncoded { is_text } => *is_text,
             _ => matches!(
                 self,
                 Self::Dates
                     | Self::NotInTable
                     | Self::Unreadable
                     | Self::Nested
+                    | Self::UnequalLists
                     | Self::DecimalCommas(_)
                     | Self::FewCommonValues(_)
                     | Self::NoCommonValue(_)
@@ -183,6 +200,7 @@ impl fmt::Display for Reason {
                 "has the same name as another column, or a type that is neither number nor text"
             }
             Self::Nested => "holds nested lists or objects",
+            Self::UnequalLists => "holds lists that differ in length, or have fewer than three numbers",
             Self::Empty => "is empty",
             Self::Constant => "is the same in every row",
             Self::DecimalCommas(words) => {
@@ -214,6 +232,7 @@ impl fmt::Display for Reason {
             }
             Self::NotInPrompt { .. } => "is not part of the prompt",
             Self::BesideConversations { .. } => "is not part of the conversations",
+            Self::NotEncoded { .. } => "is not the input of the encoder",
             Self::Messages => "holds lists of messages",
         })
     }

@@ -51,6 +51,8 @@ pub struct JobOptions {
 pub struct TuningOptions {
     /// The pretrained model: a name on the Hugging Face hub, or a folder.
     pub base: Option<String>,
+    /// Whether that model is an encoder. The job then trains a classifier on it, instead of generating text.
+    pub is_encoder: bool,
     /// The prompt to which the target holds the answers, with column names in braces. If it is empty, the target holds
     /// whole texts or conversations.
     pub prompt: Option<String>,

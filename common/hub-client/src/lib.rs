@@ -9,6 +9,7 @@ mod cache;
 mod client;
 mod http;
 mod incomplete;
+mod role;
 mod settings;
 
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ use serde_json::Value;
 pub use cache::cached_file;
 pub use client::Client;
 pub use incomplete::{ExpectedFile, copy_verified};
+pub use role::is_encoder;
 
 /// The file with a model's architecture settings.
 pub const CONFIG: &str = "config.json";

@@ -97,6 +97,7 @@ mod tests {
             lora: None,
             masking: Some(0.15),
             pairs: false,
+            embedding_norm: None,
             microbatch: 4,
         });
         let path = write_config(&model_path, &encoder, &data).unwrap().unwrap();

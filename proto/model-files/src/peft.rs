@@ -119,6 +119,7 @@ mod tests {
             lora: Some(LoraSpec { rank: 2, alpha: 4.0, targets: targets.to_vec(), layers }),
             masking: None,
             pairs: false,
+            embedding_norm: None,
             microbatch: 4,
         });
         let label = LabelSpec::binary("y", "1", "0");

@@ -10,6 +10,7 @@ A simulation shows the accuracy to expect at an epsilon. Its noise is derived fr
 >>> model.predict_proba(frame)
 >>> tributary.FederatedClassifier(epsilon=2).fit(X, y)      # for scikit-learn's pipelines and searches
 >>> tributary.tune("chats.jsonl", base="HuggingFaceTB/SmolLM2-135M-Instruct", epsilon=8).generate("What is ...?")
+>>> tributary.tune("scans", base="facebook/dinov2-small", epsilon=4).predict("new-scans")    # a classifier
 >>> run = tributary.simulate("scenario.toml", "results")    # a whole federation on this machine
 >>> run.rounds[["round", "survivors", "epsilon"]]
 >>> run.model.tensors["layers.0.weight"].shape

@@ -77,9 +77,11 @@ def is_missing(value: object) -> bool:
 
 
 def cell_text(value: object) -> str:
-    """A value's unquoted CSV text. A missing value is empty, and a duration is written as a number of days."""
+    """A value's unquoted CSV text. A missing value is empty, a duration is a number of days, and a vector is a list."""
     if isinstance(value, str):
         return str(value)
+    if isinstance(value, list) or getattr(value, "ndim", 0) == 1 or (isinstance(value, tuple) and len(value) > 2):
+        return _list_text(value)
     if is_missing(value):
         return ""
     if isinstance(value, datetime.timedelta):
@@ -271,6 +273,16 @@ def _array_or_list(to_numpy: Any, to_list: Any) -> Any:
         return to_numpy() if to_numpy else to_list()
     except ImportError:
         return to_list()
+
+
+def _list_text(values: Any) -> str:
+    """All numbers of a vector, of which numpy would print only the first and last few. Other lists print as they are."""
+    # A tensor of PyTorch has a `dtype` without a `kind`.
+    is_array = getattr(getattr(values, "dtype", None), "kind", "O") in "iuf"
+    items = values if is_array or not hasattr(values, "tolist") else values.tolist()
+    if is_array or all(item is None or isinstance(item, numbers.Real) for item in items):
+        return f"[{', '.join(map(str, items))}]"
+    return str(values)
 
 
 def _quoted(text: str) -> str:

@@ -11,7 +11,7 @@ from types import FrameType
 
 #: Options of ``tributary new`` that ``fit`` takes as arguments; those in ``REPEATED`` take a list.
 SINGLE = "positive|event|kind|exposure|duration|person|site|target|family|epsilon|encoding|delimiter|decimal|timezone"
-SINGLE += "|sheet|member|layout|lines-above|positions|skip-rows|base|prompt|context"
+SINGLE += "|sheet|member|layout|lines-above|positions|skip-rows|base|prompt|context|picture"
 REPEATED = "keep|ignore|category|number|missing"
 #: Such an option in a sentence, with its value if that is quoted, a placeholder, a kind of target or one of some choices.
 OPTION = re.compile(

@@ -128,7 +128,7 @@ class Fitted:
         return self.run.model.predict(self._named(table), **options)
 
     def _named(self, table: Table) -> Table:
-        return with_names(table, [*self._layouts, self.run.model.columns])
+        return with_names(self.run.model._with_column(table), [*self._layouts, self.run.model.columns])
 
 
 def fit(

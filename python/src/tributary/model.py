@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Optional, Union
 
 from . import _prediction, _scores
+from ._frames import has_names, library_of
 from ._units import scales
 
 if TYPE_CHECKING:
@@ -49,8 +50,9 @@ class Model:
 
     @property
     def columns(self) -> list[str]:
-        """The names of the columns that the model's features read, in order. A date column is listed once."""
-        return list(dict.fromkeys(self._sources()))
+        """The names of the columns that the model reads, in order. A date column is listed once."""
+        text = self.description["data"].get("text", {})
+        return list(dict.fromkeys([*self._sources(), *(text[key] for key in ("column", "pair") if key in text)]))
 
     def predict(self, table: Table, **more: Any) -> NDArray[numpy.float32]:
         """Returns each row's probability of the positive label or, for a multiclass model, of each class.
@@ -180,8 +182,19 @@ class Model:
         return [dates.get(name, name) for name in names]
 
     def _call(self, table: Table, options: dict[str, Any], quiet: bool = False) -> NDArray[numpy.float32]:
-        path, named = self._file(), _prediction.with_names(table, [self.columns])
+        path, named = self._file(), _prediction.with_names(self._with_column(table), [self.columns])
         return _prediction.predict(path, self._copies or {}, named, options, quiet)
+
+    def _with_column(self, table: Table) -> Table:
+        """Turns a plain sequence of texts or vectors into a table, if the model reads one such column."""
+        data, columns = self.description["data"], self.columns
+        is_wide = "text" in data or any(feature["kind"] == "vector" for feature in data.get("features", []))
+        if not is_wide or len(columns) != 1 or isinstance(table, (str, os.PathLike)):
+            return table
+        is_series = library_of(table) in ("pandas", "polars") and not hasattr(table, "columns")
+        if not is_series and has_names(table):
+            return table
+        return {columns[0]: list(table)}
 
     def _cells(self, file: Table, column: str, options: dict[str, Any]) -> list[str]:
         """The text of one column in each row of a file for which ``predict`` returns a value."""

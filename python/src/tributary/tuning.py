@@ -1,4 +1,4 @@
-"""From texts to a tuned language model in one call."""
+"""From texts or pictures to a tuned language model or a classifier in one call."""
 
 from __future__ import annotations
 
@@ -11,12 +11,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Union
 
-from . import _scenario, _settings, _training
+from . import _scenario, _scores, _settings, _training
 from ._frames import is_missing
 from ._language_model import run_command, save_merged
 from ._messages import as_argument, warn
 from ._progress import Display, display
 from ._scenario import GIVEN, AnyPath
+from .fitting import Fitted
 from .results import Run
 from .run import run_scenario
 
@@ -25,8 +26,8 @@ Prompt = Union[str, Sequence[Mapping[str, Any]], Mapping[str, Any]]
 
 #: What PEFT loads.
 ADAPTER_FILES = ("adapter_config.json", "adapter_model.safetensors")
-#: What ``save`` puts beside them, if the run has it.
-DOCUMENT_FILES = ("model-card.md", "model-card.json", "privacy-statement.json")
+#: What ``save`` puts beside them, if the run has it. A later stage starts from ``model.safetensors``.
+DOCUMENT_FILES = ("model.safetensors", "model-card.md", "model-card.json", "privacy-statement.json")
 
 
 @dataclass(frozen=True, repr=False)
@@ -41,6 +42,10 @@ class Tuned:
 
     def __repr__(self) -> str:
         return f"<tuned by a simulated federation: {self.run.folder}>"
+
+    def __fspath__(self) -> str:
+        """The results folder, so that the model can be the ``base`` of a later stage."""
+        return str(self.run.folder)
 
     @property
     def row_account(self) -> dict[str, Any] | None:
@@ -111,21 +116,26 @@ def tune(
     epsilon: float | None = 2.0,
     context: int | None = None,
     rank: int | None = None,
+    positive: Any = None,
+    picture: str | None = None,
     seed: Any = None,
     settings: Mapping[str, Any] | None = None,
     out: AnyPath | None = None,
     progress: bool = True,
     **more: Any,
-) -> Tuned:
-    """Tunes a pretrained language model in a simulated federation. Needs the extra ``torch`` or ``transformers``.
+) -> Tuned | Fitted:
+    """Tunes a pretrained model in a simulated federation. Most need the extra ``torch`` or ``transformers``.
+
+    A language model gives a ``Tuned``, which generates text. An encoder of texts or pictures stays frozen and gets a
+    classifier, which is returned as a ``Fitted``.
 
     Args:
-        texts: A table file, a folder of documents, a data frame, or a list of dictionaries or of texts.
+        texts: A table file, a folder of documents or pictures, a data frame, or a list of dictionaries or of texts.
         base: The model's name on the Hugging Face hub, or its folder.
-        target: The column to train on: conversations, answers or whole texts. The usual names, such as ``messages``,
-            ``completion`` and ``text``, are detected automatically.
+        target: The column to train on: conversations, answers, whole texts or labels. The usual names, such as
+            ``messages``, ``completion``, ``text`` and ``label``, are detected automatically.
         prompt: The template that precedes each answer, with columns in braces, such as ``"Summarize: {report}"``.
-        keep: Columns to add to the prompt.
+        keep: Columns to add to the prompt, or the column that an encoder reads.
         ignore: Columns to leave out of the detected prompt.
         site: The column that identifies each row's agency. By default, rows are split randomly among five agencies. For
             a folder of documents, the subfolder names form the column ``label``.
@@ -133,6 +143,8 @@ def tune(
         epsilon: The simulated epsilon. ``None`` disables differential privacy.
         context: The maximum number of tokens per record. Longer records are truncated, and a warning counts them.
         rank: The rank of the adapters.
+        positive: For a classifier, the label whose probability is predicted.
+        picture: The size to which pictures are converted, such as ``"224x224x3"``.
         seed: The seed of the split into agencies, the adapters' initial values and the noise.
         settings: Overrides of job and scenario settings, such as ``{"training.learning_rate": 0.001}``.
         out: The results folder. The default is a temporary folder, which is removed when Python ends.
@@ -154,9 +166,14 @@ def tune(
     folder = _scenario.folder(out)
     options = {
         "base": os.path.expanduser(base), "target": target, "prompt": prompt, "site": site, "person": person,
-        "context": context, "keep": _names(keep), "ignore": _names(ignore),
+        "context": context, "keep": _names(keep), "ignore": _names(ignore), "picture": picture,
+        "positive": None if positive is None else _label_text(positive),
     }
-    decisions = _training.draft(_texts_file(texts, folder / GIVEN), folder / GIVEN, epsilon, options)
+    rows = None if isinstance(texts, (str, os.PathLike)) else list(_rows(texts))
+    decisions = _training.draft(_texts_file(texts if rows is None else rows, folder / GIVEN), folder / GIVEN, epsilon, options)
+    is_classifier = "\n[data]\nlabel = " in (folder / GIVEN / "job.toml").read_text(encoding="utf-8")
+    if is_classifier and rank is not None and "model.lora.layers" not in changes:
+        raise TypeError('a frozen encoder has no adapters: remove rank, or add settings={"model.lora.layers": 1}')
     _settings.apply(folder / GIVEN, changes)
     for decision in decisions:
         text = decision["text"] + (f" [{as_argument(decision['option'])}]" if decision["option"] else "")
@@ -169,13 +186,33 @@ def tune(
     shown.quiet = not progress
     run = run_scenario(folder / GIVEN / "scenario.toml", folder, {"no_comparisons": True, **more}, shown)
     losses = [point["test_log_loss"] for point in run.summary.get("learning_curve") or []]
-    if len(losses) > 1 and None not in losses:
+    if is_classifier:
+        Display().say(f"Accuracy on the held-out records: {100 * run.summary['test_accuracy']:.1f} %.")
+    elif len(losses) > 1 and None not in losses:
         # exp overflows above 709, which only a diverged model reaches.
         before, after = (math.exp(min(loss, 700)) for loss in (losses[0], losses[-1]))
         Display().say(f"Perplexity of the held-out texts: {before:.1f} before, {after:.1f} after.")
     if run.summary.get("epsilon") is not None:
         Display().say(_training.SIMULATED_NOISE)
-    return Tuned(run)
+    return _classifier(run, rows or [], decisions) if is_classifier else Tuned(run)
+
+
+def _classifier(run: Run, rows: Sequence[Mapping[str, Any]], decisions: Sequence[dict[str, Any]]) -> Fitted:
+    """The trained classifier. Its labels have the types that they have in ``rows``."""
+    import numpy
+
+    column = run.model.description["data"]["label"]["column"]
+    known = {_label_text(row[column]): row[column] for row in rows if row.get(column) is not None}
+    classes = numpy.array([known.get(text, text) for text in _scores.labels(run.model) or []])
+    return Fitted(run, classes, tuple({**each, "option": each["option"] and as_argument(each["option"])} for each in decisions))
+
+
+def _label_text(label: Any) -> str:
+    """A label as the programs read it from JSON lines."""
+    value = json.loads(json.dumps(label, default=_plain))
+    if isinstance(value, float) and value.is_integer():
+        value = int(value)
+    return value.strip() if isinstance(value, str) else json.dumps(value)
 
 
 def _names(columns: str | Sequence[str]) -> list[str]:

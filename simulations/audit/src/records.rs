@@ -33,6 +33,10 @@ impl Record {
                 FeatureSpec::Block { count, min, max, .. } => {
                     cells.extend((0..*count).map(|_| [min, max][pick(rng, 2)].to_string()));
                 }
+                FeatureSpec::Vector { length, .. } => {
+                    let values: Vec<i8> = (0..*length).map(|_| [-1, 1][pick(rng, 2)]).collect();
+                    cells.push(format!("{values:?}"));
+                }
                 FeatureSpec::Category { values, .. } => {
                     cells.push(values.get(pick(rng, values.len())).cloned().unwrap_or_default());
                 }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_data::source::{Number, Row};
-use tributary_drafting::{Decision, Draft, TableHints, Target, Topic};
+use tributary_drafting::{Decision, TableHints, Target, Topic};
 use tributary_federation::error::{SimulationError, join_truncated};
 use tributary_federation::tables::text_table::TextTable;
 use tributary_job::catalogue::Codebook;
@@ -72,13 +72,14 @@ pub(super) fn read_durations(
 /// If the table cannot be read, or no row is usable.
 pub(super) fn find_unusable_rows(
     source: &Source<'_>,
-    draft: &Draft,
+    label: &String,
+    target: &Target,
     hints: &TableHints,
 ) -> Result<Skipped, SimulationError> {
     let listed = |values: &[&String]| {
         Requirement::Listed(ValueIndex::new((0..).zip(values.iter().map(|value| value.as_str()))))
     };
-    let (target, follow_up) = match &draft.target {
+    let (target, follow_up) = match target {
         Target::Pair { positive, negative } => (listed(&[positive, negative]), None),
         Target::OneAgainstRest { .. } => (Requirement::Present, None),
         Target::Classes(classes) => (listed(&Vec::from_iter(classes)), None),
@@ -94,11 +95,9 @@ pub(super) fn find_unusable_rows(
             Some((duration, Requirement::Number(|time| time >= 0.0))),
         ),
     };
-    let person = draft.person.as_ref().map(|name| (name, Requirement::NotMarked));
+    let person = source.resolved.person.as_ref().map(|name| (name, Requirement::NotMarked));
     let mut skipped = Skipped::default();
-    for (column, requirement) in
-        [(&draft.column, target)].into_iter().chain(follow_up).chain(person)
-    {
+    for (column, requirement) in [(label, target)].into_iter().chain(follow_up).chain(person) {
         let Some(card) = source.card.columns.get(column) else { continue };
         let requirement =
             if hints.is_proposed(column) { Requirement::NotMarked } else { requirement };

@@ -5,6 +5,7 @@
 //! lacks, and has `tributary-drafting` write the job. A job with proposed bounds or values states this in `bounds_from`,
 //! because differential privacy does not cover them.
 
+mod classifier;
 mod labels;
 mod options;
 mod prediction;
@@ -16,9 +17,10 @@ mod tuning;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-use tributary_drafting::{Ask, Decision, DraftedJob, Task, Topic};
+use tributary_drafting::{Ask, Decision, DraftedJob, JobOptions, Task, Topic, is_classifier};
 use tributary_federation::error::{SimulationError, make_folder, write_file};
 use tributary_federation::tables::user_tables::{NumberColumns, TableFormat, with_options};
+use tributary_hub_client::is_encoder;
 use tributary_process::shell::quoted;
 use tributary_scenario_loader::scenario::Scenario;
 use tributary_value::terminal::printable;
@@ -63,7 +65,11 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
         );
         return Err(SimulationError::Settings(text));
     }
-    let drafted = draft(options, ask)?;
+    let mut job_options = options.for_job();
+    // Loading the scenario below reports a base model that is not available.
+    job_options.tuning.is_encoder =
+        options.base.as_deref().is_some_and(|base| is_encoder(base).unwrap_or(false));
+    let drafted = draft(options, &job_options, ask)?;
 
     make_folder(&out)?;
     write_file(&job, drafted.job.as_bytes())?;
@@ -89,7 +95,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
     })
 }
 
-/// The contents of the drafted files, for either a prediction job or a fine-tuning job.
+/// The contents of the drafted files, for any kind of job.
 struct DraftContents {
     /// The text of the job file.
     job: String,
@@ -103,13 +109,18 @@ struct DraftContents {
 }
 
 /// Drafts the job and the scenario's settings, without writing a file.
-fn draft(options: &Options, ask: Ask<'_>) -> Result<DraftContents, SimulationError> {
+fn draft(
+    options: &Options,
+    job: &JobOptions,
+    ask: Ask<'_>,
+) -> Result<DraftContents, SimulationError> {
     let to_option = |text: String| SimulationError::Settings(text.replacen("tables.", "--", 1));
     options.tables.check().map_err(to_option)?;
     let mut read = || {
         let file = options.tables.detect_file_format(&options.table, &NumberColumns::every())?;
-        let source = Source::new(options, &file)?;
+        let source = Source::new(options, job.clone(), &file)?;
         match options.base {
+            Some(_) if is_classifier(job) => classifier::draft(&source, ask),
             Some(_) => tuning::draft(&source),
             None => prediction::draft(&source, ask),
         }
@@ -128,6 +139,14 @@ impl DraftContents {
                     &draft.settings,
                 )
             }
+            Task::Classifier(draft) => (
+                format!(
+                    "predicts {} with {}",
+                    draft.column,
+                    source.options.base.as_ref().unwrap_or(&draft.base)
+                ),
+                &draft.settings,
+            ),
             Task::Tuning(draft) => (
                 format!("tunes {}", source.options.base.as_ref().unwrap_or(&draft.base)),
                 &draft.settings,
@@ -138,7 +157,7 @@ impl DraftContents {
             summary: printable(&summary),
             agencies: settings.agencies.len(),
             site: source.resolved.site.clone(),
-            tables: source.options.tables.clone(),
+            tables: source.options.tables.clone().with_picture_of_file(source.file),
             decisions: job.decisions(),
         })
     }

@@ -10,19 +10,20 @@ use tributary_federation::tables::user_tables::TableFormat;
 /// The options of `tributary new`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// Path of the table: a CSV, JSON lines, fixed-width text, Excel or Parquet file, or a folder of Parquet files. The
-    /// three text formats may be compressed with gzip or zip. A dataset card beside it, named like `visits.card.toml` for
+    /// Path of the table: a CSV, JSON lines, fixed-width text, Excel or Parquet file, or a folder of Parquet files or of
+    /// pictures. The three text formats may be compressed with gzip or zip. A dataset card beside it, named like `visits.card.toml` for
     /// `visits.csv`, decides how the columns that it describes are read.
     #[arg(value_name = "TABLE")]
     pub table: PathBuf,
-    /// The column to predict. With --base, the column of texts, answers or conversations to fine-tune on; --target may
-    /// then be omitted if that column has a conventional name such as `text` or `messages`.
+    /// The column to predict. With a language model as --base, the column of texts, answers or conversations to fine-tune
+    /// on. With --base, --target may be omitted if the column has a conventional name: `text`, `messages` or `label`.
     #[arg(long, value_name = "COLUMN", required_unless_present = "base")]
     pub target: Option<String>,
-    /// The pretrained language model to fine-tune: its name on the Hugging Face hub, or the local folder that contains
-    /// it. With this option, TABLE may also be a folder of documents.
+    /// The pretrained model: its name on the Hugging Face hub, or the local folder that contains it. A language model is
+    /// fine-tuned, and an encoder of texts or pictures gets a classifier. With this option, TABLE may also be a folder of
+    /// documents.
     #[arg(long, value_name = "MODEL", conflicts_with_all = [
-        "duration", "positive", "kind", "exposure", "category", "number", "keep_all", "family",
+        "duration", "exposure", "category", "number", "keep_all", "family",
     ])]
     pub base: Option<String>,
     /// With --base, the template of the prompt that precedes each answer. A column name in braces is replaced by the
@@ -64,7 +65,7 @@ pub struct Options {
     pub person: Option<String>,
     /// Use a column as a feature even if it would be excluded automatically. A column of dates gives the time, month,
     /// weekday and, if present, the hour. If COLUMN is the target, keep its rare classes and extreme values. With --base,
-    /// add the column to the prompt. Repeatable.
+    /// add the column to the prompt, or make it the encoder's input. Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub keep: Vec<String>,
     /// Exclude a column from the features or the prompt. Repeatable.
@@ -123,6 +124,7 @@ impl Options {
             columns: Vec::new(),
             tuning: TuningOptions {
                 base: self.base.as_ref().map(absolute),
+                is_encoder: false,
                 prompt: self.prompt.clone(),
                 conversations: false,
                 context: self.context,

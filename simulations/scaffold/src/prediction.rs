@@ -2,10 +2,10 @@
 
 use toml::Table;
 use tributary_data::source::column_key;
-use tributary_drafting::{Ask, FAMILIES, Task};
+use tributary_drafting::{Ask, ClassifierDraft, Draft, FAMILIES, JobOptions, Task};
 use tributary_federation::error::SimulationError;
-use tributary_federation::tables::text_table::TextTable;
-use tributary_profile::training::{Request, propose_for_prediction};
+use tributary_profile::counts::Columns;
+use tributary_profile::training::{Request, TrainingProposal, propose_for_prediction};
 
 use crate::source::Source;
 use crate::{DraftContents, labels};
@@ -15,9 +15,24 @@ use crate::{DraftContents, labels};
 /// # Errors
 /// If the table cannot be read, has no usable target or feature, or the user does not answer a prompt.
 pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, SimulationError> {
-    let mut columns = source.count(TextTable::open(source.file)?, &source.names)?;
+    let mut columns = source.count(source.open()?, &source.names)?;
+    let mut proposal = propose(source, &source.resolved, &mut columns, ask)?;
+    proposal.hints.durations = labels::read_durations(source, &proposal)?;
+    complete(source, proposal, &columns, ask)
+}
+
+/// Describes the counted columns for a job with these options.
+///
+/// # Errors
+/// If the target is unusable, or the user does not answer a prompt.
+pub(super) fn propose(
+    source: &Source<'_>,
+    options: &JobOptions,
+    columns: &mut Columns,
+    ask: Ask<'_>,
+) -> Result<TrainingProposal, SimulationError> {
     let request = Request {
-        options: &source.resolved,
+        options,
         card: &source.card,
         is_card_from_records: source.file.card().is_some_and(|card| card.is_from_records),
         mapping: source.file.mapping(),
@@ -25,13 +40,25 @@ pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, 
         // The first model family is boosted trees.
         is_for_trees: source.family() == FAMILIES[0],
     };
-    let proposal = propose_for_prediction(&mut columns, &request, ask);
-    let mut proposal = proposal.map_err(|problem| source.error(&problem))?;
-    proposal.hints.durations = labels::read_durations(source, &proposal)?;
-    let job = source.draft(&mut proposal, &columns, ask)?;
+    propose_for_prediction(columns, &request, ask).map_err(|problem| source.error(&problem))
+}
+
+/// Drafts the job from a proposal, with a filter for the rows that have no usable label.
+///
+/// # Errors
+/// As [`draft`].
+pub(super) fn complete(
+    source: &Source<'_>,
+    mut proposal: TrainingProposal,
+    columns: &Columns,
+    ask: Ask<'_>,
+) -> Result<DraftContents, SimulationError> {
+    let job = source.draft(&mut proposal, columns, ask)?;
     let mut contents = DraftContents::new(source, &job)?;
-    if let Task::Prediction(draft) = &job.task {
-        let skipped = labels::find_unusable_rows(source, draft, &proposal.hints)?;
+    if let Task::Prediction(Draft { column, target, .. })
+    | Task::Classifier(ClassifierDraft { column, target, .. }) = &job.task
+    {
+        let skipped = labels::find_unusable_rows(source, column, target, &proposal.hints)?;
         proposal.conditions.extend(skipped.conditions);
         contents.decisions.extend(skipped.decisions);
     }

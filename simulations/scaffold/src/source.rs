@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use tributary_data::source::table_name;
+use tributary_data::source::{column_key, table_name};
 use tributary_drafting::columns::Columns as CardColumns;
 use tributary_drafting::{
     Ask, DEFAULT_FAMILY, Decision, DraftedJob, JobOptions, JobSettings, LeftOut, Reason, Topic,
@@ -10,17 +10,18 @@ use tributary_drafting::{
 };
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
-use tributary_federation::tables::user_tables::TableFile;
-use tributary_job::catalogue::Codebook;
+use tributary_federation::tables::user_tables::{FIRST_PIXEL, TableFile};
+use tributary_job::catalogue::{Codebook, pixel_feature};
+use tributary_job::spec::ImageShape;
 use tributary_profile::counts::{Columns, ColumnsBuilder};
-use tributary_profile::training::TrainingProposal;
+use tributary_profile::training::{TextSample, TrainingProposal};
 use tributary_value::terminal::printable;
 
 use crate::options::Options;
 use crate::sites::{Sites, numbered_agencies};
 
 /// What stands for the agency in messages about the card beside a table.
-const CARD_OWNER: &str = "the card";
+pub(super) const CARD_OWNER: &str = "the card";
 
 /// A table from which a job is drafted.
 pub(super) struct Source<'a> {
@@ -28,8 +29,11 @@ pub(super) struct Source<'a> {
     pub file: &'a TableFile,
     /// The card beside the table. It is empty if there is none.
     pub card: Codebook,
-    /// The readable columns, spelled as on the card, so that the job names them as one from real agencies does.
+    /// The readable columns, spelled as on the card, so that the job names them as one from real agencies does. Of a
+    /// picture's pixels, only the first column is listed.
     pub names: Vec<String>,
+    /// The options that concern the job, as the user gave them.
+    job: JobOptions,
     /// The options, resolved against `names`.
     pub resolved: JobOptions,
     /// The columns of the file that cannot be read.
@@ -46,9 +50,16 @@ impl<'a> Source<'a> {
     ///
     /// # Errors
     /// If the table lacks a column that an option or the card's `person` names, or two options contradict each other.
-    pub fn new(options: &'a Options, file: &'a TableFile) -> Result<Self, SimulationError> {
+    pub fn new(
+        options: &'a Options,
+        job: JobOptions,
+        file: &'a TableFile,
+    ) -> Result<Self, SimulationError> {
         let table = TextTable::open(file)?;
-        let card = file.card().map(|found| found.codebook.clone()).unwrap_or_default();
+        let mut card = file.card().map(|found| found.codebook.clone()).unwrap_or_default();
+        if let Some(shape) = file.picture() {
+            card.columns.entry(FIRST_PIXEL.to_owned()).or_default().picture = Some(shape);
+        }
         let mut names = table.names().to_vec();
         for listed in card.columns.keys() {
             let name = table.column_index(listed).ok().and_then(|index| names.get_mut(index));
@@ -56,8 +67,9 @@ impl<'a> Source<'a> {
                 name.clone_from(listed);
             }
         }
+        let pixels = later_pixels(&card);
+        names.retain(|name| !pixels.contains(&column_key(name)));
         let spellings: Vec<&str> = names.iter().map(String::as_str).collect();
-        let job = options.for_job();
         let single = [&job.target, &job.site, &job.duration, &job.exposure].into_iter().flatten();
         let repeated = [&job.keep, &job.ignore, &job.category, &job.number].into_iter().flatten();
         let person = job.person_column(&spellings, card.person.as_deref());
@@ -71,7 +83,30 @@ impl<'a> Source<'a> {
         let unreadable = unreadable.iter().map(|name| LeftOut::new(name, Reason::Unreadable));
         let nested = table.nested_fields().iter().map(|name| LeftOut::new(name, Reason::Nested));
         let unreadable = unreadable.chain(nested).collect();
-        Ok(Self { options, file, card, names, resolved, unreadable })
+        Ok(Self { options, file, card, names, job, resolved, unreadable })
+    }
+
+    /// Opens the table with the columns `names`.
+    ///
+    /// # Errors
+    /// If the table cannot be read.
+    pub fn open(&self) -> Result<TextTable<'a>, SimulationError> {
+        TextTable::open_columns(self.file, &Vec::from_iter(self.names.iter().map(String::as_str)))
+    }
+
+    /// Reads the first rows, which show what kind of text each column holds.
+    ///
+    /// # Errors
+    /// If one of them cannot be read.
+    pub fn sample_texts(&self) -> Result<TextSample, SimulationError> {
+        let mut table = self.open()?;
+        let mut sample = TextSample::new(&self.names, table.table());
+        while !sample.is_full()
+            && let Some(row) = table.next()?
+        {
+            sample.add(row);
+        }
+        Ok(sample)
     }
 
     /// Returns a data error that consists of the table's path and `problem`.
@@ -125,6 +160,7 @@ impl<'a> Source<'a> {
         let TrainingProposal { codebook, hints, .. } = proposal;
         hints.decisions.extend(sites.iter().flat_map(Sites::decisions));
         hints.decisions.splice(..0, self.card_note());
+        hints.decisions.extend(self.file.picture().map(picture_note));
         for unreadable in &self.unreadable {
             hints.left_out.retain(|left_out| left_out.column != unreadable.column);
             hints.left_out.push(unreadable.clone());
@@ -141,8 +177,7 @@ impl<'a> Source<'a> {
             family: self.family().to_owned(),
         };
         let cards = CardColumns::merge([(CARD_OWNER, &*codebook)]);
-        draft_job(&cards, hints, &self.options.for_job(), settings, ask)
-            .map_err(|problem| self.error(&problem))
+        draft_job(&cards, hints, &self.job, settings, ask).map_err(|problem| self.error(&problem))
     }
 
     /// Returns a note that names the card, unless there is none or it was derived from the records.
@@ -151,6 +186,24 @@ impl<'a> Source<'a> {
         let text = format!("The card in {} describes the table.", path.display());
         Some(Decision::about_job(Topic::Cards, &text))
     }
+}
+
+/// Returns the keys of the pixel columns that a card describes together with a picture's first one.
+fn later_pixels(card: &Codebook) -> HashSet<String> {
+    let pictures =
+        card.columns.iter().filter_map(|(name, column)| Some(pixel_feature(name, column.picture?)));
+    let mut keys = HashSet::new();
+    for feature in pictures {
+        keys.extend(feature.columns().skip(1).map(|name| column_key(&name)));
+    }
+    keys
+}
+
+fn picture_note(ImageShape { height, width, channels }: ImageShape) -> Decision {
+    let colours = if channels == 1 { "greyscale" } else { "colour" };
+    let text = format!("Every picture is converted to {width} by {height} pixels in {colours}.");
+    Decision::new(Topic::Kind, FIRST_PIXEL, text)
+        .with_option("--picture", &format!("{width}x{height}x{channels}"))
 }
 
 /// Returns the distinct header names that the reader cannot select, because they are duplicated or have an unsupported

@@ -5,7 +5,7 @@
 use tributary_drafting::{Task, Texts};
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
-use tributary_profile::training::{TextSample, has_user_message};
+use tributary_profile::training::has_user_message;
 
 use crate::DraftContents;
 use crate::source::Source;
@@ -15,13 +15,7 @@ use crate::source::Source;
 /// # Errors
 /// If the table cannot be read, has no column of texts, or has only conversations without a user's message.
 pub(super) fn draft(source: &Source<'_>) -> Result<DraftContents, SimulationError> {
-    let mut table = TextTable::open(source.file)?;
-    let mut sample = TextSample::new(&source.names, table.table());
-    while !sample.is_full()
-        && let Some(row) = table.next()?
-    {
-        sample.add(row);
-    }
+    let sample = source.sample_texts()?;
     let site = source.resolved.site.as_slice();
     let only_site: Vec<&str> = site.iter().map(String::as_str).collect();
     let columns = source.count(TextTable::open_columns(source.file, &only_site)?, site)?;

@@ -32,7 +32,7 @@ const VISIT_COLUMNS: &str = "[columns]\n\
     status.category = { values = ['Died', 'Survived'], codes = ['1', '0'] }\n";
 
 /// A dataset, the options of a draft, and a line that its job must contain.
-const DRAFTS: [(&str, &str, &str); 16] = [
+const DRAFTS: [(&str, &str, &str); 18] = [
     ("visits", "--target status", "positive = \"Died\""),
     (
         "visits",
@@ -51,6 +51,8 @@ const DRAFTS: [(&str, &str, &str); 16] = [
     ("stays", "--target status", "person_column = \"patient\""),
     ("labelled", "--base", "column = \"text\""),
     ("labelled", "--target label --base", "prompt = \"{text}\""),
+    ("topics", "--base encoder", "layers = 0"),
+    ("vectors", "--target label", "kind = \"vector\", column = \"v\", length = 3"),
     ("questions", "--target answer --base", "prompt = \"{question}\""),
     ("completions", "--base", "answer = \"completion\""),
     ("trl", "--base", "prompt = \"{prompt}\"\nmessages = \"completion\""),
@@ -80,6 +82,13 @@ fn texts(name: &'static str, columns: &[&str]) -> Dataset {
     };
     let table = format!("{}\n{}", columns.join(",").replace('*', ""), row.repeat(4));
     Dataset { name, table, columns: columns.iter().map(line).collect() }
+}
+
+/// Returns a dataset with two classes, and one other column that always holds `cell`.
+fn labelled(name: &'static str, column: &str, cell: &str, description: &str) -> Dataset {
+    let table = format!("label,{column}\n{}", format!("no,{cell}\nyes,{cell}\n").repeat(2));
+    let label = "columns.label.category = { values = ['no', 'yes'] }";
+    Dataset { name, table, columns: format!("{label}\ncolumns.{column}.{description}\n") }
 }
 
 /// Writes a Llama model with zero weights, a byte tokenizer and a chat template.
@@ -146,6 +155,8 @@ fn local_and_real_commands_draft_the_same_job_from_the_same_cards() {
         visits("visits", ""),
         visits("stays", "person = 'patient'\n"),
         texts("labelled", &["text", "label"]),
+        labelled("topics", "text", "Some words", "about = 'A text.'"),
+        labelled("vectors", "v", "[1 2 3]", "vector = { length = 3 }"),
         texts("questions", &["question", "answer"]),
         texts("completions", &["prompt", "completion"]),
         texts("trl", &["prompt*", "completion*"]),
@@ -170,11 +181,20 @@ fn local_and_real_commands_draft_the_same_job_from_the_same_cards() {
     let (ada, base) =
         (person(&federation.aggregator, &root, "researcher", "ada"), root.join("base"));
     write_base_model(&base);
+    // Drafting an encoder's job reads only its sizes and its tokenizer.
+    let encoder = root.join("encoder");
+    write_base_model(&encoder);
+    let config = json!({ "model_type": "bert", "hidden_size": 8, "intermediate_size": 8, "num_hidden_layers": 1,
+                         "num_attention_heads": 2, "vocab_size": 257, "max_position_embeddings": 512 });
+    fs::write(encoder.join("config.json"), config.to_string()).unwrap();
 
     for (dataset, options, expected) in DRAFTS {
         let mut options: Vec<&str> = options.split(' ').collect();
         if options.ends_with(&["--base"]) {
             options.push(base.to_str().unwrap());
+        }
+        if options.ends_with(&["encoder"]) {
+            options = vec!["--base", encoder.to_str().unwrap()];
         }
         let real = eventually("a job of all agencies", SHORT_TIMEOUT, || {
             let drafted =

@@ -52,7 +52,7 @@ impl Builder {
         let feature = |f: &FeatureSpec| match f {
             FeatureSpec::Numeric { scaling: Scaling::Standard, .. } => Feature::Numeric,
             FeatureSpec::Numeric { scaling: Scaling::Unit, .. } => Feature::Plain(1),
-            FeatureSpec::Block { count, .. } => Feature::Plain(*count as usize),
+            FeatureSpec::Block { .. } | FeatureSpec::Vector { .. } => Feature::Plain(f.width()),
             FeatureSpec::Category { values, .. } => Feature::Category(values.len()),
         };
         let mut features = Vec::new();

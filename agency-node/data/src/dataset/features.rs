@@ -18,6 +18,7 @@ impl Dataset {
     /// - Standardised features are `(u - mean) * inverse_sd` clamped to ±[`STANDARDISED_LIMIT`], or 0 if missing.
     /// - Inputs scaled only by public bounds are in `[-1, 1]` (`[0, 1]` for a block feature, which is a run of numbered
     ///   columns such as pixels), or 0 if missing.
+    /// - A vector has the L2 norm that its feature states.
     /// - Categories are one-hot encoded over the listed values.
     /// - Text is a window's unscaled token IDs, followed by [`PADDING`](crate::PADDING).
     ///

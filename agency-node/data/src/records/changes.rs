@@ -40,7 +40,7 @@ pub struct FormatChanges {
 
 /// Columns that a job reads as numbers or dates.
 pub(super) fn numeric_job_columns(spec: &DataSpec) -> Vec<String> {
-    let is_number = |feature: &&FeatureSpec| !matches!(feature, FeatureSpec::Category { .. });
+    let is_number = |feature: &&FeatureSpec| feature.has_numeric_cells();
     let features = spec.features.iter().filter(is_number).flat_map(FeatureSpec::columns);
     let groups = spec.groups.iter().filter(|group| !group.edges.is_empty());
     let group_and_label_columns =

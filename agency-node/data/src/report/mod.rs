@@ -20,6 +20,7 @@ use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues, Transfo
 
 use crate::error::DataError;
 use crate::persons::Grouping;
+use crate::source::VectorProblem;
 use crate::source::{Cell, Number, Row, Table, UnmappedCodes};
 use crate::table::bad_rows::{RowProblem, Skipped};
 use crate::table::cells::TypedRow;
@@ -223,6 +224,12 @@ impl Report {
                 Err(DataError::Unmatched { column: unmatched.unwrap_or_default() })
             }
             None if self.rows == 0 => Err(DataError::Empty),
+            None if self.used == 0
+                && self.skipped.missing_vectors + self.skipped.invalid_vectors > 0 =>
+            {
+                let problem = "no row has a vector of the length that the job states";
+                Err(DataError::Unsupported(problem.to_owned()))
+            }
             None if self.over_record_limit > 0 => {
                 let limit = usize::try_from(MAX_RECORDS_PER_NODE).unwrap_or(usize::MAX);
                 Err(DataError::TooManyRows { limit })
@@ -246,7 +253,9 @@ struct FeatureCounter<'a> {
 fn feature_counters<'a>(specs: &'a [FeatureSpec], mut next: usize) -> Vec<FeatureCounter<'a>> {
     let feature = |spec: &'a FeatureSpec| {
         let (name, listed, count) = match spec {
-            FeatureSpec::Numeric { column, .. } => (column.clone(), ValueIndex::default(), 1),
+            FeatureSpec::Numeric { column, .. } | FeatureSpec::Vector { column, .. } => {
+                (column.clone(), ValueIndex::default(), 1)
+            }
             FeatureSpec::Block { prefix, count, .. } => {
                 let last = count.saturating_sub(1);
                 (format!("{prefix}0..{prefix}{last}"), ValueIndex::default(), *count as usize)
@@ -294,6 +303,11 @@ impl FeatureCounter<'_> {
             report.cells += 1;
             report.invalid_dates += u64::from(row.is_invalid_date(at));
             match self.spec {
+                FeatureSpec::Vector { .. } => match row.read_vector(at, &mut Vec::new()) {
+                    Ok(length) if length == self.spec.width() => {}
+                    Err(VectorProblem::Missing) => report.missing += 1,
+                    _ => report.non_numeric += 1,
+                },
                 _ if cell == Cell::Missing => report.missing += 1,
                 FeatureSpec::Category { .. } => {
                     let text = cell.text(scratch);

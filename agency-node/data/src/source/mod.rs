@@ -22,6 +22,7 @@ pub mod signature;
 pub mod survey;
 mod table;
 mod text_file;
+mod vector;
 pub(crate) mod zone;
 
 #[cfg(test)]
@@ -40,6 +41,7 @@ use self::restored::TypeRestoringTable;
 pub use self::row::{Cell, Defect, Number, Row};
 pub use self::table::{Notes, SkippedRows, Structure, Table, UnmappedCodes, WholeRow};
 pub use self::text_file::detected_part;
+pub use self::vector::VectorProblem;
 pub use self::zone::Zone;
 use crate::error::{DataError, MappingError};
 pub use format::container::{Container, Unpacked, open_unpacked};

@@ -8,10 +8,10 @@
 
 use std::fmt;
 
-use tributary_job::spec::DataSpec;
+use tributary_job::spec::{DataSpec, FeatureSpec};
 
 use crate::error::{ConversationError, DataError};
-use crate::source::{Defect, Row};
+use crate::source::{Defect, Row, VectorProblem};
 use crate::table::classes::describe_expected_label;
 
 /// The treatment of unusable rows.
@@ -56,6 +56,8 @@ pub(crate) enum RowProblem {
     NoDuration { is_invalid_date: bool },
     /// The exposure of a count label, such as the observation time, is missing or invalid.
     NoExposure,
+    /// The cell of the feature with this index is not a usable vector. Strict mode also skips such a row.
+    Vector { feature: u32, problem: VectorProblem },
     /// The messages are not a usable conversation.
     Conversation(ConversationError),
 }
@@ -93,6 +95,11 @@ impl RowProblem {
                 DataError::Duration { line, column: name_of(&spec.label.duration) }
             }
             Self::NoExposure => DataError::Exposure { line, column: name_of(&spec.label.exposure) },
+            Self::Vector { feature, .. } => {
+                let feature = spec.features.get(feature as usize);
+                let column = feature.map(|feature| feature.name().to_owned()).unwrap_or_default();
+                DataError::Vector { line, column, length: feature.map_or(0, FeatureSpec::width) }
+            }
             Self::Conversation(problem) => DataError::Conversation { line, problem },
         }
     }
@@ -108,6 +115,10 @@ pub struct Skipped {
     pub no_durations: u64,
     /// Number of rows skipped because the exposure is missing or not above 0.
     pub no_exposures: u64,
+    /// Number of rows skipped because a vector is missing.
+    pub missing_vectors: u64,
+    /// Number of rows skipped because a vector has the wrong length, or a value that is not a finite number.
+    pub invalid_vectors: u64,
     /// Number of rows skipped because they have a different number of cells from the header.
     pub ragged: u64,
     /// Number of rows skipped because they cannot be parsed, such as invalid JSON lines.
@@ -152,6 +163,8 @@ impl Skipped {
             RowProblem::MissingPersonId => &mut self.missing_person_ids,
             RowProblem::NoDuration { .. } => &mut self.no_durations,
             RowProblem::NoExposure => &mut self.no_exposures,
+            RowProblem::Vector { problem: VectorProblem::Missing, .. } => &mut self.missing_vectors,
+            RowProblem::Vector { problem: VectorProblem::Invalid, .. } => &mut self.invalid_vectors,
             RowProblem::Conversation(error) => {
                 self.conversation_error.get_or_insert(error);
                 &mut self.malformed_conversations
@@ -174,10 +187,12 @@ impl fmt::Display for Skipped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let first = self.conversation_error.map(|error| error.to_string()).unwrap_or_default();
         let malformed = format!("malformed conversations (the first: {first})");
-        let counts: [(u64, &str); 15] = [
+        let counts: [(u64, &str); 17] = [
             (self.unknown_labels, "rows with an unknown label"),
             (self.no_durations, "rows without a follow-up time"),
             (self.no_exposures, "rows without an exposure"),
+            (self.missing_vectors, "rows without a vector"),
+            (self.invalid_vectors, "rows whose vector has the wrong length or is not numeric"),
             (self.ragged, "rows with more or fewer cells than the header"),
             (self.malformed, "rows that cannot be read"),
             (self.not_utf8, "rows that are not UTF-8"),

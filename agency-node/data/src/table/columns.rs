@@ -3,11 +3,11 @@
 //! This module is independent of the file format. The caller decides how to handle an invalid row.
 
 use tributary_job::account::Change;
-use tributary_job::spec::{DataSpec, FeatureSpec, RowCause, RowOutcome, Scale};
+use tributary_job::spec::{DataSpec, FeatureSpec, RowCause, RowOutcome, Scale, scale_to_norm};
 
 use crate::error::DataError;
 use crate::source::names::push_column;
-use crate::source::{Number, Row, Table};
+use crate::source::{Number, Row, Table, VectorProblem};
 use crate::table::bad_rows::RowProblem;
 use crate::table::cells::{BadNumbers, TypedRow};
 use crate::table::classes::Classes;
@@ -31,7 +31,7 @@ pub(crate) struct Columns<'a> {
     exposure: Option<usize>,
     /// The columns of the numeric features that are standardised.
     numerics: Vec<NumericColumn>,
-    unstandardised: Vec<NumericColumn>,
+    unstandardised: Vec<PlainColumn>,
     /// The position and the listed values of each categorical column.
     categories: Vec<(usize, ValueIndex)>,
     groups: GroupColumns<'a>,
@@ -48,6 +48,38 @@ struct NumericColumn {
     /// The index of the column's feature in the specification's `features`.
     feature: u32,
     scale: Scale,
+}
+
+/// A column whose inputs need no standardisation.
+enum PlainColumn {
+    Number(NumericColumn),
+    Vector(VectorColumn),
+}
+
+/// A column of vectors.
+struct VectorColumn {
+    /// The column's position in a row.
+    at: usize,
+    /// The index of the column's feature in the specification's `features`.
+    feature: u32,
+    length: usize,
+    norm: f64,
+}
+
+impl VectorColumn {
+    /// Appends a row's scaled vector to `out`.
+    fn read(&self, row: &Row, out: &mut Vec<f32>) -> Result<(), RowProblem> {
+        let (start, feature) = (out.len(), self.feature);
+        let problem = match row.read_vector(self.at, out) {
+            Ok(length) if length == self.length => {
+                scale_to_norm(out.get_mut(start..).unwrap_or_default(), self.norm);
+                return Ok(());
+            }
+            Ok(_) => VectorProblem::Invalid,
+            Err(problem) => problem,
+        };
+        Err(RowProblem::Vector { feature, problem })
+    }
 }
 
 impl<'a> Columns<'a> {
@@ -69,12 +101,21 @@ impl<'a> Columns<'a> {
                     categories.push((at, ValueIndex::new(values)));
                     continue;
                 }
+                if let FeatureSpec::Vector { length, norm, .. } = *feature {
+                    let vector =
+                        VectorColumn { at, feature: feature_index, length: length as usize, norm };
+                    unstandardised.push(PlainColumn::Vector(vector));
+                    continue;
+                }
                 let Some(scale) = Scale::from_feature(feature) else {
                     return Err(DataError::Bounds { column: name });
                 };
-                let cells =
-                    if feature.is_standardised() { &mut numerics } else { &mut unstandardised };
-                cells.push(NumericColumn { name, at, feature: feature_index, scale });
+                let column = NumericColumn { name, at, feature: feature_index, scale };
+                if feature.is_standardised() {
+                    numerics.push(column);
+                } else {
+                    unstandardised.push(PlainColumn::Number(column));
+                }
             }
         }
         let duration =
@@ -174,11 +215,14 @@ impl<'a> Columns<'a> {
             out.numerics.extend([Some(scaled_label), exposure].into_iter().filter(Option::is_some));
         }
         out.plain.clear();
-        out.plain.extend(
-            self.unstandardised
-                .iter()
-                .map(|numeric| number(numeric, numeric.name.as_str()).unwrap_or(0.0)),
-        );
+        for column in &self.unstandardised {
+            match column {
+                PlainColumn::Number(numeric) => {
+                    out.plain.push(number(numeric, numeric.name.as_str()).unwrap_or(0.0));
+                }
+                PlainColumn::Vector(vector) => vector.read(row, &mut out.plain)?,
+            }
+        }
         out.categories.clear();
         out.unlisted.clear();
         for (category_feature_index, (at, listed)) in (0..).zip(&self.categories) {
@@ -209,6 +253,8 @@ impl<'a> Columns<'a> {
     ) -> Option<DataError> {
         let line = row.line();
         match fill_result {
+            // An encoder may fail on a few records, and a table cannot be filtered by the length of its vectors.
+            Err(RowProblem::Vector { .. }) => None,
             Err(problem) => Some(problem.error(line, self.spec)),
             Ok(bad_numbers) => bad_numbers.first.map(|(column, is_invalid_date)| {
                 if is_invalid_date {

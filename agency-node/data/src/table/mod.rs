@@ -19,7 +19,7 @@ use tributary_job::spec::DataSpec;
 
 use crate::error::DataError;
 use crate::source::{Row, Table};
-use crate::table::bad_rows::{ReadMode, Skipped};
+use crate::table::bad_rows::{ReadMode, RowProblem, Skipped};
 use crate::table::cells::TypedRow;
 use crate::table::columns::Columns;
 use crate::table::date_parts::DatePartsTable;
@@ -50,6 +50,7 @@ pub(crate) fn read_table(
     let columns = Columns::resolve(table, spec)?;
     let (mut skipped, mut cells) = (Skipped::default(), TypedRow::default());
     let (mut source_row, mut rows) = (Row::default(), 0);
+    let mut first_vector_error = None;
     while table.next(&mut source_row)? {
         omissions.read += 1;
         let fill_result = columns.fill(&source_row, &mut cells);
@@ -61,6 +62,10 @@ pub(crate) fn read_table(
         let bad_numbers = match fill_result {
             Ok(bad) => bad.count,
             Err(problem) => {
+                if let RowProblem::Vector { .. } = problem {
+                    first_vector_error
+                        .get_or_insert_with(|| problem.error(source_row.line(), spec));
+                }
                 skipped.count(problem);
                 omissions.add_problem(problem, &source_row, columns.key_columns(), spec);
                 continue;
@@ -76,7 +81,10 @@ pub(crate) fn read_table(
             skipped.bad_numbers += bad_numbers;
         }
     }
-    mode.finish(rows, limit, skipped)
+    match first_vector_error {
+        Some(error) if rows == 0 && mode == ReadMode::Strict => Err(error),
+        _ => mode.finish(rows, limit, skipped),
+    }
 }
 
 #[cfg(test)]

@@ -153,3 +153,33 @@ fn a_row_without_a_person_is_refused() {
     let missing = read(&b"age,work,gain,income\n1,Private,0,>50K\n"[..], &spec, |_| ());
     assert!(matches!(missing, Err(DataError::MissingColumn { .. })));
 }
+
+#[test]
+fn vectors_are_scaled_and_rows_without_a_usable_one_are_counted() {
+    use tributary_job::account::Omission::{Invalid, Missing};
+
+    let spec = |length| {
+        let vector = FeatureSpec::Vector { column: "v".into(), length, norm: 10.0 };
+        let block = FeatureSpec::Block { prefix: "p".into(), count: 1, min: 0.0, max: 2.0 };
+        DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![vector, block])
+    };
+    let text =
+        "y,v,p0\n1,\"[3,4]\",1\n0,,1\n0,\"[1,2,3]\",1\n1,\"[1,null]\",1\n0,\"[0,-0.01]\",2\n";
+    let strict = crate::Dataset::read_csv(text.as_bytes(), &spec(2)).unwrap();
+    let (tolerant, skipped) = crate::Dataset::read_tolerant(text.as_bytes(), &spec(2)).unwrap();
+    assert_eq!((skipped.missing_vectors, skipped.invalid_vectors), (1, 2));
+    for data in [strict, tolerant] {
+        let mut inputs = Vec::new();
+        let unscaled = tributary_job::Normalisation { mean: Vec::new(), inverse_sd: Vec::new() };
+        data.features(&[0, 1], &unscaled, &mut inputs);
+        assert_eq!(inputs, [6.0, 8.0, 0.5, 0.0, -10.0, 1.0]);
+        let account = data.row_account(&spec(2), true);
+        let reasons: Vec<_> = account.left_out.iter().map(|entry| entry.reason).collect();
+        assert!(reasons.len() == 2 && reasons.contains(&Missing) && reasons.contains(&Invalid));
+        // The statistics round counts every row.
+        assert_eq!(data.count_rows(&spec(2).counted_outcomes(true), 2).iter().sum::<f64>(), 5.0);
+    }
+    let error = crate::Dataset::read_csv(text.as_bytes(), &spec(5)).unwrap_err().to_string();
+    assert!(error.contains("\"v\" is not a list of 5 finite numbers"), "{error}");
+    assert!(crate::Dataset::read_tolerant(text.as_bytes(), &spec(5)).unwrap().0.is_empty());
+}

@@ -201,7 +201,9 @@ fn extra_state_vectors(job: &Job) -> u64 {
 /// label and its duration or exposure, the person identifier, and the fairness group columns.
 fn values_per_row(spec: &JobSpec) -> u64 {
     let width = |feature: &FeatureSpec| match feature {
-        FeatureSpec::Block { count, .. } => u64::from(*count),
+        FeatureSpec::Block { count, .. } | FeatureSpec::Vector { length: count, .. } => {
+            u64::from(*count)
+        }
         FeatureSpec::Numeric { .. } | FeatureSpec::Category { .. } => 1,
     };
     let features: u64 = spec.data.features.iter().map(width).sum();

@@ -11,11 +11,16 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use tributary_data::DataError;
 use tributary_data::source::{Row, Table};
-use tributary_job::catalogue::MAX_VALUES;
+use tributary_job::catalogue::{MAX_VALUES, VectorCard};
+use tributary_job::spec::MAX_INPUTS;
 
 pub(crate) use self::dates::Dates;
 pub use self::profiler::Profiler;
 use crate::numbers::Numbers;
+
+/// The shortest lists that are proposed as vectors. A pair of numbers is usually a position or a range, which would lose
+/// its meaning if it were scaled.
+const MIN_VECTOR_LENGTH: usize = 3;
 
 /// Limits on the distinct values that a proposal lists. A column that exceeds its limit gets no list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +60,10 @@ pub struct Profile {
     pub(crate) words: BTreeMap<String, u64>,
     /// Number of cells that hold a JSON list of objects, as a conversation does.
     pub(crate) message_lists: u64,
+    /// Number of cells that hold a list of numbers, by the list's length.
+    pub(crate) vector_lengths: BTreeMap<usize, u64>,
+    /// Number of those cells that are arrays of the file format. They count as blanks, whereas texts count as cells.
+    pub(crate) vector_arrays: u64,
     /// Whether one of the tables has nothing but dates in the column.
     pub(crate) has_date_only_table: bool,
     /// Whether any number is written like an identifier rather than a quantity, such as `007`.
@@ -106,6 +115,8 @@ impl Profile {
             numeric_dates: Dates::new(limits.numbers),
             words: BTreeMap::new(),
             message_lists: 0,
+            vector_lengths: BTreeMap::new(),
+            vector_arrays: 0,
             has_date_only_table: false,
             has_numeric_codes: false,
             currencies: BTreeSet::new(),
@@ -118,6 +129,10 @@ impl Profile {
         self.blanks += other.blanks;
         self.cells += other.cells;
         self.message_lists += other.message_lists;
+        self.vector_arrays += other.vector_arrays;
+        for (length, cells) in other.vector_lengths {
+            *self.vector_lengths.entry(length).or_default() += cells;
+        }
         self.has_date_only_table |= other.has_date_only_table;
         self.has_numeric_codes |= other.has_numeric_codes;
         self.currencies.extend(other.currencies);
@@ -134,6 +149,14 @@ impl Profile {
             all.extend(own);
             all
         });
+    }
+
+    /// Describes the column as vectors, if at least three quarters of its values are lists of numbers of one length.
+    pub(crate) fn vector(&self) -> Option<VectorCard> {
+        let (length, cells) = self.vector_lengths.iter().max_by_key(|(_, cells)| **cells)?;
+        let is_usual = 4 * cells >= 3 * (self.cells + self.vector_arrays);
+        let is_vector = is_usual && (MIN_VECTOR_LENGTH..=MAX_INPUTS).contains(length);
+        is_vector.then(|| VectorCard { length: *length as u32, ..VectorCard::default() })
     }
 
     /// Returns the distinct texts of each merged table, in the order of merging, unless a table has too many.

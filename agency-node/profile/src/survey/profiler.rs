@@ -80,6 +80,13 @@ impl Profiler {
     /// Adds the cell `at` of a row.
     pub fn observe(&mut self, row: &Row, at: usize) {
         let cell = row.cell(at);
+        let is_array = row.list(at).is_some();
+        if (is_array || matches!(cell, Cell::Text([b'[', ..])))
+            && let Ok(length) = row.read_vector(at, &mut Vec::new())
+        {
+            *self.profile.vector_lengths.entry(length).or_default() += 1;
+            self.profile.vector_arrays += u64::from(is_array);
+        }
         if cell == Cell::Missing {
             match row.list(at) {
                 Some(json) if is_message_list(json) => self.profile.message_lists += 1,

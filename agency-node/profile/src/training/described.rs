@@ -14,7 +14,7 @@ use crate::wording::count_of_rows;
 /// Whether a card gives a column a type that suits the reading that the user wants.
 pub(super) fn is_described(card: &ColumnCard, reading: Reading) -> bool {
     match reading {
-        _ if card.hidden || card.messages => true,
+        _ if card.hidden || card.messages || card.is_wide() => true,
         Reading::Category => card.levels().is_some(),
         Reading::Number => card.number.is_some(),
         Reading::Automatic | Reading::Keep => card.has_type(),

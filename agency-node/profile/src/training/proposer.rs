@@ -196,6 +196,13 @@ impl<'a> Proposer<'a> {
     fn judge(&mut self, column: &mut Column, uses_table: bool, context: Context<'_>) -> Verdict {
         let reading = self.request.options.reading(&column.name);
         let Some(card) = self.description(column) else {
+            if let Some(vector) = column.profile.vector().filter(|_| reading != Reading::Category) {
+                let card = ColumnCard { vector: Some(vector), ..ColumnCard::default() };
+                return Ok(Some(Feature { card, is_skewed: false }));
+            }
+            if column.profile.vector_arrays > column.profile.cells {
+                return Err(Reason::UnequalLists);
+            }
             let is_text = self.known_levels(column).is_some();
             return choice::propose(column, reading, is_text, context, &mut self.plan).map(Some);
         };

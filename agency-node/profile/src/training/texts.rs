@@ -4,7 +4,7 @@
 
 use tributary_data::language::conversation::parse_messages;
 use tributary_data::source::{Row, Table};
-use tributary_decisions::{Decision, ProposedColumn, Topic};
+use tributary_decisions::{Decision, LeftOut, ProposedColumn, Reason, Topic};
 use tributary_job::catalogue::Codebook;
 use tributary_job::spec::ChatRole;
 
@@ -67,7 +67,13 @@ impl TextSample {
             if column.has_type() {
                 continue;
             }
-            column.messages = counts.profiler.finish().propose(&name, Purpose::Card).card.messages;
+            let profile = counts.profiler.finish();
+            let proposed = profile.propose(&name, Purpose::Card).card;
+            (column.messages, column.vector) = (proposed.messages, proposed.vector);
+            // An array is no text, so neither a prompt nor an encoder can read it.
+            if profile.vector_arrays > profile.cells {
+                proposal.hints.left_out.push(LeftOut::new(&name, Reason::Nested));
+            }
             if column.messages && card.columns.contains_key(&name) {
                 let text = format!(
                     "Column {name:?} holds lists of messages, but its card does not say so. Add `messages = true` to \
@@ -78,7 +84,8 @@ impl TextSample {
                     .decisions
                     .push(Decision::new(Topic::Kind, &name, text).warn_if(true));
             }
-            let has_sentences = are_sentences(counts.texts, counts.words);
+            let has_sentences =
+                column.vector.is_none() && are_sentences(counts.texts, counts.words);
             proposal
                 .hints
                 .proposed

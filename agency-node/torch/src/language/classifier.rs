@@ -79,7 +79,8 @@ impl ClassifierTrainer {
         let head = head.map_err(backend_error)?;
         let ComputeSettings { device, matmul_kind, .. } = compute::settings();
         let cache_name = format!("{base:?} {options:?} {device:?} {matmul_kind:?}");
-        let network = EncoderClassifier::new(encoder, head, &cache_name, frozen_blocks);
+        let network = EncoderClassifier::new(encoder, head, &cache_name, frozen_blocks)
+            .with_embedding_norm(model.embedding_norm);
         let batching = BatchingSpec {
             name: format!("{model:?} {inputs} {outputs}"),
             microbatch: model.microbatch,

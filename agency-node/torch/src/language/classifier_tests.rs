@@ -86,6 +86,7 @@ fn write_base_with_sizes(
         }),
         masking: None,
         pairs: false,
+        embedding_norm: None,
         microbatch: 4,
     }
 }
@@ -100,6 +101,25 @@ fn rows(count: usize) -> Vec<f32> {
         }
     };
     (0..count).flat_map(|row| (0..CONTEXT).map(move |i| token(row, i))).collect()
+}
+
+#[test]
+fn a_scaled_head_predicts_as_in_the_built_in_trainer() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut model = write_base(folder.path(), |_, _, _| true);
+    model.lora.iter_mut().for_each(|lora| lora.layers = Some(0));
+    model.embedding_norm = Some(9.0);
+    let (assets, values) = (Assets::new(folder.path()), rows(6));
+    let mut trainer = ClassifierTrainer::new(&model, CONTEXT, 1, &assets).unwrap();
+    let mut built_in = text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
+    let head: Vec<f32> = (0..trainer.dimension()).map(|at| 0.1 * (at as f32).sin()).collect();
+    let view = || Rows::new(&values, CONTEXT).unwrap();
+    let (found, expected) =
+        (trainer.predict(&head, view()).unwrap(), built_in.predict(&head, view()).unwrap());
+    assert!(
+        found.iter().zip(&expected).all(|(a, b)| (a - b).abs() < 1e-4),
+        "{found:?} {expected:?}"
+    );
 }
 
 #[test]
@@ -356,6 +376,7 @@ fn an_encoder_without_a_base_model_trains_all_its_parameters() {
         lora: None,
         masking: None,
         pairs: false,
+        embedding_norm: None,
         microbatch: 4,
     };
     let layout = model.layout(CONTEXT, 3);

@@ -4,7 +4,7 @@
 //! text is computed separately and without padding, so its cached output cannot depend on other texts in the batch. In
 //! shapes, `B` is the batch size and `T` the number of token positions.
 
-use tch::{Tensor, no_grad};
+use tch::{Kind, Tensor, no_grad};
 
 use crate::frozen_cache::FrozenCache;
 use crate::private::encoder::Encoder;
@@ -19,6 +19,8 @@ pub struct EncoderClassifier {
     head: Linear,
     frozen_blocks: usize,
     cache: FrozenCache,
+    /// The L2 norm to which the head's input is scaled, if it is scaled.
+    embedding_norm: Option<f64>,
 }
 
 impl EncoderClassifier {
@@ -26,7 +28,21 @@ impl EncoderClassifier {
     /// frozen blocks' output depends on.
     pub(super) fn new(encoder: Encoder, head: Linear, base: &str, frozen_blocks: usize) -> Self {
         let cache = FrozenCache::shared(format!("{base} {frozen_blocks}"));
-        Self { encoder, head, frozen_blocks, cache }
+        Self { encoder, head, frozen_blocks, cache, embedding_norm: None }
+    }
+
+    /// Sets the L2 norm to which each text's embedding is scaled before the head reads it.
+    pub(super) fn with_embedding_norm(self, embedding_norm: Option<f64>) -> Self {
+        Self { embedding_norm, ..self }
+    }
+
+    /// Scales each row of `[B, width]` as [`tributary_job::spec::scale_to_norm`] does.
+    fn scaled(&self, embeddings: Tensor) -> Result<Tensor, PerSampleError> {
+        let Some(norm) = self.embedding_norm else { return Ok(embeddings) };
+        let squares = embeddings.f_square()?.f_sum_dim_intlist(1, true, None::<Kind>)?;
+        // The lower limit keeps the zeros of a padding row, and its derivative, finite.
+        let found = squares.f_clamp_min(1e-20)?.f_sqrt()?;
+        Ok(embeddings.f_div(&found)?.f_mul_scalar(norm)?)
     }
 
     /// The mean of the encoder's outputs over each text's tokens, `[B, width]`.
@@ -49,7 +65,7 @@ impl EncoderClassifier {
         texts: &[Tensor],
     ) -> Result<Tensor, PerSampleError> {
         let head_input = match texts {
-            [text] => self.mean_embedding(tape, text)?,
+            [text] => self.scaled(self.mean_embedding(tape, text)?)?,
             [first, second] => {
                 let (first, second) =
                     (self.mean_embedding(tape, first)?, self.mean_embedding(tape, second)?);

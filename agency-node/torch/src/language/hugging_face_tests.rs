@@ -53,6 +53,7 @@ fn encoder(base: Option<String>, lora: Option<LoraSpec>) -> Encoder {
         lora,
         masking: None,
         pairs: false,
+        embedding_norm: None,
         microbatch: 2,
     }
 }

@@ -32,6 +32,7 @@ fn model(masking: Option<f64>, microbatch: u32) -> Encoder {
         lora: None,
         masking,
         pairs: false,
+        embedding_norm: None,
         microbatch,
     }
 }

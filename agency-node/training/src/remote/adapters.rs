@@ -37,6 +37,9 @@ pub struct AdapterRequest {
     pub image: Option<ImageShape>,
     /// The image size and normalisation that the base model expects.
     pub pixels: Option<Pixels>,
+    /// The L2 norm to which the head's input is scaled. It is set only if there are no adapters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub embedding_norm: Option<f64>,
     /// The job's `data.text.tokenization`. If it is set, the rows already hold the special tokens that end a prompt.
     pub tokenization: Option<Tokenization>,
     /// Whether each transformer block's activations are recomputed in the backward pass to save memory.

@@ -85,6 +85,7 @@ pub fn network(
         image: transformers_model.and_then(|transformers_model| transformers_model.image),
         pixels: transformers_model
             .and_then(|transformers_model| transformers_model.resolved.pixels.clone()),
+        embedding_norm: model.embedding_norm(),
         tokenization: data.text.as_ref().and_then(|text| text.tokenization),
         checkpointing: footprint.checkpointing,
         device_bytes: footprint.total_bytes(),

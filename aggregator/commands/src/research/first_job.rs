@@ -19,8 +19,8 @@ use crate::client::Client;
 pub struct JobOptions {
     /// The dataset's name at the agencies.
     pub dataset: String,
-    /// The column to predict. With --base, the column of texts, answers or conversations to fine-tune on; --target may
-    /// then be omitted if that column has a conventional name such as `text` or `messages`.
+    /// The column to predict. With a language model as --base, the column of texts, answers or conversations to fine-tune
+    /// on. With --base, --target may be omitted if the column has a conventional name: `text`, `messages` or `label`.
     #[arg(long, value_name = "COLUMN", required_unless_present = "base")]
     pub target: Option<String>,
     /// The column with each record's follow-up time. The --target column then states whether an event occurred, and the
@@ -82,9 +82,9 @@ pub struct JobOptions {
 /// The options of a job that tunes a pretrained language model.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct TuningOptions {
-    /// Fine-tune this pretrained language model on the text in the target column. MODEL is a name on the Hugging Face
-    /// hub, or a folder.
-    #[arg(long, value_name = "MODEL", conflicts_with_all = ["duration", "positive", "kind", "exposure", "keep_all", "category", "family"])]
+    /// Fine-tune this pretrained language model on the text in the target column or, if it is an encoder of texts or
+    /// pictures, train a classifier on it. MODEL is a name on the Hugging Face hub, or a folder.
+    #[arg(long, value_name = "MODEL", conflicts_with_all = ["duration", "exposure", "keep_all", "category", "family"])]
     pub base: Option<String>,
     /// With --base, the prompt for each record; the target column holds the answer. A column name in braces is replaced
     /// by the record's value, as in "Summarize: {report}" [default: the columns with conventional names, such as
@@ -118,7 +118,13 @@ impl From<JobOptions> for DraftRequest {
                 keep_all: options.keep_all,
                 ignore: options.ignore,
                 category: options.category,
-                tuning: tributary_drafting::TuningOptions { base, prompt, conversations, context },
+                tuning: tributary_drafting::TuningOptions {
+                    base,
+                    is_encoder: false,
+                    prompt,
+                    conversations,
+                    context,
+                },
                 ..tributary_drafting::JobOptions::default()
             },
             epsilon: options.epsilon,
@@ -163,6 +169,7 @@ pub(super) async fn run(
         is_study_implied,
         spending: spending.as_ref(),
     };
+    let request = &with_kind_of_base(request.clone());
     let draft = drafting::write(request, &scope, &mut |question| {
         tributary_process::prompt::choose(&question.text, &question.choices)
     });
@@ -177,6 +184,22 @@ pub(super) async fn run(
     }
     print!("{text}");
     Ok(())
+}
+
+/// Records whether the request's base model is an encoder.
+fn with_kind_of_base(mut request: DraftRequest) -> DraftRequest {
+    let is_decided = tributary_drafting::is_classifier(&request.options);
+    let tuning = &mut request.options.tuning;
+    match tuning.base.as_deref().filter(|_| !is_decided).map(tributary_hub_client::is_encoder) {
+        Some(Ok(is_encoder)) => tuning.is_encoder = is_encoder,
+        // A folder without a configuration holds a tuned language model, or is reported when the job is pinned.
+        None | Some(Err(tributary_hub_client::HubError::File { .. })) => {}
+        Some(Err(error)) => eprintln!(
+            "warning: the base model is assumed to generate text, because its configuration is not available ({error}); \
+             for a classifier on an encoder, add --kind classes"
+        ),
+    }
+    request
 }
 
 /// Returns the caller's newest study that has not ended and allows training on `dataset`, or `None` if there is none or

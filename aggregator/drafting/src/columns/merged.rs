@@ -64,6 +64,18 @@ impl MergedColumn {
         if let Some(reason) = self.unavailability() {
             return Err(reason);
         }
+        if self.card.is_wide() {
+            let ColumnCard { vector, picture, .. } = &self.card;
+            let differs =
+                |own: &&Description| own.card.vector != *vector || own.card.picture != *picture;
+            return self.descriptions.iter().find(differs).map_or(Ok(&self.card), |own| {
+                Err(format!(
+                    "the card of {} does not describe {}",
+                    own.agency,
+                    self.card.describe_range()
+                ))
+            });
+        }
         for Description { agency, column_type, .. } in &self.descriptions {
             if *column_type == ColumnType::Unknown {
                 return Err(format!("the card of {agency} has neither bounds nor values"));
@@ -131,6 +143,10 @@ impl MergedColumn {
             let cards: Vec<&ColumnCard> = column.fitting().map(|own| &own.card).collect();
             column.card = merge_cards(&cards, column.majority);
             column.card.messages = column.descriptions.iter().any(|own| own.card.messages);
+            let mut cards = column.descriptions.iter().map(|own| &own.card);
+            if let Some(wide) = cards.find(|card| card.is_wide()) {
+                (column.card.vector, column.card.picture) = (wide.vector.clone(), wide.picture);
+            }
         }
         column
     }

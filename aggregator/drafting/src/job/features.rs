@@ -1,6 +1,7 @@
 //! Derives the features of a job from the cards, and finds the reason for every column that is left out.
 
 use tributary_decisions::{JobOptions, LeftOut, Reading, Reason, TableHints};
+use tributary_job::catalogue::pixel_feature;
 use tributary_job::spec::{FeatureSpec, Transform};
 
 use super::shared_card;
@@ -56,7 +57,8 @@ pub(super) fn derive(
     for (column, result) in derived {
         match result {
             Ok(features) => {
-                let is_date = features.first().is_some_and(|first| first.name() != column.name());
+                let is_date = !column.card().is_wide()
+                    && features.first().is_some_and(|first| first.name() != column.name());
                 all.inputs.push(Input { column: column.name().to_owned(), features, is_date });
             }
             Err(left_out) => all.left_out.push(left_out),
@@ -84,6 +86,10 @@ fn features(
         Ok(card) => card,
         Err(problem) => return Ok(Err(Reason::Cards(problem))),
     };
+    let vector = card.vector.as_ref().map(|vector| vector.feature(name));
+    if let Some(wide) = vector.or(card.picture.map(|shape| pixel_feature(name, shape))) {
+        return Ok(Ok(vec![wide]));
+    }
     Ok(Ok(match (&card.date, &card.number) {
         (Some(_), _) if reading == Reading::Automatic => return Ok(Err(Reason::Dates)),
         (Some(date), _) if reading == Reading::Keep => date.features(name),

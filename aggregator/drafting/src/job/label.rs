@@ -90,6 +90,12 @@ fn described<'a>(
             "column {column:?} holds lists of messages: name a language model with --base"
         ));
     }
+    if merged.card().is_wide() {
+        return Err(format!(
+            "column {column:?} holds {}, which only features may",
+            merged.card().describe_range()
+        ));
+    }
     let card = shared_card(merged, hints).map_err(|why| format!("column {column:?}: {why}"))?;
     if card.date.is_some() {
         Err(format!("column {column:?} holds dates, which only features may"))

@@ -16,7 +16,9 @@ const ANSWERS: [&str; 4] = ["completion", "answer", "response", "output"];
 /// Conventional column names for the parts of a prompt, in the order in which they are joined.
 const PROMPTS: [&str; 6] = ["instruction", "prompt", "question", "input", "context", "passage"];
 /// Conventional column names for plain texts.
-const PLAIN: [&str; 2] = ["text", "content"];
+pub(super) const PLAIN: [&str; 2] = ["text", "content"];
+/// The conventional column name for a classifier's labels, which is also that of a folder's subfolders.
+const LABEL: &str = "label";
 
 /// The text between the parts of a prompt.
 const PART_SEPARATOR: &str = "\n\n";
@@ -31,13 +33,28 @@ pub(super) struct Layout {
     pub left_out: Vec<LeftOut>,
 }
 
-/// Returns the column on which a language model is tuned: the target, or else the one with a conventional name.
+/// Whether a job with a base model trains a classifier on it, instead of generating text.
+#[must_use]
+pub fn is_classifier(options: &JobOptions) -> bool {
+    options.tuning.is_encoder || options.kind.is_some() || options.positive.is_some()
+}
+
+/// Returns the label of a classifier for which no target is named.
+fn label_column(columns: &Columns) -> Result<String, String> {
+    let found = columns.find(LABEL).map(|column| column.name().to_owned());
+    found.ok_or_else(|| "the job trains a classifier on its base model: use --target to name the column of labels".into())
+}
+
+/// Returns the column that a job with a base model learns: the target, or else the one with a conventional name.
 ///
 /// # Errors
 /// If there is neither.
 pub fn text_column(columns: &Columns, options: &JobOptions) -> Result<String, String> {
     if let Some(target) = &options.target {
         return Ok(target.clone());
+    }
+    if is_classifier(options) {
+        return label_column(columns);
     }
     let usable = columns.iter().filter(|column| !column.card().hidden);
     let names: Vec<&str> = usable.map(MergedColumn::name).collect();
@@ -69,11 +86,7 @@ pub(super) fn choose(
     let target = text_column(columns, options)?;
     let others: Vec<&MergedColumn> =
         columns.iter().filter(|other| other.name() != target).collect();
-    let exclusion = |column: &MergedColumn| {
-        let from_table = || hints.exclusion(column.name()).map(|left_out| left_out.reason.clone());
-        let from_cards = || column.unavailability().map(Reason::Cards);
-        options.exclusion(column.name()).or_else(from_table).or_else(from_cards)
-    };
+    let exclusion = |column: &MergedColumn| exclusion(column, options, hints);
     let available = others.iter().filter(|column| exclusion(column).is_none());
     let available: Vec<&str> = available.map(|column| column.name()).collect();
     let is_list = |name: &str| {
@@ -143,6 +156,17 @@ pub(super) fn choose(
     Ok(Layout { texts, left_out })
 }
 
+/// Returns why a base model may not read a column, if the options, the table or the cards exclude it.
+pub(super) fn exclusion(
+    column: &MergedColumn,
+    options: &JobOptions,
+    hints: &TableHints,
+) -> Option<Reason> {
+    let from_table = || hints.exclusion(column.name()).map(|left_out| left_out.reason.clone());
+    let from_cards = || column.unavailability().map(Reason::Cards);
+    options.exclusion(column.name()).or_else(from_table).or_else(from_cards)
+}
+
 /// Returns the columns that conventionally precede `target`.
 fn default_prompt<'a>(target: &str, available: &[&'a str]) -> Vec<&'a str> {
     if is_one_of(target, &PLAIN) || is_one_of(target, &PROMPTS) {
@@ -157,10 +181,11 @@ fn default_prompt<'a>(target: &str, available: &[&'a str]) -> Vec<&'a str> {
 }
 
 /// Whether a column may hold text that the answers depend on.
-fn may_be_text(column: &MergedColumn, hints: &TableHints) -> bool {
+pub(super) fn may_be_text(column: &MergedColumn, hints: &TableHints) -> bool {
     let (name, card) = (column.name(), column.card());
     let is_conventional = [&PROMPTS[..], &ANSWERS, &PLAIN].iter().any(|all| is_one_of(name, all));
-    let has_no_type = card.number.is_none() && card.date.is_none() && card.category.is_none();
+    let has_no_type =
+        card.number.is_none() && card.date.is_none() && card.category.is_none() && !card.is_wide();
     is_conventional || hints.proposed.get(name).map_or(has_no_type, |found| found.has_sentences)
 }
 

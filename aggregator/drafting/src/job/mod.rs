@@ -1,6 +1,7 @@
 //! Drafts a job from dataset cards and options. [`draft_job`] is the only place that decides a job's target, features
 //! and text layout, for simulations and for real federations.
 
+mod classifier;
 mod defaults;
 mod features;
 mod intervals;
@@ -16,9 +17,10 @@ use tributary_decisions::{Ask, Decision, JobOptions, LeftOut, TableHints, Topic}
 use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::{BoundsFrom, SpecError};
 
+pub use self::classifier::{ClassifierDraft, EncoderInput};
 pub use self::defaults::{default_delta, sanitise_name};
 pub use self::features::Input;
-pub use self::layout::text_column;
+pub use self::layout::{is_classifier, text_column};
 pub use self::prediction::{DEFAULT_FAMILY, Draft, EpsilonTarget, FAMILIES};
 pub use self::target::Target;
 pub use self::tuning::{Texts, TuningDraft};
@@ -46,13 +48,15 @@ pub struct JobSettings {
     pub family: String,
 }
 
-/// A job of either kind.
+/// A job of any kind.
 #[derive(Debug, Clone)]
 pub enum Task {
     /// A model that predicts one column from others.
     Prediction(Draft),
     /// The fine-tuning of a language model.
     Tuning(TuningDraft),
+    /// A classifier on a frozen encoder.
+    Classifier(ClassifierDraft),
 }
 
 /// A drafted job, with the choices that were made for the user.
@@ -79,11 +83,15 @@ pub fn draft_job(
     let names: Vec<&str> = columns.iter().map(MergedColumn::name).collect();
     let options = options.resolve(&names, columns.person())?;
     let person = options.person.clone();
-    let (task, mut notes) = if let Some(base) = options.tuning.base.clone() {
+    let (task, mut notes) = if options.tuning.base.is_some() && is_classifier(&options) {
+        let (draft, decisions) = classifier::derive(columns, hints, &options, settings, ask)?;
+        (Task::Classifier(draft), decisions)
+    } else if let Some(base) = options.tuning.base.clone() {
         let layout::Layout { texts, left_out } = layout::choose(columns, &options, hints)?;
         let note = Decision::new(Topic::Kind, texts.column(), texts.describe());
         let context = options.tuning.context;
-        let draft = TuningDraft { settings, base, texts, context, person, left_out };
+        let draft =
+            TuningDraft { settings, base, texts, context, person, is_evaluated: true, left_out };
         (Task::Tuning(draft), vec![note.with_option("--target", "COLUMN")])
     } else {
         let column = options.target.clone().ok_or("use --target to name the column to predict")?;
@@ -92,6 +100,7 @@ pub fn draft_job(
         let features::Features { inputs, left_out } = features::derive(columns, &options, hints)?;
         let bounds_from = BoundsFrom::Public;
         let mut draft = Draft { settings, column, target, inputs, bounds_from, left_out, person };
+        decisions.extend(draft.adapt_to_wide_input());
         let (proposed, described): (Vec<&str>, Vec<&str>) =
             draft.columns().partition(|name| hints.is_proposed(name));
         if !described.is_empty() && !hints.is_card_from_records {
@@ -119,6 +128,7 @@ impl DraftedJob {
         match &self.task {
             Task::Prediction(draft) => draft.to_toml(),
             Task::Tuning(draft) => Ok(draft.to_toml()),
+            Task::Classifier(draft) => Ok(draft.to_toml()),
         }
     }
 
@@ -127,6 +137,10 @@ impl DraftedJob {
     pub fn decisions(&self) -> Vec<Decision> {
         let (left_out, bounds_warning) = match &self.task {
             Task::Prediction(draft) => (
+                &draft.left_out,
+                draft.settings.epsilon.and(draft.bounds_from.warning_with_remedy()),
+            ),
+            Task::Classifier(draft) => (
                 &draft.left_out,
                 draft.settings.epsilon.and(draft.bounds_from.warning_with_remedy()),
             ),

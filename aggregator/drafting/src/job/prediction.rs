@@ -4,7 +4,7 @@ use std::fmt::{self, Write as _};
 use std::str::FromStr;
 
 use toml::Value;
-use tributary_decisions::{LeftOut, Reason};
+use tributary_decisions::{Decision, LeftOut, Reason, Topic};
 use tributary_job::spec::{BoundsFrom, FeatureSpec, JobSpec, SpecError, Transform};
 
 use super::JobSettings;
@@ -16,7 +16,7 @@ use super::target::Target;
 pub const FAMILIES: [&str; 3] = ["trees", "mlp", "cox"];
 
 /// The comment above `bounds_from = "table"` in a job that was drafted from a table.
-const TABLE_BOUNDS_COMMENT: &str = "# Bounds, values and classes were read from the table, and epsilon does not cover them. For a real job, enter\n\
+pub(super) const TABLE_BOUNDS_COMMENT: &str = "# Bounds, values and classes were read from the table, and epsilon does not cover them. For a real job, enter\n\
  # publicly known ones, then delete the next line.";
 
 /// The model family used when the author specifies none.
@@ -95,6 +95,38 @@ impl Draft {
         [&self.column].into_iter().chain(follow_up).chain(inputs).map(String::as_str)
     }
 
+    /// Replaces trees by a regression if the model reads vectors or pixels, and reports how it reads them.
+    pub(super) fn adapt_to_wide_input(&mut self) -> Option<Decision> {
+        let Input { column, features, .. } = self.wide_input()?;
+        let feature = features.first()?;
+        let input = if feature.is_vector() {
+            format!(
+                "Column {column:?} holds vectors of {} numbers, each of which is scaled to the same norm.",
+                feature.width()
+            )
+        } else {
+            format!(
+                "Column {column:?} begins the pixels of pictures, from which a pretrained encoder (--base) learns more."
+            )
+        };
+        let column = column.clone();
+        if self.settings.family == FAMILIES[0] {
+            let is_time_to_event = matches!(self.target, Target::Event { .. });
+            self.settings.family = FAMILIES[if is_time_to_event { 2 } else { 1 }].to_owned();
+        }
+        let text =
+            format!("{input} The model is a regression, because trees do not suit such input.");
+        Some(Decision::new(Topic::Kind, &column, text).with_option("--ignore", &column))
+    }
+
+    /// Returns the first input that consists of vectors or pixels.
+    fn wide_input(&self) -> Option<&Input> {
+        let is_wide = |feature: &FeatureSpec| {
+            matches!(feature, FeatureSpec::Vector { .. } | FeatureSpec::Block { .. })
+        };
+        self.inputs.iter().find(|input| input.features.iter().any(is_wide))
+    }
+
     /// Removes the features of a column, and returns whether it had any.
     pub fn leave_out(&mut self, column: &str, reason: Reason) -> bool {
         let found = self.inputs.iter().position(|input| input.column.eq_ignore_ascii_case(column));
@@ -140,7 +172,7 @@ impl Draft {
         line(format!("dataset = {}\n", quoted(dataset)));
         line("# Rounds, learning rate, clip norm and other hyperparameters are derived from the model, epsilon and record count.".into());
         line(format!("[model]\n{}\n", self.model_section()));
-        line(self.privacy_section());
+        line(privacy_section(&self.settings, self.person.is_some()));
         if self.stops_early() {
             let patience =
                 if self.settings.records >= MIN_RECORDS_FOR_SHORT_PATIENCE { 4 } else { 8 };
@@ -194,31 +226,32 @@ impl Draft {
             );
         }
         match self.settings.family.as_str() {
+            "mlp" if self.wide_input().is_some() => {
+                "family = \"mlp\"       # a regression; with hidden = [64] a neural network\nhidden = []".to_owned()
+            }
             "mlp" => "family = \"mlp\"       # a neural network; with hidden = [] a logistic regression\nhidden = [8]"
                 .to_owned(),
             family => format!("family = {}     # or \"mlp\", a neural network, with hidden = [8]", quoted(family)),
         }
     }
+}
 
-    fn privacy_section(&self) -> String {
-        let Some(epsilon) = self.settings.epsilon else {
-            return "[privacy]\n\
+/// Returns the `[privacy]` section of a job that predicts a label.
+pub(super) fn privacy_section(settings: &JobSettings, has_persons: bool) -> String {
+    let Some(epsilon) = settings.epsilon else {
+        return "[privacy]\n\
              mode = \"none\"        # secure aggregation only; for differential privacy, use \"record\" with epsilon \
              and delta\n".into();
-        };
-        let (mode, unit_phrase) = match self.person {
-            Some(_) => ("person", "whether any one person"),
-            None => ("record", "whether any one record"),
-        };
-        format!(
-            "[privacy]\nmode = \"{mode}\"      # hides {unit_phrase} took part\nepsilon = {epsilon:?}\ndelta = {:e}\n",
-            self.settings.delta
-        )
-    }
+    };
+    let mode = if has_persons { "person" } else { "record" };
+    format!(
+        "[privacy]\nmode = \"{mode}\"      # hides whether any one {mode} took part\nepsilon = {epsilon:?}\ndelta = {:e}\n",
+        settings.delta
+    )
 }
 
 /// Formats a feature as an inline TOML table.
-fn feature_to_toml(feature: &FeatureSpec) -> String {
+pub(super) fn feature_to_toml(feature: &FeatureSpec) -> String {
     match feature {
         FeatureSpec::Numeric { column, min, max, transform, .. } => {
             let transform = match transform {
@@ -235,6 +268,12 @@ fn feature_to_toml(feature: &FeatureSpec) -> String {
                 "{{ kind = \"category\", column = {}, values = {} }}",
                 quoted(column),
                 list_to_toml(values)
+            )
+        }
+        FeatureSpec::Vector { column, length, norm } => {
+            format!(
+                "{{ kind = \"vector\", column = {}, length = {length}, norm = {norm:?} }}",
+                quoted(column)
             )
         }
         FeatureSpec::Block { prefix, count, min, max } => {

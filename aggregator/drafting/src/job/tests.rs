@@ -187,3 +187,58 @@ fn class_order_and_cards_that_disagree_cause_warnings() {
         decisions.iter().filter(|decision| decision.warning).map(|decision| decision.topic);
     assert_eq!(Vec::from_iter(warned), [Topic::Positive, Topic::Cards], "{decisions:?}");
 }
+
+const LABEL: &str = "label = { category = { values = ['a', 'b', 'c'] } }\n";
+
+fn classify(columns: &str, keep: &[&str]) -> Result<DraftedJob, String> {
+    let mut options =
+        JobOptions { keep: keep.iter().map(|name| (*name).to_owned()).collect(), ..tuning(None) };
+    options.tuning.is_encoder = true;
+    draft([format!("{LABEL}{columns}").as_str(); 3], &options)
+}
+
+#[test]
+fn an_encoder_reads_one_column_and_every_other_is_named() {
+    let input = |job: &DraftedJob| match &job.task {
+        Task::Classifier(draft) => draft.input.clone(),
+        other => panic!("{other:?}"),
+    };
+    let job = classify("title = {}\ntext = {}", &[]).unwrap();
+    assert_eq!(input(&job), EncoderInput::Texts("text".into()));
+    assert!(
+        matches!(&left_out(&job)[..], [title] if title.warning && title.text.contains("title"))
+    );
+    let text = job.to_toml().unwrap().parse::<toml::Table>().unwrap();
+    assert_eq!(text["data"]["label"]["classes"], toml::Value::from(vec!["a", "b", "c"]));
+
+    let ambiguous = "title = {}\nbody = {}";
+    assert!(classify(ambiguous, &[]).unwrap_err().contains("name one with --keep"));
+    assert_eq!(input(&classify(ambiguous, &["body"]).unwrap()), EncoderInput::Texts("body".into()));
+
+    let job = classify("file = {}\np0 = { picture = { height = 2, width = 3 } }", &[]).unwrap();
+    let text = job.to_toml().unwrap();
+    assert!(
+        text.contains("prefix = \"p\", count = 6") && text.contains("height = 2, width = 3"),
+        "{text}"
+    );
+    assert!(
+        classify("v = { vector = { length = 8 } }", &[]).unwrap_err().contains("remove --base")
+    );
+}
+
+#[test]
+fn vectors_are_read_by_a_regression_if_all_cards_describe_them_alike() {
+    let card = |vector: &str| format!("{TARGET}v = {{ vector = {{ {vector} }} }}");
+    let usual = card("length = 8, encoder = 'one'");
+    let job = spec(&draft([usual.as_str(); 3], &predict()).unwrap());
+    assert_eq!((job.model.parameters(9, 1), job.data.input_width()), (Some(10), 9));
+    for other in [card("length = 9, encoder = 'one'"), card("length = 8, encoder = 'two'")] {
+        let job = draft([&usual, &usual, &other], &predict()).unwrap();
+        assert!(!spec(&job).data.has_vectors());
+        assert!(
+            left_out(&job)[0]
+                .text
+                .contains("card of c does not describe vectors of 8 numbers from one")
+        );
+    }
+}

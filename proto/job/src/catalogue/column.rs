@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use tributary_value::calendar::Moment;
 
 use super::card::{check_required_line, is_iso_date};
-use crate::spec::{DatePart, ErrorCollector, FeatureSpec, check_line};
+use super::wide_column::{VectorCard, collect_picture_mistakes};
+use crate::spec::{DatePart, ErrorCollector, FeatureSpec, ImageShape, check_line};
 
 /// Maximum number of columns in a card.
 pub const MAX_COLUMNS: usize = 500;
@@ -28,8 +29,8 @@ const MAX_UNIT_CHARS: usize = 32;
 /// Maximum number of values that [`ColumnCard::describe_range`] lists.
 const MAX_SHOWN_VALUES: usize = 5;
 
-/// The description of one column. Set at most one of `number`, `date`, `category`, `messages` and `hidden`. If none is
-/// set, the column has only a description, which suffices for a column of texts.
+/// The description of one column. Set at most one of `number`, `date`, `category`, `messages`, `vector`, `picture` and
+/// `hidden`. If none is set, the column has only a description, which suffices for a column of texts.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ColumnCard {
@@ -48,6 +49,13 @@ pub struct ColumnCard {
     /// Whether each cell is a list of chat messages, for fine-tuning a language model.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub messages: bool,
+    /// For a column of equally long lists of numbers, such as embeddings: `{ length = 384 }`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vector: Option<VectorCard>,
+    /// For the first column of a picture's pixels, such as `p0`: `{ height = 32, width = 32, channels = 3 }`. The other
+    /// pixel columns need no description. Pixel values range from 0 to 255.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub picture: Option<ImageShape>,
     /// Cell values that mean "missing" in this column, such as `["-9", "Unknown"]`. Empty cells are always missing, and
     /// so are conventional markers such as `NA`, unless the column lists them as values.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -121,6 +129,12 @@ impl ColumnCard {
         if self.messages {
             return "lists of messages".to_owned();
         }
+        if let Some(vector) = &self.vector {
+            return vector.to_string();
+        }
+        if let Some(ImageShape { height, width, channels }) = self.picture {
+            return format!("pictures of height {height}, width {width} and {channels} channels");
+        }
         if let Some(NumberCard { min, max, unit, .. }) = &self.number {
             let unit = if unit.is_empty() { String::new() } else { format!("{unit}, ") };
             return format!("{unit}{min} to {max}");
@@ -141,7 +155,13 @@ impl ColumnCard {
     #[must_use]
     pub fn has_type(&self) -> bool {
         let has_values = self.number.is_some() || self.date.is_some() || self.category.is_some();
-        has_values || self.messages || self.hidden
+        has_values || self.messages || self.is_wide() || self.hidden
+    }
+
+    /// Whether the column stands for many numbers in each row: a vector, or the pixels of a picture.
+    #[must_use]
+    pub fn is_wide(&self) -> bool {
+        self.vector.is_some() || self.picture.is_some()
     }
 
     /// Returns the values of a category, the listed numbers, or up to 1000 whole numbers within the bounds.
@@ -168,14 +188,22 @@ impl ColumnCard {
             self.date.is_some(),
             self.category.is_some(),
             self.messages,
+            self.vector.is_some(),
+            self.picture.is_some(),
             self.hidden,
         ];
         let has_at_most_one_kind = kinds.into_iter().filter(|kind| *kind).count() <= 1;
         mistakes.require(
             has_at_most_one_kind,
             &field(""),
-            "set at most one of number, date, category, messages and hidden",
+            "set at most one of number, date, category, messages, vector, picture and hidden",
         );
+        if let Some(vector) = &self.vector {
+            vector.collect_mistakes(&field(".vector"), mistakes);
+        }
+        if let Some(shape) = self.picture {
+            collect_picture_mistakes(name, shape, mistakes);
+        }
         if let Some(number) = &self.number {
             number.collect_mistakes(&field(".number"), mistakes);
         }

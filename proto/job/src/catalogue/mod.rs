@@ -18,6 +18,7 @@ mod study;
 mod terms;
 #[cfg(test)]
 mod tests;
+mod wide_column;
 
 use crate::spec::ErrorCollector;
 use tributary_settings::{SettingError, format_mistakes};
@@ -32,6 +33,7 @@ pub use peers::{Peers, PublishedPolicy};
 pub use shared_codebook::SharedCodebook;
 pub use study::{Research, Study, StudyRequester, study_digest};
 pub use terms::{Terms, UseTerm};
+pub use wide_column::{VectorCard, pixel_feature};
 
 /// All validation errors of a dataset card or study.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

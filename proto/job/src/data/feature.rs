@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::{DEFAULT_EMBEDDING_NORM, check_norm};
 use crate::serde_defaults::is_default;
 use crate::validation::{SpecError, require};
 
@@ -48,6 +49,22 @@ pub enum FeatureSpec {
         /// Public upper bound, which is scaled to 1.
         max: f64,
     },
+    /// A column whose cells are lists of numbers, such as embeddings, for the families `mlp` and `cox`. A row is left out
+    /// if its vector is missing, has another length, or has a value that is not a finite number. Needs version 0.5.0 at
+    /// every agency.
+    Vector {
+        /// Source column.
+        column: String,
+        /// Number of values in each vector. Each becomes one model input.
+        length: u32,
+        /// The L2 norm to which each vector is scaled.
+        #[serde(default = "default_norm")]
+        norm: f64,
+    },
+}
+
+fn default_norm() -> f64 {
+    DEFAULT_EMBEDDING_NORM
 }
 
 /// A fixed transform of a clamped numeric cell.
@@ -84,7 +101,9 @@ impl FeatureSpec {
     /// column for a part of a date.
     pub fn columns(&self) -> impl Iterator<Item = Cow<'_, str>> {
         let (name, count) = match self {
-            Self::Numeric { column, .. } | Self::Category { column, .. } => (column, None),
+            Self::Numeric { column, .. }
+            | Self::Category { column, .. }
+            | Self::Vector { column, .. } => (column, None),
             Self::Block { prefix, count, .. } => (prefix, Some(*count)),
         };
         (0..count.unwrap_or(1)).map(move |i| match count {
@@ -98,8 +117,18 @@ impl FeatureSpec {
         match self {
             Self::Numeric { .. } => 1,
             Self::Category { values, .. } => values.len(),
-            Self::Block { count, .. } => *count as usize,
+            Self::Block { count, .. } | Self::Vector { length: count, .. } => *count as usize,
         }
+    }
+
+    /// Whether the feature is a column of vectors.
+    pub fn is_vector(&self) -> bool {
+        matches!(self, Self::Vector { .. })
+    }
+
+    /// Whether each cell of the feature's columns is one number.
+    pub fn has_numeric_cells(&self) -> bool {
+        matches!(self, Self::Numeric { .. } | Self::Block { .. })
     }
 
     /// Whether the feature takes part in the statistics round.
@@ -111,7 +140,9 @@ impl FeatureSpec {
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
-            Self::Numeric { column, .. } | Self::Category { column, .. } => column,
+            Self::Numeric { column, .. }
+            | Self::Category { column, .. }
+            | Self::Vector { column, .. } => column,
             Self::Block { prefix, .. } => prefix,
         }
     }
@@ -135,6 +166,10 @@ impl FeatureSpec {
             }
             Self::Block { count, .. } => {
                 require(*count > 0, &field, "needs a count of at least one")
+            }
+            Self::Vector { length, norm, .. } => {
+                require(*length > 1, &field, "needs a length of at least two")?;
+                check_norm(&field, *norm)
             }
         }
     }

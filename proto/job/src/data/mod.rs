@@ -7,6 +7,7 @@
 mod conversation;
 pub(crate) mod count_unit;
 mod dates;
+mod embedding;
 mod feature;
 mod groups;
 mod label;
@@ -26,6 +27,8 @@ use crate::validation::{ErrorCollector, SpecError};
 
 pub use conversation::{ChatFormat, ChatPart, ChatRole, NextMessage};
 pub use dates::DatePart;
+pub(crate) use embedding::check_norm;
+pub use embedding::{DEFAULT_EMBEDDING_NORM, scale_to_norm};
 pub use feature::{FeatureSpec, Scaling, Transform};
 pub use groups::GroupSpec;
 pub use label::{LabelSpec, LabelValues, MAX_CLASSES};
@@ -171,6 +174,11 @@ impl DataSpec {
     /// Whether the data is unlabelled text, for next-token or masked-token prediction.
     pub fn is_language_model(&self) -> bool {
         self.text.is_some() && self.label.values == LabelValues::NextToken
+    }
+
+    /// Whether a feature is a column of vectors.
+    pub fn has_vectors(&self) -> bool {
+        self.features.iter().any(FeatureSpec::is_vector)
     }
 
     /// Whether the data has a label column.

@@ -106,6 +106,11 @@ impl DataSpec {
         for (index, feature) in (0..).zip(&self.features) {
             let changes: &[Change] = match feature {
                 FeatureSpec::Category { .. } => &[Change::Unlisted],
+                FeatureSpec::Vector { .. } => {
+                    let reasons = [Omission::Missing, Omission::Invalid];
+                    all.extend(reasons.map(|reason| left_out(reason, RowCause::Feature(index))));
+                    &[]
+                }
                 _ => &[Change::Clamped, Change::Unparsable],
             };
             all.extend(changes.iter().map(|change| changed(*change, RowCause::Feature(index))));

@@ -289,6 +289,26 @@ impl ModelSpec {
         }
     }
 
+    /// Returns the L2 norm to which the input of a head on a frozen encoder is scaled, if it is scaled.
+    pub fn embedding_norm(&self) -> Option<f64> {
+        match self {
+            Self::Encoder(model) => model.embedding_norm,
+            Self::Transformers(model) => model.embedding_norm,
+            _ => None,
+        }
+    }
+
+    /// Returns the setting `embedding_norm`, if only a head on a frozen encoder is trained.
+    pub(crate) fn embedding_norm_mut(&mut self) -> Option<&mut Option<f64>> {
+        match self {
+            Self::Encoder(model) if model.trains_head_alone() => Some(&mut model.embedding_norm),
+            Self::Transformers(model) if model.trains_head_alone() => {
+                Some(&mut model.embedding_norm)
+            }
+            _ => None,
+        }
+    }
+
     /// [`Family::policy_name`].
     pub fn policy_name(&self) -> &'static str {
         self.family().policy_name()
@@ -342,8 +362,20 @@ impl ModelSpec {
             "family {name:?} does not support text pairs; \"encoder\" does, with a base model"
         );
         require(!has_pair || matches!(self, Self::Encoder(_)), "data.text.pair", problem)?;
+        let problem = format!("family {name:?} does not read vectors; \"mlp\" and \"cox\" do");
+        let reads_vectors = matches!(self, Self::Mlp(_) | Self::Cox(_));
+        require(reads_vectors || !data.has_vectors(), "model.family", problem)?;
         family.validate_for(data)
     }
+}
+
+/// Checks the setting `embedding_norm` of a model with a head.
+fn check_embedding_norm(norm: Option<f64>, trains_head_alone: bool) -> Result<(), SpecError> {
+    let (Some(norm), field) = (norm, "model.embedding_norm") else { return Ok(()) };
+    let problem =
+        "applies only to a head on a frozen encoder: remove it, or set model.lora.layers = 0";
+    require(trains_head_alone, field, problem)?;
+    crate::data::check_norm(field, norm)
 }
 
 /// Checks that the label is a class label without class weights, which every supervised family supports.

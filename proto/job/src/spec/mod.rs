@@ -17,6 +17,7 @@ mod query_job;
 mod reads;
 pub(crate) mod schedule;
 mod secure_aggregation;
+pub mod stage;
 pub(crate) mod training;
 mod trees;
 mod uses;
@@ -41,13 +42,14 @@ pub use crate::data::{
     MAX_NAME_BYTES, MAX_RECORDS_PER_PERSON, MAX_VOCABULARY, NextMessage, PromptPart, RowCause,
     RowOutcome, Scale, Scaling, TextSpec, Tokenization, TokenizerSpec, Transform,
 };
+pub use crate::data::{DEFAULT_EMBEDDING_NORM, scale_to_norm};
 pub use crate::family::{
     CnnBlock, CnnShape, ENCODER_EPSILON, ImageShape, LoraSpec, LoraTarget, MAX_INTERVALS,
     ModelSpec, NormKind, masked_token_count,
 };
 pub use crate::validation::SpecError;
 pub(crate) use crate::validation::{ErrorCollector, check_line, check_name, require};
-pub use derived_defaults::{OmittedSettings, PLACEHOLDER_RECORDS};
+pub use derived_defaults::{OmittedSettings, PLACEHOLDER_RECORDS, epsilon_per_evaluation};
 pub use privacy::{AdaptiveClip, PrivacyMode, PrivacySpec};
 pub use query_job::DEFAULT_QUERY_SURVIVORS;
 pub use reads::ColumnRead;
@@ -131,6 +133,10 @@ pub struct JobSpec {
     /// have joined the project take part.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
+    /// The hash of the job whose model this job builds on. `tributary model pin` writes it if `model.base` names a
+    /// release. A tuned language model may then be trained on texts of another layout. Needs manifest version 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_job: Option<String>,
     /// The settings that the file omits, which [`JobSpec::resolve_defaults`] chooses.
     #[serde(skip)]
     #[schemars(skip)]
@@ -230,9 +236,16 @@ impl JobSpec {
         let can_close = !evaluation.pays_once() || self.secure_aggregation.max_attempts > 1;
         let problem = "needs a second, free attempt to close a lost evaluation: raise secure_aggregation.max_attempts";
         require(can_close, "evaluation.single_attempt", problem)?;
-        evaluation
-            .validate(EvaluationKind::from_data(&self.data))
-            .map_err(|error| error.within("evaluation"))
+        let kind = EvaluationKind::from_data(&self.data);
+        if !self.only_evaluates() {
+            return evaluation.validate(kind).map_err(|error| error.within("evaluation"));
+        }
+        let problem =
+            "0 only evaluates a model, so leave out training.local, [fairness] and [repair]";
+        let is_plain =
+            self.training.local.is_none() && self.fairness.is_none() && self.repair.is_none();
+        require(is_plain, "training.rounds", problem)?;
+        evaluation.validate_without_training(kind).map_err(|error| error.within("evaluation"))
     }
 
     /// Checks every limit that does not depend on the roster.
@@ -262,14 +275,14 @@ impl JobSpec {
             None => self.validate_learning(),
         });
         errors.check(self.secure_aggregation.validate());
-        if let Some(study) = &self.study {
+        for (field, owner, text) in
+            [("study", "study", &self.study), ("from_job", "job", &self.from_job)]
+        {
+            let Some(text) = text else { continue };
             // Require one spelling of the hash, so that equal jobs have equal manifests.
-            let is_hash = Digest::from_hex(study).is_ok_and(|hash| hash.to_string() == *study);
-            errors.require(
-                is_hash,
-                "study",
-                "must be a study's hash: 64 lower-case hexadecimal digits",
-            );
+            let is_hash = Digest::from_hex(text).is_ok_and(|hash| hash.to_string() == *text);
+            let problem = format!("must be a {owner}'s hash: 64 lower-case hexadecimal digits");
+            errors.require(is_hash, field, problem);
         }
         if let Some(project) = &self.project {
             errors.check(check_name("project", project));
@@ -298,7 +311,10 @@ impl JobSpec {
         let is_model_valid_for_data =
             data && model && errors.check(self.model.validate_for(&self.data));
         let training = require_section("training", is_default(&self.training));
-        let training = errors.check(training.and_then(|()| self.training.validate()));
+        // A job that only evaluates has no round of training, and its other training settings have the usual limits.
+        let rounds = self.training.rounds.max(self.only_evaluates().into());
+        let section = TrainingSpec { rounds, ..self.training.clone() };
+        let training = errors.check(training.and_then(|()| section.validate()));
         let is_privacy_valid = errors.check(self.privacy.validate());
         let is_local_training_valid =
             training && is_privacy_valid && errors.check(self.validate_local());

@@ -164,6 +164,7 @@ impl FeatureSpec {
     fn column_read(&self, data: &DataSpec) -> ColumnRead<'_> {
         match self {
             Self::Numeric { column, min: _, max: _, transform: _, scaling: _ }
+            | Self::Vector { column, length: _, norm: _ }
             | Self::Category { column, values: _ } => ColumnRead::one(data.source_column(column)),
             Self::Block { prefix, count, min: _, max: _ } => {
                 ColumnRead { count: Some(*count), ..ColumnRead::one(prefix) }

@@ -54,6 +54,7 @@ class ClassificationTask:
         self.model, self._inputs = model, inputs
         self._image, self._pixels, self._alphabet = request["image"], request["pixels"], request["alphabet"]
         self.cache = None if request["maps"] else OutputCache(request["cache_bytes"])
+        self._embedding_norm = request.get("embedding_norm")
         self._vocabulary = 0
         if self._alphabet:
             self._vocabulary = len(self._alphabet["tokens"])
@@ -96,7 +97,7 @@ class ClassificationTask:
         return _probabilities(self.model.head[1])
 
     def _mean_output(self, row: torch.Tensor) -> torch.Tensor | None:
-        """The base model's last hidden state averaged over positions: ``[hidden size]``, as 32-bit floats."""
+        """The base model's last hidden state averaged over positions and scaled: ``[hidden size]``, as 32-bit floats."""
         key = hashlib.sha256(row.numpy().tobytes()).digest()
         if self.cache and (cached := self.cache.get(key)) is not None:
             return cached.to(self.model.device.name)
@@ -106,6 +107,8 @@ class ClassificationTask:
         states = self.model.base(inputs[None].to(self.model.device.name)).last_hidden_state[0].float()
         # A convolutional network gives [hidden size, rows, columns], and a transformer [positions, hidden size].
         mean: torch.Tensor = states.mean(dim=(1, 2) if states.dim() == 3 else 0)
+        if self._embedding_norm:
+            mean = self._embedding_norm * torch.nn.functional.normalize(mean, dim=0)
         if self.cache:
             self.cache.add(key, mean)
         return mean

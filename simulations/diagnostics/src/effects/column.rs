@@ -34,7 +34,7 @@ enum Kind<'a> {
     Category(&'a [String]),
 }
 
-/// Returns the model's feature columns, or `None` for text, images and unlabelled data.
+/// Returns the model's feature columns, or `None` for text, images, vectors and unlabelled data.
 pub(super) fn columns<'a>(model: &ModelSpec, spec: &'a DataSpec) -> Option<Vec<Column<'a>>> {
     let is_wide = |feature: &FeatureSpec| matches!(feature, FeatureSpec::Block { count, .. } if *count > MAX_BLOCK_WIDTH);
     let is_image = matches!(model, ModelSpec::Cnn(_)) || spec.features.iter().any(is_wide);
@@ -55,6 +55,7 @@ pub(super) fn columns<'a>(model: &ModelSpec, spec: &'a DataSpec) -> Option<Vec<C
                     (Kind::Number(bounds, Scale::new(bounds, Transform::Identity, false)?), 1)
                 }
                 FeatureSpec::Category { values, .. } => (Kind::Category(values), values.len()),
+                FeatureSpec::Vector { .. } => return None,
             };
             let (name, inputs, column_index) =
                 (name.into_owned(), start..start + width, columns.len());

@@ -43,6 +43,7 @@ impl Tables {
         warnings.extend(self.out_of_bounds_warnings(spec, is_reported));
         warnings.extend(self.missing_target_warnings(job));
         warnings.extend(self.text_warnings(spec));
+        warnings.extend(self.vector_warning(spec));
         // The warnings above say more about their rows than the account can, so only its other entries are added.
         let mut others = account.clone();
         others
@@ -110,6 +111,23 @@ impl Tables {
             .filter(|(count, _)| *count > 0)
             .map(|(count, cause)| format!("{count} {cause}"))
             .collect()
+    }
+
+    /// Returns a warning if rows were skipped because of their vectors.
+    fn vector_warning(&self, spec: &DataSpec) -> Option<String> {
+        let total = |count: fn(&Skipped) -> u64| self.skipped.iter().map(count).sum::<u64>();
+        let (missing, invalid) = (total(|s| s.missing_vectors), total(|s| s.invalid_vectors));
+        let vectors = spec.features.iter().filter(|feature| feature.is_vector());
+        let columns =
+            vectors.map(|vector| format!("{:?} ({} numbers)", vector.name(), vector.width()));
+        (missing + invalid > 0).then(|| {
+            format!(
+                "{} training rows are skipped because of {}: the vector is missing in {missing}, and has another length \
+                 or a value that is not a number in {invalid}",
+                missing + invalid,
+                join_truncated(columns, " or ")
+            )
+        })
     }
 
     /// Checks that the test table of a binary task has both classes.
@@ -195,7 +213,7 @@ impl Tables {
             FeatureSpec::Block { prefix, min, max, count } => {
                 Some((format!("{prefix}0.."), *min, *max, *count as usize))
             }
-            FeatureSpec::Category { .. } => None,
+            FeatureSpec::Category { .. } | FeatureSpec::Vector { .. } => None,
         });
         let column = &spec.label.column;
         let label = match spec.label.values {

@@ -62,7 +62,7 @@ impl<'a> TextTable<'a> {
         Ok(Self { file, table, names, derived, nested_fields: Vec::new(), row: Row::default() })
     }
 
-    /// Returns the fields of JSON lines that are no columns, because they hold only objects or lists of plain values.
+    /// Returns the fields of JSON lines that are no columns, because they hold only objects or lists of texts.
     pub fn nested_fields(&self) -> &[String] {
         &self.nested_fields
     }
@@ -114,6 +114,9 @@ impl<'a> TextTable<'a> {
             }
         }
         let line = self.row.line();
+        if self.file.has_file_per_row() && !self.row.is_utf8() {
+            self.row.set_defect(Defect::Malformed("is not UTF-8"));
+        }
         let error = match self.row.defect() {
             None => match self.derived.iter().find(|at| self.row.cell(**at).is_invalid()) {
                 None => return Ok(Some(&self.row)),
@@ -148,9 +151,11 @@ fn json_lines_columns(file: &TableFile) -> Result<JsonFields, SimulationError> {
         let line = line.map_err(SimulationError::io(file.path()))?;
         let Ok(object) = serde_json::from_slice::<Map<String, Value>>(&line) else { continue };
         // Fields with nested values do not become columns, except for a list of objects, which may be a conversation's
-        // messages.
+        // messages, and a list of numbers, which may be a vector.
         let is_cell = |cell: &Value| match cell {
-            Value::Array(items) => items.first().is_some_and(Value::is_object),
+            Value::Array(items) => {
+                items.first().is_some_and(|item| item.is_object() || item.is_number())
+            }
             other => !other.is_object(),
         };
         for (name, cell) in object {

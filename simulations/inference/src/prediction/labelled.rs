@@ -2,6 +2,8 @@
 //! also records what a dataset does not keep: identifiers, exposures (the time or size to which a count is
 //! proportional), unscaled numbers, and which cells are empty.
 
+use std::collections::HashMap;
+
 use tributary_data::source::{Cell, Number, Row, Table};
 use tributary_data::{DataError, DatePartsTable};
 use tributary_job::spec::DataSpec;
@@ -34,8 +36,9 @@ pub(super) struct TableObservations {
     pub(super) numbers: Vec<f64>,
     /// The number of rows in which all of the model's columns are empty, and the line of the first such row.
     pub(super) empty: Option<(usize, u64)>,
-    /// Ascending indices of the rows without text, which a text model cannot read. The dataset omits these rows.
-    pub(super) without_text: Vec<usize>,
+    /// Ascending indices of the rows without a text or a usable vector, which the model cannot read. The dataset omits
+    /// these rows.
+    pub(super) without_input: Vec<usize>,
     /// The exposure of each row, 1 where its cell is empty. The vector is empty if the table has no exposure column.
     pub(super) exposures: Vec<f64>,
     /// Number of rows whose exposure is read from the table instead of defaulting to 1.
@@ -69,6 +72,8 @@ pub(super) struct LabelledTable<'a> {
     extras: RetainedColumns<'a>,
     /// Whether the model's input is text instead of numeric or categorical features.
     reads_text: bool,
+    /// The length of the vectors in each column that holds some.
+    vector_lengths: HashMap<String, usize>,
     /// The label's index among the selected columns.
     label: Option<usize>,
     /// The current source row: the model's columns, then the exposure, then the identifier.
@@ -87,11 +92,15 @@ impl<'a> LabelledTable<'a> {
     ) -> Self {
         let (reads_text, row, observed) =
             (spec.text.is_some(), Row::default(), TableObservations::default());
+        let vectors = spec.features.iter().filter(|feature| feature.is_vector());
         Self {
             table,
             exposure,
             extras,
             reads_text,
+            vector_lengths: vectors
+                .map(|vector| (vector.name().to_owned(), vector.width()))
+                .collect(),
             label: None,
             columns: Vec::new(),
             row,
@@ -113,15 +122,23 @@ impl<'a> LabelledTable<'a> {
         }
         if self.reads_text {
             let lacks_text = (0..width).any(|at| row.cell(at) == Cell::Missing);
-            observed.without_text.extend(lacks_text.then_some(observed.rows - 1));
+            observed.without_input.extend(lacks_text.then_some(observed.rows - 1));
             return !lacks_text;
+        }
+        let has_bad_vector = |(at, column): (usize, &String)| {
+            let length = self.vector_lengths.get(column);
+            length.is_some_and(|length| row.read_vector(at, &mut Vec::new()) != Ok(*length))
+        };
+        if !self.vector_lengths.is_empty() && self.columns.iter().enumerate().any(has_bad_vector) {
+            observed.without_input.push(observed.rows - 1);
+            return false;
         }
         if observed.invalid_date.is_none() {
             let invalid = (0..width).find(|at| row.is_invalid_date(*at));
             let column = invalid.and_then(|at| self.columns.get(at)).cloned();
             observed.invalid_date = column.map(|column| InvalidDate { line: row.line(), column });
         }
-        if (0..width).all(|at| row.cell(at) == Cell::Missing) {
+        if self.vector_lengths.is_empty() && (0..width).all(|at| row.cell(at) == Cell::Missing) {
             observed.empty.get_or_insert((0, row.line())).0 += 1;
         }
         for (at, range) in observed.ranges.iter_mut().enumerate() {

@@ -15,7 +15,9 @@ use std::path::{Path, PathBuf};
 
 use tributary_data::Assets;
 use tributary_job::LabelScale;
-use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues};
+use tributary_job::family::Origin;
+use tributary_job::family::pretrained::BaseFiles;
+use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues, ModelSpec};
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::{ExportError, read_with_description};
 use tributary_training::scoring::evaluation::predict;
@@ -35,8 +37,8 @@ use tributary_value::spreadsheet::escape_formula;
 /// The options of `tributary predict`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// The table whose rows are predicted, such as a CSV, JSON lines or Parquet file. It needs the model's feature
-    /// columns, but no label column.
+    /// The table whose rows are predicted, such as a CSV, JSON lines or Parquet file, or a folder of texts or pictures. It
+    /// needs the model's feature columns, but no label column.
     #[arg(value_name = "TABLE")]
     pub table: PathBuf,
     /// The released model: model.safetensors, or the folder with it.
@@ -115,14 +117,14 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
     }
     let model_folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let run_assets = model_folder.and_then(results_folder::assets);
-    let base = model.model.base_files().filter(|_| assets.is_none() && run_assets.is_none());
+    let base = base_model(&model.model).filter(|_| assets.is_none() && run_assets.is_none());
     let base = base.map(tributary_scenario_loader::pretrained::base_folder);
     let base = base.transpose().map_err(SimulationError::Settings)?;
     let assets = assets.as_deref().or(run_assets.as_deref()).or(base.as_deref()).or(model_folder);
     let assets = Assets::new(assets.unwrap_or(Path::new(".")));
     let spec = input_spec(&model);
-    let formats =
-        format.candidates_from_run(&format_of_run(model_folder.unwrap_or(Path::new(".")), table));
+    let run_format = format_of_run(model_folder.unwrap_or(Path::new(".")), table);
+    let formats = format.candidates_from_run(&run_format.with_picture_of(&model.model));
     let extras = RetainedColumns { id: id.as_deref(), numbers: xgboost.is_some() };
     let read = load_any((table.as_path(), extras), &formats, &spec, &assets);
     let Rows { data, observations: observed } = read.map_err(with_options)?;
@@ -147,11 +149,18 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
         warnings.extend(warnings::exposure_warning(&spec, &observed));
         (output_names(&model.data.label), values)
     };
-    // A text model skips rows without text. Insert NaN for them, so that the output stays aligned with the table.
-    let values = insert_nan_rows(values, names.len(), &observed.without_text);
+    // A model skips rows without a text or a usable vector. Insert NaN for them, so that the output stays aligned with the table.
+    let values = insert_nan_rows(values, names.len(), &observed.without_input);
     let ids = id.as_ref().map(|id| (id, &observed.ids[..]));
     write(out, ids, &names, &values).map_err(SimulationError::io(out))?;
     Ok(warnings)
+}
+
+/// Returns the base model, if the model's description says where to find it.
+fn base_model(model: &ModelSpec) -> Option<BaseFiles<'_>> {
+    let ModelSpec::Encoder(encoder) = model else { return model.base_files() };
+    let Origin { name, revision, licence, .. } = encoder.origin.as_ref()?;
+    Some(BaseFiles { name, revision, licence, files: &[] })
 }
 
 /// Refuses to write to one of the command's input files, which are the table and the model file.
@@ -204,6 +213,9 @@ fn input_names(spec: &DataSpec) -> Vec<String> {
         match feature {
             FeatureSpec::Category { column, values } => {
                 names.extend(values.iter().map(|value| format!("{column}={value}")));
+            }
+            FeatureSpec::Vector { column, length, .. } => {
+                names.extend((0..*length).map(|at| format!("{column}[{at}]")));
             }
             _ => names.extend(feature.columns().map(Cow::into_owned)),
         }

@@ -96,7 +96,7 @@ fn load(
         )));
     }
     let data = data.map_err(explain)?;
-    let dropped_rows = observed.rows.saturating_sub(data.len() + observed.without_text.len());
+    let dropped_rows = observed.rows.saturating_sub(data.len() + observed.without_input.len());
     if dropped_rows > 0 {
         let problem = format!(
             "{}: the text is empty in {dropped_rows} of the rows: remove those rows",

@@ -23,10 +23,11 @@ pub(super) fn input_warnings(
              prediction; remove them if they are notes below the table"
         ));
     }
-    if let Some(first) = observed.without_text.first() {
-        let (rows, first) = (observed.without_text.len(), first + 1);
+    if let Some(first) = observed.without_input.first() {
+        let (rows, first) = (observed.without_input.len(), first + 1);
+        let input = if spec.has_vectors() { "vector of the model's length" } else { "text" };
         warnings.push(format!(
-            "{rows} of the rows have no text, the first is row {first}: their predictions are NaN"
+            "{rows} of the rows have no {input}, the first is row {first}: their predictions are NaN"
         ));
     }
     if data.is_empty() {
@@ -36,6 +37,7 @@ pub(super) fn input_warnings(
     for (feature, outside) in spec.features.iter().zip(data.clamped()) {
         let columns: Vec<_> = feature.columns().zip(ranges.by_ref()).collect();
         match feature {
+            FeatureSpec::Vector { .. } => {}
             FeatureSpec::Category { column, .. } => {
                 warnings.extend(
                     coverages.next().and_then(|coverage| category_warning(column, *coverage)),

@@ -78,7 +78,7 @@ pub fn draft_tuning(rows: &str, arguments: &[&str]) -> Result<DraftContents, Str
     std::fs::write(&path, rows).unwrap();
     let fixed = ["new", path.to_str().unwrap(), "--base", "maker/model"];
     let options = CommandLine::parse_from(fixed.iter().chain(arguments)).options;
-    crate::draft(&options, &mut |_| None).map_err(|error| error.to_string())
+    crate::draft(&options, &options.for_job(), &mut |_| None).map_err(|error| error.to_string())
 }
 
 fn run_in(

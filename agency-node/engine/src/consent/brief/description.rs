@@ -101,6 +101,7 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
             FeatureSpec::Category { values, .. } => {
                 format!("{name} (one of {} listed values{target_note})", values.len())
             }
+            FeatureSpec::Vector { length, .. } => format!("{name} (a vector of {length} numbers)"),
             FeatureSpec::Block { min, max, .. } => {
                 format!("{name} (numbers, clamped to {min} to {max}{target_note})")
             }

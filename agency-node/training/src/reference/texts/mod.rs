@@ -14,6 +14,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use tributary_job::family::{Encoder, Family as _, LoraSpec};
+use tributary_job::spec::scale_to_norm;
 
 use super::outer::accumulate;
 use super::panels::Panels;
@@ -61,8 +62,14 @@ pub fn text_trainer(
     let frozen_blocks = lora.blocks(model.layers).start as usize;
     let dimension = model.layout(context, outputs).total();
     let sizes = Sizes { inputs: context, outputs, dimension };
-    let texts =
-        TextClassifier { base, lora: lora.clone(), frozen_blocks, sizes, writes_cache: true };
+    let texts = TextClassifier {
+        base,
+        lora: lora.clone(),
+        frozen_blocks,
+        embedding_norm: model.embedding_norm,
+        sizes,
+        writes_cache: true,
+    };
     Ok(Box::new(RecordTrainer::new(texts, threads)))
 }
 
@@ -72,6 +79,8 @@ struct TextClassifier {
     lora: LoraSpec,
     /// Number of leading blocks without adapters.
     frozen_blocks: usize,
+    /// The L2 norm to which the head's input is scaled. A job sets it only if all blocks are frozen.
+    embedding_norm: Option<f64>,
     sizes: Sizes,
     /// Whether, after a cache miss, the frozen blocks' output for the text is added to the base model's cache.
     writes_cache: bool,
@@ -218,6 +227,12 @@ impl Network for TextClassifier {
             }
             add_mean(&activations, &mut pass.mean);
             pass.output_gradient = activations;
+            if let Some(norm) = self.embedding_norm {
+                let mut embedding = vec![0.0; self.base.width];
+                pass.mean.read_row(0, &mut embedding);
+                scale_to_norm(&mut embedding, norm);
+                pass.mean.write_row(0, &embedding);
+            }
         }
         let (head, bias) = (&weights.head.forward, Some(&weights.head.bias));
         product(&pass.mean, head, bias, Epilogue::Identity, 1, &mut pass.logits);

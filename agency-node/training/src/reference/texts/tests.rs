@@ -33,6 +33,7 @@ fn model(folder: &Path) -> Encoder {
         lora: None,
         masking: None,
         pairs: false,
+        embedding_norm: None,
         microbatch: 4,
     };
     let layout = encoder.layout(CONTEXT, 1);
@@ -213,4 +214,24 @@ fn head_only_training_caches_one_pooled_row_per_text() {
         Panels::default()
     });
     assert_eq!((compute_calls, cached_row.rows()), (0, 1));
+}
+
+#[test]
+fn a_scaled_head_reads_embeddings_of_the_stated_norm() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut model, assets) = (model(folder.path()), Assets::new(folder.path()));
+    model.lora.iter_mut().for_each(|lora| lora.layers = Some(0));
+    let rows = Rows::new(&[5.0, 4.0, 2.0, 1.0, PADDING], CONTEXT).unwrap();
+    // With a head of zeros and the label 0, the gradient of the weights is half of the embedding.
+    let embedding = |embedding_norm| {
+        let model = Encoder { embedding_norm, ..model.clone() };
+        let mut trainer = text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
+        let zeros = vec![0.0; trainer.dimension()];
+        let gradient = trainer.gradient_sum(&zeros, &Batch::new(rows, &[0.0]).unwrap()).unwrap();
+        gradient[..model.width as usize].iter().map(|value| 2.0 * value).collect::<Vec<_>>()
+    };
+    let (plain, scaled) = (embedding(None), embedding(Some(9.0)));
+    let factor = 9.0 / plain.iter().map(|value| value * value).sum::<f64>().sqrt();
+    assert!((factor - 1.0).abs() > 0.1, "{factor}");
+    assert!(plain.iter().zip(&scaled).all(|(a, b)| (a * factor - b).abs() < 1e-5), "{scaled:?}");
 }

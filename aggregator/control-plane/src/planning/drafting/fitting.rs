@@ -232,11 +232,7 @@ impl<'a> AdjustableSettings<'a> {
         let (spec, declared_records) = self.resolve_spec(&text)?;
         if spec.evaluation.is_none() {
             let records = declared_records.iter().fold(0, |sum: u64, n| sum.saturating_add(*n));
-            let percent = (100.0 * HELD_OUT_RECORDS / records.max(1) as f64).ceil();
-            let holdout = percent.clamp(HOLDOUT_PERCENT[0], HOLDOUT_PERCENT[1]) / 100.0;
-            text += &format!(
-                "\n# This share of the records is held out to measure the model.\n[evaluation]\nholdout = {holdout}\n"
-            );
+            text += &self.final_evaluation(records);
             if evaluations == Evaluations::Curve {
                 text += &format!("every = {}\n", spec.training.rounds.div_ceil(CURVE_POINTS));
             }
@@ -244,9 +240,26 @@ impl<'a> AdjustableSettings<'a> {
         Ok(text)
     }
 
+    /// Returns the `[evaluation]` section for this many records, or nothing if no evaluation is wanted or allowed.
+    pub(super) fn final_evaluation(&self, records: u64) -> String {
+        if self.evaluation().is_none() {
+            return String::new();
+        }
+        let percent = (100.0 * HELD_OUT_RECORDS / records.max(1) as f64).ceil();
+        let holdout = percent.clamp(HOLDOUT_PERCENT[0], HOLDOUT_PERCENT[1]) / 100.0;
+        format!(
+            "\n# This share of the records is held out to measure the model.\n[evaluation]\nholdout = {holdout}\n"
+        )
+    }
+
     /// Returns the evaluations that are wanted, if they are allowed. Evaluation rounds do not support survival
     /// (time-to-event) models.
     fn evaluation(&self) -> Option<Evaluations> {
+        self.request.evaluation.filter(|_| self.allows_evaluation())
+    }
+
+    /// Whether the target, the study and all agencies' policies allow an evaluation.
+    pub(super) fn allows_evaluation(&self) -> bool {
         let is_allowed = |kind: Operation| {
             let allows_operation = |limits: &Limits| {
                 limits.operations.iter().any(|allowed_operation| allowed_operation == kind.name())
@@ -255,12 +268,11 @@ impl<'a> AdjustableSettings<'a> {
             study.is_none_or(|status| status.study.operations.contains(&kind))
                 && self.limits.iter().all(allows_operation)
         };
-        let is_possible = self.request.options.duration.is_none()
+        self.request.options.duration.is_none()
             && Operation::allowed_by_default()
                 .into_iter()
                 .filter(|kind| kind.is_evaluation())
-                .all(is_allowed);
-        self.request.evaluation.filter(|_| is_possible)
+                .all(is_allowed)
     }
 
     /// Returns the job with its defaults resolved as at submission, and its agencies' declared record counts.

@@ -28,6 +28,10 @@ use crate::studies::{StudyStatus, refusal_at};
 /// The last note on a tuning job.
 const PIN_HINT: &str = "Before you submit the job, pin its base model: `tributary model pin JOB.toml --out pinned.toml`.";
 
+/// The note on a tuning job that may not evaluate its model.
+const NO_COMPARISON: &str = "note: the job does not compare its model with the base, because its study or an agency's \
+    policy allows no evaluation";
+
 /// When a drafted job evaluates its model. All evaluations share one privacy budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Evaluations {
@@ -77,6 +81,67 @@ pub fn dataset_entries<'a>(entries: &'a [Entry], name: &str) -> impl Iterator<It
     entries.iter().filter(move |e| e.report.dataset.as_str().eq_ignore_ascii_case(name))
 }
 
+/// Like [`dataset_entries`], but fails if no agency offers the dataset.
+fn offering<'a>(entries: &'a [Entry], name: &str) -> Result<Vec<&'a Entry>, String> {
+    let offering: Vec<&Entry> = dataset_entries(entries, name).collect();
+    if !offering.is_empty() {
+        return Ok(offering);
+    }
+    let names = entries.iter().map(|entry| entry.report.dataset.as_str());
+    let suggestion = nearest(name, names).map(|name| format!(" Did you mean {name:?}?"));
+    Err(format!(
+        "no agency offers a dataset {name:?}.{} `tributary catalogue search` lists the available datasets",
+        suggestion.unwrap_or_default()
+    ))
+}
+
+/// Returns the columns that any agency's card lists for the dataset `name`.
+///
+/// # Errors
+/// If no agency offers the dataset.
+pub fn offered_columns(entries: &[Entry], name: &str) -> Result<Vec<String>, String> {
+    let cards = offering(entries, name)?.into_iter().filter_map(|entry| entry.card.as_ref());
+    Ok(cards.flat_map(|card| card.columns.keys().cloned()).collect())
+}
+
+/// The part of a job file that does not depend on its model.
+#[derive(Debug, Clone)]
+pub struct Frame {
+    /// The agencies, the dataset, and any project, study and secure aggregation thresholds, in TOML.
+    pub text: String,
+    /// The agencies.
+    pub agencies: Vec<String>,
+    /// The largest delta that suits the records and the agencies' policies.
+    pub delta: f64,
+    /// Why other agencies are left out.
+    pub notes: Vec<String>,
+}
+
+/// Chooses the agencies and thresholds for a job that reads the request's target, as [`write`] does.
+///
+/// # Errors
+/// No agency offers the dataset, or too few describe the target.
+pub fn frame(request: &DraftRequest, scope: &Scope<'_>) -> Result<Frame, String> {
+    let (entries, refusal_reasons) = admissible(request, scope)?;
+    let scope = Scope { entries: &entries, ..*scope };
+    let is_chosen = !request.agencies.only.is_empty();
+    let disconnected = if is_chosen { Disconnected::Included } else { Disconnected::LeftOut };
+    let Participants { members, notes } = participants(
+        request,
+        offering(&entries, &request.dataset)?,
+        &refusal_reasons,
+        disconnected,
+    )?;
+    let records = members.iter().map(|(entry, _)| entry.report.declared_records);
+    let delta = default_delta(records.fold(0, u64::saturating_add));
+    let agencies: Vec<String> =
+        members.iter().map(|(entry, _)| entry.agency().to_owned()).collect();
+    let dataset = members.first().map_or(&request.dataset, |(_, card)| &card.facts.dataset);
+    let fitting = AdjustableSettings::new(request, &scope, &agencies, delta);
+    let keys = format!("agencies = {agencies:?}\ndataset = {:?}\n", sanitise_name(dataset));
+    Ok(Frame { text: fitting.complete(&keys), delta: fitting.delta, agencies, notes })
+}
+
 /// Drafts a job file, and returns it with notes on the choices made. `ask` prompts the user if it is unclear which
 /// target value marks a survival event.
 ///
@@ -88,6 +153,26 @@ pub fn write(
     scope: &Scope<'_>,
     ask: Ask<'_>,
 ) -> Result<(String, Vec<String>), String> {
+    let (entries, refusal_reasons) = admissible(request, scope)?;
+    let is_connected =
+        dataset_entries(scope.entries, &request.dataset).all(|entry| !entry.report.away);
+    let scope = Scope { entries: &entries, ..*scope };
+    let mut draft = |disconnected| {
+        draft_until_accepted(request, &scope, refusal_reasons.clone(), disconnected, &mut *ask)
+    };
+    if !request.agencies.only.is_empty() || is_connected {
+        return draft(Disconnected::Included);
+    }
+    // A job file may be submitted much later, so an outage does not prevent a draft.
+    draft(Disconnected::LeftOut).or_else(|_| draft(Disconnected::Included))
+}
+
+/// Returns the catalogue's entries that the project covers, and the reason for each agency that the study or the
+/// researcher excludes.
+fn admissible(
+    request: &DraftRequest,
+    scope: &Scope<'_>,
+) -> Result<(Vec<Entry>, BTreeMap<String, String>), String> {
     let mut entries = scope.entries.to_vec();
     if let Some(status) = scope.project {
         entries
@@ -104,15 +189,7 @@ pub fn write(
     let offering: Vec<&Entry> = dataset_entries(scope.entries, &request.dataset).collect();
     let not_chosen = request.agencies.omissions(&offering)?.into_iter();
     refusal_reasons.extend(not_chosen.map(|omitted| (omitted.agency, omitted.reason)));
-    let scope = Scope { entries: &entries, ..*scope };
-    let mut draft = |disconnected| {
-        draft_until_accepted(request, &scope, refusal_reasons.clone(), disconnected, &mut *ask)
-    };
-    if !request.agencies.only.is_empty() || offering.iter().all(|entry| !entry.report.away) {
-        return draft(Disconnected::Included);
-    }
-    // A job file may be submitted much later, so an outage does not prevent a draft.
-    draft(Disconnected::LeftOut).or_else(|_| draft(Disconnected::Included))
+    Ok((entries, refusal_reasons))
 }
 
 /// Drafts the job, and leaves out the agencies that would refuse it until the others would accept it.
@@ -161,19 +238,8 @@ fn attempt(
     ask: Ask<'_>,
 ) -> Result<Attempt, String> {
     let entries = scope.entries;
-    let mut per_agency = dataset_entries(entries, &request.dataset).peekable();
-    if per_agency.peek().is_none() {
-        let names = entries.iter().map(|entry| entry.report.dataset.as_str());
-        let suggestion =
-            nearest(&request.dataset, names).map(|name| format!(" Did you mean {name:?}?"));
-        return Err(format!(
-            "no agency offers a dataset {:?}.{} `tributary catalogue search` lists the available datasets",
-            request.dataset,
-            suggestion.unwrap_or_default()
-        ));
-    }
     let Participants { members, notes } =
-        participants(request, per_agency.collect(), refusal_reasons, disconnected)?;
+        participants(request, offering(entries, &request.dataset)?, refusal_reasons, disconnected)?;
     let records = members.iter().map(|(entry, _)| entry.report.declared_records);
     let records = records.fold(0, u64::saturating_add);
     let agencies: Vec<String> =
@@ -196,7 +262,15 @@ fn attempt(
         draft_job(&merge_cards(&members), &TableHints::default(), &request.options, settings, ask)?;
     let (text, fitting_notes, pin_hint) = match &mut job.task {
         Task::Tuning(draft) => {
-            (fitting.complete(&draft.to_toml()), fitting.notes(), Some(PIN_HINT))
+            draft.is_evaluated = fitting.allows_evaluation();
+            let mut notes = fitting.notes();
+            let is_unexplained = !draft.is_evaluated && request.evaluation.is_none();
+            notes.extend(is_unexplained.then(|| NO_COMPARISON.to_owned()));
+            (fitting.complete(&draft.to_toml()), notes, Some(PIN_HINT))
+        }
+        Task::Classifier(draft) => {
+            let text = fitting.complete(&draft.to_toml()) + &fitting.final_evaluation(records);
+            (text, fitting.notes(), Some(PIN_HINT))
         }
         Task::Prediction(draft) => match fitting.fit(draft)? {
             Attempt::Fits(text, fitting_notes) => (text, fitting_notes, None),

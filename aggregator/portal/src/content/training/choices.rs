@@ -36,7 +36,7 @@ pub fn usable_columns<'a>(entries: &'a [Entry], dataset: &str) -> Vec<(&'a str, 
     let cards = drafting::dataset_entries(entries, dataset).filter_map(|entry| entry.card.as_ref());
     let mut columns = BTreeMap::new();
     for (name, column) in cards.flat_map(|card| &card.columns) {
-        if column.has_type() && !column.hidden && !column.messages {
+        if column.has_type() && !column.hidden && !column.messages && !column.is_wide() {
             columns.entry(name.to_lowercase()).or_insert((name.as_str(), column));
         }
     }

@@ -106,9 +106,9 @@ fn cost(review: &Review) -> String {
 fn summary(Review { preview, study, .. }: &Review) -> Markup {
     let spec = &preview.spec;
     let columns = spec.data.features.iter().map(|feature| match feature {
-        FeatureSpec::Numeric { column, .. } | FeatureSpec::Category { column, .. } => {
-            column.clone()
-        }
+        FeatureSpec::Numeric { column, .. }
+        | FeatureSpec::Category { column, .. }
+        | FeatureSpec::Vector { column, .. } => column.clone(),
         FeatureSpec::Block { prefix, count, .. } => format!("{count} columns {prefix}*"),
     });
     let study =

@@ -69,6 +69,11 @@ pub struct Encoder {
     /// of their mean-pooled embeddings. The trained model can be used for search.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pairs: bool,
+    /// With `lora.layers = 0`: the L2 norm to which each record's embedding is scaled before the head reads it. The
+    /// default is 4 if all agencies have version 0.5.0 and the job sets neither a clip norm nor a learning rate or
+    /// optimiser. Otherwise embeddings are not scaled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub embedding_norm: Option<f64>,
     /// Texts per microbatch. It bounds a node's memory use regardless of the batch size.
     #[serde(
         default = "number::<DEFAULT_MICROBATCH>",
@@ -130,6 +135,7 @@ impl Family for Encoder {
             );
         }
         errors.check(self.check_parts());
+        errors.check(super::check_embedding_norm(self.embedding_norm, self.trains_head_alone()));
         errors.into_result()
     }
 
@@ -261,6 +267,7 @@ mod tests {
             lora: None,
             masking,
             pairs: false,
+            embedding_norm: None,
             microbatch: 4,
         }
     }

@@ -39,6 +39,11 @@ pub struct Transformers {
     /// pixels of one image, in row-major order. The trainer resizes each image to the size that the base model expects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageShape>,
+    /// With `lora.layers = 0`: the L2 norm to which each record's embedding is scaled before the head reads it. The
+    /// default is 4 if all agencies have version 0.5.0 and the job sets neither a clip norm nor a learning rate or
+    /// optimiser. Otherwise embeddings are not scaled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub embedding_norm: Option<f64>,
     /// The base model's pinned files and architecture. `tributary model pin` writes this section.
     pub resolved: PinnedBase,
 }
@@ -91,6 +96,7 @@ impl Family for Transformers {
         let PinnedBase { revision, licence, files, architecture, .. } = &self.resolved;
         let mut errors = ErrorCollector::default();
         errors.check(check_line("model.base", &self.base, 256));
+        errors.check(super::check_embedding_norm(self.embedding_norm, self.trains_head_alone()));
         errors.check(check_files(files, revision.as_deref(), licence.as_deref()));
         if errors.check(architecture.check())
             && errors.check(self.lora.validate(architecture.layers))

@@ -173,6 +173,8 @@ impl Trees {
             FeatureSpec::Numeric { .. } => vec![0],
             FeatureSpec::Block { count, .. } => vec![0; *count as usize],
             FeatureSpec::Category { values, .. } => vec![values.len() as u32],
+            // Validation refuses vectors for trees.
+            FeatureSpec::Vector { .. } => vec![0],
         };
         data.features.iter().flat_map(cardinalities).collect()
     }

@@ -6,6 +6,7 @@
 use tributary_dp::Unit;
 
 use super::{JobSpec, ModelSpec};
+use crate::data::DEFAULT_EMBEDDING_NORM;
 use crate::family::trees::{BUCKETS, Method};
 use crate::spec::training::tail_rounds;
 
@@ -34,6 +35,17 @@ impl JobSpec {
 pub(super) fn fill(job: &mut JobSpec) {
     // If the privacy unit is the agency, no rows are counted, and the setting only keeps the rows of persons.
     job.data.row_account |= job.unit() != Unit::Silo || job.data.person_column.is_some();
+    // An explicit learning rate or clip norm was chosen for the encoder's own scale.
+    if job.open.optimiser
+        && job.open.clip_norm
+        && !job.open.continues_unscaled_head
+        && let Some(norm) = job.model.embedding_norm_mut()
+    {
+        norm.get_or_insert(DEFAULT_EMBEDDING_NORM);
+    }
+    if let Some(evaluation) = job.evaluation.as_mut().filter(|_| job.data.is_language_model()) {
+        evaluation.per_record.get_or_insert(true);
+    }
     let settings = &job.secure_aggregation;
     // A lost attempt is closed by a second, empty one.
     let can_lose_attempt = !settings.reserve_spare_attempts && settings.max_attempts > 1;
@@ -75,10 +87,14 @@ pub(super) fn fill_dependent(job: &mut JobSpec) {
 /// Copies the settings that this module chooses from `resolved`, the specification with which `job` was run.
 pub(super) fn take_from(job: &mut JobSpec, resolved: &JobSpec) {
     job.data.row_account |= resolved.data.row_account;
+    if let Some(norm) = job.model.embedding_norm_mut() {
+        *norm = norm.or(resolved.model.embedding_norm());
+    }
     job.data.balance_exposures = job.data.balance_exposures.or(resolved.data.balance_exposures);
     let (training, chosen) = (&mut job.training, &resolved.training);
     training.tail_rounds = training.tail_rounds.or(chosen.tail_rounds);
     if let Some((evaluation, chosen)) = job.evaluation.as_mut().zip(resolved.evaluation) {
         evaluation.single_attempt = evaluation.single_attempt.or(chosen.single_attempt);
+        evaluation.per_record = evaluation.per_record.or(chosen.per_record);
     }
 }

@@ -6,6 +6,7 @@
 //! [`PLACEHOLDER_RECORDS`], so every setting always has a value. Manifests and older nodes see only explicit values.
 
 mod fourteen;
+mod heads;
 mod measurements;
 mod networks;
 mod tree_sizes;
@@ -16,6 +17,7 @@ use super::{JobSpec, ModelSpec, OptimiserKind, PrivacySpec, TrainingSpec};
 use crate::family::trees::Method;
 use crate::version::Version;
 use measurements::OpenNoise;
+pub use measurements::epsilon_per_evaluation;
 use trees::OpenTreeSettings;
 
 /// Assumed records per agency until the declared counts are known.
@@ -71,6 +73,8 @@ pub struct OmittedSettings {
     noise: OpenNoise,
     /// Whether the job omits `data.row_account`, and without it would use only the start of a person's rows or of a text.
     unit_rows: bool,
+    /// Whether the job continues a model whose embeddings were not scaled.
+    continues_unscaled_head: bool,
     /// Whether the defaults must avoid features that manifest version 13 introduced.
     before_thirteen: bool,
     /// Whether the defaults must avoid features that manifest version 14 introduced.
@@ -105,6 +109,7 @@ impl OmittedSettings {
             trees: forest.map(|trees| OpenTreeSettings::new(trees, &lacks)).unwrap_or_default(),
             noise: OpenNoise::default(),
             unit_rows: false,
+            continues_unscaled_head: false,
             before_thirteen: false,
             before_fourteen: false,
         }
@@ -235,8 +240,13 @@ impl JobSpec {
 
     /// For boosted trees, copies the tree-building method and the tree shape from the job whose model this job
     /// continues to train, unless the job file sets them. Defaults differ between manifest versions, and a model can
-    /// only be continued with the tree settings with which it was trained.
+    /// only be continued with the tree settings with which it was trained. The same holds for the scaling of a head's
+    /// input.
     pub fn inherit_defaults_from(&mut self, earlier: &Self) {
+        if let Some(norm) = self.model.embedding_norm_mut() {
+            *norm = norm.or(earlier.model.embedding_norm());
+            self.open.continues_unscaled_head = norm.is_none();
+        }
         if self.privacy.mode.is_private() == earlier.privacy.mode.is_private() {
             self.open.trees.inherit(&mut self.model, &earlier.model);
             self.fill_open(PLACEHOLDER_RECORDS.saturating_mul(self.agencies.len() as u64));
@@ -317,8 +327,11 @@ impl JobSpec {
         // Without noise, the privacy defaults are constants and not worth listing.
         let is_listed =
             |(section, _): &(&str, &str)| *section == "training" || privacy.mode.is_private();
-        let values: Vec<String> =
+        let mut values: Vec<String> =
             self.open.names().into_iter().filter(is_listed).filter_map(value).collect();
+        // The learning rate and the clip norm suit only this norm.
+        let norm = self.model.embedding_norm().filter(|_| self.open.optimiser);
+        values.extend(norm.map(|norm| format!("embedding_norm = {norm:?}")));
         let reason = "(chosen by default for this model, privacy setting and number of records)";
         (!values.is_empty()).then(|| format!("{} {reason}", values.join(", ")))
     }

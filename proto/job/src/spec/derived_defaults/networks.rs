@@ -9,7 +9,7 @@
 //! the file also omits the momentum, both learning rates, `server` and `local`.
 
 use super::measurements::concentrated_mu;
-use super::{CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE};
+use super::{CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE, heads};
 use crate::family::ModelSpec;
 use crate::spec::{LabelValues, OptimiserKind, PrivacyMode, PrivacySpec};
 
@@ -157,6 +157,10 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
         ModelSpec::Transformers(model) if model.trains_head_alone() => table_defaults(job, records),
         other => family_defaults(other.family().name()),
     };
+    if let Some(norm) = heads::input_norm(job) {
+        let signal = records * mu(job);
+        defaults = heads::adjust(defaults, job, signal, norm);
+    }
     if !privacy.mode.is_private() {
         (defaults.clip_norm, defaults.sampling_rate) = (CLIP_NORM, SAMPLING_RATE);
     }
@@ -182,7 +186,7 @@ pub(super) fn widen_clip_norm(job: &mut JobSpec) {
         job.open.clip_norm && job.open.learning_rate && job.training.local.is_none();
     let is_clipped = job.privacy.mode.is_private() && job.privacy.adaptive_clip.is_none();
     let is_classifier = matches!(job.model, ModelSpec::Mlp(_)) && !job.data.label.is_number();
-    if !(uses_defaults && is_clipped && is_classifier) {
+    if !(uses_defaults && is_clipped && is_classifier) || heads::input_norm(job).is_some() {
         return;
     }
     let factor = if job.training.calibration_rounds > 0 { 2.0 } else { 4.0 };

@@ -136,3 +136,45 @@ fn parse_errors_do_not_demand_optional_settings() {
     assert!(error.contains("missing field `hidden`") && error.contains("delta"), "{error}");
     assert!(!error.contains("rounds") && !error.contains("clip_norm"), "{error}");
 }
+
+#[test]
+fn a_head_is_scaled_unless_its_steps_are_set_or_something_older_needs_the_plain_one() {
+    let head = |more: &str| {
+        let text = format!(
+            r#"name = "h"
+            description = "A head."
+            agencies = ["a", "b", "c"]
+            dataset = "d"
+            privacy = {{ mode = "record", epsilon = 2.0, delta = 1e-6 }}
+            data.label = {{ column = "y", positive = "1" }}
+            data.text = {{ column = "t", context = 8, tokenizer = {{ kind = "bytes" }} }}
+            [model]
+            family = "encoder"
+            base = "{}"
+            layers = 1
+            width = 8
+            heads = 2
+            hidden = 8
+            vocabulary = 256
+            positions = 8
+            lora = {{ rank = 1, alpha = 1.0, targets = ["query"], layers = 0 }}
+            {more}"#,
+            "0".repeat(64)
+        );
+        JobSpec::from_toml(&text).unwrap()
+    };
+    let resolved = |job: JobSpec| job.with_resolved_defaults(&[1000; 3]);
+    let scaled = resolved(head(""));
+    assert_eq!((head("").model.embedding_norm(), scaled.model.embedding_norm()), (None, Some(4.0)));
+    assert_eq!(resolved(head("[training]\nlearning_rate = 1.0")).model.embedding_norm(), None);
+
+    let mut with_older_agency = head("");
+    with_older_agency.avoid_version_14();
+    let plain = resolved(with_older_agency);
+    assert!(Version::minimum_for(&plain) < Version::FOURTEEN && plain.privacy.clip_norm == 1.0);
+    for earlier in [plain, scaled, resolved(head("embedding_norm = 2.0"))] {
+        let mut continued = head("");
+        continued.inherit_defaults_from(&earlier);
+        assert_eq!(resolved(continued).model, earlier.model);
+    }
+}

@@ -36,6 +36,30 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version reserves several attempts for an evaluation",
     },
     Feature {
+        is_used_by: |spec| spec.model.embedding_norm().is_some(),
+        field: "model.embedding_norm",
+        name: "scaled embeddings",
+        outdated_message: "the installed version cannot scale an encoder's embeddings",
+    },
+    Feature {
+        is_used_by: |spec| spec.data.has_vectors(),
+        field: "data.features",
+        name: "a column of vectors",
+        outdated_message: "the installed version cannot read a column of vectors",
+    },
+    Feature {
+        is_used_by: |spec| spec.only_evaluates(),
+        field: "training.rounds",
+        name: "an evaluation without training",
+        outdated_message: "the installed version cannot evaluate a model without training it",
+    },
+    Feature {
+        is_used_by: |spec| spec.evaluation.is_some_and(|section| section.per_record.is_some()),
+        field: "evaluation.per_record",
+        name: "an evaluation that counts each text once",
+        outdated_message: "the installed version cannot compare a language model with its base",
+    },
+    Feature {
         is_used_by: |spec| !spec.data.dates.is_empty(),
         field: "data.dates",
         name: "features that are parts of a date",
@@ -56,6 +80,12 @@ pub(super) static ALL: &[Feature] = &[
         name: "the base model's own tokenization",
         outdated_message: "the installed version cannot read texts as this base model expects them; update it, or \
             choose another base model",
+    },
+    Feature {
+        is_used_by: |spec| spec.from_job.is_some(),
+        field: "from_job",
+        name: "a release as the base",
+        outdated_message: "the installed version cannot build on a release",
     },
     Feature {
         is_used_by: |spec| spec.query.as_ref().is_some_and(|query| query.methods.is_14()),

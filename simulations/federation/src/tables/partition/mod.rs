@@ -20,7 +20,7 @@ use tributary_job::spec::{DataSpec, MAX_SIMULATED_AGENCIES, SecureAggregationSpe
 use crate::error::SimulationError;
 use crate::tables::data::DataDir;
 use crate::tables::text_table::TextTable;
-use crate::tables::user_tables::{NumberColumns, TableFile, TableFormat, is_table};
+use crate::tables::user_tables::{NumberColumns, TableFile, TableFormat, has_pictures, is_table};
 use assignment::{HELD_OUT, assign_rows};
 pub(crate) use hold_out::hold_out;
 use hold_out::split_test_table;
@@ -164,12 +164,13 @@ impl PartitionSection {
         }
         let test_path = if let TestRecords::Table(test) = &test { Some(test) } else { None };
         for path in [&table].into_iter().chain(test_path) {
-            let is_unsupported_folder = path.is_dir() && !is_table(path) && job.data.text.is_none();
+            let is_unsupported_folder =
+                path.is_dir() && !is_table(path) && job.data.text.is_none() && !has_pictures(path);
             if is_unsupported_folder {
                 let path = path.display();
                 return Err(format!(
                     "partition: {path}: a table must be one file (such as CSV, Parquet or Excel), a folder of Parquet \
-                     files or, for a job on texts, a folder of documents"
+                     files, a folder of PNG or JPEG pictures or, for a job on texts, a folder of documents"
                 ));
             }
         }
@@ -211,6 +212,7 @@ impl PartitionSection {
             return Err("partition.column: needs by = \"column\"".into());
         }
         let keep_together = self.keep_together.or_else(|| job.data.person_column.clone());
+        let format = if has_pictures(&table) { format.with_picture_of(&job.model) } else { format };
         Ok(Partition { table, format, test, by, keep_together, seed })
     }
 }

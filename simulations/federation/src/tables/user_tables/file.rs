@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 
 use tributary_data::card_file::CardFile;
 use tributary_data::mapping::{MappedTable, Mapping};
-use tributary_data::source::{self, Container, CsvDialect, Format, ReadOptions, Table, column_key};
+use tributary_data::source::{
+    self, Container, Content, CsvDialect, Folder, Format, ReadOptions, Table, column_key,
+};
 use tributary_data::{Assets, DataError, Dataset};
 use tributary_job::catalogue::Codebook;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec};
@@ -26,7 +28,7 @@ impl NumberColumns {
 
     /// Selects a job's numeric columns.
     pub fn from_spec(spec: &DataSpec) -> Self {
-        let is_number = |feature: &&FeatureSpec| !matches!(feature, FeatureSpec::Category { .. });
+        let is_number = |feature: &&FeatureSpec| feature.has_numeric_cells();
         let features = spec.features.iter().filter(is_number).flat_map(FeatureSpec::columns);
         // A fairness group column is numeric if its groups are defined by bin edges.
         let groups = spec.groups.iter().filter(|group| !group.edges.is_empty());
@@ -36,6 +38,11 @@ impl NumberColumns {
             .chain(&spec.dates);
         let all = features.chain(others.map(|column| Cow::Borrowed(column.as_str())));
         Self(Some(all.map(|column| column_key(&column)).collect()))
+    }
+
+    /// Returns whether every column is selected, because there is no job yet.
+    pub(super) fn is_every(&self) -> bool {
+        self.0.is_none()
     }
 
     /// Returns whether the column `name` is selected.
@@ -123,6 +130,11 @@ impl TableFile {
         has_rules || !mapping.missing().is_empty()
     }
 
+    /// Returns whether the table is a folder in which each file is a row.
+    pub(crate) fn has_file_per_row(&self) -> bool {
+        matches!(self.read_options.format, Format::Texts | Format::Images)
+    }
+
     /// Returns the file's path.
     pub fn path(&self) -> &Path {
         &self.path
@@ -198,10 +210,13 @@ impl TableFile {
     }
 }
 
-/// Infers the format from a path. A folder without Parquet files is read as a collection of text documents.
+/// Infers the format from a path. A folder without Parquet files is read as pictures if most of its files
+/// are named like them, and otherwise as text documents.
 pub(super) fn format_of(path: &Path) -> Format {
     if path.is_dir() && source::parquet_parts(path).is_empty() {
-        Format::Texts
+        let has_images =
+            Folder::new(path, Content::Texts).is_ok_and(|files| files.has_image_names());
+        if has_images { Format::Images } else { Format::Texts }
     } else {
         ReadOptions::from_path(path).format
     }

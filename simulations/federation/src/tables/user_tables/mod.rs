@@ -9,6 +9,7 @@ mod examination;
 mod file;
 mod folder;
 mod lookup;
+mod pictures;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -21,7 +22,8 @@ use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::non_records::SkipRows;
 use tributary_data::source::survey::{Ambiguity, Findings, Setting, survey_columns};
 use tributary_data::source::{
-    CsvDialect, Format, Layout, Part, Positions, Table, column_key, open_unpacked, unpacked_name,
+    CsvDialect, Format, Layout, Part, Positions, Shape, Table, column_key, open_unpacked,
+    unpacked_name,
 };
 use tributary_data::{Assets, DataError};
 use tributary_job::catalogue::Codebook;
@@ -33,6 +35,7 @@ pub use self::file::{NumberColumns, TableFile};
 pub use self::folder::UserTables;
 pub use self::folder::is_table;
 pub(crate) use self::lookup::{has_table_name, tables_named};
+pub use self::pictures::{FIRST_PIXEL, has_pictures};
 use crate::error::SimulationError;
 
 /// Format settings that cannot be detected from the files: the `[tables]` section, or a command's options.
@@ -75,6 +78,11 @@ pub struct TableFormat {
     /// stops and names the value. `none` reads every row as a record.
     #[arg(long, value_name = "RULE,..")]
     skip_rows: Option<SkipRows>,
+    /// For a folder of pictures, the size to which each is converted, such as `28x28` for greyscale or `224x224x3` for
+    /// colour [default: the size that the model reads, or else that of the pictures, up to 96 pixels a side].
+    #[arg(long, value_name = "SIZE", value_parser = pictures::parse_shape)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    picture: Option<Shape>,
     /// A row filter expression, as in an agency's mapping.
     #[arg(skip)]
     rows: Option<String>,
@@ -98,6 +106,9 @@ impl TableFormat {
     pub fn check(&self) -> Result<(), String> {
         if self.decimal.is_some_and(|mark| !matches!(mark, '.' | ',')) {
             return Err("tables.decimal: must be \".\" or \",\"".into());
+        }
+        if let Some(Err(problem)) = self.picture.map(Shape::check) {
+            return Err(format!("tables.picture: {problem}"));
         }
         if let Some(Err(error)) = self.card.as_ref().map(Codebook::check) {
             return Err(format!("tables.{error}"));
@@ -174,6 +185,7 @@ impl TableFormat {
         let without_derived = Self {
             missing: missing.clone(),
             timezone: timezone.cloned(),
+            picture: self.picture.or(run_format.picture),
             card: run_format.card.clone(),
             ..self.clone()
         };
@@ -245,6 +257,9 @@ impl TableFormat {
         self.examine(path, &mut read_options, &mapping)?;
         let card = find_card(path).map_err(|error| SimulationError::Data(error.to_string()))?;
         let codebook = card.as_ref().map(|card| &card.codebook).or(self.card.as_ref());
+        if read_options.format == Format::Images {
+            read_options.shape = Some(self.picture_shape(path, codebook)?);
+        }
         let mapping = mapping.with_card_rules(codebook.map(CardRules::new).unwrap_or_default());
         Ok(TableFile::new(path, read_options, mapping).with_card(card))
     }
@@ -259,6 +274,10 @@ impl TableFormat {
         numbers: &NumberColumns,
     ) -> Result<TableFile, SimulationError> {
         let file = self.file_from_settings(path)?;
+        if let Some(shape) = file.read_options.shape {
+            // Pixels have no number format to detect.
+            return file.check_pixel_count(shape, numbers).map(|()| file);
+        }
         let found =
             self.detect_number_formats(&file, numbers).map_err(|e| file.explain_error(&e))?;
         if let Some(ambiguous) =
@@ -268,7 +287,10 @@ impl TableFormat {
         }
         let has_rules =
             !file.mapping.card_rules().is_empty() || !file.read_options.uncalculated.is_empty();
-        if found.column_formats.is_empty() && *self == Self::default() && !has_rules {
+        if found.column_formats.is_empty()
+            && (Self { picture: None, ..self.clone() }) == Self::default()
+            && !has_rules
+        {
             return Ok(TableFile::plain(path).with_card(file.card().cloned()));
         }
         self.apply_findings(file, &found)

@@ -23,6 +23,9 @@ const MAX_FILE_BYTES: u64 = 64 << 20;
 /// Maximum nesting depth of sub-folders. Deeper sub-folders are skipped without an error.
 const MAX_DEPTH: usize = 16;
 
+/// Number of files from which the typical shape of a folder's images is judged.
+const SAMPLED_IMAGES: usize = 50;
+
 /// A table of the text or image files in a folder.
 pub struct Folder {
     root: PathBuf,
@@ -64,6 +67,26 @@ impl Folder {
         files.extend(unlisted.iter().cloned());
         files.sort();
         Ok(Self { root: root.to_owned(), content, files, unlisted, columns: Vec::new(), next: 0 })
+    }
+
+    /// Whether most files are named as PNG or JPEG images.
+    pub fn has_image_names(&self) -> bool {
+        let is_image = |file: &&PathBuf| {
+            let extension = file.extension().unwrap_or_default();
+            ["png", "jpg", "jpeg"].iter().any(|known| extension.eq_ignore_ascii_case(known))
+        };
+        2 * self.files.iter().filter(is_image).count() > self.files.len()
+    }
+
+    /// Returns the median size of a sample of the images, with three channels if one of them has colours. Returns `None`
+    /// if no sampled file is an image. The result depends on the records, so a node must not use it.
+    pub fn typical_shape(&self) -> Option<Shape> {
+        let sample = self.files.iter().step_by(self.files.len().div_ceil(SAMPLED_IMAGES).max(1));
+        let shape_of = |file: &PathBuf| Shape::from_image(&read_file(&self.root.join(file)).ok()?);
+        let mut shapes: Vec<Shape> = sample.filter_map(shape_of).collect();
+        let channels = shapes.iter().map(|shape| shape.channels).max()?;
+        shapes.sort_by_key(|shape| shape.width * shape.height);
+        shapes.get(shapes.len() / 2).map(|median| Shape { channels, ..*median })
     }
 
     fn column(&self, name: &str) -> Option<Column> {
@@ -111,6 +134,13 @@ impl Folder {
         }
         if self.columns.iter().any(|column| matches!(column, Column::Text)) {
             bytes = decode::normalise_text(bytes);
+            // Some of these files are valid UTF-8.
+            if bytes.starts_with(b"%PDF-") {
+                return Err("is a PDF file: extract its text");
+            }
+            if bytes.contains(&0) && std::str::from_utf8(&bytes).is_err() {
+                return Err("is not a text file");
+            }
         }
         let pixels = match self.content {
             Content::Images(shape) if needs_content => shape.pixels(&bytes)?,

@@ -176,7 +176,7 @@ impl Decoder {
 
     fn read(&mut self, rows: usize, levels: &mut Vec<i16>) -> Result<usize> {
         levels.clear();
-        self.values.read(&mut self.reader, rows, levels)
+        self.values.read(&mut self.reader, rows, levels, None)
     }
 }
 

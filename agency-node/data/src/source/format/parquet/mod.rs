@@ -1,11 +1,12 @@
 //! The Apache Parquet reader. It reads one row group at a time, and holds a few thousand rows of the selected columns
 //! in memory.
 //!
-//! Only scalar columns can be read. A field of a struct is named `struct.field`. Unselected columns are not read from
+//! Only scalar columns and lists of numbers can be read. A field of a struct is named `struct.field`. Unselected columns are not read from
 //! disk.
 
 mod card;
 mod chunk;
+mod lists;
 mod parts;
 mod runs;
 mod schema;
@@ -22,12 +23,13 @@ use ::parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
 
 pub use self::card::{EMBEDDED_CARD_KEY, embedded_card};
 use self::chunk::Chunk;
+use self::lists::{ListReader, column_name};
 pub use self::parts::{ParquetFolder, parquet_parts};
 use self::values::{ColumnClass, Kind, Values};
 use crate::error::DataError;
 use crate::source::batch::{Batch, MAX_BATCH_ROWS};
 use crate::source::column_format::ColumnFormat;
-use crate::source::dictionary::Dictionary;
+use crate::source::dictionary::{Dictionary, MISSING};
 use crate::source::names::Names;
 use crate::source::row::{Cell, Row};
 use crate::source::{ColumnType, ColumnTypes, Notes, Table, Zone};
@@ -64,6 +66,8 @@ struct Column {
     /// The index of the next value to return from `values`, which omits nulls.
     next_value: usize,
     conversion: Option<Conversion>,
+    /// Set if the column holds lists of numbers.
+    list: Option<ListReader>,
 }
 
 /// How typed cells are converted back to the type that their column had at registration.
@@ -141,10 +145,10 @@ impl ParquetTable {
 
     fn leaf_names(&self) -> Vec<String> {
         let schema = self.reader.metadata().file_metadata().schema_descr();
-        schema.columns().iter().map(|column| column.path().string()).collect()
+        schema.columns().iter().map(|column| column_name(column)).collect()
     }
 
-    /// Removes from `columns` those that this file lacks or that cannot be read as cells, such as lists. Returns one
+    /// Removes from `columns` those that this file lacks or that cannot be read as cells, such as raw bytes. Returns one
     /// flag per original column, which is true if the column was kept.
     fn retain_available(&self, columns: &mut Vec<String>) -> Vec<bool> {
         let leaves = self.leaf_names();
@@ -197,6 +201,7 @@ impl ParquetTable {
             values,
             next_value: 0,
             conversion,
+            list: (descriptor.max_rep_level() > 0).then(ListReader::default),
         })
     }
 
@@ -261,9 +266,14 @@ impl ParquetTable {
         for (column, chunk) in self.columns.iter_mut().zip(&mut self.chunks) {
             column.definition_levels.clear();
             column.next_value = 0;
-            let Column { values, definition_levels: levels, .. } = column;
+            let Column { values, definition_levels: levels, list, .. } = column;
+            let repetitions = list.as_mut().map(|list| {
+                list.next_level = 0;
+                list.repetition_levels.clear();
+                &mut list.repetition_levels
+            });
             check_length(
-                catch_decoder_panic(|| values.read(chunk, requested_rows, levels))?,
+                catch_decoder_panic(|| values.read(chunk, requested_rows, levels, repetitions))?,
                 requested_rows,
             )?;
         }
@@ -293,6 +303,10 @@ impl Table for ParquetTable {
         self.row += 1;
         row.start(self.row, self.columns.len());
         for (i, column) in self.columns.iter_mut().enumerate() {
+            if column.list.is_some() {
+                column.put_next_list((&mut *row, i), &self.zone);
+                continue;
+            }
             let level = column.definition_levels.get(self.at).copied();
             if column.max_definition_level > 0 && level != Some(column.max_definition_level) {
                 continue;
@@ -323,6 +337,10 @@ impl Table for ParquetTable {
             self.columns.iter().zip(&mut self.batch_chunks).zip(encoded)
         {
             dictionary.start(encoded, false);
+            if column.list.is_some() {
+                encoded.codes.resize(requested_rows, MISSING);
+                continue;
+            }
             let put = |values: &Values, at, cell: (&mut Row, usize)| {
                 column.put((values, at), cell, &self.zone)
             };

@@ -8,6 +8,7 @@ use ::parquet::data_type::{ByteArray, FixedLenByteArray, Int96};
 use ::parquet::errors::ParquetError;
 use ::parquet::schema::types::ColumnDescriptor;
 
+use super::lists::list_path;
 use crate::source::dictionary::Dictionary;
 use crate::source::row::{Number, Row};
 use crate::source::{ColumnType, Zone};
@@ -39,7 +40,7 @@ pub(super) enum Kind {
 impl Kind {
     /// Returns a column's interpretation, or a description of its type if that is unsupported.
     pub(super) fn from_descriptor(column: &ColumnDescriptor) -> Result<Self, String> {
-        if column.max_rep_level() > 0 {
+        if column.max_rep_level() > 0 && list_path(column).is_none() {
             return Err("a list, but a cell must hold one value".into());
         }
         let physical = column.physical_type();
@@ -93,7 +94,7 @@ pub(super) enum ColumnClass {
     AllNull,
     /// A supported type, with its [`ColumnType`] if it holds dates or numbers.
     Cells(Option<ColumnType>),
-    /// Lists or raw bytes, which cannot be cells.
+    /// Raw bytes, or lists of anything but numbers, which cannot be cells.
     Unsupported,
 }
 
@@ -103,6 +104,9 @@ impl ColumnClass {
             return Self::AllNull;
         }
         let Ok(kind) = Kind::from_descriptor(column) else { return Self::Unsupported };
+        if column.max_rep_level() > 0 {
+            return Self::Cells(None);
+        }
         Self::Cells(match (kind, column.physical_type()) {
             (Kind::Date | Kind::Timestamp(_) | Kind::Instant(_), _)
             | (Kind::Plain, Type::INT96) => Some(ColumnType::Dates),
@@ -151,17 +155,18 @@ impl Values {
         }
     }
 
-    /// Reads up to `wanted` records and their definition levels. Returns the number read.
+    /// Reads up to `wanted` records and their definition levels, and the repetition levels of a list. Returns the number read.
     pub(super) fn read(
         &mut self,
         from: &mut ColumnReader,
         wanted: usize,
         levels: &mut Vec<i16>,
+        repetition_levels: Option<&mut Vec<i16>>,
     ) -> Result<usize, ParquetError> {
         macro_rules! read {
             ($reader:expr, $values:expr) => {{
                 $values.clear();
-                $reader.read_records(wanted, Some(levels), None, $values)?
+                $reader.read_records(wanted, Some(levels), repetition_levels, $values)?
             }};
         }
         let (records, ..) = match (from, self) {

@@ -3,7 +3,7 @@
 mod decode;
 mod resize;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use decode::decode;
 use resize::resize;
@@ -12,7 +12,7 @@ use resize::resize;
 const MAX_VALUES: u64 = 160_000;
 
 /// The shape to which every image of a folder is converted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, schemars::JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Shape {
     /// The width in pixels.
@@ -34,11 +34,17 @@ impl Shape {
         self.width as usize * self.height as usize * self.channels as usize
     }
 
+    /// Returns the shape of an image, or `None` if it cannot be decoded.
+    pub(super) fn from_image(bytes: &[u8]) -> Option<Self> {
+        let Pixels { width, height, channels, .. } = decode(bytes).ok()?;
+        Some(Self { width: width as u32, height: height as u32, channels: channels as u32 })
+    }
+
     /// Validates the shape.
     ///
     /// # Errors
     /// A description of the allowed values.
-    pub(crate) fn check(self) -> Result<(), String> {
+    pub fn check(self) -> Result<(), String> {
         let pixels = u64::from(self.width).saturating_mul(u64::from(self.height));
         let values = pixels.saturating_mul(u64::from(self.channels));
         match (self.channels, values) {

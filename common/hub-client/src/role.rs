@@ -1,0 +1,71 @@
+//! Tells encoders, on which a job trains a classifier, from models that generate text.
+//!
+//! This module reads only a model's configuration, and downloads no weights.
+
+use std::cell::OnceCell;
+
+use serde_json::Value;
+
+use crate::{CONFIG, HubError, PREPROCESSOR_CONFIG, download_folder, find, input_file, read_json};
+
+/// The types of text and protein encoders whose names do not contain `bert`.
+const OTHER_ENCODERS: [&str; 8] =
+    ["mpnet", "electra", "esm", "longformer", "big_bird", "funnel", "roformer", "luke"];
+
+/// Returns whether a model, given by its name on the hub or its folder, is an encoder of texts, proteins or images.
+///
+/// # Errors
+/// If the model's configuration is not available.
+pub fn is_encoder(name: &str) -> Result<bool, HubError> {
+    let downloaded = OnceCell::new();
+    // The error ends a download before the weights.
+    let note_and_stop = |config: &Value| {
+        _ = downloaded.set(describes_encoder(config));
+        Err(String::new())
+    };
+    let found = find((name, None), &download_folder(), &note_and_stop, &mut |_| {});
+    match downloaded.into_inner() {
+        Some(is_encoder) => Ok(is_encoder),
+        None => Ok(describes_encoder(&read_json(&found?.folder.join(CONFIG))?)),
+    }
+}
+
+fn describes_encoder(config: &Value) -> bool {
+    let is_set = |key: &str| config.get(key).and_then(Value::as_bool) == Some(true);
+    let model_type = config.get("model_type").and_then(Value::as_str).unwrap_or_default();
+    let classes = config.get("architectures").and_then(Value::as_array).into_iter().flatten();
+    let fills_gaps = classes.filter_map(Value::as_str).any(|name| name.ends_with("ForMaskedLM"));
+    // A language model that also reads images has its settings in parts.
+    let reads_only_images =
+        input_file(config) == PREPROCESSOR_CONFIG && config.get("text_config").is_none();
+    let is_known = model_type.contains("bert") || OTHER_ENCODERS.contains(&model_type);
+    (is_known || fills_gaps || reads_only_images)
+        && !is_set("is_decoder")
+        && !is_set("is_encoder_decoder")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_configuration_in_a_folder_decides() {
+        let folder = tempfile::tempdir().unwrap();
+        let name = folder.path().to_str().unwrap();
+        assert!(is_encoder(name).is_err());
+        for (config, expected) in [
+            (json!({ "model_type": "deberta-v2", "vocab_size": 9 }), true),
+            (json!({ "model_type": "mpnet", "vocab_size": 9 }), true),
+            (json!({ "model_type": "novel", "architectures": ["NovelForMaskedLM"] }), true),
+            (json!({ "model_type": "resnet", "num_channels": 3 }), true),
+            (json!({ "model_type": "bert", "is_decoder": true }), false),
+            (json!({ "model_type": "llama", "vocab_size": 9 }), false),
+            (json!({ "model_type": "t5", "is_encoder_decoder": true }), false),
+        ] {
+            std::fs::write(folder.path().join(CONFIG), config.to_string()).unwrap();
+            assert_eq!(is_encoder(name).unwrap(), expected, "{config}");
+        }
+    }
+}

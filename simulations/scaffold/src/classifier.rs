@@ -1,0 +1,44 @@
+//! `tributary new --base ENCODER`: drafts a job that trains a classifier on a frozen encoder.
+//!
+//! The label is proposed as that of any prediction job, and the other columns as those of a tuning job.
+
+use tributary_drafting::columns::Columns as CardColumns;
+use tributary_drafting::{Ask, JobOptions, Kind, TableHints, text_column};
+use tributary_federation::error::SimulationError;
+use tributary_federation::tables::text_table::TextTable;
+
+use crate::source::{CARD_OWNER, Source};
+use crate::{DraftContents, prediction};
+
+/// Drafts the job.
+///
+/// # Errors
+/// If the table cannot be read, has no usable label, or has nothing that the encoder reads.
+pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, SimulationError> {
+    let mut proposal = source.sample_texts()?.propose(&source.card);
+    let cards = CardColumns::merge([(CARD_OWNER, &proposal.codebook)]);
+    let label = text_column(&cards, &source.resolved).map_err(|problem| source.error(&problem))?;
+
+    let mut names = vec![label.clone()];
+    for name in source.resolved.person.iter().chain(&source.resolved.site) {
+        if !names.contains(name) {
+            names.push(name.clone());
+        }
+    }
+    let selected: Vec<&str> = names.iter().map(String::as_str).collect();
+    let mut columns = source.count(TextTable::open_columns(source.file, &selected)?, &names)?;
+    let options = JobOptions {
+        target: Some(label.clone()),
+        kind: Some(Kind::Classes),
+        ..source.resolved.clone()
+    };
+    let mut of_label = prediction::propose(source, &options, &mut columns, ask)?;
+
+    let TableHints { kind, is_card_from_records, decisions, .. } = of_label.hints;
+    (proposal.hints.kind, proposal.hints.is_card_from_records) = (kind, is_card_from_records);
+    proposal.hints.decisions.extend(decisions);
+    proposal.hints.proposed.extend(of_label.hints.proposed.remove_entry(&label));
+    proposal.codebook.columns.extend(of_label.codebook.columns.remove_entry(&label));
+    (proposal.conditions, proposal.rules) = (of_label.conditions, of_label.rules);
+    prediction::complete(source, proposal, &columns, ask)
+}
