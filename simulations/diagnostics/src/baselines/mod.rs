@@ -73,7 +73,7 @@ impl Baselines {
 
 /// Trains all baselines deterministically, and evaluates them on the common test table. An agency's models are also
 /// evaluated on its entry of `own_tests`. `done` receives the number of completed baselines and their
-/// total number.
+/// total number. `start` has the parameters that the job starts from, if it builds on a release.
 ///
 /// # Errors
 /// If a trainer fails.
@@ -81,6 +81,7 @@ pub fn run(
     job: &JobSpec,
     tables: &Tables,
     own_tests: &[Option<Dataset>],
+    start: Option<&[f32]>,
     kind: TrainerKind,
     done: &(dyn Fn(usize, usize) + Sync),
 ) -> Result<Baselines, SimulationError> {
@@ -90,7 +91,7 @@ pub fn run(
     let single_agency_groups = all_agencies.iter().map(|index| vec![*index]);
     let groups: Vec<Vec<usize>> =
         [all_agencies.clone()].into_iter().chain(single_agency_groups).collect();
-    let baseline = BaselineTrainer { job, kind, tables, candidates: BaselineModels::Best };
+    let baseline = BaselineTrainer { job, kind, tables, start, candidates: BaselineModels::Best };
     let tests = |group: &[usize]| {
         let own = if let [agency] = group { own_tests.get(*agency) } else { None };
         [&tables.test].into_iter().chain(own.into_iter().flatten()).collect()
@@ -114,7 +115,7 @@ pub fn train(
     tests: &[&Dataset],
     (kind, candidates): (TrainerKind, BaselineModels),
 ) -> Result<Vec<Vec<Evaluation>>, SimulationError> {
-    let ranked_by_group = BaselineTrainer { job, kind, tables, candidates }.train(
+    let ranked_by_group = BaselineTrainer { job, kind, tables, start: None, candidates }.train(
         groups,
         |_| tests.to_vec(),
         &|_, _| {},
@@ -137,7 +138,8 @@ pub fn train_cyclic(
     kind: TrainerKind,
 ) -> Result<Vec<Evaluation>, SimulationError> {
     let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
-    let baseline = BaselineTrainer { job, kind, tables, candidates: BaselineModels::SameNetwork };
+    let baseline =
+        BaselineTrainer { job, kind, tables, start: None, candidates: BaselineModels::SameNetwork };
     Ok(baseline
         .train_network(&all_agencies, &baseline.split_rows(&all_agencies)?, tests, true)?
         .evaluations)
@@ -170,6 +172,8 @@ struct BaselineTrainer<'a> {
     job: &'a JobSpec,
     kind: TrainerKind,
     tables: &'a Tables,
+    /// The network's initial parameters, unless they are drawn from the job's seed.
+    start: Option<&'a [f32]>,
     candidates: BaselineModels,
 }
 
@@ -233,7 +237,8 @@ impl BaselineTrainer<'_> {
         let data = self.data(agencies);
         let norm = exact_normalisation(&data);
         let layout = ParameterLayout::from_model(model, inputs, outputs);
-        let initial = layout.initial_parameters(self.job.training.seed);
+        let from_seed = || layout.initial_parameters(self.job.training.seed);
+        let initial = self.start.map_or_else(from_seed, <[f32]>::to_vec);
         let recipe = Recipe::for_job(self.job, self.candidates);
         let (best, loss) = fit(trainer.as_mut(), (&data, splits), &norm, initial, recipe, cyclic)?;
         let evaluations = tests
@@ -253,6 +258,10 @@ impl BaselineTrainer<'_> {
         splits: &[validation::ValidationSplit],
         tests: &[&Dataset],
     ) -> Option<BaselineResult> {
+        // The bins of trees cover values from -1 to 1, which those of a scaled vector can exceed.
+        if self.job.data.has_vectors() {
+            return None;
+        }
         let data = self.data(agencies);
         let sources =
             |select_rows: fn(&validation::ValidationSplit) -> &Vec<u32>| -> Vec<Source<'_>> {

@@ -171,10 +171,10 @@ impl Trees {
     pub fn column_cardinalities(data: &DataSpec) -> Vec<u32> {
         let cardinalities = |feature: &FeatureSpec| match feature {
             FeatureSpec::Numeric { .. } => vec![0],
-            FeatureSpec::Block { count, .. } => vec![0; *count as usize],
+            FeatureSpec::Block { count, .. } | FeatureSpec::Vector { length: count, .. } => {
+                vec![0; *count as usize]
+            }
             FeatureSpec::Category { values, .. } => vec![values.len() as u32],
-            // Validation refuses vectors for trees.
-            FeatureSpec::Vector { .. } => vec![0],
         };
         data.features.iter().flat_map(cardinalities).collect()
     }

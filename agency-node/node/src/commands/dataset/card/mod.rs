@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use tributary_job::catalogue::{
-    CardError, Codebook, DatasetCard, RegistrationFacts, Study, card_digest, card_path,
+    CardError, Codebook, ColumnCard, DatasetCard, RegistrationFacts, Study, card_digest, card_path,
+    pixel_feature,
 };
 use tributary_profile::conformance::{self, Conformance};
 use tributary_settings::SettingError;
@@ -313,6 +314,10 @@ fn check_against_table(card: DatasetCard, records: &Records) -> anyhow::Result<D
         let mistakes = conformance.absent.iter().map(mistake).collect();
         return Err(CardError::from_card_mistakes(mistakes).into());
     }
+    let mistakes = wrong_picture_sizes(&card, records.columns()?.as_deref());
+    if !mistakes.is_empty() {
+        return Err(CardError::from_card_mistakes(mistakes).into());
+    }
     let mut warnings = exposure_warnings(&card, records)?;
     warnings.extend(extreme_bound_warnings(&card, &conformance, &Codebook::default()));
     Ok(Draft { card, warnings, conformance: Some(conformance) })
@@ -344,6 +349,24 @@ fn extreme_bound_warnings(
         }
     }
     warnings
+}
+
+/// Returns a mistake for each picture that has more or fewer pixel columns than the table, of which a job would read a
+/// distorted part.
+fn wrong_picture_sizes(card: &DatasetCard, header_columns: Option<&[String]>) -> Vec<SettingError> {
+    let mistake = |(name, column): (&String, &ColumnCard)| {
+        let (pixels, header) = (pixel_feature(name, column.picture?), header_columns?);
+        let has = |index: usize| {
+            let wanted = format!("{}{index}", pixels.name());
+            header.iter().any(|found| found.eq_ignore_ascii_case(&wanted))
+        };
+        let count = pixels.width();
+        (!has(count.saturating_sub(1)) || has(count)).then(|| SettingError {
+            field: format!("columns.{name}.picture"),
+            problem: format!("has {count} values, but the table's pictures do not: state the size that the dataset's mapping has"),
+        })
+    };
+    card.columns.iter().filter_map(mistake).collect()
 }
 
 fn missing_column(name: &str, header_columns: Option<&[String]>) -> SettingError {

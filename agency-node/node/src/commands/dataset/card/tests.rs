@@ -271,3 +271,13 @@ async fn card_that_reads_cells_differently_gives_a_new_version() {
         storage.audit_lines_with(&[crate::state::audit::DATASET_EVENT_MARKER]).await.unwrap();
     assert_eq!(events.len(), 2, "{events:?}");
 }
+
+#[test]
+fn a_picture_must_have_as_many_values_as_the_table_has_pixel_columns() {
+    let header = ["label", "p0", "p1", "p2", "p3"].map(str::to_owned);
+    for (width, mistakes) in [(1, 1), (2, 0), (3, 1)] {
+        let text = format!("{CARD}[columns.p0]\npicture = {{ height = 2, width = {width} }}\n");
+        let card = DatasetCard::from_toml(&text, sample_facts()).unwrap();
+        assert_eq!(wrong_picture_sizes(&card, Some(&header)).len(), mistakes, "{width}");
+    }
+}
