@@ -1,11 +1,85 @@
-//! Provisional.
+//! Default learning rate and clip norm of one linear layer on scaled embeddings: a head on a frozen encoder, or a
+//! regression on a column of vectors.
+//!
+//! The constants are stated for inputs of norm 1, so they hold for every encoder and every `embedding_norm`. They were
+//! chosen on bird strike remarks with MiniLM, on MNIST with DINOv2 and on synthetic classes, which
+//! `benchmarks/training/classifiers.py` therefore does not use.
 
-use super::{DefaultSettings, JobSpec};
+use super::{DefaultSettings, JobSpec, round_to_two_digits};
+use crate::family::ModelSpec;
+use crate::spec::FeatureSpec;
 
-pub(super) fn input_norm(job: &JobSpec) -> Option<f64> {
-    job.model.embedding_norm()
+/// Embeddings share a large common component, so the directions that separate them need long steps. Momentum keeps such
+/// steps stable.
+const MOMENTUM: f32 = 0.9;
+
+/// The final learning rate as a fraction of the first.
+const FINAL_RATE_FRACTION: f64 = 0.1;
+
+/// The constants for one kind of label. A *step* is the effective learning rate times the clip norm.
+struct HeadDefaults {
+    /// The clip norm, which is the largest residual that is not clipped.
+    clip: f64,
+    /// The noise that a score may accumulate over all rounds, as a standard deviation.
+    noise: f64,
+    /// The longest first step with noise.
+    max_step: f64,
+    /// The first effective learning rate without noise. It is stable even if all embeddings are almost equal.
+    rate: f64,
 }
 
-pub(super) fn adjust(defaults: DefaultSettings, _: &JobSpec, _: f64, _: f64) -> DefaultSettings {
-    defaults
+const CLASSES: HeadDefaults = HeadDefaults { clip: 0.25, noise: 2.0, max_step: 300.0, rate: 100.0 };
+
+/// A squared error has four times the curvature of a cross-entropy, and its noise does not hide behind a margin.
+const NUMBERS: HeadDefaults = HeadDefaults { clip: 1.0, noise: 0.6, max_step: 25.0, rate: 25.0 };
+
+/// Returns the typical L2 norm of the layer's input, including the 1 of its bias, or `None` for any other model.
+pub(super) fn input_norm(job: &JobSpec) -> Option<f64> {
+    let square = |feature: &FeatureSpec| match feature {
+        FeatureSpec::Vector { norm, .. } => norm * norm,
+        FeatureSpec::Category { .. } => 1.0,
+        other => other.width() as f64,
+    };
+    let squares = match &job.model {
+        ModelSpec::Mlp(model) if model.hidden.is_empty() && job.data.has_vectors() => {
+            job.data.features.iter().map(square).sum()
+        }
+        other => other.embedding_norm()?.powi(2),
+    };
+    // Defaults are chosen before the job is validated.
+    Some((squares + 1.0).sqrt()).filter(|norm| norm.is_finite() && job.training.local.is_none())
+}
+
+/// Replaces the steps in the defaults of a tabular model, whose rounds and sampling rate are kept. `signal` is the number
+/// of records times the job's Gaussian privacy parameter, and `norm` is the result of [`input_norm`].
+pub(super) fn adjust(
+    defaults: DefaultSettings,
+    job: &JobSpec,
+    signal: f64,
+    norm: f64,
+) -> DefaultSettings {
+    let HeadDefaults { clip, noise, max_step, rate } =
+        if job.data.label.is_number() { NUMBERS } else { CLASSES };
+    let clip_norm =
+        if job.open.clip_norm { round_to_two_digits(clip * norm) } else { job.privacy.clip_norm };
+    let momentum = if job.open.optimiser { MOMENTUM } else { job.training.momentum };
+    let effective_rate = if job.privacy.mode.is_private() {
+        let rounds = f64::from(defaults.rounds.max(1));
+        let mean_fraction =
+            if job.open.optimiser { (1.0 + FINAL_RATE_FRACTION) / 2.0 } else { 1.0 };
+        // Few rounds cannot recover from a long first step.
+        let step = (noise * signal / rounds / mean_fraction).min(max_step).min(rounds);
+        step / (clip_norm * norm)
+    } else {
+        rate / (norm * norm)
+    };
+    // With less momentum, a higher learning rate would be unstable.
+    let first_rate = effective_rate * f64::from(1.0 - momentum.max(MOMENTUM));
+    DefaultSettings {
+        learning_rate: round_to_two_digits(first_rate) as f32,
+        final_learning_rate: Some(round_to_two_digits(first_rate * FINAL_RATE_FRACTION) as f32),
+        momentum,
+        clip_norm,
+        ..defaults
+    }
 }

@@ -369,6 +369,12 @@ impl JobSpec {
     }
 }
 
+/// Rounds to two significant digits, for readability.
+fn round_to_two_digits(value: f64) -> f64 {
+    let text = format!("{value:.1e}");
+    text.parse().unwrap_or(value)
+}
+
 fn section<'a>(file: &'a mut toml::Table, name: &str) -> Option<&'a mut toml::Table> {
     file.get_mut(name).and_then(toml::Value::as_table_mut)
 }

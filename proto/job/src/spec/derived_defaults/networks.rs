@@ -9,7 +9,7 @@
 //! the file also omits the momentum, both learning rates, `server` and `local`.
 
 use super::measurements::concentrated_mu;
-use super::{CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE, heads};
+use super::{CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE, heads, round_to_two_digits};
 use crate::family::ModelSpec;
 use crate::spec::{LabelValues, OptimiserKind, PrivacyMode, PrivacySpec};
 
@@ -305,10 +305,4 @@ fn classes(job: &JobSpec) -> f64 {
         LabelValues::Classes(classes) => classes.len().max(1) as f64,
         _ => 1.0,
     }
-}
-
-/// Rounds to two significant digits, for readability.
-fn round_to_two_digits(value: f64) -> f64 {
-    let text = format!("{value:.1e}");
-    text.parse().unwrap_or(value)
 }
