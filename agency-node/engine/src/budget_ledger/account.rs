@@ -261,18 +261,38 @@ impl BudgetAccount {
     }
 
     pub(super) fn close(&mut self, job: &str) -> Result<(), BudgetError> {
-        let reservation =
-            self.open.remove(job).ok_or_else(|| BudgetError::NotReserved(job.to_owned()))?;
-        self.settled = self.settled.plus(reservation.charged());
-        self.gaussian_by_job.insert(job.to_owned(), reservation.charged().gaussian);
-        reservation.scope_keys.iter().for_each(|key| self.settle_study(key, reservation.charged()));
+        let reservation = self.take_reservation(job)?;
+        self.settle(job, &reservation, reservation.charged());
         // The delta that covers masking failure and the noise sampler's deviation from the ideal distribution is
         // consumed only if the job made at least one release.
         if let Some(grant) = reservation.grant.filter(|_| !reservation.attempts.is_empty()) {
             self.settled_delta = self.settled_delta.plus(&grant.delta);
         }
-        self.closed.insert(job.to_owned());
         Ok(())
+    }
+
+    /// Closes a job as if it had made every release that it reserved.
+    pub(super) fn forfeit(&mut self, job: &str, timestamp: &str) -> Result<(), BudgetError> {
+        let reservation = self.take_reservation(job)?;
+        let unused = reservation.reserved().since(reservation.charged());
+        self.history.push(super::year::Charge::new(timestamp, job, unused.rdp));
+        self.settle(job, &reservation, reservation.reserved());
+        if let Some(grant) = reservation.grant {
+            self.settled_delta = self.settled_delta.plus(&grant.delta);
+        }
+        Ok(())
+    }
+
+    fn take_reservation(&mut self, job: &str) -> Result<Reservation, BudgetError> {
+        self.open.remove(job).ok_or_else(|| BudgetError::NotReserved(job.to_owned()))
+    }
+
+    /// Records the final `cost` of a job that has ended.
+    fn settle(&mut self, job: &str, reservation: &Reservation, cost: Spent) {
+        self.settled = self.settled.plus(cost);
+        self.gaussian_by_job.insert(job.to_owned(), cost.gaussian);
+        reservation.scope_keys.iter().for_each(|key| self.settle_study(key, cost));
+        self.closed.insert(job.to_owned());
     }
 
     /// Adds another ledger's spending, even if the total then exceeds the limit. If the limit is exceeded, no further

@@ -141,6 +141,14 @@ pub enum BudgetEntry {
         /// The job's hash, hex.
         job: String,
     },
+    /// A job has ended permanently, and its whole reservation counts as charged, because ledger entries with further
+    /// charges may have been lost.
+    Forfeited {
+        /// The dataset.
+        dataset: String,
+        /// The job's hash, hex.
+        job: String,
+    },
     /// The reservation of a job without charges is freed. The job has not ended and may reserve budget again.
     Released {
         /// The dataset.
@@ -202,6 +210,7 @@ impl BudgetEntry {
             Self::Charged { .. } => CHARGED,
             Self::Sent { .. } => SENT,
             Self::Closed { .. } => "budget-closed",
+            Self::Forfeited { .. } => "budget-forfeited",
             Self::Released { .. } => "budget-released",
             Self::WrittenOff { .. } => "budget-written-off",
         }

@@ -359,6 +359,23 @@ impl BudgetLedger {
         self.write(BudgetEntry::Closed { dataset, job }, timestamp, identity).map(Some)
     }
 
+    /// Permanently closes every open job and charges its whole reservation, because later charges may have been lost.
+    ///
+    /// # Errors
+    /// If an entry cannot be written.
+    pub fn forfeit_open_jobs(
+        &mut self,
+        timestamp: &str,
+        identity: &Identity,
+    ) -> Result<Vec<Entry>, BudgetError> {
+        let entries = self.accounts.iter().flat_map(|(dataset, account)| {
+            let jobs = account.open.keys().cloned();
+            jobs.map(|job| BudgetEntry::Forfeited { dataset: dataset.clone(), job })
+        });
+        let entries: Vec<BudgetEntry> = entries.collect();
+        entries.into_iter().map(|entry| self.write(entry, timestamp, identity)).collect()
+    }
+
     /// Treats every account as fully spent, because ledger entries were permanently lost and their cost is unknown.
     ///
     /// # Errors
@@ -484,6 +501,9 @@ impl BudgetLedger {
                 self.account_mut(dataset)?.mark_sent(job, (*round, *attempt), payload)?;
             }
             BudgetEntry::Closed { dataset, job } => self.account_mut(dataset)?.close(job)?,
+            BudgetEntry::Forfeited { dataset, job } => {
+                self.account_mut(dataset)?.forfeit(job, timestamp)?
+            }
             BudgetEntry::Released { dataset, job } => {
                 self.account_mut(dataset)?.free_reservation(job)?
             }

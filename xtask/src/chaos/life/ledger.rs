@@ -38,7 +38,9 @@ impl LedgerTotals {
                 }
                 "budget-charged" => totals.charged += number(&body["rdp"])? / order,
                 "budget-granted" => _ = open.insert(body["job"].to_string()),
-                "budget-closed" | "budget-released" => _ = open.remove(&body["job"].to_string()),
+                "budget-closed" | "budget-forfeited" | "budget-released" => {
+                    _ = open.remove(&body["job"].to_string())
+                }
                 "budget-written-off" => bail!("the budget was written off"),
                 _ => {}
             }

@@ -9,12 +9,11 @@ use crate::budget_ledger::BudgetLedger;
 use crate::clock::timestamp;
 use crate::commands::budget::{copy, ledger, recover};
 use crate::commands::support::context;
-use crate::consent::Decision;
 use crate::data_dir::DataDir;
+use crate::state::halt;
 use crate::state::ledger_copy::{CopiedLedger, LedgerCopy};
 use crate::state::ledger_head::LedgerHeadError;
 use crate::state::storage::{Storage, StorageError};
-use crate::state::{audit, halt};
 
 /// Why jobs end when a backup is restored: the cause that is stored with each job, and the explanation that is printed
 /// for each job. The restore itself is recorded in the audit log with the outcome "put back".
@@ -94,8 +93,6 @@ async fn reconcile_ledger(
             LaterEntries::Export(file) => catch_up_from_export(dir, storage, file).await?,
             _ => write_off_budgets(dir, storage).await?,
         }
-        context::continue_audit_log(storage).await?;
-        deny_open_jobs(storage).await?;
         return Ok(None);
     }
     match storage.check_ledger_head().await {
@@ -156,7 +153,8 @@ async fn catch_up_from_export(dir: &DataDir, storage: &Storage, file: &Path) -> 
     if exported != local_lines {
         recover::recover_from(dir, storage, file).await?;
     } else {
-        let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+        let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+        storage.append_all(&recover::forfeit_open_jobs(dir, &mut ledger)?).await?;
         storage.ledger_head().set(ledger.head())?;
     }
     println!("{end_warning}");
@@ -184,26 +182,5 @@ async fn write_off_budgets(dir: &DataDir, storage: &Storage) -> anyhow::Result<(
     let entry = ledger.write_off(&newest, &timestamp(), &dir.identity()?)?;
     storage.append_all(&[entry]).await?;
     halt::resolve(storage, None).await?;
-    Ok(())
-}
-
-/// Denies the jobs that still hold a reservation in the ledger, since they may have spent more than the ledger records.
-/// Their reservations remain permanently, and the jobs are not resumed.
-async fn deny_open_jobs(storage: &Storage) -> anyhow::Result<()> {
-    let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-    for job in ledger.accounts().values().flat_map(|account| account.open.keys()) {
-        let (by, at) = (audit::describe_account(), context::now(storage).await?.0);
-        let reason = "a backup was restored, and what this job has spent is not known".to_owned();
-        context::store_refusal(
-            storage,
-            job,
-            false,
-            &Decision::Denied { by, at, reason, message: None },
-        )
-        .await?;
-        println!(
-            "job {job}: its reserved privacy budget stays reserved, since its actual spending is unknown"
-        );
-    }
     Ok(())
 }

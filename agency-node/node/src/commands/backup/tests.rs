@@ -9,7 +9,7 @@ use super::*;
 use crate::budget_ledger::{BudgetLedger, BudgetLimit};
 use crate::clock::timestamp;
 use crate::commands::budget::copy::{self, BucketArgs};
-use crate::consent::Decision;
+use crate::commands::budget::recover;
 use crate::engine::StateChange;
 use crate::fixtures::{charge, cost, enrolled_data_dir};
 use crate::state::storage::DurableStore as _;
@@ -91,11 +91,16 @@ async fn restore_on_a_new_machine_needs_a_ledger_export_or_write_off() {
     restore(&file, &new_dir, None, &newest).await.unwrap();
     let dir = DataDir::open(&new_dir).unwrap();
     let after = status(&dir).await;
-    assert_eq!((after.spent, after.committed), (before.spent, before.committed));
+    // The job may have continued after the export, so all of its reservation is charged.
+    assert!(before.spent < before.committed);
+    assert_eq!((after.spent, after.committed), (before.committed, before.committed));
     let storage = dir.storage().await.unwrap();
     storage.check_audit().await.unwrap();
-    let consent = storage.consent().await.unwrap();
-    assert!(matches!(consent.decisions.get("j"), Some(Decision::Denied { .. })));
+    assert!(BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap().is_closed("j"));
+    // The new head file must not make the same export count as complete.
+    recover::recover_from(&dir, &storage, newest.book.as_ref().unwrap()).await.unwrap_err();
+    storage.close().await;
+    assert_eq!(status(&dir).await.spent, before.committed);
 
     let written_off_dir = root.path().join("written-off");
     let write_off = LaterCharges { write_off: true, ..LaterCharges::default() };
@@ -106,7 +111,7 @@ async fn restore_on_a_new_machine_needs_a_ledger_export_or_write_off() {
 #[tokio::test]
 async fn interrupted_restore_blocks_the_directory_until_it_is_repeated() {
     let (root, dir, file, newest) = backup_and_later_export().await;
-    let before = status(&dir).await.spent;
+    let before = status(&dir).await;
     let head =
         crate::state::ledger_head::LedgerHeadFile::in_dir(dir.path()).read().unwrap().unwrap();
     for (name, has_head, is_late) in
@@ -134,7 +139,10 @@ async fn interrupted_restore_blocks_the_directory_until_it_is_repeated() {
         }
         restore(&file, &target, None, &newest).await.unwrap();
         let restored = DataDir::open(&target).unwrap();
-        assert_eq!(status(&restored).await.spent, before);
+        assert_eq!(
+            status(&restored).await.spent,
+            if has_head { before.spent } else { before.committed }
+        );
         let storage = restored.storage().await.unwrap();
         storage.check_audit().await.unwrap();
         let log = storage.audit_lines().await.unwrap().concat();
@@ -170,6 +178,38 @@ async fn restore_locks_a_new_directory_and_leaves_no_database_if_a_job_cannot_be
         let holder = std::fs::read_to_string(target.join(crate::state::lock::FILE)).unwrap();
         assert!(holder.contains("backup restore"), "{holder}");
     }
+}
+
+#[tokio::test]
+async fn recovery_without_a_head_file_charges_the_reservations_of_open_jobs() {
+    let (root, dir, file, newest) = backup_and_later_export().await;
+    let target = root.path().join("old-database");
+    archive::restore(&file, &target, &backup_files(&target), None).unwrap();
+    let old = DataDir::open(&target).unwrap();
+    let storage = old.storage_unchecked().await.unwrap();
+    recover::recover_from(&old, &storage, &newest.book.unwrap()).await.unwrap();
+    storage.close().await;
+    assert_eq!(status(&old).await.spent, status(&dir).await.committed);
+}
+
+#[tokio::test]
+async fn newer_export_after_a_restore_needs_another_restore() {
+    let (root, dir, file, stale) = backup_and_later_export().await;
+    let (first, newer) = (root.path().join("first"), root.path().join("newer.jsonl"));
+    restore(&file, &first, None, &stale).await.unwrap();
+    charge_up_to(&dir, 7).await;
+    let lines = dir.storage().await.unwrap().ledger_lines().await.unwrap();
+    std::fs::write(&newer, lines.join("\n")).unwrap();
+    let restored = DataDir::open(&first).unwrap();
+    let error = recover::recover_from(&restored, &restored.storage().await.unwrap(), &newer)
+        .await
+        .unwrap_err();
+    assert!(error.to_string().contains("Restore the backup again"), "{error}");
+
+    let (second, newer) =
+        (root.path().join("second"), LaterCharges { book: Some(newer), ..LaterCharges::default() });
+    restore(&file, &second, None, &newer).await.unwrap();
+    assert_eq!(status(&DataDir::open(&second).unwrap()).await.spent, status(&dir).await.committed);
 }
 
 async fn start_copy(dir: &DataDir, folder: &Path) {

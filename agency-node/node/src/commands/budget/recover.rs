@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use tributary_daemon::data_dir::restore_marker::{is_database_lost, set_database_aside};
 use tributary_files::with_suffix;
+use tributary_ledger::Entry;
 
 use super::ledger::{check_lines, head_text, parse_entries, read_lines, resolve_halt};
-use crate::budget_ledger::BudgetLedger;
+use crate::budget_ledger::{BudgetEntry, BudgetLedger};
 use crate::clock::timestamp;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
@@ -137,7 +138,7 @@ pub(crate) async fn recover_from_copy(
 }
 
 /// Appends the entries that `source` has beyond the end of the ledger, and ends the jobs in progress. If the source is
-/// known to have every charge, the unused reservations of all open jobs are freed.
+/// known to have every charge, the unused reservations of all open jobs are freed; otherwise they are charged.
 async fn extend(
     dir: &DataDir,
     storage: &Storage,
@@ -146,10 +147,22 @@ async fn extend(
     is_complete: bool,
 ) -> anyhow::Result<()> {
     let (lines, entries) = (storage.ledger_lines().await?, parse_entries(source_lines)?);
-    ensure!(
-        source_lines.starts_with(&lines),
-        "{source} does not extend this budget ledger; nothing was changed"
-    );
+    if !source_lines.starts_with(&lines) {
+        let shared = lines.iter().zip(source_lines).take_while(|(own, other)| own == other).count();
+        let own_entries = parse_entries(&lines)?;
+        let is_forfeit = |entry: &Entry| {
+            matches!(BudgetEntry::from_body(&entry.body), Ok(BudgetEntry::Forfeited { .. }))
+        };
+        // Absorbing would add a job's later charges to its forfeited reservation.
+        let remedy = if shared < source_lines.len()
+            && own_entries.iter().skip(shared).all(is_forfeit)
+        {
+            "An earlier restore used an older export. Restore the backup again, into an empty directory and with this source"
+        } else {
+            "If it is another ledger of this agency, add its charges with `tributary node budget absorb`"
+        };
+        bail!("{source} does not extend this budget ledger; nothing was changed. {remedy}");
+    }
     if let Some(newest) = storage.ledger_head().read()?.filter(|head| !contains(&entries, head)) {
         bail!(
             "{source} ends at entry {}, and the budget ledger once had {} entries: a newer export is needed; nothing was \
@@ -161,7 +174,9 @@ async fn extend(
     let is_new_database = storage.audit_lines().await?.is_empty() && lines.is_empty();
     let mut ledger = BudgetLedger::replay(&entries)?;
     let missing = entries.get(lines.len()..).unwrap_or_default();
-    storage.append_all(missing).await?;
+    // One transaction holds both, because the head file that it writes makes a later recovery trust the same source.
+    let forfeited = if is_complete { Vec::new() } else { forfeit_open_jobs(dir, &mut ledger)? };
+    storage.append_all(&[missing, &forfeited].concat()).await?;
     end_jobs(dir, storage, Some(&mut ledger), ROLLBACK_END_REASONS).await?;
     if is_complete {
         // Close the jobs that are open only in the restored ledger entries. The node's database is a copy from before
@@ -198,6 +213,19 @@ async fn extend(
         }
     }
     Ok(())
+}
+
+/// Returns the entries that charge each open job its whole reservation, since it may have spent more than `ledger` shows.
+pub(crate) fn forfeit_open_jobs(
+    dir: &DataDir,
+    ledger: &mut BudgetLedger,
+) -> anyhow::Result<Vec<Entry>> {
+    for job in ledger.accounts().values().flat_map(|account| account.open.keys()) {
+        println!(
+            "job {job}: all the budget that it reserved counts as spent, since its actual spending is unknown"
+        );
+    }
+    Ok(ledger.forfeit_open_jobs(&timestamp(), &dir.identity()?)?)
 }
 
 /// Writes off the lost entries by treating every budget as spent.
