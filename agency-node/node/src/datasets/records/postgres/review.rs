@@ -144,9 +144,21 @@ fn field<'a>(node: &'a Value, name: &str) -> Option<&'a str> {
     node.get(name)?.as_str()
 }
 
+fn children(node: &Value) -> impl Iterator<Item = &Value> {
+    node.get("Plans").and_then(Value::as_array).into_iter().flatten()
+}
+
+/// Returns a node's output expressions. The server prints those of partitions and of `UNION ALL` only for each member.
+fn outputs(node: &Value) -> Vec<&str> {
+    let own = node.get("Output").and_then(Value::as_array).into_iter().flatten();
+    let members =
+        children(node).filter(|child| field(child, "Parent Relationship") == Some("Member"));
+    own.filter_map(Value::as_str).chain(members.flat_map(outputs)).collect()
+}
+
 fn collect_steps<'a>(node: &'a Value, is_nested: bool, steps: &mut Vec<Step<'a>>) {
     steps.push(Step { node, is_nested });
-    for child in node.get("Plans").and_then(Value::as_array).into_iter().flatten() {
+    for child in children(node) {
         let is_subquery = field(child, "Subplan Name").is_some_and(|name| !name.starts_with("CTE"));
         let is_per_row = field(node, "Node Type") == Some("Nested Loop")
             && field(child, "Parent Relationship") == Some("Inner");
@@ -182,15 +194,10 @@ impl Step<'_> {
     /// Returns whether the step is a subquery that gives a column's value, with nothing to keep it to one row. A
     /// subquery in `EXISTS` has no output, and the server hashes one in `IN`.
     fn may_give_several_values(&self) -> bool {
-        let outputs = || self.node.get("Output").and_then(Value::as_array).into_iter().flatten();
-        let mut children = self.node.get("Plans").and_then(Value::as_array).into_iter().flatten();
-        children.any(|child| {
+        children(self.node).any(|child| {
             let Some(name) = field(child, "Subplan Name") else { return false };
-            let is_value =
-                outputs().filter_map(Value::as_str).any(|output| uses_value(output, name));
-            let has_output =
-                child.get("Output").and_then(Value::as_array).is_some_and(|list| !list.is_empty());
-            is_value && has_output && !gives_one_row(child)
+            let is_value = outputs(self.node).iter().any(|output| uses_value(output, name));
+            is_value && !outputs(child).is_empty() && !gives_one_row(child)
         })
     }
 }
@@ -214,12 +221,9 @@ fn gives_one_row(plan: &Value) -> bool {
     match field(plan, "Node Type") {
         Some("Limit") => true,
         Some("Aggregate") => field(plan, "Strategy") == Some("Plain"),
-        Some("Result") => {
-            let children = plan.get("Plans").and_then(Value::as_array).into_iter().flatten();
-            children
-                .filter(|child| field(child, "Parent Relationship") == Some("Outer"))
-                .all(gives_one_row)
-        }
+        Some("Result") => children(plan)
+            .filter(|child| field(child, "Parent Relationship") == Some("Outer"))
+            .all(gives_one_row),
         _ => false,
     }
 }

@@ -70,7 +70,9 @@ fn the_review_finds_what_lets_one_row_fail_the_query_or_change_others() {
     server.sql(
         None,
         "CREATE TABLE t (id int, age text, \"Day\" varchar(10), at timestamp, dose numeric, more jsonb); \
-         CREATE TABLE codes (id int, name text); CREATE VIEW v AS SELECT age::int AS years FROM t",
+         CREATE TABLE codes (id int, name text); CREATE VIEW v AS SELECT age::int AS years FROM t; \
+         CREATE TABLE parts (id int, name text) PARTITION BY LIST (name); \
+         CREATE TABLE base PARTITION OF parts FOR VALUES IN ('base'); CREATE TABLE rest PARTITION OF parts DEFAULT",
     );
     for (query, expected) in [
         ("SELECT * FROM t WHERE \"Day\" LIKE '% / (' ORDER BY id", &[][..]),
@@ -109,6 +111,12 @@ fn the_review_finds_what_lets_one_row_fail_the_query_or_change_others() {
             "SELECT dose - (SELECT c.id FROM codes c WHERE name = 'base') FROM t",
             &[Subquery, Combination],
         ),
+        ("SELECT (SELECT name FROM parts p WHERE p.id = t.id) FROM t", &[Subquery, Combination]),
+        (
+            "SELECT id - (SELECT c.id FROM codes c WHERE c.name = 'base') FROM parts",
+            &[Subquery, Combination],
+        ),
+        ("SELECT EXISTS (SELECT FROM parts p WHERE p.id > t.id) FROM t", &[Combination]),
         ("SELECT (SELECT array_agg(name) FROM codes c WHERE c.id = t.id) FROM t", &[Combination]),
         ("SELECT EXISTS (SELECT FROM codes c WHERE c.id > t.id) FROM t", &[Combination]),
         ("SELECT (SELECT name FROM codes c WHERE c.id = t.id LIMIT 1) FROM t", &[Combination]),
