@@ -126,18 +126,26 @@ impl NodeDiagnostics<'_> {
             let query_outcome = query_obstacle.unwrap_or(query_outcome);
             let is_accepted = matches!(query_outcome, TrialOutcome::Accepted(_));
             let mut query_outcome = to_outcome(name, "query", "a default query", query_outcome);
-            let is_accepted_among = |count: usize| {
+            let decide_among = |count: usize| {
                 let agencies = &subset(&agencies, &self.config.agency, count);
-                let query = DefaultRequests { agencies, ..requests }.query();
-                matches!(decide(&query), TrialOutcome::Accepted(_))
+                decide(&DefaultRequests { agencies, ..requests }.query())
             };
+            let is_accepted_among =
+                |count| matches!(decide_among(count), TrialOutcome::Accepted(_));
             // A sum over fewer agencies tolerates fewer colluders, which the pinned roster may not allow without a review.
             if is_accepted && agencies.len() > needed && !is_accepted_among(needed) {
                 let counts: Vec<usize> = (needed..agencies.len()).collect();
                 let fewest = needed + counts.partition_point(|count| !is_accepted_among(*count));
-                query_outcome.message += &format!(
-                    ", but among fewer than {fewest} agencies only with a data steward's approval"
-                );
+                query_outcome.message += &if matches!(
+                    decide_among(fewest - 1),
+                    TrialOutcome::NeedsSteward(_)
+                ) {
+                    format!(
+                        ", but among fewer than {fewest} agencies only with a data steward's approval"
+                    )
+                } else {
+                    format!(", but not among fewer than {fewest} agencies")
+                };
             }
             report
                 .outcomes
