@@ -36,9 +36,15 @@ const SERVICES: [Service; 2] = [
     },
 ];
 
-/// The variables that `sudo` is asked to keep, in upper or lower case.
+/// The variables that reach the service's user, in upper or lower case, besides those of the terminal and the locale.
 const KEPT_VARIABLES: [&str; 5] =
     ["HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY", "NO_PROXY", "RUST_LOG"];
+
+/// The variables that `sudo` keeps by default, and that a command uses.
+const TERMINAL_VARIABLES: [&str; 4] = ["TERM", "LANG", "LC_ALL", "TZ"];
+
+/// The search path that systemd gives to a service.
+const SERVICE_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// If the `tributary` command line in `arguments` is meant for an installed service, replaces this process with one
 /// that runs as the service's user and has its data directory. Call this function before starting a thread.
@@ -56,18 +62,24 @@ pub fn enter(arguments: &[OsString], tree: fn() -> clap::Command) -> Option<Exit
         if std::env::var_os(service.variable).is_some() {
             return None;
         }
-        restart(service, &user, name, words)
-    } else if own_uid.is_root() {
-        drop_privileges(&user, words).and_then(|()| restart(service, &user, name, words))
+        restart(service, &user, name, words, std::env::vars_os())
     } else {
-        restart_with_sudo(service, words)
+        // Root uses `sudo` too where it exists, because with `use_pty` it gives the command its own terminal. A command
+        // may start programs that the service's settings name, and those should not see root's terminal or variables.
+        restart_with_sudo(service, words).or_else(|error| {
+            if !own_uid.is_root() {
+                return Err(error);
+            }
+            drop_privileges(&user)?;
+            restart(service, &user, name, words, kept_environment(|name| std::env::var_os(name)))
+        })
     };
     eprintln!("error: this command has to run as the user {}: {error:#}", service.user);
     Some(ExitCode::FAILURE)
 }
 
-/// Returns the service that a command line is for, unless it names another data directory or an identity, or asks for
-/// help.
+/// Returns the service that a command line is for, unless it names another data directory or an identity, asks for
+/// help, or verifies an exported audit log with a given key.
 fn select(
     words: &[OsString],
     variable: impl Fn(&str) -> Option<OsString>,
@@ -84,8 +96,29 @@ fn select(
             && variable("TRIBUTARY_IDENTITY").is_some());
     let asks_for_help = options.iter().any(|word| *word == "-h" || *word == "--help");
     let data_dir = data_dir_option.or_else(|| variable(service.variable));
-    let is_for_service = data_dir.is_none_or(|dir| Path::new(&dir) == Path::new(service.data_dir));
-    (is_for_service && !has_identity && !asks_for_help).then_some(service)
+    let is_for_service =
+        data_dir.is_none_or(|dir| is_same_folder(dir.as_ref(), service.data_dir.as_ref()));
+    let verifies_export = options.get(1..3).is_some_and(|path| path == ["audit", "verify"])
+        && option_value(&options, "--key").is_some();
+    (is_for_service && !has_identity && !asks_for_help && !verifies_export).then_some(service)
+}
+
+fn is_same_folder(one: &Path, other: &Path) -> bool {
+    one == other
+        || one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|other| one == other))
+}
+
+fn kept_names() -> impl Iterator<Item = String> {
+    KEPT_VARIABLES.into_iter().flat_map(|name| [name.to_owned(), name.to_lowercase()])
+}
+
+/// Returns the environment that `sudo` would give to the service's user.
+fn kept_environment(
+    variable: impl Fn(&str) -> Option<OsString>,
+) -> impl Iterator<Item = (OsString, OsString)> {
+    let names = kept_names().chain(TERMINAL_VARIABLES.map(str::to_owned));
+    let kept = names.filter_map(move |name| variable(&name).map(|value| (name.into(), value)));
+    kept.chain([("PATH".into(), SERVICE_PATH.into())])
 }
 
 /// Returns the value of `--name VALUE` or `--name=VALUE`.
@@ -108,22 +141,13 @@ fn takes_data_dir(mut command: &clap::Command, words: &[OsString]) -> bool {
     })
 }
 
-/// Becomes `user`, with that user's groups. Warns about files on the command line that are then out of reach.
-fn drop_privileges(user: &User, words: &[OsString]) -> anyhow::Result<()> {
-    let files: Vec<&Path> = words.iter().map(Path::new).filter(|word| word.is_file()).collect();
+/// Becomes `user`, with that user's groups.
+fn drop_privileges(user: &User) -> anyhow::Result<()> {
     unistd::initgroups(&CString::new(user.name.as_str())?, user.gid)
         .context("cannot set the groups")?;
     unistd::setgid(user.gid)
         .and_then(|()| unistd::setuid(user.uid))
-        .context("cannot switch to that user")?;
-    for file in files.into_iter().filter(|file| std::fs::File::open(file).is_err()) {
-        eprintln!(
-            "note: this command runs as the user {}, who cannot read {}",
-            user.name,
-            file.display()
-        );
-    }
-    Ok(())
+        .context("cannot switch to that user")
 }
 
 fn restart(
@@ -131,19 +155,24 @@ fn restart(
     user: &User,
     name: &OsStr,
     words: &[OsString],
+    environment: impl Iterator<Item = (OsString, OsString)>,
 ) -> anyhow::Result<Infallible> {
     let program = std::env::current_exe()?;
     let mut command = Command::new(&program);
-    command.arg0(name).args(words).env(service.variable, service.data_dir);
+    command
+        .arg0(name)
+        .args(words)
+        .env_clear()
+        .envs(environment)
+        .env(service.variable, service.data_dir);
     command.env("HOME", &user.dir).env("USER", &user.name).env("LOGNAME", &user.name);
     Err(command.exec()).with_context(|| format!("that user cannot start {}", program.display()))
 }
 
 fn restart_with_sudo(service: &Service, words: &[OsString]) -> anyhow::Result<Infallible> {
     let mut sudo = Command::new("sudo");
-    let names = KEPT_VARIABLES.into_iter().flat_map(|name| [name.to_owned(), name.to_lowercase()]);
     sudo.args(
-        names
+        kept_names()
             .filter(|name| std::env::var_os(name).is_some())
             .map(|name| format!("--preserve-env={name}")),
     );
@@ -180,12 +209,35 @@ mod tests {
             ("node status --data-dir=nih", ""),
             ("node status", "TRIBUTARY_NODE_DIR=nih"),
             ("node status --help", ""),
+            ("node audit verify log.jsonl --key 00", ""),
             ("aggregator status --identity ada", ""),
             ("aggregator status", "TRIBUTARY_IDENTITY=ada"),
             ("job list --data-dir /var/lib/tributary-aggregator", ""),
         ] {
             assert_eq!(user(line, set), None, "{line} {set}");
         }
+    }
+
+    #[test]
+    fn another_spelling_of_a_folder_is_the_same_folder() {
+        let root = tempfile::tempdir().unwrap();
+        let [folder, link] = ["folder", "link"].map(|name| root.path().join(name));
+        std::fs::create_dir(&folder).unwrap();
+        std::os::unix::fs::symlink(&folder, &link).unwrap();
+        assert!(is_same_folder(&link, &folder) && is_same_folder(&folder.join("../folder"), &link));
+        assert!(!is_same_folder(root.path(), &folder));
+    }
+
+    #[test]
+    fn secrets_of_root_do_not_reach_the_services_user() {
+        let set = ["PGPASSWORD", "TMPDIR", "PATH", "https_proxy", "TERM"];
+        let kept: Vec<_> =
+            kept_environment(|name| set.contains(&name).then(|| "root's".into())).collect();
+        let expected = [("https_proxy", "root's"), ("TERM", "root's"), ("PATH", SERVICE_PATH)];
+        assert_eq!(
+            kept,
+            expected.map(|(name, value)| (OsString::from(name), OsString::from(value)))
+        );
     }
 
     #[test]
