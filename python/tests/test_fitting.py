@@ -169,6 +169,7 @@ class Fitting(unittest.TestCase):
         ours = tributary.fit(frame, "defaulted", depth=2, rounds=9, test_share=0.3, **OPTIONS)
         theirs = tributary.fit(frame, "defaulted", max_depth=2, n_estimators=9, test_size=0.3, **OPTIONS)
         self.assertEqual(theirs.run.model.description["model"]["depth"], 2)
+        self.assertRegex(theirs.job.read_text(), r"(?m)^rounds = 9$")
         numpy.testing.assert_array_equal(ours.predict_proba(frame), theirs.predict_proba(frame))
         with self.assertRaisesRegex(TypeError, "depth and max_depth are the same setting"):
             tributary.fit(frame, "defaulted", depth=2, max_depth=3, **OPTIONS)
@@ -203,6 +204,24 @@ class Fitting(unittest.TestCase):
             frame.assign(income=frame["income"].where(frame.index > 0)).to_csv(file, index=False)
             with self.assertRaisesRegex(ValueError, "missing values"):
                 model.score(file)
+
+    def test_markers_for_missing_targets_are_not_scored(self):
+        frame = loans(600).drop(columns="written_off")
+        marked = frame.assign(income=frame["income"].where(frame.index % 9 > 0, -9))
+        with tempfile.TemporaryDirectory() as folder:
+            file = Path(folder, "loans.csv")
+            marked.to_csv(file, index=False)
+            by_option = tributary.fit(file, "income", missing=-9, epsilon=None, rounds=2, **OPTIONS)
+            unmarked = tributary.fit(frame, "income", epsilon=None, rounds=2, **OPTIONS)
+            card = '[columns.income]\nnumber = { min = 0, max = 200 }\nmissing = ["-9"]\n'
+            file.with_name("loans.card.toml").write_text(card)
+            by_card = tributary.fit(file, "income", epsilon=None, rounds=2, **OPTIONS)
+            file.with_name("loans.card.toml").unlink()
+            for model, options in [(by_option, {}), (by_card, {}), (unmarked, {"missing": -9})]:
+                for table in [file, marked]:
+                    with self.assertRaisesRegex(ValueError, "missing values, written as -9"):
+                        model.score(table, **options)
+                self.assertLess(model.score(marked[marked["income"] != -9], **options), 1)
 
     def test_scores_are_accuracy_and_r_squared(self):
         frame = loans(600).drop(columns="written_off")

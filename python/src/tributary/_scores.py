@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
@@ -32,6 +33,7 @@ def score(model: Model, table: Any, y: Any, classes: NDArray[Any] | None, option
     if y is None and isinstance(table, (str, os.PathLike)):
         y = model._cells(table, label["column"], options)
     truth = targets(table, y, label["column"], len(answers))
+    reject_markers(truth, missing_markers(model, label["column"], options.get("missing")), label["column"])
     if classes is None:
         return r_squared(truth, answers)
     best = answers.argmax(axis=1) if answers.ndim == 2 else (answers > 0.5).astype(int)
@@ -52,6 +54,30 @@ def targets(table: Any, y: Any, name: str, rows: int) -> list[Any]:
     if any(is_missing(value) or (isinstance(value, str) and not value.strip()) for value in values):
         raise ValueError(f"{name!r} has missing values: leave out the rows without a target")
     return values
+
+
+def missing_markers(model: Model, column: str, given: Any) -> set[str]:
+    """The cells that mean a missing value in a column: those with which the model was trained, and those ``given``."""
+    summary = json.loads((model._copies or {}).get("summary.json", "{}"))
+    tables = summary.get("tables") or {}
+    on_card = (tables.get("card") or {}).get("columns", {}).get(column, {}).get("missing", [])
+    more = [] if given is None else given if isinstance(given, (list, tuple, set)) else [given]
+    return {cell_text(marker) for marker in [*tables.get("missing", []), *on_card, *more]}
+
+
+def reject_markers(truth: Sequence[Any], markers: set[str], name: str) -> None:
+    """Raises if a true value is a marker for a missing one, also where only the number is the same, as in ``-9.0``."""
+    numbers = {_number(marker) for marker in markers} - {None}
+    for value in dict.fromkeys(cell_text(value).strip() for value in truth):
+        if value in markers or _number(value) in numbers:
+            raise ValueError(f"{name!r} has missing values, written as {value}: leave out the rows without a target")
+
+
+def _number(text: str) -> float | None:
+    try:
+        return float(text)
+    except ValueError:
+        return None
 
 
 def accuracy(truth: Sequence[Any], predicted: NDArray[Any], classes: NDArray[Any]) -> float:

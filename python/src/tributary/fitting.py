@@ -246,6 +246,8 @@ def fit(
         **_weights(given, class_weight),
         **dict(_settings.flatten(settings or {})),
     }
+    if more.get("rounds") is not None:
+        changes["training.rounds"] = more["rounds"]
     choices = {"keep": keep, "ignore": ignore, "category": category, "number": number}
     options = {
         **given.roles,
