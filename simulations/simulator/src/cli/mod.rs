@@ -242,7 +242,8 @@ pub struct PrivacyArgs {
     pub action: Option<PrivacyAction>,
     /// The job file whose privacy cost is calculated.
     #[arg(long, value_name = "JOB.toml", conflicts_with_all = [
-        "epsilon", "noise_multiplier", "sampling_rate", "rounds", "nodes", "table",
+        "epsilon", "noise_multiplier", "sampling_rate", "rounds", "delta", "nodes", "min_survivors", "colluders", "dim",
+        "table",
     ])]
     pub job: Option<PathBuf>,
     /// Declared (public) record count of each agency, in the order of the job's `agencies` [default: 10,000 each].
@@ -474,6 +475,8 @@ mod tests {
         assert!(matches!(args.action, Some(PrivacyAction::Verify { .. })));
         for invalid in [
             &["--job", "j", "--epsilon", "1"][..],
+            &["--job", "j", "--delta", "1e-9"],
+            &["--job", "j", "--colluders", "2"],
             &["--job", "j", "verify", "s.json"],
             &["--declared", "1"],
             &["--min-survivors", "3"],
