@@ -219,7 +219,7 @@ class Fitting(unittest.TestCase):
             file.with_name("loans.card.toml").unlink()
             for model, options in [(by_option, {}), (by_card, {}), (unmarked, {"missing": -9})]:
                 for table in [file, marked]:
-                    with self.assertRaisesRegex(ValueError, "missing values, written as -9"):
+                    with self.assertRaisesRegex(ValueError, "has missing values"):
                         model.score(table, **options)
                 self.assertLess(model.score(marked[marked["income"] != -9], **options), 1)
 
