@@ -21,9 +21,8 @@ import pandas
 import PIL.Image
 import torch
 import transformers
-from sklearn.linear_model import LogisticRegression
-
 import tributary
+from sklearn.linear_model import LogisticRegression
 
 BASES = {"texts": "sentence-transformers/all-MiniLM-L6-v2", "pictures": "facebook/dinov2-small"}
 #: ImageNet's mean and standard deviation of each channel, with which DINOv2 normalises its input.
