@@ -18,7 +18,7 @@ use tributary_federation::trainers::trainer_is_built;
 const WIDTH: usize = 24;
 
 /// Writes a tiny base model with the GPT-2 architecture.
-fn write_base_model(folder: &Path) {
+pub(crate) fn write_base_model(folder: &Path) {
     fs::create_dir(folder).unwrap();
     let words = "kind one two three note is always the same text";
     let tokenizer = train_tokenizer(&[words.repeat(3)], 280).unwrap();
@@ -326,4 +326,81 @@ fn head_trains_on_frozen_pretrained_weights() {
     let refused = simulate(folder, &["run", "scenario.toml", "--out", "other"]);
     let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(!refused.status.success() && stderr.contains(&sha256[..12]), "{stderr}");
+}
+
+#[test]
+fn second_stage_starts_from_the_first_and_its_card_adds_up_epsilon() {
+    if !trainer_is_built() {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    write_base_model(&folder.join("small"));
+    let rows =
+        (0..90).map(|row| format!("kind {row},note is always {}\n", ["one", "two"][row % 2]));
+    fs::write(folder.join("notes.csv"), format!("question,answer\n{}", rows.collect::<String>()))
+        .unwrap();
+    let run = |line: &str| simulate(folder, &line.split(' ').collect::<Vec<_>>());
+    let refusal = |line: &str| {
+        let output = run(line);
+        assert!(!output.status.success(), "{line}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    let read = |file: &str| -> Value {
+        serde_json::from_slice(&fs::read(folder.join(file)).unwrap()).unwrap()
+    };
+    let tune = |name: &str, options: &str| {
+        output_text(&run(&format!(
+            "new notes.csv --context 16 --target answer --out {name}-job {options}"
+        )));
+        output_text(&run(&format!(
+            "run {name}-job/scenario.toml --out {name} --rounds 3 --no-comparisons"
+        )));
+        read(&format!("{name}/model-card.json"))
+    };
+    let first = tune("first", "--base small --prompt= --epsilon 2");
+    assert!(first.get("stages").is_none());
+    let second = tune("second", "--base first --epsilon 3");
+    let epsilon = |card: &Value| card["privacy"]["epsilon"].as_f64().unwrap();
+    let stages = &second["stages"];
+    assert_eq!([0, 1].map(|at| &stages["jobs"][at]["content"]), ["documents", "answers"]);
+    let total = stages["datasets"][0]["composed"]["guarantee"]["epsilon"].as_f64().unwrap();
+    assert!((total - epsilon(&first) - epsilon(&second)).abs() < 1e-9, "{stages}");
+    assert!(output_text(&run("verify --run second")).contains("stages: 1, 2): epsilon"));
+
+    // With the same texts, a stage begins at the loss at which the one before it ended.
+    let third = tune("third", "--base second --epsilon none");
+    let curve = |name: &str| {
+        read(&format!("{name}/summary.json"))["learning_curve"].as_array().unwrap().clone()
+    };
+    let (before, after) = (curve("second"), curve("third"));
+    assert_eq!(after[0]["test_log_loss"], before.last().unwrap()["test_log_loss"]);
+    assert_ne!(after[0]["test_log_loss"], before[0]["test_log_loss"]);
+    assert_eq!(third["stages"]["datasets"][0]["composed"], "unprotected");
+
+    assert!(refusal("run second-job/scenario.toml --out first").contains("name another --out"));
+    assert!(
+        refusal("run second-job/scenario.toml --out full --protocol full").contains("use \"sums\"")
+    );
+    let start = folder.join("second/run/start/parameters.bin");
+    fs::write(&start, vec![0; fs::read(&start).unwrap().len()]).unwrap();
+    assert!(refusal("verify --run second").contains("not those of the manifest"));
+
+    // An adapter alone is refused, and the files that the message asks for suffice.
+    fs::create_dir(folder.join("adapter")).unwrap();
+    let copy = |names: [&str; 2]| {
+        names.map(|name| {
+            fs::copy(folder.join("first").join(name), folder.join("adapter").join(name)).unwrap()
+        })
+    };
+    copy(["adapter_config.json", "adapter_model.safetensors"]);
+    assert!(
+        refusal("new notes.csv --base adapter --out copied-job")
+            .contains("results, export or release")
+    );
+    copy(["model.safetensors", "model-card.json"]);
+    assert_eq!(
+        tune("copied", "--base adapter")["stages"]["jobs"][0]["job_hash"],
+        first["job_hash"]
+    );
 }

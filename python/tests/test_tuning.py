@@ -270,6 +270,23 @@ class Llama(Family):
         config = transformers.LlamaConfig(**DECODER, **token_settings(tokenizer))
         self.publish(transformers.LlamaForCausalLM(config), tokenizer, max_shard_size="20KB")
 
+    def test_a_later_stage_continues_a_tuned_model_and_its_saved_folder(self):
+        self.publish_llama("bytes", WITH_START)
+        options = {"context": CONTEXT, "rounds": 2, "learning_rate": 0.02, "progress": False}
+        first = tributary.tune(TEXTS, self.base, epsilon=4, **options)
+        merged = self.auto_class.from_pretrained(first.save(self.folder / "merged", merged=True))
+        tokenizer = transformers.AutoTokenizer.from_pretrained(self.base)
+        for base in (first, first.save(self.folder / "saved")):
+            second = tributary.tune(PAIRS, base, epsilon=4, **options)
+            with (second.run.folder / "data/test.csv").open(encoding="utf-8", newline="") as file:
+                records = [record for row in csv.DictReader(file) for record in chat(tokenizer, row)]
+            before = second.run.summary["learning_curve"][0]["test_log_loss"]
+            self.assertAlmostEqual(before, mean_loss(merged, records), delta=2e-4)
+            stages = json.loads((second.run.folder / "model-card.json").read_text())["stages"]["jobs"]
+            self.assertEqual([stage["content"] for stage in stages], ["documents", "answers"])
+        with self.assertRaisesRegex(tributary.SimulationError, "cannot change model.lora"):
+            tributary.tune(PAIRS, first, rank=3, **options)
+
     def test_texts_and_their_later_windows_begin_with_the_start_token(self):
         self.publish_llama("bytes")
         tuned = self.compare(TEXTS, windows(16), context=16)

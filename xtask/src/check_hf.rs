@@ -65,7 +65,8 @@ pub fn run(repo: &Repo) -> Result<()> {
     run_in_terminal(&mut cargo(repo, ["build", "--locked", "--workspace", "--bins"]))?;
     let mut daemon_tests =
         cargo(repo, ["test", "--locked", "-p", "tributary-tests", "both_trainers"]);
-    run_in_terminal(daemon_tests.env(TRAINER, &trainer))?;
+    daemon_tests.args(["--", "training::stages", "--include-ignored"]);
+    run_in_terminal(daemon_tests.env(TRAINER, &trainer).env("TRIBUTARY_HF_PYTHON", &python))?;
     let mut python_tests = Command::new(&python);
     python_tests.env(TRAINER, &trainer);
     python_tests.args(["-W", "ignore", "-m", "unittest"]).args(PYTORCH_TESTS);

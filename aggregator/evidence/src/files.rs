@@ -2,7 +2,8 @@
 //!
 //! They are `manifest.json` (canonical bytes), `rounds.jsonl` (the signed job log, one entry per line) and
 //! `sums/NNNN.bin` (the published sum of each certified round, packed little-endian at the plan's lane width). A job
-//! that continues another's model also has `start/` with that job's `manifest.json`, `state.bin` and `certificate.bin`.
+//! that continues another's model also has `start/` with that job's `manifest.json`, `state.bin` and `certificate.bin`,
+//! or with [`START_PARAMETERS`] in a simulation.
 //! An export also has [`crate::roster::FILE`] and [`crate::statement::FILE`].
 //! This module only reads; [`crate::replay`] verifies.
 
@@ -20,6 +21,9 @@ pub const SUMS: &str = "sums";
 
 /// Name of the folder with the files of the predecessor, the job whose model this job continues training.
 pub const START: &str = "start";
+
+/// Name of the file in [`START`] with the released model that a simulation starts from.
+pub const START_PARAMETERS: &str = "parameters.bin";
 
 /// Name of the folder with each agency's model, including its personalised tensors. Only simulations write this folder.
 pub const MODELS: &str = "models";
@@ -105,6 +109,11 @@ impl RunDir {
     /// If the file is missing.
     pub fn read_sum(&self, round: u32) -> Result<Vec<u8>, EvidenceError> {
         read(&self.sum(round))
+    }
+
+    /// Reads the released model that a simulation starts from.
+    pub(crate) fn read_start_parameters(&self) -> Result<Vec<u8>, EvidenceError> {
+        read(&self.0.join(START).join(START_PARAMETERS))
     }
 
     /// Reads the predecessor's files.

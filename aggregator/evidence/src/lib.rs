@@ -15,6 +15,8 @@ pub mod statement;
 mod withdrawals;
 
 pub use error::EvidenceError;
-pub use files::{JOB_LOG_FILE, MANIFEST, MODELS, RunDir, START, SUMS, StartFiles};
+pub use files::{
+    JOB_LOG_FILE, MANIFEST, MODELS, RunDir, START, START_PARAMETERS, SUMS, StartFiles,
+};
 pub use sources::{SOURCES, agencies_without_statement, sources};
 pub use withdrawals::{WITHDRAWALS, withdrawals};

@@ -179,6 +179,9 @@ fn first_state(run: &RunDir, job: &Job) -> Result<ModelState, EvidenceError> {
     let refuse = |error: StartError| EvidenceError::refused(START, error);
     let start = match &job.manifest().start {
         None => None,
+        Some(_) if job.simulates_later_stage() => {
+            Some(job.read_simulated_start(&run.read_start_parameters()?).map_err(refuse)?)
+        }
         Some(_) => {
             let files = run.read_start()?;
             let predecessor_manifest = files.manifest.trim_ascii_end();

@@ -17,6 +17,13 @@ const OTHER_ENCODERS: [&str; 8] =
 /// # Errors
 /// If the model's configuration is not available.
 pub fn is_encoder(name: &str) -> Result<bool, HubError> {
+    // The folder of a job's model has a card instead of a configuration.
+    let folder = std::path::Path::new(name);
+    if !folder.join(CONFIG).is_file()
+        && let Ok(card) = read_json(&folder.join("model-card.json"))
+    {
+        return Ok(card.pointer("/model/tokens").is_none());
+    }
     let downloaded = OnceCell::new();
     // The error ends a download before the weights.
     let note_and_stop = |config: &Value| {

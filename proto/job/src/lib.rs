@@ -34,7 +34,9 @@ pub mod version;
 
 pub use family::layout::ParameterLayout;
 pub use family::layout::personal::Personal;
-pub use job::start::{Predecessor, StartError, StartModel, check_continuation};
+pub use job::start::{
+    Predecessor, StartError, StartModel, check_continuation, have_same_tokenizer,
+};
 pub use job::{Job, SpooledState, StepError};
 pub use manifest::{JobHash, Manifest, RosterEntry, Start};
 pub use model::history::Evaluations;

@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tributary_secagg::Digest;
 
+use crate::spec::stage::{MAX_STAGES, Stage};
 use crate::spec::version::features;
 use crate::spec::{JobSpec, SpecError};
 use crate::version::Version;
@@ -62,13 +63,16 @@ pub struct Manifest {
 }
 
 /// Identifies the certified state from which a job continues.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Start {
     /// Hash of the preceding job's manifest, hex.
     pub job: String,
     /// Hash of that job's model state, hex.
     pub state_hash: String,
+    /// The jobs that trained that model, oldest first. Empty before manifest version 14.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stages: Vec<Stage>,
 }
 
 /// Why a manifest is refused.
@@ -162,6 +166,12 @@ impl Manifest {
         if let Some(entry) = self.roster.iter().find(|r| r.declared_records == 0) {
             return Err(ManifestError::Roster(format!("{} declares no records", entry.agency)));
         }
+        let listed = self.start.as_ref().and_then(|start| start.stages.last());
+        if let Some(job) = &self.spec.from_job
+            && listed.is_none_or(|stage| stage.job_hash != *job)
+        {
+            return Err(ManifestError::Start(format!("must be the model of job {job}")));
+        }
         let Some(start) = &self.start else { return Ok(()) };
         if self.spec.query.is_some() {
             return Err(ManifestError::Start("a query cannot continue another job".to_owned()));
@@ -170,6 +180,13 @@ impl Manifest {
             let text = format!("version {} does not support continuing another job", self.version);
             return Err(ManifestError::Start(text));
         }
+        let max_stages = if self.version()? < Version::FOURTEEN { 0 } else { MAX_STAGES };
+        if start.stages.len() > max_stages || listed.is_some_and(|last| last.job_hash != start.job)
+        {
+            let text = format!("may list {max_stages} stages, which must end with its job");
+            return Err(ManifestError::Start(text));
+        }
+        start.stages.iter().try_for_each(Stage::validate)?;
         // Require lower-case hex for the hashes, so that equal jobs have equal manifests.
         let is_hash =
             |text: &String| Digest::from_hex(text).is_ok_and(|hash| hash.to_string() == *text);

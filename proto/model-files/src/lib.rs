@@ -12,6 +12,7 @@ mod legacy;
 pub mod merged;
 pub mod peft;
 pub mod provenance;
+pub mod release;
 pub mod xgboost;
 
 pub use card::ModelCard;

@@ -131,7 +131,8 @@ def tune(
 
     Args:
         texts: A table file, a folder of documents or pictures, a data frame, or a list of dictionaries or of texts.
-        base: The model's name on the Hugging Face hub, or its folder.
+        base: The model's name on the Hugging Face hub, or its folder. An earlier result of ``tune``, or the model or
+            release of a real job, is trained further, and the new model card lists all stages.
         target: The column to train on: conversations, answers, whole texts or labels. The usual names, such as
             ``messages``, ``completion``, ``text`` and ``label``, are detected automatically.
         prompt: The template that precedes each answer, with columns in braces, such as ``"Summarize: {report}"``.

@@ -4,13 +4,22 @@
 //! For reading and verification, see [`tributary_evidence::replay`].
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 pub use tributary_evidence::{
-    JOB_LOG_FILE, MANIFEST, MODELS, RunDir, SOURCES, START, SUMS, StartFiles,
+    JOB_LOG_FILE, MANIFEST, MODELS, RunDir, SOURCES, START, START_PARAMETERS, SUMS, StartFiles,
 };
 
 use crate::error::{SimulationError, make_folder, write_file};
+
+/// The file in a results folder with the local path of the run's tokenizer and base model.
+pub const ASSETS_RECORD: &str = ".simulate/assets";
+
+/// Returns the location of the tokenizer and base model of the run in a results folder, if it still exists.
+pub fn recorded_assets(results: &Path) -> Option<PathBuf> {
+    let recorded_path = std::fs::read_to_string(results.join(ASSETS_RECORD)).ok()?;
+    Some(PathBuf::from(recorded_path)).filter(|folder| folder.is_dir())
+}
 
 /// Evidence in memory, as a simulation collects it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -23,6 +32,8 @@ pub struct Evidence {
     pub sources: Vec<String>,
     /// Each round's aggregated vector as little-endian integers, keyed by round.
     pub sums: BTreeMap<u32, Vec<u8>>,
+    /// The encoded model that the job starts from, if its base is a release.
+    pub start: Option<Vec<u8>>,
     /// The agencies' model files, if the job has personalised tensors. These are not evidence, and a real run does not
     /// export them.
     pub models: BTreeMap<String, Vec<u8>>,
@@ -47,6 +58,10 @@ impl Evidence {
         }
         for (round, lanes) in &self.sums {
             write_file(&run.sum(*round), lanes)?;
+        }
+        if let Some(model) = &self.start {
+            make_folder(&dir.join(START))?;
+            write_file(&dir.join(START).join(START_PARAMETERS), model)?;
         }
         if !self.models.is_empty() {
             make_folder(&dir.join(MODELS))?;
@@ -73,6 +88,7 @@ mod tests {
             record: vec!["a".into(), "b".into()],
             sources: vec!["c".into()],
             sums: BTreeMap::from([(3, vec![1, 0, 0, 0, 255, 255, 255, 255]), (4, vec![1])]),
+            start: None,
             models: BTreeMap::from([("a".to_owned(), vec![7])]),
         };
         evidence.write(&dir.path().join("run")).unwrap();

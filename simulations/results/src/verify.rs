@@ -11,7 +11,7 @@ use tributary_evidence::roster::{self, RosterFingerprint};
 use tributary_federation::error::SimulationError;
 use tributary_federation::evidence::RunDir;
 use tributary_job::query::Answer;
-use tributary_model_files::card::Fairness;
+use tributary_model_files::card::{Fairness, Stages};
 use tributary_model_files::description::{KEY_FROM_JOB, KEY_SIMULATION};
 use tributary_model_files::export::{ModelFile, read_with_metadata};
 use tributary_sql::show;
@@ -40,6 +40,8 @@ pub struct Verdict {
     answer: Option<Answer>,
     /// The recomputed fairness results, if the job compares groups.
     fairness: Option<Fairness>,
+    /// The model's stages, if the job lists earlier ones.
+    stages: Option<Stages>,
     /// A caveat that describes the model card's fairness claims that the evidence cannot confirm.
     not_checked: Option<String>,
 }
@@ -97,7 +99,10 @@ pub fn verify_with_roster(
         let stated = card::check(path, &run, &replay)?.fairness;
         not_checked = stated.as_ref().and_then(Fairness::verification_caveat);
     }
+    let stages =
+        Stages::from_job(&replay.job).map_err(|e| SimulationError::evidence("stages", e))?;
     Ok(Verdict {
+        stages,
         replay,
         roster,
         statement,
@@ -194,7 +199,11 @@ impl fmt::Display for Verdict {
         }
         let start = job.manifest().start.as_ref();
         if let Some(start) = start {
-            writeln!(f, "start       the certified model of job {}", start.job)?;
+            let kind = if job.simulates_later_stage() { "released" } else { "certified" };
+            writeln!(f, "start       the {kind} model of job {}", start.job)?;
+        }
+        for line in self.stages.iter().flat_map(Stages::summary_lines) {
+            writeln!(f, "stages      {line}")?;
         }
         writeln!(
             f,

@@ -4,6 +4,7 @@
 //! the scenario's own folder.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use serde::Deserialize;
 use tributary_data::Assets;
@@ -25,7 +26,7 @@ use tributary_job::spec::DataSpec;
 use tributary_process::shell::quoted;
 
 use crate::keys::{find_sweep_key, misplaced_job_key_advice};
-use crate::pretrained;
+use crate::pretrained::{self, ResolvedJob};
 
 /// A checked scenario.
 #[derive(Debug, Clone, PartialEq)]
@@ -124,7 +125,14 @@ impl Scenario {
         })?;
         let folder = path.parent().unwrap_or(Path::new("."));
         let job_path = folder.join(&file.job);
-        let (mut job, base_model_folder) = job_with_base(&job_path)?;
+        let (mut job, base) = job_with_base(&job_path)?;
+        let (base_model_folder, release) = base.map(|base| (base.folder, base.release)).unzip();
+        let start = release.flatten().map(Arc::new);
+        if job.from_job.is_some() && start.is_none() {
+            let problem = "from_job: a simulation needs the earlier model's files: use the unpinned job file, whose \
+                model.base names their folder";
+            return Err(SimulationError::Job { path: job_path, problem: problem.to_owned() });
+        }
         if let Some(synthetic) = &file.synthetic {
             synthetic.check(job.agencies.len()).map_err(refuse)?;
         }
@@ -187,6 +195,7 @@ impl Scenario {
             participation: file.participation,
             attacks: attacks.collect::<Result<_, _>>().map_err(refuse)?,
             defence: file.defence,
+            start,
         };
         Ok(Self {
             job,
@@ -322,17 +331,18 @@ pub fn load_job(path: &Path) -> Result<JobSpec, SimulationError> {
     job_with_base(path).map(|(job, _)| job)
 }
 
-/// Like [`load_job`], but also returns the folder of the base model's files, if the job has a base model.
-fn job_with_base(path: &Path) -> Result<(JobSpec, Option<PathBuf>), SimulationError> {
+/// Like [`load_job`], but also returns the job's base model, if it has one.
+fn job_with_base(path: &Path) -> Result<(JobSpec, Option<ResolvedJob>), SimulationError> {
     let found = pretrained::find(path, &mut |text| eprintln!("note: {text}"))?;
-    let (text, base) = match found {
-        Some(found) => (found.text, Some(found.folder)),
-        None => (read_text(path)?, None),
-    };
+    let text = found.as_ref().map_or_else(|| read_text(path), |found| Ok(found.text.clone()))?;
     let job = JobSpec::from_toml(&text)
         .and_then(|job| job.check_person_column(column_key).map(|()| job))
         .map_err(|e| SimulationError::Job { path: path.to_owned(), problem: e.to_string() })?;
-    Ok((job, base))
+    if let Some(ResolvedJob { release: Some(release), .. }) = &found {
+        pretrained::release::check_inputs(release, &job.data)
+            .map_err(|problem| SimulationError::Job { path: path.to_owned(), problem })?;
+    }
+    Ok((job, found))
 }
 
 /// Applies the scenario's `rounds` and `agencies` settings to the job, and validates the result.

@@ -95,6 +95,8 @@ pub(super) fn find_review_reason(
         // Studies and projects have their own approvals.
         study: _,
         project: _,
+        // The starting model affects no bound on a record's contribution. Without noise, a custom network may have none.
+        from_job: _,
         // `open` marks the settings that the job's author left unset. It is not part of a signed manifest.
         open: _,
     } = spec;

@@ -309,7 +309,7 @@ fn custom_networks_are_checked_against_the_allow_list() {
             .ends_with(" is not listed in the policy's `graphs`")
     );
     let zeros = || "0".repeat(64);
-    let start = tributary_job::Start { job: zeros(), state_hash: zeros() };
+    let start = tributary_job::Start { job: zeros(), state_hash: zeros(), stages: Vec::new() };
     let warm_started = |job: &Job| {
         Job::new(Manifest { start: Some(start.clone()), ..job.manifest().clone() }).unwrap()
     };

@@ -1,9 +1,13 @@
 //! Client calls that download job results: models, signed releases and evidence.
 
+use std::path::Path;
+
+use anyhow::Context as _;
 use tokio_stream::StreamExt as _;
 use tonic::{Status, Streaming};
 use tributary_control_plane::models::fairness;
 use tributary_control_plane::models::transfer::file_receiver::FileReceiver;
+use tributary_model_files::provenance::MODEL;
 use tributary_wire::control::{FileChunk, JobName, WaiveModel};
 use tributary_wire::v1;
 
@@ -18,6 +22,24 @@ impl Client {
         Ok(receiver(
             self.client.fetch_model(job_request(job)?).await.map_err(status_to_error)?.into_inner(),
         ))
+    }
+
+    /// Resolves the name of a base model. If `name` is a job's identifier or a prefix of its hash, this downloads the
+    /// job's model and returns its folder. A folder or a name on the model hub is returned unchanged.
+    ///
+    /// # Errors
+    /// If the job has no model that the user may export.
+    pub async fn resolve_base(&mut self, name: &str) -> anyhow::Result<String> {
+        if !names_job(name) || Path::new(name).is_dir() {
+            return Ok(name.to_owned());
+        }
+        let files = self.fetch_model(name).await?;
+        let folder = tributary_hub_client::download_folder().with_file_name("jobs").join(name);
+        std::fs::create_dir_all(&folder)
+            .with_context(|| format!("cannot create {}", folder.display()))?;
+        files.save_model(&folder.join(MODEL)).await?;
+        eprintln!("note: the model of job {name} was exported to {}", folder.display());
+        Ok(folder.to_string_lossy().into_owned())
     }
 
     /// Downloads a job's signed release: the model with its provenance and a signature.
@@ -58,6 +80,14 @@ impl Client {
                 .into_inner(),
         ))
     }
+}
+
+/// Whether a name has the form of a job's identifier or hash, both of which end in at least eight hexadecimal digits.
+fn names_job(name: &str) -> bool {
+    let digits = name.rsplit('-').next().unwrap_or_default();
+    digits.len() >= 8
+        && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
 fn receiver(stream: Streaming<v1::FileChunk>) -> FileReceiver {

@@ -128,7 +128,11 @@ impl JobCommand {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
             Self::New { options, project, study, settings } => {
-                let (client, request) = (target.open().await?, (*options).into());
+                let (mut client, mut options) = (target.open().await?, *options);
+                if let Some(base) = &mut options.tuning.base {
+                    *base = client.resolve_base(base).await?;
+                }
+                let request = options.into();
                 first_job::run(client, &request, project.as_deref(), study.as_deref(), &settings)
                     .await
             }

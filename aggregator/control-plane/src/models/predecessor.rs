@@ -10,7 +10,7 @@ use tributary_store::{JobState, Store};
 use crate::error::OperationError;
 use crate::jobs::archived::check_not_archived;
 use crate::jobs::{StoredJob, job_names};
-use crate::models::fairness;
+use crate::models::{fairness, lineage};
 use crate::view::View;
 
 /// The subfolder of a job's evidence that holds its predecessor's files.
@@ -43,9 +43,41 @@ pub async fn check_can_continue(
         return Err(no_model_error(id));
     }
     let predecessor = parse_manifest(&job)?;
+    if spec.from_job.as_ref().is_some_and(|hash| *hash != predecessor.hash().to_string()) {
+        return Err(OperationError::Refused(format!(
+            "the job file builds on another job than {id}: submit it without --from-job"
+        )));
+    }
     check_continuation(predecessor.manifest(), spec)
         .map_err(|e| OperationError::Refused(e.to_string()))?;
     fairness::gate::check_continuation(store, id, &predecessor, spec).await
+}
+
+/// Returns the warnings for a job that continues the job `id`.
+///
+/// # Errors
+/// As [`check_can_continue`], except that compatibility is not checked.
+pub async fn warnings(
+    store: &Store,
+    id: &str,
+    spec: &JobSpec,
+) -> Result<Vec<String>, OperationError> {
+    let job = load_finished_job(store, id).await?;
+    let stages = parse_manifest(&job)?.stages().map_err(crate::error::invalid)?;
+    let mut warnings = Vec::new();
+    if let Some(stage) = stages.iter().find(|stage| stage.may_have_trained_on_holdout_of(spec)) {
+        warnings.push(format!(
+            "warning: job {} may have trained on records that this job holds out, so the measured quality may be too high",
+            stage.job
+        ));
+    }
+    // A lineage that cannot be built does not prevent training. The export reports it.
+    if let Ok(Some(_)) = lineage::load_if_withdrawn(store, &job).await {
+        warnings.push(format!(
+            "warning: data in the model of {id} were withdrawn, and the card of this job's model will say so"
+        ));
+    }
+    Ok(warnings)
 }
 
 impl StoredPredecessor {
@@ -60,12 +92,12 @@ impl StoredPredecessor {
         Ok(Self { job: parse_manifest(&job)?, round, state: state.bytes.into(), certificate })
     }
 
-    /// Returns the reference to this job for the manifest of the job that continues it.
+    /// Returns the reference to this job for the manifest of the job that continues it, which has this version.
     ///
     /// # Errors
     /// If the stored round certificate is invalid.
-    pub fn start(&self) -> Result<Start, StartError> {
-        Start::from_certificate(&self.job, &self.certificate)
+    pub fn start(&self, version: u32) -> Result<Start, StartError> {
+        Start::from_certificate(&self.job, &self.certificate, version)
     }
 
     /// The model that the next job begins with.
@@ -163,7 +195,10 @@ mod tests {
 
         let predecessor = StoredPredecessor::load(&store, "old").await.unwrap();
         assert_eq!((predecessor.round, &predecessor.state[..]), (4, &[1, 2][..]));
-        assert!(predecessor.start().is_err(), "the stored bytes are not a valid round certificate");
+        assert!(
+            predecessor.start(14).is_err(),
+            "the stored bytes are not a valid round certificate"
+        );
         let [(manifest, text), certificate] = documents(&store, "old").await.unwrap();
         assert_eq!(
             (manifest.as_str(), text),

@@ -208,8 +208,9 @@ impl Federation {
                 coordinator.state().load().unwrap(),
             )
         });
-        let start =
-            certified.as_ref().map(|(old, qc, _)| Start::from_certificate(old, qc).unwrap());
+        let start = certified
+            .as_ref()
+            .map(|(old, qc, _)| Start::from_certificate(old, qc, version).unwrap());
         let job = Job::new(Manifest {
             version,
             roster: roster.collect(),

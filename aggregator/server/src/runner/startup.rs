@@ -74,7 +74,8 @@ async fn create_coordinator(
     };
     // Initialising a large model's parameters takes time.
     Ok(blocking(|| {
-        manifest.start = predecessor_job.as_ref().map(StoredPredecessor::start).transpose()?;
+        let start = predecessor_job.as_ref().map(|job| job.start(manifest.version));
+        manifest.start = start.transpose()?;
         let job = Job::new(manifest)?;
         let (bridge, start, setup) = coordinator_inputs(context, &job, predecessor_job.as_ref())?;
         let (coordinator, effects) = Coordinator::begin(job, start, setup, initial_time())?;

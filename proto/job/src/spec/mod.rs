@@ -282,7 +282,7 @@ impl JobSpec {
             // Require one spelling of the hash, so that equal jobs have equal manifests.
             let is_hash = Digest::from_hex(text).is_ok_and(|hash| hash.to_string() == *text);
             let problem = format!("must be a {owner}'s hash: 64 lower-case hexadecimal digits");
-            errors.require(is_hash, field, problem);
+            errors.require(is_hash, field, &problem);
         }
         if let Some(project) = &self.project {
             errors.check(check_name("project", project));

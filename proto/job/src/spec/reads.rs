@@ -111,6 +111,7 @@ impl JobSpec {
             secure_aggregation: _,
             study: _,
             project: _,
+            from_job: _,
             open: _,
         } = self;
         let mut columns = data.columns_read();

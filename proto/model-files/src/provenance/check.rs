@@ -208,6 +208,13 @@ impl ReleaseChecker<'_> {
         let matches =
             card.job_hash == lineage.job_hash && card.training.from_job.as_ref() == predecessor;
         self.require(matches, card::JSON, format!("belongs to a different job than {LINEAGE}"));
+        let jobs: Vec<&String> = lineage.jobs().map(|job| &job.job_hash).collect();
+        let matches = card
+            .stages
+            .as_ref()
+            .is_none_or(|stages| stages.agree_with(&jobs, card.privacy.epsilon));
+        let problem = format!("its stages do not match {LINEAGE}, or their totals are wrong");
+        self.require(matches, card::JSON, problem);
         let matches = card.clone().with_lineage(lineage).origin == card.origin;
         self.require(matches, card::JSON, format!("has different terms of use than {LINEAGE}"));
         let may_release = card.fairness.as_ref().is_none_or(Fairness::may_release);

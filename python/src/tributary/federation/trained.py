@@ -6,9 +6,10 @@ import json
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
 
 from .._language_model import save_merged
-from .._scenario import AnyPath
+from .._scenario import AnyPath, temporary_folder
 from ..model import load_model
 
 if TYPE_CHECKING:
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
 CARD_FILE = "model-card.md"
 CARD_JSON = "model-card.json"
+#: The temporary folders of models. They are not attributes, because they would not exist where a pickle is loaded.
+_FOLDERS: WeakKeyDictionary[TrainedModel, Path] = WeakKeyDictionary()
 
 
 class TrainedModel:
@@ -37,6 +40,13 @@ class TrainedModel:
 
     def __repr__(self) -> str:
         return f"<model of job {self.job}, which reads {', '.join(self.model.columns)}>"
+
+    def __fspath__(self) -> str:
+        """A temporary folder with the model's files, so that the model can be the ``base`` of a later stage."""
+        folder = _FOLDERS.get(self)
+        if folder is None:
+            folder = _FOLDERS[self] = self.save(temporary_folder())
+        return str(folder)
 
     @property
     def card(self) -> str:

@@ -301,7 +301,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let data = synthetic.write(&job.agencies, DataDir::new(dir.path())).unwrap();
         let tables = data.load(&job.agencies, &job.data).unwrap();
-        let baselines = run(&job, &tables, &[], TrainerKind::Reference, &|_, _| {}).unwrap();
+        let baselines = run(&job, &tables, &[], None, TrainerKind::Reference, &|_, _| {}).unwrap();
         // Retraining one agency's baseline reproduces its AUC, and gives one evaluation per test table.
         let tests = [&tables.test, &tables.test];
         let best = (TrainerKind::Reference, BaselineModels::Best);

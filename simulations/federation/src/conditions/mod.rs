@@ -4,9 +4,12 @@
 //! seed. This module depends neither on the data tables nor on the code that runs the rounds.
 
 pub mod attacks;
+pub mod base_release;
 pub mod canaries;
 pub mod defence;
 pub mod participation;
+
+use std::sync::Arc;
 
 use rand_core::RngCore;
 use serde::Deserialize;
@@ -14,6 +17,7 @@ use tributary_job::{JobSpec, Plan};
 use tributary_secagg::MAX_ROSTER;
 
 use crate::conditions::attacks::Attack;
+use crate::conditions::base_release::BaseRelease;
 use crate::conditions::defence::Defence;
 use crate::conditions::participation::Participation;
 use crate::draws::{permuted_index, stream};
@@ -31,6 +35,8 @@ pub struct Conditions {
     pub attacks: Vec<Attack>,
     /// The defence against attacks.
     pub defence: Option<Defence>,
+    /// The released model that the job starts from, if its base is a release.
+    pub start: Option<Arc<BaseRelease>>,
 }
 
 /// A scheduled crash of an agency's process, with an optional restart.
@@ -162,6 +168,11 @@ impl Conditions {
     /// # Errors
     /// If the full protocol is combined with conditions that exist only in simulations.
     pub fn check_protocol(&self) -> Result<(), String> {
+        if self.protocol == Protocol::Full && self.start.is_some() {
+            return Err("protocol: \"full\" starts only from a state that agencies have certified, which a release \
+                does not contain: use \"sums\", which gives the same model"
+                .into());
+        }
         let supports_full_protocol =
             self.participation.is_full() && self.attacks.is_empty() && self.defence.is_none();
         if self.protocol == Protocol::Sums || supports_full_protocol {

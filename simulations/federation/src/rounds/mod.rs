@@ -110,7 +110,8 @@ fn manifest(
     };
     let nonce = simulated_nonce(&derive_seed(setup.seed, "nonce", &setup.job.name, 0));
     let manifest = gathering.manifest(key_of, aggregator.verifying_key().to_string(), nonce);
-    manifest.ok_or_else(|| {
+    let start = setup.conditions.start.as_ref().map(|release| release.start.clone());
+    manifest.map(|manifest| Manifest { start, ..manifest }).ok_or_else(|| {
         let missing = gathering.missing().join(", ");
         SimulationError::Federation(format!("agencies without records: {missing}"))
     })

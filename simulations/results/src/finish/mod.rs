@@ -80,6 +80,13 @@ pub struct FinishTask<'a> {
     pub scenario: Option<&'a Scenario>,
 }
 
+impl FinishTask<'_> {
+    /// Returns the parameters of the release that the simulated job builds on, if any.
+    fn start(&self) -> Option<&[f32]> {
+        Some(&self.scenario?.conditions.start.as_ref()?.model.parameters)
+    }
+}
+
 /// Reads `{"phase": seconds}`. Any `total` is dropped, because it is recomputed.
 ///
 /// # Errors
@@ -211,7 +218,7 @@ fn compute_results(
                 replayed.job.plan().layout.initial_parameters(task.job.training.seed);
             canaries.measure(
                 trainer,
-                [&initial_parameters, replayed.state.released_parameters()],
+                [task.start().unwrap_or(&initial_parameters), replayed.state.released_parameters()],
                 data_and_spec,
             )?
         }
@@ -269,7 +276,7 @@ fn train_baselines(
         let baseline_thread = scope.spawn(move || {
             // The receiver outlives this thread, so sending cannot fail.
             let done = |done: usize, total: usize| _ = sender.send((done, total));
-            baselines::run(task.job, tables, own_tests, task.trainer, &done)
+            baselines::run(task.job, tables, own_tests, task.start(), task.trainer, &done)
         });
         receiver
             .iter()

@@ -22,6 +22,7 @@ pub fn as_submitted(file: JobSpec, run: &RunDir) -> JobSpec {
     spec.take_open_from(submitted_spec);
     spec.training.rounds = submitted_spec.training.rounds;
     spec.study = spec.study.or_else(|| submitted_spec.study.clone());
+    spec.from_job = spec.from_job.or_else(|| submitted_spec.from_job.clone());
     spec
 }
 

@@ -12,9 +12,11 @@ use std::path::{Path, PathBuf};
 
 use tributary_data::Assets;
 use tributary_federation::error::{SimulationError, make_folder, write_file};
+use tributary_federation::evidence::ASSETS_RECORD;
 use tributary_federation::tables::data::DataDir;
 
 use crate::finish;
+pub use tributary_federation::evidence::recorded_assets as assets;
 pub use written_files::{Contents, WrittenFiles};
 use written_files::{Hashes, hashes};
 
@@ -26,9 +28,6 @@ const DATA: &str = "data";
 
 /// Folder of the evidence.
 pub const EVIDENCE: &str = "run";
-
-/// File in [`FOLDER`] with the local path of the run's tokenizer and base model.
-const ASSETS: &str = "assets";
 
 /// A locked results folder.
 #[derive(Debug)]
@@ -157,7 +156,7 @@ impl RunFolder {
     /// # Errors
     /// If a file operation fails.
     pub fn record_assets(&self, assets: &Assets) -> Result<(), SimulationError> {
-        let assets_file = self.root.join(FOLDER).join(ASSETS);
+        let assets_file = self.root.join(ASSETS_RECORD);
         match assets.folder().and_then(|folder| folder.canonicalize().ok()) {
             Some(folder) => write_file(&assets_file, folder.as_os_str().as_encoded_bytes()),
             None => {
@@ -223,12 +222,6 @@ impl Drop for RunFolder {
     fn drop(&mut self) {
         self.remove_staging_dir();
     }
-}
-
-/// Returns the location of the run's tokenizer and base model, if it still exists.
-pub fn assets(root: &Path) -> Option<PathBuf> {
-    let recorded_path = fs::read_to_string(root.join(FOLDER).join(ASSETS)).ok()?;
-    Some(PathBuf::from(recorded_path)).filter(|folder| folder.is_dir())
 }
 
 /// Lists every file at or under `below`, by its path relative to `root`.

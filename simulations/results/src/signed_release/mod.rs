@@ -77,6 +77,9 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     let stated =
         files.get(card::FILE).and_then(|text| serde_json::from_slice::<ModelCard>(text).ok());
     let card_epsilon = stated.as_ref().and_then(|card| card.privacy.epsilon);
+    for stages in stated.iter().filter_map(|card| card.stages.as_ref()) {
+        stages.summary_lines().into_iter().for_each(|line| verdict.record_check("stages", line));
+    }
     if let Some(fairness) = stated.and_then(|card| card.fairness) {
         verdict.record_check("groups", fairness.summary_line());
     }

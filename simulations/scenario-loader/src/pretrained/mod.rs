@@ -8,6 +8,7 @@ mod chat;
 mod encoder;
 mod end_token;
 mod network;
+pub(crate) mod release;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -28,6 +29,7 @@ use tributary_job::family::pretrained::{BaseFiles, DecoderNetwork, PublicFile, R
 use tributary_job::family::transformers::Task;
 
 use self::tokenization::Reader;
+use tributary_federation::conditions::base_release::BaseRelease;
 use tributary_federation::error::{SimulationError, read_text};
 
 /// Default context length in tokens.
@@ -49,6 +51,8 @@ pub struct ResolvedJob {
     pub folder: PathBuf,
     /// A description of the base model.
     pub description: String,
+    /// The release that `model.base` named, if it named one. The job's text names that release's own base instead.
+    pub release: Option<BaseRelease>,
 }
 
 /// Resolves a job's base model, downloading it if necessary, and returns the job's TOML with the settings that follow
@@ -68,9 +72,18 @@ pub fn find(
     if let Some(base) = network::base(&table) {
         let folder = network::folder(&base, job_folder, on_note).map_err(refuse)?;
         let description = format!("{}: the network's initial weights", base.name);
-        return Ok(Some(ResolvedJob { text, folder, description }));
+        return Ok(Some(ResolvedJob { text, folder, description, release: None }));
     }
-    let Some(name) = name_of_base(&table).map(str::to_owned) else { return Ok(None) };
+    let Some(named) = name_of_base(&table).map(str::to_owned) else { return Ok(None) };
+    let release = release::resolve(&mut table, &job_folder.join(&named), on_note)
+        .map_err(|problem| refuse(format!("model.base: {problem}")))?;
+    if let Some(earlier) = release.as_ref().filter(|_| name_of_base(&table).is_none()) {
+        let folder = release::assets(&table, earlier, on_note).map_err(refuse)?;
+        let text = toml::to_string(&table).map_err(|error| refuse(error.to_string()))?;
+        let description = format!("{named}: the model of an earlier job");
+        return Ok(Some(ResolvedJob { text, folder, description, release }));
+    }
+    let name = name_of_base(&table).unwrap_or(&named).to_owned();
     let folder = job_folder.join(&name);
     let name_or_path =
         if folder.is_dir() { folder.to_string_lossy().into_owned() } else { name.clone() };
@@ -91,7 +104,10 @@ pub fn find(
         &check_supported,
         on_note,
     );
-    let model = found.map_err(|error| refuse(format!("model.base: {error}")))?;
+    let subject =
+        release.as_ref().map(|_| format!("{named} needs the model that it was tuned from: "));
+    let subject = subject.unwrap_or_default();
+    let model = found.map_err(|error| refuse(format!("model.base: {subject}{error}")))?;
     let description = complete(&mut table, &model, &name_or_path, &inspector, on_note)
         .map_err(|problem| refuse(format!("model.base: {problem}")))?;
     let text = toml::to_string(&table).map_err(|error| refuse(error.to_string()))?;
@@ -99,6 +115,7 @@ pub fn find(
         text,
         folder: model.folder,
         description: format!("{name}: {description}"),
+        release,
     }))
 }
 
@@ -216,7 +233,7 @@ fn complete(
         match end.filter(|_| is_decoder && !text.contains_key("end")) {
             // Do not add the end token to a pinned job, but warn instead, because the job must be simulated exactly as
             // it would be submitted.
-            Some(end) if is_pinned => on_note(&format!(
+            Some(end) if has_tokenizer => on_note(&format!(
                 "the base model ends texts with {end}, but this job trains it to end with another token: add end = \
                  {end:?} to [data.text]"
             )),

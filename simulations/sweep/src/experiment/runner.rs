@@ -68,6 +68,8 @@ impl<'a> Runner<'a> {
         let mut undisturbed = conditions.clone();
         (undisturbed.participation, undisturbed.defence) = Default::default();
         undisturbed.attacks.clear();
+        // The job names only the hash of a release's job, which two simulations on different tables can share.
+        undisturbed.start = None;
         let faults = (!undisturbed.faults.is_empty()).then(|| format!("{:?}", undisturbed.faults));
         let condition_text = (undisturbed != *conditions).then(|| format!("{conditions:?}"));
         // A baseline's result stores the values of the varied settings, so those values enter the key. A federated

@@ -41,7 +41,8 @@ impl FinishedJob {
         let (predecessor, certificate) = (&self.federation.job, self.certificate.encode());
         next.change(|manifest| {
             manifest.nonce = "01".into();
-            manifest.start = Some(Start::from_certificate(predecessor, &certificate).unwrap());
+            manifest.start =
+                Some(Start::from_certificate(predecessor, &certificate, manifest.version).unwrap());
         });
         let manifest = predecessor.text().as_bytes().to_vec();
         next.start = Some(JobStart { manifest, certificate });

@@ -40,8 +40,11 @@ pub(crate) async fn add_job_with_rounds(
         declared_records: 100,
     };
     let roster = (0..).zip(&spec.agencies).map(entry).collect();
-    let start =
-        from.map(|(_, job)| Start { job: job.hash().to_string(), state_hash: "00".repeat(32) });
+    let start = from.map(|(_, job)| Start {
+        job: job.hash().to_string(),
+        state_hash: "00".repeat(32),
+        stages: Vec::new(),
+    });
     // A manifest that continues another job's model (`start`) needs version 4.
     let (version, aggregator_key) = (if start.is_some() { 4 } else { 3 }, "63".repeat(32));
     let manifest = Manifest { version, spec, roster, aggregator_key, nonce: "00".into(), start };

@@ -4,6 +4,9 @@
 //! job's manifest, certificate and state. The new job takes over the predecessor's resulting model parameters and its
 //! feature normalisation; optimiser state, round count and evaluations start afresh. This module does no I/O.
 
+mod simulated;
+mod stages;
+
 use std::collections::BTreeSet;
 
 use serde_json::Value;
@@ -12,7 +15,7 @@ use tributary_secagg::{Digest, ResultQc};
 use super::Job;
 use crate::manifest::{JobHash, Manifest, Start};
 use crate::model::state::{ModelState, Normalisation};
-use crate::spec::{JobSpec, ModelSpec};
+use crate::spec::{DataSpec, JobSpec, ModelSpec, TokenizerSpec};
 use crate::version::Version;
 
 /// A job cannot continue from its predecessor.
@@ -38,13 +41,19 @@ pub struct StartModel {
 }
 
 impl Start {
-    /// Creates a reference to the job state that this certificate certifies.
+    /// Creates a reference to the job state that this certificate certifies, for a manifest of this version.
     ///
     /// # Errors
     /// If no quorum of the job's roster has signed the certificate.
-    pub fn from_certificate(job: &Job, certificate: &[u8]) -> Result<Self, StartError> {
+    pub fn from_certificate(
+        job: &Job,
+        certificate: &[u8],
+        version: u32,
+    ) -> Result<Self, StartError> {
         let certificate = verify_certificate(job, certificate)?;
-        Ok(Self { job: job.hash().to_string(), state_hash: certificate.state_hash.to_string() })
+        let state_hash = certificate.state_hash.to_string();
+        let start = Self { job: job.hash().to_string(), state_hash, stages: Vec::new() };
+        start.with_stages_of(job, version)
     }
 }
 
@@ -69,6 +78,7 @@ impl Predecessor {
         let text = std::str::from_utf8(manifest).map_err(|e| to_error(&e))?;
         let job = Job::from_canonical(text).map_err(|e| to_error(&e))?;
         check_continuation(job.manifest(), &new.spec)?;
+        start.check_stages(&job, new.version)?;
         let certificate = verify_certificate(&job, certificate)?;
         if certificate.state_hash.to_string() != start.state_hash {
             return Err(to_error(
@@ -110,6 +120,9 @@ impl Predecessor {
 /// one trained on, and a project's model must stay in its project. Agencies, rounds, learning rates and noise may
 /// differ.
 ///
+/// A job with `from_job` may hold out any records, because its model card says if an earlier stage may have trained on
+/// them. If it tunes a language model, it may also read any texts with the same tokenizer.
+///
 /// # Errors
 /// If the jobs are incompatible. The message names the sections that differ.
 pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), StartError> {
@@ -118,12 +131,18 @@ pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), Star
         return Err(StartError(format!("its model may be used only in project {project}")));
     }
     let (previous, current) = (&old.data, &new.data);
+    let is_tuning_stage = new.from_job.is_some() && old.model.tunes_language_model();
+    let comparable = |model| comparable_model(model, is_tuning_stage);
     let sections = [
-        ("model", comparable_model(&old.model) == comparable_model(&new.model)),
+        ("model", comparable(&old.model) == comparable(&new.model)),
         ("data.label", previous.label == current.label),
         ("data.features", previous.features == current.features),
         ("data.dates", BTreeSet::from_iter(&previous.dates) == BTreeSet::from_iter(&current.dates)),
-        ("data.text", previous.text == current.text),
+        if is_tuning_stage {
+            ("data.text.tokenizer", have_same_tokenizer(previous, current))
+        } else {
+            ("data.text", previous.text == current.text)
+        },
         // The new job uses the same feature bounds, so it must keep any warning that they were taken from the data.
         (
             "data.bounds_from",
@@ -135,7 +154,7 @@ pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), Star
         sections.into_iter().filter(|(_, same)| !same).map(|(name, _)| name).collect();
     if differing.is_empty() {
         check_tree_capacity(old, new)?;
-        return check_holdout_subset(manifest, new);
+        return if new.from_job.is_some() { Ok(()) } else { check_holdout_subset(manifest, new) };
     }
     if let (["model"], Some(previous), Some(current)) =
         (differing.as_slice(), old.model.family().forest(), new.model.family().forest())
@@ -154,6 +173,16 @@ pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), Star
         differing.join(" and "),
         old.name
     )))
+}
+
+/// Whether two jobs give each token the same index. The stated size of a tokenizer file's vocabulary may differ.
+#[must_use]
+pub fn have_same_tokenizer(one: &DataSpec, other: &DataSpec) -> bool {
+    use TokenizerSpec::File;
+    match [one, other].map(|data| data.text.as_ref().map(|text| &text.tokenizer)) {
+        [Some(File { sha256: one, .. }), Some(File { sha256: other, .. })] => one == other,
+        [one, other] => one == other,
+    }
 }
 
 /// Checks that the new model has capacity for the old job's trees plus those that the new job adds.
@@ -205,13 +234,17 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
 }
 
 /// Returns the model section without the settings that may differ between the two jobs.
-fn comparable_model(model: &ModelSpec) -> Option<Value> {
+fn comparable_model(model: &ModelSpec, is_tuning_stage: bool) -> Option<Value> {
     let mut section = serde_json::to_value(model).ok()?;
     let fields = section.as_object_mut()?;
     // The jobs may differ in the microbatch size, the tree capacity, and the histogram bins of the statistics round.
     // The new job does not run that round.
     for field in ["microbatch", "trees", "histogram_bins"] {
         fields.remove(field);
+    }
+    if is_tuning_stage {
+        // The hashes of its files identify the base model, which may be in another folder by now.
+        fields.remove("base");
     }
     Some(section)
 }

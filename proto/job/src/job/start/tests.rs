@@ -6,6 +6,7 @@ use crate::model::history::{BestEvaluation, Evaluations};
 use crate::plan::tests::{self, JOB, manifest};
 use crate::plan::{Operation, Plan};
 use crate::spec::GroupSpec;
+use crate::spec::stage::Stage;
 use crate::version::{FRESH_VERSION, MANIFEST_VERSION};
 use tributary_secagg::messages::{ResultAck, SignedMessage as _};
 use tributary_secagg::{Identity, NodeIndex, NodeSet};
@@ -64,7 +65,8 @@ fn sign_state(job: &Job, state: &ModelState, members: &[Identity]) -> Vec<u8> {
 impl PredecessorFixture {
     /// Builds the manifest of a job that continues this one.
     fn continuation_manifest(&self, job: &str) -> Manifest {
-        let start = Some(Start::from_certificate(&self.job, &self.certificate).unwrap());
+        let start =
+            Some(Start::from_certificate(&self.job, &self.certificate, MANIFEST_VERSION).unwrap());
         Manifest { start, nonce: "01".into(), ..manifest(job) }
     }
 
@@ -335,4 +337,84 @@ fn manifest_start_must_be_canonical_and_needs_version_4() {
     let start = upper_case.start.as_mut().unwrap();
     start.job = start.job.to_uppercase();
     assert!(upper_case.validate().unwrap_err().to_string().contains("lower-case"));
+}
+
+/// Returns the manifest of a job that names `old` as its base.
+fn next_stage(old: &PredecessorFixture, job: &str) -> Manifest {
+    let mut next = old.continuation_manifest(job);
+    next.spec.from_job = Some(old.job.hash().to_string());
+    next
+}
+
+#[test]
+fn misstated_or_omitted_stages_are_refused() {
+    let first = predecessor_fixture(JOB);
+    let roster = first.job.manifest().roster.clone();
+    let job = Job::new(Manifest { roster, ..next_stage(&first, JOB) }).unwrap();
+    let state = job.initial_state();
+    let certificate = sign_state(&job, &state, &identities(1));
+    let second = PredecessorFixture { job, state, certificate };
+    let third = next_stage(&second, JOB);
+    let stages = &third.start.as_ref().unwrap().stages;
+    let epsilon = |job: &Job| job.plan().epsilon().unwrap().unwrap().epsilon;
+    let stated: Vec<f64> = stages.iter().map(|s| s.guarantee.as_ref().unwrap().epsilon).collect();
+    assert_eq!(stated, [epsilon(&first.job), epsilon(&second.job)]);
+    assert_eq!(Manifest::from_canonical(&third.to_canonical().unwrap()).unwrap(), third);
+    Predecessor::verify(&third, second.manifest_bytes(), &second.certificate).unwrap();
+
+    let changed = |change: fn(&mut Vec<Stage>)| {
+        let mut manifest = third.clone();
+        change(&mut manifest.start.as_mut().unwrap().stages);
+        manifest
+    };
+    let changes: [fn(&mut Vec<Stage>); 5] = [
+        Vec::clear,
+        |stages| stages[0].guarantee.as_mut().unwrap().epsilon *= 0.999,
+        |stages| stages[1].dataset = "other".into(),
+        |stages| stages[1].agencies.truncate(1),
+        |stages| _ = stages.remove(0),
+    ];
+    for change in changes {
+        assert!(second.verification_error(&changed(change)).contains("misstates its stages"));
+    }
+    assert!(changed(Vec::clear).validate().is_err(), "a job with from_job must list its stages");
+    let mut older = Manifest { version: 13, ..third.clone() };
+    (older.spec.from_job, older.spec.data.row_account) = (None, false);
+    assert!(older.validate().unwrap_err().to_string().contains("may list 0 stages"));
+}
+
+#[test]
+fn later_stage_of_a_language_model_may_change_its_texts_but_not_its_tokenizer() {
+    let spec = JobSpec::from_toml(include_str!("../../family/transformers/llama-8b.toml")).unwrap();
+    let old = Manifest { spec: spec.clone(), ..manifest(JOB) };
+    let mut next = spec;
+    next.data.text.as_mut().unwrap().context /= 2;
+    assert!(check_continuation(&old, &next).unwrap_err().0.starts_with("data.text must"));
+    next.from_job = Some("ab".repeat(32));
+    assert_eq!(check_continuation(&old, &next), Ok(()));
+    assert_eq!(Version::minimum_for(&next), Version::FOURTEEN);
+    let mut other_rank = next.clone();
+    if let ModelSpec::Transformers(model) = &mut other_rank.model {
+        model.lora.rank += 1;
+    }
+    assert!(check_continuation(&old, &other_rank).unwrap_err().0.starts_with("model must"));
+    next.data.text.as_mut().unwrap().tokenizer = TokenizerSpec::Bytes;
+    assert!(check_continuation(&old, &next).unwrap_err().0.starts_with("data.text.tokenizer must"));
+}
+
+#[test]
+fn later_stage_knows_whether_its_holdout_was_trained_on() {
+    let with_holdout = |share: &str| format!("{JOB}\n[evaluation]\nholdout = {share}\n");
+    let old = predecessor_fixture(&with_holdout("0.2"));
+    let is_seen = |share: &str, change: fn(&mut JobSpec)| {
+        let mut next = next_stage(&old, &with_holdout(share)).spec;
+        change(&mut next);
+        assert_eq!(check_continuation(old.job.manifest(), &next), Ok(()));
+        old.job.stages().unwrap()[0].may_have_trained_on_holdout_of(&next)
+    };
+    assert!(!is_seen("0.1", |_| {}));
+    assert!(is_seen("0.3", |_| {}));
+    assert!(is_seen("0.1", |spec| spec.data.person_column = Some("who".into())));
+    assert!(!is_seen("0.3", |spec| spec.dataset = "other".into()));
+    assert!(!is_seen("0.3", |spec| spec.agencies = vec!["new".into()]));
 }

@@ -69,6 +69,7 @@ impl JobSpec {
             query: Some(query),
             study: None,
             project: None,
+            from_job: None,
             open: OmittedSettings::default(),
         };
         spec.validate()?;
@@ -179,6 +180,7 @@ impl JobSpec {
             ("fairness", self.fairness.is_none()),
             ("repair", self.repair.is_none()),
             ("card", self.card.is_none()),
+            ("from_job", self.from_job.is_none()),
         ] {
             errors.require(
                 is_absent,

@@ -159,7 +159,8 @@ fn continued_model_inherits_its_predecessors_lineage() {
     let no_withdrawals = BTreeMap::new();
     let earlier =
         Lineage::from_rounds(&first, 1, &rounds, &[source], &no_withdrawals, None).unwrap();
-    let start = Start { job: first.hash().to_string(), state_hash: "cd".repeat(32) };
+    let start =
+        Start { job: first.hash().to_string(), state_hash: "cd".repeat(32), stages: Vec::new() };
     let next = job(|manifest| manifest.start = Some(start));
     let lineage =
         Lineage::from_rounds(&next, 1, &rounds, &[], &no_withdrawals, Some(earlier.clone()))
@@ -217,7 +218,8 @@ fn card_lists_each_withdrawal_date_once() {
     let rounds = [(0, survivors(&["north", "east", "south", "west"]))];
     let withdrawals = BTreeMap::from([("north".to_owned(), "2026-12-05".to_owned())]);
     let earlier = Lineage::from_rounds(&first, 1, &rounds, &[], &withdrawals, None).unwrap();
-    let start = Start { job: first.hash().to_string(), state_hash: "cd".repeat(32) };
+    let start =
+        Start { job: first.hash().to_string(), state_hash: "cd".repeat(32), stages: Vec::new() };
     let next = job(|manifest| manifest.start = Some(start));
     let lineage =
         Lineage::from_rounds(&next, 1, &rounds, &[], &withdrawals, Some(earlier)).unwrap();

@@ -84,7 +84,9 @@ impl<'a> Federation<'a> {
             .map_err(|e| federation_error(&e))?;
         let workers = Workers::new(setup)?;
         let data = workers::load_tables(setup, on_status)?;
-        let state = job.first_state(None).map_err(|e| federation_error(&e))?;
+        let start = setup.conditions.start.as_ref().map(|release| release.model.clone());
+        let encoded_start = start.as_ref().map(tributary_job::StartModel::encode);
+        let state = job.first_state(start).map_err(|e| federation_error(&e))?;
         let (hash, text) = (state.hash(&job.hash()), job.text().to_owned());
         let job = UnmaskedJob::new(job).map_err(|e| federation_error(&e))?;
         let first_operation = job.job().plan().next(&state);
@@ -99,7 +101,7 @@ impl<'a> Federation<'a> {
             workers,
             faults: Faults::new(&setup.conditions.faults, names),
             job_log: JobLog::begin(job.job(), aggregator)?,
-            evidence: Evidence { manifest: text, ..Evidence::default() },
+            evidence: Evidence { manifest: text, start: encoded_start, ..Evidence::default() },
             setup,
             job,
             state,

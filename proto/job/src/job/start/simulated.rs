@@ -1,0 +1,54 @@
+//! The starting model of a simulation that builds on a release. A release has parameters, but no certified state, so the
+//! simulation's manifest pins the parameters themselves. Real jobs never start in this way.
+
+use super::{StartError, StartModel};
+use crate::job::Job;
+use crate::manifest::Start;
+use crate::model::state::Normalisation;
+
+impl StartModel {
+    /// Encodes the parameters, the means and the inverse standard deviations as little-endian 32-bit floats.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let Normalisation { mean, inverse_sd } = &self.normalisation;
+        let values = self.parameters.iter().chain(mean).chain(inverse_sd);
+        values.flat_map(|value| value.to_le_bytes()).collect()
+    }
+}
+
+impl Start {
+    /// Creates a simulation's reference to the released model of the job with this hash.
+    #[must_use]
+    pub fn for_simulation(job: &str, model: &StartModel) -> Self {
+        Self { job: job.to_owned(), state_hash: hash(&model.encode()), stages: Vec::new() }
+    }
+}
+
+impl Job {
+    /// Whether this is a simulation that starts from released parameters instead of a certified state.
+    #[must_use]
+    pub fn simulates_later_stage(&self) -> bool {
+        self.manifest().is_simulated() && self.spec().from_job.is_some()
+    }
+
+    /// Decodes the starting model of such a simulation.
+    ///
+    /// # Errors
+    /// If the job is of another kind, or `bytes` are not the model that its manifest pins.
+    pub fn read_simulated_start(&self, bytes: &[u8]) -> Result<StartModel, StartError> {
+        let start = self.manifest().start.as_ref().filter(|_| self.simulates_later_stage());
+        if start.is_none_or(|start| start.state_hash != hash(bytes)) {
+            return Err(StartError("the supplied parameters are not those of the manifest".into()));
+        }
+        let mut parameters: Vec<f32> =
+            bytes.as_chunks().0.iter().map(|value| f32::from_le_bytes(*value)).collect();
+        let count = self.initial_state().normalisation.mean.len();
+        let mut take_last = || parameters.split_off(parameters.len().saturating_sub(count));
+        let (inverse_sd, mean) = (take_last(), take_last());
+        Ok(StartModel { parameters, normalisation: Normalisation { mean, inverse_sd } })
+    }
+}
+
+fn hash(encoded_model: &[u8]) -> String {
+    tributary_secagg::hash("tributary/start-model/v1", &[encoded_model]).to_string()
+}

@@ -1,0 +1,98 @@
+//! Composes the privacy costs of a model's stages for each dataset.
+//!
+//! Epsilons and deltas are added (basic composition; Dwork and Roth 2014, theorem 3.16). A tighter total at the best
+//! Renyi order would not be valid, because a later stage is planned after the results of the earlier ones are known.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Guarantee, Stage};
+
+/// What a model's stages together guarantee for the records of one dataset, at the agencies that took part in the same
+/// stages.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DatasetTotal {
+    /// The dataset's name.
+    pub dataset: String,
+    /// The number of these agencies; absent if it is unknown.
+    pub agencies: Option<u32>,
+    /// The stages that read their records, counted from 1.
+    pub stages: Vec<u32>,
+    /// The guarantee of these stages together.
+    pub composed: Composed,
+}
+
+/// The guarantee of several stages together, or the reason why there is none.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Composed {
+    /// The sum of the stages' guarantees.
+    Guarantee(Guarantee),
+    /// A stage trained without differential privacy.
+    Unprotected,
+    /// The stages protect different units. A guarantee for a person does not hold at the same epsilon for a record.
+    MixedUnits,
+    /// The first listed stage continues jobs that are not listed.
+    Incomplete,
+}
+
+/// Returns the totals of all datasets, in the order of their stages. `stages` lists the oldest first. A stage whose
+/// agencies are unknown counts for every agency, and one whose dataset is unknown for every dataset.
+#[must_use]
+pub fn totals_by_dataset(stages: &[Stage]) -> Vec<DatasetTotal> {
+    let mut members: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for stage in stages {
+        let agencies = stage.agencies.iter().map(String::as_str);
+        members.entry(&stage.dataset).or_default().extend(agencies);
+    }
+    let mut totals = Vec::new();
+    for (dataset, agencies) in members {
+        let numbers = |includes: &dyn Fn(&Stage) -> bool| -> Vec<u32> {
+            let numbered = (1..).zip(stages);
+            let chosen =
+                numbered.filter(|(_, stage)| stage.may_have_read(dataset) && includes(stage));
+            chosen.map(|(number, _)| number).collect()
+        };
+        let mut groups: BTreeMap<Vec<u32>, Option<u32>> = BTreeMap::new();
+        for agency in &agencies {
+            let count = groups.entry(numbers(&|stage| stage.may_include(agency))).or_default();
+            *count = Some(count.unwrap_or(0) + 1);
+        }
+        if agencies.is_empty() {
+            groups.insert(numbers(&|_| true), None);
+        }
+        totals.extend(groups.into_iter().map(|(numbers, agencies)| DatasetTotal {
+            dataset: dataset.to_owned(),
+            agencies,
+            composed: compose(stages, &numbers),
+            stages: numbers,
+        }));
+    }
+    totals.sort_by(|one, other| one.stages.cmp(&other.stages));
+    totals
+}
+
+/// Composes those of a model's `stages` that have these `numbers`, counted from 1.
+#[must_use]
+pub fn compose(stages: &[Stage], numbers: &[u32]) -> Composed {
+    let chosen = (1..).zip(stages).filter(|(number, _)| numbers.contains(number));
+    let guarantees: Option<Vec<&Guarantee>> =
+        chosen.map(|(_, stage)| stage.guarantee.as_ref()).collect();
+    let Some(all @ [first, ..]) = guarantees.as_deref() else { return Composed::Unprotected };
+    if stages.first().is_some_and(|stage| stage.continues) {
+        return Composed::Incomplete;
+    }
+    if all
+        .iter()
+        .any(|other| other.unit != first.unit || other.person_column != first.person_column)
+    {
+        return Composed::MixedUnits;
+    }
+    Composed::Guarantee(Guarantee {
+        epsilon: all.iter().map(|guarantee| guarantee.epsilon).sum(),
+        delta: all.iter().map(|guarantee| guarantee.delta).sum(),
+        ..(*first).clone()
+    })
+}

@@ -1,0 +1,122 @@
+//! Opens a folder with a trained model, so that another job can build on it.
+//!
+//! The folder may be a signed release, an export or the results of a simulation. No signature is checked here: real
+//! agencies receive the model from the aggregator, and verify it against its round certificate.
+
+use std::path::{Path, PathBuf};
+
+use tributary_job::spec::stage::{Content, Guarantee, Stage};
+
+use crate::card::{self, ModelCard};
+use crate::description::{KEY_SIMULATION, ModelDescription};
+use crate::export::read_with_metadata;
+use crate::provenance::MODEL;
+use crate::{hugging_face, peft};
+
+/// The model of an earlier job.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Release {
+    /// The folder with its files.
+    pub folder: PathBuf,
+    /// The hash of the job that trained it, hex.
+    pub job_hash: String,
+    /// Its `[model]` and `[data]` sections.
+    pub description: ModelDescription,
+    /// Its parameters, in the order of the layout.
+    pub parameters: Vec<f32>,
+    /// Whether a simulation trained it.
+    pub is_simulated: bool,
+}
+
+/// A folder holds a trained model that cannot be built on.
+#[derive(Debug, thiserror::Error)]
+#[error("{folder}: {problem}")]
+pub struct ReleaseError {
+    /// The folder.
+    pub folder: PathBuf,
+    /// The problem and its remedy.
+    pub problem: String,
+}
+
+impl Release {
+    /// Opens the model in `folder`. Returns `None` if the path is no folder, or holds no job's model, or holds a whole
+    /// model that transformers loads.
+    ///
+    /// # Errors
+    /// If the model file is invalid, or the folder has only an adapter in PEFT's format.
+    pub fn open(folder: &Path) -> Result<Option<Self>, ReleaseError> {
+        let refuse = |problem: String| ReleaseError { folder: folder.to_owned(), problem };
+        let has = |name: &str| folder.join(name).is_file();
+        if has(hugging_face::FILE) || !(has(MODEL) || has(peft::CONFIG)) {
+            return Ok(None);
+        }
+        if !has(MODEL) {
+            return Err(refuse(format!(
+                "has an adapter in PEFT's format, but no {MODEL}. If Tributary trained it, name the folder of its \
+                 results, export or release. Otherwise merge it into its base with PEFT's `merge_and_unload()`, save \
+                 that model and its tokenizer with `save_pretrained`, and name the new folder"
+            )));
+        }
+        let (description, file) = read_with_metadata(&folder.join(MODEL)).map_err(|error| {
+            refuse(format!(
+                "is neither a pretrained model, which has a {}, nor the model of a job ({error})",
+                hugging_face::FILE
+            ))
+        })?;
+        let job_hash = description.job.clone();
+        Ok(Some(Self {
+            folder: folder.to_owned(),
+            job_hash: job_hash.ok_or_else(|| refuse(format!("{MODEL} names no job")))?,
+            description,
+            parameters: file.parameters,
+            is_simulated: file.metadata.contains_key(KEY_SIMULATION),
+        }))
+    }
+
+    /// Returns the model's stages as its card states them, oldest first. A card names no agencies, and the card of a
+    /// first stage does not name its dataset.
+    ///
+    /// # Errors
+    /// If the folder lacks the card of this model.
+    pub fn stages_on_card(&self) -> Result<Vec<Stage>, ReleaseError> {
+        let card = read_card(&self.folder).filter(|card| card.job_hash == self.job_hash);
+        let card = card.ok_or_else(|| ReleaseError {
+            folder: self.folder.clone(),
+            problem: format!(
+                "lacks this model's {}, which states its privacy cost: export the model again",
+                card::JSON
+            ),
+        })?;
+        if let Some(stages) = card.stages {
+            return Ok(stages.jobs);
+        }
+        let (privacy, data) = (card.privacy, &self.description.data);
+        Ok(vec![Stage {
+            job: card.job,
+            job_hash: card.job_hash,
+            continues: card.training.from_job.is_some(),
+            dataset: String::new(),
+            content: Content::from_data(data),
+            agencies: Vec::new(),
+            mode: privacy.mode,
+            guarantee: privacy.epsilon.map(|epsilon| Guarantee {
+                epsilon,
+                delta: privacy.delta,
+                unit: privacy.unit,
+                person_column: data.person_column.clone(),
+            }),
+            holdout: None,
+        }])
+    }
+}
+
+/// Returns the hash of the job whose adapters were merged into the pretrained model in `folder`, if any.
+#[must_use]
+pub fn merged_job(folder: &Path) -> Option<String> {
+    let card = read_card(folder).filter(|card| card.model.base.is_some())?;
+    folder.join(hugging_face::FILE).is_file().then_some(card.job_hash)
+}
+
+fn read_card(folder: &Path) -> Option<ModelCard> {
+    serde_json::from_slice(&std::fs::read(folder.join(card::JSON)).ok()?).ok()
+}

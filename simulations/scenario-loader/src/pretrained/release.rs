@@ -1,0 +1,110 @@
+//! Resolves a `model.base` that names the folder of an earlier job's model. The job then continues training that
+//! model, so it gets the model's own `[model]` section, and `from_job`.
+
+use std::path::{Path, PathBuf};
+
+use toml::{Table, Value};
+use tributary_federation::conditions::base_release::{BaseRelease, merged_job};
+use tributary_federation::evidence::recorded_assets;
+use tributary_federation::tables::data::ASSETS;
+use tributary_hub_client::download_folder;
+use tributary_job::spec::{DataSpec, ModelSpec};
+
+use super::network;
+
+const RESUBMIT: &str =
+    "To continue that model, submit its job file again with `tributary job submit --from-job JOB`";
+
+/// The settings of `[model]` in which a later stage may differ from the earlier one.
+const FREE_SETTINGS: [&str; 1] = ["microbatch"];
+
+/// If `folder` holds a release, rewrites the job to continue it, and returns the release.
+pub(super) fn resolve(
+    job: &mut Table,
+    folder: &Path,
+    on_note: &mut dyn FnMut(&str),
+) -> Result<Option<BaseRelease>, String> {
+    let shown = folder.display();
+    let Some(release) = BaseRelease::open(folder)? else {
+        if let Some(hash) = merged_job(folder) {
+            on_note(&format!(
+                "{shown} is the merged model of job {hash:.12}. It is used like a public model, so the new card will omit \
+                 that job and its privacy cost. To keep both, name that job or its release as the base"
+            ));
+        }
+        return Ok(None);
+    };
+    let description = &release.description;
+    if !description.personal.is_empty() {
+        return Err(format!(
+            "{shown} has personalised layers, which stayed at the agencies. {RESUBMIT}"
+        ));
+    }
+    let mut model = Table::try_from(&description.model).map_err(|error| error.to_string())?;
+    let given = job.get("model").and_then(Value::as_table).into_iter().flatten();
+    for (key, value) in given.filter(|(key, _)| *key != "base") {
+        if FREE_SETTINGS.contains(&key.as_str()) {
+            model.insert(key.clone(), value.clone());
+        } else if !model.get(key).is_some_and(|own| agrees(value, own)) {
+            return Err(format!(
+                "the job continues training the model in {shown}, so it cannot change model.{key}: remove that setting"
+            ));
+        }
+    }
+    let hash = Value::from(release.start.job.as_str());
+    if job.insert("from_job".into(), hash.clone()).is_some_and(|stated| stated != hash) {
+        return Err(format!("{shown} is not the model of the job in from_job: remove from_job"));
+    }
+    job.insert("model".into(), model.into());
+    Ok(Some(release))
+}
+
+/// Returns the folder with the public files of a release whose `[model]` section does not name a pretrained model.
+/// `job` has that section.
+pub(super) fn assets(
+    job: &Table,
+    release: &BaseRelease,
+    on_note: &mut dyn FnMut(&str),
+) -> Result<PathBuf, String> {
+    if let Some(folder) = recorded_assets(&release.folder) {
+        return Ok(folder);
+    }
+    if let Some(base) = network::base(job) {
+        return network::folder(&base, &release.folder, on_note);
+    }
+    let origin = match &release.description.model {
+        ModelSpec::Encoder(encoder) => encoder.origin.as_ref(),
+        _ => None,
+    };
+    let Some(origin) = origin else { return Ok(release.folder.join(ASSETS)) };
+    let name = (origin.name.as_str(), origin.revision.as_deref());
+    let found = tributary_hub_client::find(name, &download_folder(), &|_| Ok(()), on_note);
+    found.map(|model| model.folder).map_err(|error| format!("model.base: {error}"))
+}
+
+/// Checks that a job gives the release's parameters the meaning that they had. Real agencies check this too.
+pub(crate) fn check_inputs(release: &BaseRelease, data: &DataSpec) -> Result<(), String> {
+    let (shown, earlier) = (release.folder.display(), &release.description.data);
+    if earlier.label != data.label || earlier.features != data.features {
+        return Err(format!(
+            "model.base: {shown} has another label or other features than this job. {RESUBMIT}"
+        ));
+    }
+    if !tributary_job::have_same_tokenizer(earlier, data) {
+        return Err(format!(
+            "model.base: {shown} was trained with another tokenizer: restore the tokenizer.json of its base model"
+        ));
+    }
+    Ok(())
+}
+
+/// Whether every setting in `given` has the same value in `own`.
+fn agrees(given: &Value, own: &Value) -> bool {
+    match (given, own) {
+        (Value::Table(given), Value::Table(own)) => {
+            given.iter().all(|(key, value)| own.get(key).is_some_and(|own| agrees(value, own)))
+        }
+        (Value::Integer(given), Value::Float(own)) => *given as f64 == *own,
+        _ => given == own,
+    }
+}

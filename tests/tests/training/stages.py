@@ -1,0 +1,54 @@
+"""Writes a tiny base model, and checks a merged model with transformers, for the test in ``stages.rs``.
+
+    python stages.py write BASE
+    python stages.py check BASE RELEASE MERGED
+"""
+
+import sys
+
+import peft
+import tokenizers
+import torch
+import transformers
+
+TEMPLATE = (
+    "{{ bos_token }}{% for m in messages %}[{{ m.role }}]\n{{ m.content }}{{ eos_token }}\n{% endfor %}"
+    "{% if add_generation_prompt %}[assistant]\n{% endif %}"
+)
+
+
+def write(folder: str) -> None:
+    """Saves a random Llama model whose tokens are bytes."""
+    level = tokenizers.pre_tokenizers.ByteLevel
+    names = ["<s>", "</s>", *sorted(level.alphabet())]
+    tokenizer = tokenizers.Tokenizer(tokenizers.models.BPE({name: at for at, name in enumerate(names)}, []))
+    tokenizer.pre_tokenizer, tokenizer.decoder = level(add_prefix_space=False), tokenizers.decoders.ByteLevel()
+    tokenizer.post_processor = tokenizers.processors.TemplateProcessing("<s> $A", special_tokens=[("<s>", 0)])
+    transformers.PreTrainedTokenizerFast(
+        tokenizer_object=tokenizer, bos_token="<s>", eos_token="</s>", chat_template=TEMPLATE
+    ).save_pretrained(folder)
+    torch.manual_seed(1)
+    config = transformers.LlamaConfig(
+        vocab_size=len(names), hidden_size=16, intermediate_size=16, num_hidden_layers=1, num_attention_heads=2,
+        max_position_embeddings=64, initializer_range=0.3, bos_token_id=0, eos_token_id=1,
+    )
+    transformers.LlamaForCausalLM(config).save_pretrained(folder)
+
+
+@torch.no_grad()
+def check(base: str, release: str, merged: str) -> None:
+    """Checks that the merged model generates text, and that it has the logits of the adapter and not of the base."""
+    question = [{"role": "user", "content": "What hit 7?"}]
+    generate = transformers.pipeline("text-generation", merged)
+    assert generate(question, max_new_tokens=4)[0]["generated_text"][-1]["role"] == "assistant"
+    inputs = generate.tokenizer.apply_chat_template(question, add_generation_prompt=True, return_tensors="pt")
+    logits = generate.model(**inputs).logits
+    plain = transformers.AutoModelForCausalLM.from_pretrained(base)
+    from_base = (plain(**inputs).logits - logits).abs().max().item()
+    from_adapter = (peft.PeftModel.from_pretrained(plain, release)(**inputs).logits - logits).abs().max().item()
+    print(f"largest difference of logits: {from_adapter:.1e} from the adapter, {from_base:.1e} from the base")
+    assert from_adapter < 1e-4 and from_base > 1e-2
+
+
+if __name__ == "__main__":
+    {"write": write, "check": check}[sys.argv[1]](*sys.argv[2:])
