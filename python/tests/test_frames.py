@@ -134,7 +134,7 @@ class Tables(unittest.TestCase):
         # numpy would print only six of so many numbers.
         vectors = numpy.random.default_rng(4).normal(size=(100, 1001)).astype("float32")
         labels = [0, 1] * 50
-        vectors[1::2, :500] += 3
+        vectors[:, :500] += numpy.where(labels, 3, -3)[:, None]
         cells = [None, vectors[1][:9], *vectors[2:]]
         frame = pandas.DataFrame({"embedding": cells, "back": labels})
         with tempfile.TemporaryDirectory() as folder:
