@@ -183,6 +183,11 @@ fn ask_for_full_precision(config: &mut Value) {
             _ => ask_for_full_precision(value),
         }
     }
+    // transformers may load a composite model's text part alone. Where a part states no type, it takes that of the
+    // first tensor.
+    if let Some(part) = config.as_object_mut().filter(|part| part.contains_key("model_type")) {
+        part.insert("dtype".to_owned(), "float32".into());
+    }
 }
 
 fn read_json(path: &Path) -> Result<Value, MergeError> {

@@ -77,6 +77,9 @@ fn only_the_decoders_layer_changes_and_the_other_files_are_copied() {
     assert_close(&changed[names[0]], [21.0, 2.0, 3.02, 44.0, 5.0, 6.04]);
     let out = folder.path().join("out");
     assert_eq!(read_json(&out.join("config.json")).unwrap()["text_config"]["dtype"], "float32");
+    let mut unstated = json!({ "text_config": { "model_type": "qwen3_5_text" } });
+    super::ask_for_full_precision(&mut unstated);
+    assert_eq!(unstated["text_config"]["dtype"], "float32");
     let index = read_json(&out.join(INDEX)).unwrap();
     assert_eq!(
         (&index["weight_map"][names[1]], &index["metadata"]["total_size"]),
