@@ -6,6 +6,7 @@
 
 mod default_report;
 mod descriptive;
+pub mod evaluation;
 mod expression;
 #[cfg(test)]
 mod meaning_tests;

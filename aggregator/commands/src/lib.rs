@@ -24,6 +24,7 @@ use tributary_daemon::process;
 
 pub use self::research::catalogue::Catalogue;
 pub use self::research::command::{MemberCommand, ModelReport, ResearchCommand};
+pub use self::research::evaluate::Evaluate;
 pub use self::research::job::JobCommand;
 pub use self::research::model::Model;
 pub use self::research::query::{AGENCIES_HEADING, Question};

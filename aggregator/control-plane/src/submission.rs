@@ -107,12 +107,25 @@ pub async fn preview(
     let view = &View::for_submitter(store, submitter);
     let (mut resolved_spec, mut default_notes, mut notes) = (spec.clone(), Vec::new(), Vec::new());
     let versions = store.manifest_versions().await?;
+    if spec.from_job.is_some() && from_job.is_none() {
+        let problem = "from_job: submit a job that builds on a release with `tributary job submit`";
+        return Err(OperationError::Invalid(problem.to_owned()));
+    }
+    // A parent job without a manifest is rejected below, by `check_can_continue`.
+    let parent = match from_job {
+        Some(id) => predecessor::parse_manifest(&*find_by_id(view, id).await?).ok(),
+        None => None,
+    };
+    if let Some(parent) = &parent
+        && parent.spec().model.tunes_language_model()
+        && parent.spec().data.text != spec.data.text
+    {
+        // Agencies accept other text settings only from a job that names its base in this way.
+        resolved_spec.from_job.get_or_insert_with(|| parent.hash().to_string());
+    }
     // `open` lists the settings that the job file omits, for which defaults are chosen here.
     if spec.open.any() {
-        // A parent job without a manifest is rejected below, by `check_can_continue`.
-        if let Some(parent_job) = from_job
-            && let Ok(parent) = predecessor::parse_manifest(&*find_by_id(view, parent_job).await?)
-        {
+        if let Some(parent) = &parent {
             default_notes.extend(older_software::inherit(&mut resolved_spec, parent.spec()));
         }
         default_notes.extend(older_software::limit_to_version_13(&mut resolved_spec, &versions));
@@ -133,12 +146,12 @@ pub async fn preview(
         )));
     }
     if let Some(parent_job) = from_job {
-        find_by_id(view, parent_job).await?;
         predecessor::check_can_continue(store, parent_job, spec).await?;
         notes.push(format!(
             "note: the job continues from the model of {parent_job}; for records that are in both jobs the privacy \
              costs add up, and the plan covers only this job"
         ));
+        notes.extend(predecessor::warnings(store, parent_job, spec).await?);
     }
     let mut refusals = Vec::new();
     let project_check = projects::check_job(view, spec).await;
@@ -154,6 +167,7 @@ pub async fn preview(
         }
     }
     let entries = catalogue::dataset_entries(view, &spec.dataset).await?;
+    notes.extend(learning_warning(spec, &entries));
     let findings = forecast::findings(spec, &plan, &entries, &allowances(view, spec).await?);
     refusals
         .extend(forecast::format_findings(findings.iter().filter(|finding| finding.is_certain)));
@@ -186,6 +200,20 @@ pub async fn preview(
     let disagreements = catalogue::job_cards::training_warnings(spec, &entries).into_iter();
     notes.extend(disagreements.take(MAX_WARNINGS).map(|text| format!("warning: {text}")));
     Ok(Preview { spec: resolved_spec, plan, default_notes, notes, refusals })
+}
+
+/// Returns a warning if the job's noise is too large for the records that its agencies declare in `entries`. Returns
+/// `None` if an agency has not declared any yet.
+pub fn learning_warning(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<String> {
+    let declared = |agency: &String| {
+        let is_own = |entry: &&catalogue::Entry| {
+            entry.agency() == agency && entry.report.dataset.as_str() == spec.dataset
+        };
+        entries.iter().find(is_own).map(|entry| entry.report.declared_records)
+    };
+    let declared: Vec<u64> = spec.agencies.iter().map(declared).collect::<Option<_>>()?;
+    let warning = Plan::expected(spec, &declared, false).ok()?.learning_warning(spec)?;
+    Some(format!("warning: {warning}"))
 }
 
 /// Summarises a job's privacy cost and rounds in one line. Returns `None` for a job without differential privacy.

@@ -33,6 +33,7 @@ pub(crate) const SECTIONS: &[Section] = &[
             ("survival", "Estimate Kaplan-Meier curves, with a log-rank test"),
             ("table1", "Summarise baseline characteristics by group (Table 1)"),
             ("synthesize", "Write synthetic tables for preparing analyses"),
+            ("evaluate", "Compare pretrained and trained models on the agencies' records"),
             ("catalogue", "Search the agencies' datasets"),
             ("study", "Ask agencies to approve a study, and track their decisions"),
             ("job", "Write, submit, follow and evaluate training jobs"),

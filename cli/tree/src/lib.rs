@@ -35,6 +35,9 @@ pub fn run(default: Program, mut arguments: Vec<OsString>) -> ExitCode {
                 command().error(ErrorKind::ArgumentConflict, "--job is for real agencies").exit()
             }
         },
+        Invocation::LocalEvaluation(evaluate, files) => {
+            tributary_simulator::program::evaluate(&evaluate.args, &files)
+        }
         Invocation::Aggregator(cli) => tributary_server::program::execute(*cli),
         Invocation::Node(cli) => tributary_node::program::execute(*cli),
         Invocation::ShellSupport(support, tree) => support.run(*tree),

@@ -6,9 +6,9 @@ use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Command, Error, FromArgMatches};
 use tributary_command_line::{ShellSupport, TRIBUTARY};
-use tributary_commands::{Question, ResearchCommand, WithTarget};
+use tributary_commands::{Evaluate, Question, ResearchCommand, WithTarget};
 use tributary_node::program as node;
-use tributary_simulator::program::{LocalFiles, Task};
+use tributary_simulator::program::{LocalFiles, Task, pin};
 
 use crate::aliases::{self, Program};
 use crate::questions::{self, Sources};
@@ -21,6 +21,8 @@ pub enum Invocation {
     Simulator(Box<Task>),
     /// A query or an analysis on local files.
     LocalQuestion(Box<Question>, Box<LocalFiles>),
+    /// The evaluation of models on local files.
+    LocalEvaluation(Box<Evaluate>, Box<LocalFiles>),
     /// A command that runs or addresses an aggregator.
     Aggregator(Box<tributary_commands::Cli>),
     /// A command of an agency's node.
@@ -74,15 +76,19 @@ fn parse_tree(
     }
     let research = |command: ResearchCommand| Invocation::Aggregator(Box::new(command.into()));
     let simulator = |task| Invocation::Simulator(Box::new(task));
+    let mut local_files = || {
+        let command = tree.find_subcommand_mut(name).ok_or_else(no_command)?;
+        questions::local_files(command, inner, sources).map_err(|error| error.format(command))
+    };
     Ok(match TopLevel::from_arg_matches(&matches)? {
-        TopLevel::Question(question) => {
-            let command = tree.find_subcommand_mut(name).ok_or_else(no_command)?;
-            let files = questions::local_files(command, inner, sources);
-            match files.map_err(|error| error.format(command))? {
-                Some(files) => Invocation::LocalQuestion(question, Box::new(files)),
-                None => research(ResearchCommand::Question(question)),
-            }
-        }
+        TopLevel::Question(question) => match local_files()? {
+            Some(files) => Invocation::LocalQuestion(question, Box::new(files)),
+            None => research(ResearchCommand::Question(question)),
+        },
+        TopLevel::Evaluate(evaluate) => match local_files()? {
+            Some(files) => Invocation::LocalEvaluation(evaluate, Box::new(files)),
+            None => research(ResearchCommand::Evaluate(evaluate, pin)),
+        },
         TopLevel::Member(command) => research(ResearchCommand::Member(command)),
         TopLevel::Catalogue(WithTarget { target, command }) => match command {
             Catalogue::Federation(command) => {

@@ -1,4 +1,4 @@
-//! Lets `query` and the analyses run on local files as well as at real agencies: the options for local files, the help
+//! Lets `query`, `evaluate` and the analyses run on local files as well as at real agencies: the options for local files, the help
 //! that explains both, and the choice between them.
 
 use clap::error::ErrorKind;
@@ -8,6 +8,7 @@ use tributary_commands::{AGENCIES_HEADING, TARGET_OPTIONS};
 use tributary_simulator::program::LocalFiles;
 
 const QUERY: &str = "query";
+pub(crate) const EVALUATE: &str = "evaluate";
 
 const LOCAL_HEADING: &str = "Local files";
 
@@ -37,8 +38,22 @@ const ANALYSIS_EXPLANATION: &str = "With --data the analysis runs on local files
 
 With --identity it runs at real agencies and costs each of them --epsilon. Only sums over all agencies are unmasked, with noise, and repeating an analysis returns the earlier result at no cost. --plan shows the cost and the precision without running the analysis.";
 
-/// For each analysis: its name, its required arguments for the usage line, and the arguments of two examples.
-const ANALYSES: [(&str, &str, [&str; 2]); 4] = [
+const EVALUATE_EXPLANATION: &str = "Reports bits per token and exact match for language models, and accuracy, log loss and AUC for classifiers, each with its difference from the first model and a 95 % interval. An earlier job's model is evaluated on the records that its job held out.
+
+With --data the models run on local files: DATADIR/AGENCY/TABLE.csv is the table of one simulated agency, and no privacy budget is spent.
+
+With --identity they run at real agencies, as one job for each model, and together cost each agency --epsilon. Repeating the command resumes the wait, or returns the earlier result at no cost.";
+
+/// For each analysis and for `evaluate`: its name, its required arguments for the usage line, and the arguments of two examples.
+const ANALYSES: [(&str, &str, [&str; 2]); 5] = [
+    (
+        EVALUATE,
+        "--model <MODEL> <TABLE>",
+        [
+            "--data tables notes --model distilbert/distilgpt2 --model results",
+            "--identity ada notes --model HuggingFaceTB/SmolLM2-135M-Instruct --model notes-1f2e3d4c",
+        ],
+    ),
     (
         "regress",
         "<FORMULA> <TABLE>",
@@ -97,9 +112,10 @@ pub(crate) fn with_local_files(question: Command) -> Command {
         });
     let about = crate::help::summary(&name).unwrap_or_default();
     let question = question.about(about);
+    let explanation = if name == EVALUATE { EVALUATE_EXPLANATION } else { ANALYSIS_EXPLANATION };
     match ANALYSES.iter().find(|(analysis, ..)| *analysis == name) {
         Some((_, arguments, [first, second])) => question
-            .long_about(format!("{about}.\n\n{ANALYSIS_EXPLANATION}"))
+            .long_about(format!("{about}.\n\n{explanation}"))
             .override_usage(format!(
                 "tributary {name} --data <DATADIR> [OPTIONS] {arguments}\n       tributary {name} --identity <DIR> [OPTIONS] {arguments}"
             ))

@@ -4,7 +4,7 @@
 use clap::{Arg, Command, Subcommand};
 use tributary_command_line::{ShellSupport, TRIBUTARY, with_sections};
 use tributary_commands::{
-    self as aggregator, MemberCommand, ModelReport, Question, TARGET_OPTIONS, WithTarget,
+    self as aggregator, Evaluate, MemberCommand, ModelReport, Question, TARGET_OPTIONS, WithTarget,
 };
 use tributary_simulator::program as simulator;
 
@@ -15,6 +15,7 @@ use crate::{help, questions};
 pub(crate) enum TopLevel {
     #[command(flatten)]
     Question(Box<Question>),
+    Evaluate(Box<Evaluate>),
     #[command(flatten)]
     Member(MemberCommand),
     #[command(alias = "catalog")]
@@ -68,7 +69,9 @@ pub fn command() -> Command {
                 "catalogue" => finish_group(command, simulator::CatalogueCommand::has_subcommand),
                 "job" => finish_group(command, simulator::JobCommand::has_subcommand),
                 "model" => finish_group(command, simulator::ModelCommand::has_subcommand),
-                name if Question::has_subcommand(name) => questions::with_local_files(command),
+                name if name == questions::EVALUATE || Question::has_subcommand(name) => {
+                    questions::with_local_files(command)
+                }
                 _ => command,
             }
         });

@@ -20,6 +20,7 @@ pub mod report;
 mod runner;
 pub mod sampler;
 mod sampling;
+mod scored_texts;
 pub mod setting;
 pub mod statistics;
 
@@ -32,6 +33,7 @@ pub use mutants::{Mutant, MutantPipeline};
 pub use own_rounds::{add_calibration, add_own_rounds};
 pub use report::{Check, Claim, Report, Verdict};
 use runner::{Runner, Stream};
+pub use scored_texts::add_scored_texts;
 pub use setting::Subject;
 use tributary_federation::error::SimulationError;
 

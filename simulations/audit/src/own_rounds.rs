@@ -46,7 +46,7 @@ const MIN_CALIBRATION_SHIFT: f64 = 0.5;
 const CALIBRATION: &str = "calibration";
 
 /// The largest shift, as a fraction of the sensitivity, by the name of the kind of round.
-type Shifts = BTreeMap<String, f64>;
+pub(super) type Shifts = BTreeMap<String, f64>;
 
 /// Audits every kind of round of a job, and adds the checks to the report as `rounds.NAME`. A job that reads texts gets
 /// no such checks.
@@ -111,7 +111,7 @@ fn variants(job: &JobSpec) -> Vec<JobSpec> {
     variants
 }
 
-fn add_checks(report: &mut Report, shifts: Shifts, at_least: Option<f64>) {
+pub(super) fn add_checks(report: &mut Report, shifts: Shifts, at_least: Option<f64>) {
     for (name, shift) in shifts {
         let description =
             "largest L2 shift caused by one record or person, divided by the sensitivity";
@@ -228,10 +228,10 @@ fn round_name(job: &Job, planned: &OperationPlan, state: &ModelState) -> String 
 }
 
 /// The first agency of a job.
-struct Node<'a> {
-    job: &'a Job,
-    trainer: Box<dyn tributary_training::Trainer>,
-    seed: u64,
+pub(super) struct Node<'a> {
+    pub(super) job: &'a Job,
+    pub(super) trainer: Box<dyn tributary_training::Trainer>,
+    pub(super) seed: u64,
 }
 
 impl<'a> Node<'a> {
@@ -241,7 +241,7 @@ impl<'a> Node<'a> {
         Ok(Self { job, trainer, seed })
     }
 
-    fn vector(
+    pub(super) fn vector(
         &mut self,
         planned: &OperationPlan,
         data: &Dataset,

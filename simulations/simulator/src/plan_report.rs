@@ -132,16 +132,6 @@ fn noise_of_sum(plan: &Plan, operation: &OperationPlan) -> Option<f64> {
     Some(release.sigma_local * f64::from(plan.thresholds.n).sqrt() / (release.scale * divisor))
 }
 
-/// The estimates for a job that tunes a pretrained language model. `rows` is as in [`TuningPlan::new`].
-pub fn tuning_plan(
-    spec: &JobSpec,
-    plan: &Plan,
-    declared: &[u64],
-    rows: Option<u64>,
-) -> Option<TuningPlan> {
-    TuningPlan::new(spec, plan, declared, rows, noise_of_sum(plan, plan.main()))
-}
-
 impl PlanReport {
     /// Builds the report for a job. `declared` holds the declared record counts, in the order of the job's agencies.
     ///
@@ -205,7 +195,7 @@ impl PlanReport {
                 .map(|planned| [plan.schedule.evaluations, planned.attempts]),
             parameters: plan.full_layout().total(),
             personal: plan.full_layout().total() - shared_parameters,
-            tuning: tuning_plan(spec, &plan, declared, rows),
+            tuning: TuningPlan::new(spec, &plan, declared, rows),
             gate: plan.gate.iter().flat_map(Gate::min_records).map(gate_report).collect(),
             mode: spec.privacy.mode,
             batch: plan.batch,

@@ -4,12 +4,14 @@ use std::process::ExitCode;
 
 use tracing_subscriber::EnvFilter;
 use tributary_analysis_client::LocalQuestion;
+use tributary_analysis_client::evaluation::EvaluateArgs;
 use tributary_federation::SimulationError;
 pub use tributary_federation::query::LocalFiles;
 use tributary_process::format_error_chain;
 
 pub use crate::cli::{CatalogueCommand, Command, JobCommand, ModelCommand, Task};
 use crate::commands;
+pub use crate::commands::evaluate::pin;
 
 /// Exit code for evidence that failed verification.
 const EXIT_NOT_VERIFIED: u8 = 3;
@@ -25,6 +27,11 @@ pub fn run(task: Task) -> ExitCode {
 /// Answers a query or an analysis from local files.
 pub fn answer(question: LocalQuestion<'_>, files: &LocalFiles) -> ExitCode {
     run_with_logs(|| commands::answer(question, files))
+}
+
+/// Evaluates models on local files.
+pub fn evaluate(args: &EvaluateArgs, files: &LocalFiles) -> ExitCode {
+    run_with_logs(|| commands::evaluate::run(args, files))
 }
 
 fn run_with_logs(command: impl FnOnce() -> anyhow::Result<()>) -> ExitCode {

@@ -39,25 +39,19 @@ pub struct TuningPlan {
     /// The L2 norm of a round's noise divided by that of the largest possible average gradient; absent in mode `none`.
     pub noise_to_signal: Option<f64>,
     #[serde(skip)]
-    rounds: u32,
+    noise_warning: Option<String>,
 }
 
 impl TuningPlan {
     /// Computes the estimates. `declared` holds each agency's declared record count, and `rows` the number of rows or
-    /// windows in the largest table, if it is known. `noise` is the standard deviation of the noise in each coordinate
-    /// of a round's average gradient. Returns `None` for a model without a pretrained base, and for a job with
-    /// `training.local`, which reads all records in every round.
-    pub fn new(
-        spec: &JobSpec,
-        plan: &Plan,
-        declared: &[u64],
-        rows: Option<u64>,
-        noise: Option<f64>,
-    ) -> Option<Self> {
+    /// windows in the largest table, if it is known. Returns `None` for a model without a pretrained base, for a job
+    /// that only evaluates, and for a job with `training.local`, which reads all records in every round.
+    pub fn new(spec: &JobSpec, plan: &Plan, declared: &[u64], rows: Option<u64>) -> Option<Self> {
         let footprint = |precision| {
             Footprint::new((&spec.model, &spec.data), &Compute { precision, ..Compute::default() })
         };
-        let full = footprint(Precision::Full).filter(|_| spec.training.local.is_none())?;
+        let full = footprint(Precision::Full)
+            .filter(|_| spec.training.local.is_none() && !spec.only_evaluates())?;
         let footprints = [full, footprint(Precision::Mixed)?, footprint(Precision::FourBit)?];
         let records = declared.iter().map(|count| *count as f64).sum::<f64>().max(1.0);
         let (rounds, sampling_rate) = (plan.schedule.training, plan.batch / records);
@@ -71,7 +65,6 @@ impl TuningPlan {
             computed_windows_of_long_texts(spec, plan.main(), largest).filter(|_| rows.is_none());
         let memory = spec.model.family().memory(&spec.data);
         let memory = memory.frozen.saturating_add(memory.microbatch.unwrap_or(0));
-        let dimension = plan.layout.total() as f64;
         Some(Self {
             passes: sampling_rate * f64::from(rounds),
             memory_bytes: tributary_training::trainers::needs_libtorch_trainer(&spec.model)
@@ -79,31 +72,20 @@ impl TuningPlan {
             transformers_memory_bytes: footprints.map(|footprint| footprint.total_bytes()),
             core_seconds_per_round: seconds(long_texts.unwrap_or(computed)),
             core_seconds_with_short_texts: long_texts.map(|_| seconds(computed)),
-            noise_to_signal: noise.map(|sigma| sigma * dimension.sqrt() / spec.privacy.clip_norm),
-            rounds,
+            noise_to_signal: plan.noise_to_signal(spec),
+            noise_warning: plan.learning_warning(spec),
         })
     }
 
     /// Returns warnings if the noise is too large or too little of the data is read.
     pub fn warnings(&self) -> Vec<String> {
-        // Averaging over n independent rounds divides the noise by `sqrt(n)`.
-        let noise_warning =
-            self.noise_to_signal.filter(|ratio| *ratio > f64::from(self.rounds).sqrt());
-        let noise_warning = noise_warning.map(|ratio| {
-            format!(
-                "this job will learn little or nothing: the noise of a round is {ratio:.1} times the largest possible \
-                 gradient, which {} rounds cannot average out. Use more records, a larger epsilon, or fewer \
-                 model.lora.targets",
-                self.rounds
-            )
-        });
         let coverage_warning = (self.passes < MIN_PASSES).then(|| {
             format!(
                 "only about {:.1} % of the texts are read. Raise training.rounds or privacy.sampling_rate to read more",
                 100.0 * self.passes
             )
         });
-        noise_warning.into_iter().chain(coverage_warning).collect()
+        self.noise_warning.iter().cloned().chain(coverage_warning).collect()
     }
 
     /// Returns the fine-tuning section of the plan report.

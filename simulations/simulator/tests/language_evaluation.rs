@@ -34,6 +34,7 @@ fn scenario(name: &str) -> Scenario {
         bins: 20,
         noise_multiplier: 10.0,
         single_attempt: None,
+        per_record: None,
         every: Some(2),
         keep: Some(Keep::Best),
         stopping: None,

@@ -520,6 +520,7 @@ fn evaluation_round_agrees_with_the_test_table() {
                 bins: 20,
                 noise_multiplier: 6.0,
                 single_attempt: None,
+                per_record: None,
                 every: None,
                 keep: None,
                 stopping: None,

@@ -25,6 +25,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-arguments",
             "tributary-drafting",
             "tributary-job",
+            "tributary-model-files",
             "tributary-render",
             "tributary-settings",
             "tributary-sql",

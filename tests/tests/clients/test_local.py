@@ -248,6 +248,23 @@ class Local(unittest.TestCase):
         saved = tributary.load_model(model.save(self.root / "model"))
         numpy.testing.assert_array_equal(saved.predict(TODAY), probabilities[:, 1])
 
+    def test_models_are_evaluated_into_one_row_each(self):
+        federation = tributary.local(self.folder, progress=False)
+        federation.jobs_folder = self.root / "evaluated"
+        options = {"target": "back", "epsilon": None, "rounds": 5, "settings": {"evaluation.holdout": 0.3}}
+        informed = federation.fit("visits", ignore="days", **options)
+        blind = federation.fit("visits", ignore=["days", "age"], **options).wait()
+        table = federation.evaluate("visits", models=[blind, informed], epsilon=None)
+        self.assertEqual(table["model"].tolist(), [blind.job, informed.id])
+        self.assertTrue(numpy.isnan(table["auc_difference"][0]))
+        self.assertAlmostEqual(table["auc_difference"][1], table["auc"][1] - table["auc"][0])
+        self.assertLess(table["auc_difference_low"][1], table["auc_difference"][1])
+        self.assertGreater(table["auc_difference"][1], 0)
+        self.assertLess(table["records"].max(), 0.4 * len(self.rows))
+        plan = federation.evaluate("visits", [blind.job, informed.id], epsilon=1, plan=True)
+        self.assertEqual((plan.epsilon, len(plan.widths)), (1, 2))
+        self.assertRaises(TypeError, federation.evaluate, "visits", [3])
+
     def test_a_job_survives_a_timeout_and_can_be_cancelled(self):
         job = self.federation.fit(
             "visits", target="back", family="mlp", rounds=5000, epsilon=None

@@ -16,7 +16,7 @@ use crate::identity::helpers::{call_with_identity, person};
 /// The names that a simulation gives to the agencies of a table with four rows.
 const AGENCIES: [&str; 3] = ["a001", "a002", "a003"];
 
-const ABOUT: &str = "title = 'Made-up records'\ndescription = 'For a test.'\nterms = { permission = 'GRU' }\n\
+pub(super) const ABOUT: &str = "title = 'Made-up records'\ndescription = 'For a test.'\nterms = { permission = 'GRU' }\n\
                      contact = { name = 'Data office', email = 'data@north.example' }\n";
 
 const VISITS: &str = "patient,Ward,age,seen,days,cost,falls,status\np1,icu,90+,2021-03-04,30,10.5,0,1\n\
@@ -92,7 +92,7 @@ fn labelled(name: &'static str, column: &str, cell: &str, description: &str) -> 
 }
 
 /// Writes a Llama model with zero weights, a byte tokenizer and a chat template.
-fn write_base_model(folder: &Path) {
+pub(super) fn write_base_model(folder: &Path) {
     fs::create_dir(folder).unwrap();
     let write = |name: &str, value: Value| fs::write(folder.join(name), value.to_string()).unwrap();
     write(

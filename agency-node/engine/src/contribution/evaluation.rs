@@ -1,11 +1,13 @@
 //! An evaluation round, which sums prediction histograms and losses over the privacy units that are held out of
 //! training.
 
+use std::collections::HashSet;
+
 use tributary_data::Persons;
 use tributary_dp::Unit;
-use tributary_job::evaluation::Bins;
+use tributary_job::evaluation::{Bins, ScoredModels};
 use tributary_job::{OperationPlan, Plan};
-use tributary_training::scoring::quality;
+use tributary_training::scoring::{per_record, quality};
 
 use super::{Contribution, ContributionError, LocalSum, RoundInput, mean};
 
@@ -15,6 +17,9 @@ impl Contribution for Evaluation {
     /// If the privacy unit is the agency, the contribution is the mean over the agency's held-out records.
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
         let held_out = input.sample()?;
+        if let Some(models) = input.operation.per_record {
+            return sum_per_record(input, &held_out, models);
+        }
         let RoundInput { operation, data, persons, full_parameters, state, .. } = *input;
         let scale = input.job.and_then(|(job, _)| job.plan().person_scale(state));
         // A language model is too slow to score every window of a long document.
@@ -50,10 +55,41 @@ impl Contribution for Evaluation {
         } else {
             ""
         };
+        let records = if operation.holdout < 1.0 { "held-out records" } else { "all records" };
+        let contents = match operation.per_record {
+            None => "",
+            Some(ScoredModels::Model) => ", with sums of the model's losses and exact matches",
+            Some(ScoredModels::ModelAndBase) => {
+                ", with sums of the losses and exact matches of the model and of its pretrained base"
+            }
+        };
         format!(
-            "one masked vector of {} numbers for each of {} evaluations on held-out records (up to {} \
-             attempts in all){early_stopping_note}",
+            "one masked vector of {} numbers for each of {} evaluations on {records} (up to {} \
+             attempts in all){contents}{early_stopping_note}",
             operation.vector_len, plan.schedule.evaluations, operation.attempts
         )
     }
+}
+
+/// Computes the vector of a language model's evaluation in which each text or person counts once.
+fn sum_per_record(
+    input: &mut RoundInput<'_>,
+    held_out: &[u32],
+    models: ScoredModels,
+) -> Result<LocalSum, ContributionError> {
+    let RoundInput { operation, data, persons, full_parameters, .. } = *input;
+    let units: Vec<&[u32]> = match (persons, data.persons().or(data.texts())) {
+        (Some(persons), _) => held_out.iter().map(|person| persons.rows_of(*person)).collect(),
+        // Without noise, or if the privacy unit is the agency, `held_out` lists rows. All rows of a text or person are on
+        // the same side of the split.
+        (None, Some(groups)) if operation.release().is_none() || operation.unit == Unit::Silo => {
+            let held_out: HashSet<&u32> = held_out.iter().collect();
+            let groups = (0..groups.len() as u32).map(|group| groups.rows_of(group));
+            groups.filter(|rows| rows.first().is_some_and(|row| held_out.contains(row))).collect()
+        }
+        (None, _) => held_out.chunks(1).collect(),
+    };
+    let sum = per_record::contribution(input.trainer, full_parameters, data, &units, models)?;
+    let values = if operation.unit == Unit::Silo { mean(sum, units.len()) } else { sum };
+    Ok(LocalSum { values, ..LocalSum::default() })
 }

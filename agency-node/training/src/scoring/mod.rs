@@ -5,4 +5,5 @@ pub mod concordance;
 pub mod evaluation;
 pub mod metrics;
 pub mod numeric_targets;
+pub mod per_record;
 pub mod quality;

@@ -4,6 +4,7 @@
 use clap::Subcommand;
 
 use super::catalogue::Catalogue;
+use super::evaluate::{Evaluate, PinJob};
 use super::fairness::FairnessCommand;
 use super::job::JobCommand;
 use super::lineage::LineageArgs;
@@ -29,6 +30,9 @@ pub enum ResearchCommand {
     /// A query or an analysis.
     #[command(flatten)]
     Question(Box<Question>),
+    /// The evaluation of several models, which only `tributary` offers.
+    #[command(skip)]
+    Evaluate(Box<Evaluate>, PinJob),
     /// A report on a model.
     #[command(flatten)]
     ModelReport(ModelReport),
@@ -70,6 +74,7 @@ impl ResearchCommand {
             Self::Model(group) => group.command.run(&group.target).await,
             Self::Catalogue(group) => group.command.run(&group.target).await,
             Self::Question(question) => question.run().await,
+            Self::Evaluate(evaluate, pin) => evaluate.run(pin).await,
             Self::ModelReport(ModelReport::Fairness(group)) => {
                 group.command.run(&group.target).await
             }

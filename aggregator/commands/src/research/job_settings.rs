@@ -44,7 +44,10 @@ pub(super) fn apply(mut text: String, settings: &[Setting]) -> anyhow::Result<St
     for setting in settings {
         text = with_setting(&text, setting).with_context(|| format!("--set {}", setting.key))?;
     }
-    if !settings.is_empty() {
+    // A job that names only its base model is incomplete, and `tributary model pin` validates it.
+    let file: toml::Table = toml::from_str(&text)?;
+    let is_unpinned = file.get("model").is_some_and(|model| model.get("family").is_none());
+    if !settings.is_empty() && !is_unpinned {
         JobSpec::from_toml(&text).context("with --set the job is not valid")?;
     }
     Ok(text)

@@ -7,7 +7,7 @@ use serde_json::json;
 use tributary_arguments::{Output, SharedOption as _, Wait};
 use tributary_control_plane::jobs::omitted_settings;
 use tributary_control_plane::planning::forecast;
-use tributary_control_plane::submission::{describe_plan, provisional_plan};
+use tributary_control_plane::submission::{describe_plan, learning_warning, provisional_plan};
 use tributary_job::JobSpec;
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
@@ -30,8 +30,8 @@ pub struct Submit {
     #[arg(long)]
     agencies: Option<usize>,
     /// Start from the model of the earlier job JOB (its identifier, or a prefix of its hash), which must have
-    /// ended. Both jobs must have the same model architecture, features and label; agencies, rounds, learning rates
-    /// and noise may differ.
+    /// ended. Both jobs must have the same model architecture, features and label; agencies, dataset, rounds,
+    /// learning rates, noise and the texts of a tuned language model may differ.
     #[arg(long, value_name = "JOB")]
     from_job: Option<String>,
     /// Run under this study (its hash, or a prefix of it), which agencies have approved: see `tributary
@@ -66,9 +66,17 @@ impl Submit {
             spec.study = Some(study.hash);
             project_name = project_name.or(study.study.project);
         }
+        let is_named_in_file = from_job.is_none();
+        from_job = from_job.or_else(|| spec.from_job.clone());
         if let Some(parent_job) = &mut from_job {
             // Resolve a hash prefix, because the submit call accepts only a job identifier.
-            let parent_status = client.status(parent_job).await?;
+            let mut parent_status = client.status(parent_job).await;
+            if is_named_in_file {
+                parent_status = parent_status.context(
+                    "the job builds on a release, which must come from a job of this aggregator and not from a simulation",
+                );
+            }
+            let parent_status = parent_status?;
             *parent_job = parent_status.id;
             project_name = project_name.or(parent_status.project);
         }
@@ -105,7 +113,8 @@ async fn print_plan(client: &mut Client, mut spec: JobSpec, output: Output) -> a
     omitted_settings::choose_defaults(&mut spec, declared)
         .iter()
         .for_each(|note| eprintln!("{note}"));
-    let plan = provisional_plan(&spec, false)?;
+    let plan = provisional_plan(&spec, spec.from_job.is_some())?;
+    learning_warning(&spec, &entries).iter().for_each(|warning| eprintln!("{warning}"));
     let findings = forecast::findings(&spec, &plan, &entries, &[]);
     let refusals = forecast::format_findings(findings.iter().filter(|one| one.is_certain));
     let warnings = forecast::format_findings(findings.iter().filter(|one| !one.is_certain));

@@ -7,6 +7,12 @@ use tributary_decisions::LeftOut;
 use super::JobSettings;
 use super::prediction::{left_out_comment, quoted};
 
+/// A draft holds out this many records, which give the gain over the base to within 0.15 bits per token at epsilon 1.
+const HELD_OUT_RECORDS: f64 = 2000.0;
+
+/// The smallest and the largest share of the records that a draft holds out, in percent.
+const HOLDOUT_PERCENT: [f64; 2] = [1.0, 10.0];
+
 /// The structure of a dataset's texts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Texts {
@@ -75,6 +81,8 @@ pub struct TuningDraft {
     pub context: Option<u32>,
     /// The column that identifies persons, if the privacy unit is a person.
     pub person: Option<String>,
+    /// Whether the job ends by comparing its model with the base on held-out records.
+    pub is_evaluated: bool,
     /// The columns that the job does not use.
     pub left_out: Vec<LeftOut>,
 }
@@ -114,9 +122,18 @@ impl TuningDraft {
             }
             None => "mode = \"none\"".to_owned(),
         };
+        let percent = (100.0 * HELD_OUT_RECORDS / self.settings.records.max(1) as f64).ceil();
+        let holdout = percent.clamp(HOLDOUT_PERCENT[0], HOLDOUT_PERCENT[1]) / 100.0;
+        let evaluation = self.is_evaluated.then(|| {
+            format!(
+                "\n# This share of the records is held out to compare the model with its base.\n[evaluation]\n\
+                 holdout = {holdout}\n"
+            )
+        });
+        let evaluation = evaluation.unwrap_or_default();
         format!(
             "# {}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n\n{person}\
-             [data.text]\n{texts}\n{context}\n[model]\nbase = {}\n\n[privacy]\n{privacy}\n{}",
+             [data.text]\n{texts}\n{context}\n[model]\nbase = {}\n\n[privacy]\n{privacy}\n{evaluation}{}",
             self.settings.origin,
             quoted(&format!(
                 "Tunes a language model on the column {} of {}.",

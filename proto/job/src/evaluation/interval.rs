@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::LOSS_CAP;
 use super::bins::Bins;
 use super::counts::Counts;
+use super::per_record::ScoreSums;
 use super::regression::RegressionMetrics;
 
 /// The z-score of a single 95 % interval.
@@ -42,8 +43,8 @@ pub struct SumProperties {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EvaluationMetrics {
-    /// Noisy count of held-out records. For a language model, the number of tokens divided by the length of a context
-    /// window; each window is treated as one observation.
+    /// Noisy count of held-out records. For a language model, the number of texts or persons or, without
+    /// `evaluation.per_record`, the number of tokens divided by the length of a context window.
     pub records: f64,
     /// Accuracy. The sampling variance is `p (1 - p) / n`, where n is `records` and
     /// `p = (correct predictions + 2) / (n + 4)` (Agresti and Coull 1998). Absent for models that predict numbers or
@@ -68,6 +69,12 @@ pub struct EvaluationMetrics {
 }
 
 impl Interval {
+    /// Returns the distance from the estimate to the farther end. The nearer end may be clamped to the metric's range.
+    #[must_use]
+    pub fn margin(&self) -> f64 {
+        (self.high - self.value).max(self.value - self.low)
+    }
+
     pub(super) fn around(value: f64, margin: f64, max: f64) -> Self {
         let end = |v: f64| v.clamp(0.0, max);
         Self { value, low: end(value - margin), high: end(value + margin) }
@@ -79,6 +86,9 @@ impl EvaluationMetrics {
     /// from [`z_score`].
     #[must_use]
     pub fn from_sum(sum: &[f64], source: &SumProperties, deviations: f64) -> Option<Self> {
+        if let Some(scores) = ScoreSums::from_sum(sum, source.sigma) {
+            return Some(scores.metrics(deviations));
+        }
         let counts = Counts::from_sum(sum, source.bins)?;
         let SumProperties { sigma, weight, .. } = *source;
         let n = counts.records;

@@ -8,6 +8,8 @@
 //!   loss is the mean squared error);
 //! - for a numeric or count label, four fractions that sum to 1 and encode the error (`regression_contribution`).
 //!
+//! With `evaluation.per_record`, a language model has the vector of [`unit_vector`] instead.
+//!
 //! The holdout split is derived from the values that the job reads from each record, so this job never trains on
 //! held-out records. A job that reads other columns holds out different records. This module accesses neither records
 //! nor trainers.
@@ -18,6 +20,7 @@ mod calibration;
 mod calibration_sum;
 mod counts;
 mod interval;
+mod per_record;
 mod quality;
 mod regression;
 mod stopping;
@@ -32,6 +35,9 @@ pub use bins::Bins;
 pub use calibration::{CURVE_BINS, Calibration, Comparison, LossComparison, Mean, PredictionKind};
 pub(crate) use interval::z_score_with;
 pub use interval::{EvaluationMetrics, Interval, SumProperties, optimism, z_score};
+pub use per_record::{
+    PER_RECORD_LEN, PairedIntervals, RowScore, ScoreSums, ScoredModels, ScoredRow, unit_vector,
+};
 pub use quality::Quality;
 pub use regression::{RegressionMetrics, regression_contribution};
 pub use stopping::{Reading, SelectionRules, StoppingState};
@@ -64,6 +70,9 @@ impl EvaluationSpec {
     /// Returns the evaluation vector's length: two counts per bin plus the loss, [`TOKENS_LEN`] for language models, or
     /// [`REGRESSION_LEN`] for numeric and count labels.
     pub fn vector_len(&self, spec: &JobSpec, version: Version) -> usize {
+        if self.is_per_record() {
+            return PER_RECORD_LEN;
+        }
         if spec.data.label.is_number() {
             return REGRESSION_LEN;
         }

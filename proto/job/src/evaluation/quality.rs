@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 
 use super::counts::Counts;
 use super::interval::{EvaluationMetrics, SumProperties, z_score};
+use super::per_record::ScoreSums;
 use super::regression::RegressionMetrics;
 
 /// Quality of a model on the agencies' held-out records, from a noisy sum.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Quality {
-    /// Noisy count of held-out records. For a language model, the number of tokens divided by the length of the context
-    /// window.
+    /// Noisy count of held-out records. For a language model, see [`EvaluationMetrics::records`].
     pub records: f64,
     /// Accuracy at a threshold of 0.5, or of the most probable class or token. Absent for models that predict numbers
     /// or counts.
@@ -45,6 +45,19 @@ impl Quality {
     /// Reads a sum of `2 * bin count + 1` values in units of records: the counts of [`super::Bins`], then the loss.
     /// `None` if the sum has another shape or the noisy record count is below 1.
     pub fn from_sum(sum: &[f64], source: &SumProperties) -> Option<Self> {
+        if let Some(scores) = ScoreSums::from_sum(sum, source.sigma) {
+            let EvaluationMetrics { records, accuracy, log_loss, .. } = scores.metrics(z_score(1));
+            return Some(Self {
+                records,
+                accuracy: accuracy.map(|accuracy| accuracy.value),
+                accuracy_within: accuracy.map(|accuracy| accuracy.margin()),
+                log_loss: log_loss.value,
+                auc: None,
+                auc_between: None,
+                calibration_error: None,
+                misses: None,
+            });
+        }
         let counts = Counts::from_sum(sum, source.bins)?;
         let accuracy = source.bins.has_accuracy().then(|| counts.accuracy());
         let margin = |accuracy: f64| {

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::bins::Bins;
 use super::counts::Counts;
+use super::per_record::ScoreSums;
 use super::{DEVIANCE, Keep, Metric, SQUARED_ERROR};
 
 /// The metric's value in one evaluation.
@@ -98,6 +99,13 @@ impl SelectionRules {
     #[must_use]
     pub fn reading(&self, sum: &[i64]) -> Option<Reading> {
         let values = self.in_records(sum);
+        if let Some(scores) = ScoreSums::from_sum(&values, self.sigma) {
+            return match self.metric {
+                Metric::LogLoss => Some(scores.log_loss()),
+                Metric::Accuracy => Some(scores.token_accuracy()),
+                Metric::Auc => None,
+            };
+        }
         let counts =
             Counts::from_sum(&values, self.bins).filter(|c| c.exceeds_noise(self.sigma))?;
         Some(match self.metric {

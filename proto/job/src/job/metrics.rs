@@ -4,7 +4,8 @@ use tributary_dp::Unit;
 
 use super::Job;
 use crate::evaluation::{
-    Bins, Calibration, EvaluationMetrics, Quality, SumProperties, smoothed_auc, z_score,
+    Bins, Calibration, EvaluationMetrics, Quality, ScoreSums, ScoredModels, SumProperties,
+    smoothed_auc, z_score,
 };
 use crate::model::label_scale::LabelScale;
 use crate::model::state::{ModelState, Normalisation};
@@ -83,6 +84,22 @@ impl Job {
                 Quality::from_sum(&values, &independent_records)?.accuracy_within;
         }
         Some(quality)
+    }
+
+    /// Reads an evaluation round's packed sum if the job counts each text or person once, assuming that all agencies added
+    /// noise. Returns `None` for other jobs, and if noise dominates the sum.
+    #[must_use]
+    pub fn score_sums(&self, sum: &[u8]) -> Option<ScoreSums> {
+        let values = decode_sum(self.plan.evaluation()?, sum)?;
+        ScoreSums::from_sum(&values, self.evaluation_source()?.sigma)
+    }
+
+    /// Whether the job's evaluations also score the pretrained model without its adapters.
+    #[must_use]
+    pub fn scores_base(&self) -> bool {
+        self.plan
+            .evaluation()
+            .is_some_and(|plan| plan.per_record == Some(ScoredModels::ModelAndBase))
     }
 
     /// Computes the model's calibration from an evaluation round's packed sum, assuming that all agencies added noise.

@@ -5,6 +5,7 @@
 //! cannot produce a sum.
 
 pub(crate) mod attempt;
+mod learning;
 mod operation;
 pub mod row_counts;
 pub(crate) mod slot;
@@ -172,7 +173,8 @@ impl Plan {
         self.personal.as_ref().map_or_else(Vec::new, Personal::names)
     }
 
-    /// Returns the plan of the main operation (training or query). Settings that all operations share, such as the
+    /// Returns the plan of the main operation (training, a query, or the evaluation of a job that only evaluates).
+    /// Settings that all operations share, such as the
     /// manifest version, can be read from it too.
     #[must_use]
     pub fn main(&self) -> &OperationPlan {

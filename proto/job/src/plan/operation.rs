@@ -7,6 +7,7 @@ use serde::Serialize;
 use tributary_dp::{Mechanism, Release, Rotation, Unit};
 use tributary_secagg::{LaneBits, Lanes};
 
+use crate::evaluation::ScoredModels;
 use crate::family::layout::personal::Personal;
 use crate::model::state::{ModelState, Noise};
 use crate::operation::Operation;
@@ -37,6 +38,9 @@ pub struct OperationPlan {
     /// summed and clipped to the clip norm, which gives more weight to a person whose records differ from each other.
     #[serde(skip_serializing_if = "is_default")]
     pub counts_once: bool,
+    /// The models that a language model's evaluation scores, if it counts each text or person once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub per_record: Option<ScoredModels>,
     /// The privacy unit that is clipped: a record, a person's records, or the agency's whole contribution.
     pub unit: Unit,
     /// The local training settings, if agencies send model updates.

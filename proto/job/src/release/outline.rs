@@ -176,8 +176,13 @@ impl PlanInputs<'_> {
 
     /// Plans either the main operation or the other operations.
     fn plans(&self, main: bool) -> Result<Vec<OperationPlan>, PlanError> {
-        let kinds = Operation::ALL.into_iter().filter(|kind| is_main(*kind) == main);
+        let kinds = Operation::ALL.into_iter().filter(|kind| self.is_main(*kind) == main);
         kinds.filter_map(|kind| kind.kind().plan(self)).collect()
+    }
+
+    /// Whether `kind` is the main operation if the job has it.
+    fn is_main(&self, kind: Operation) -> bool {
+        !is_measurement(kind) || (kind.is_evaluation() && self.spec.only_evaluates())
     }
 
     /// Returns an operation's input to the accountant; `None` without noise.
@@ -216,7 +221,7 @@ impl PlanInputs<'_> {
             // where all records may fall into one bucket.
             let sums_histograms = self.forest_grower.is_some_and(ForestGrower::is_greedy);
             let uses_finest_scale =
-                (sums_histograms || !is_main(operation)) && self.version.scales_by_noise();
+                (sums_histograms || is_measurement(operation)) && self.version.scales_by_noise();
             let (rate_and_clip_norm, shape) = (
                 (parameters.sampling_rate, parameters.clip_norm),
                 (parameters.dimension, parameters.cohort),
@@ -242,6 +247,7 @@ impl PlanInputs<'_> {
             unit,
             holdout: 0.0,
             counts_once: operation.is_evaluation() && counts_once(self),
+            per_record: None,
             local: None,
             local_steps: None,
             personal: None,
@@ -254,7 +260,7 @@ impl PlanInputs<'_> {
     }
 }
 
-/// Whether `kind` can be a job's main operation. All other operations are called measurements.
-fn is_main(kind: Operation) -> bool {
-    kind.is_training() || kind.is_query()
+/// Whether `kind` is a measurement: any operation other than training and queries.
+fn is_measurement(kind: Operation) -> bool {
+    !kind.is_training() && !kind.is_query()
 }

@@ -16,7 +16,7 @@ pub(super) struct Training;
 
 impl OperationKind for Training {
     fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
-        (job.schedule.queries == 0).then(|| plan(job))
+        (job.schedule.queries == 0 && !job.spec.only_evaluates()).then(|| plan(job))
     }
 
     fn state_access(&self, plan: &Plan) -> StateAccess {

@@ -4,6 +4,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::JobSpec;
 use crate::data::DataSpec;
 use crate::validation::{SpecError, require};
 
@@ -16,7 +17,8 @@ pub const LOSS_CAP: f64 = 8.0;
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EvaluationSpec {
-    /// Fraction of the privacy units that is held out, in (0, 0.5].
+    /// Fraction of the privacy units that is held out, in (0, 0.5]. A job with `training.rounds = 0` may evaluate
+    /// on up to all of them.
     #[serde(default = "default_holdout")]
     pub holdout: f64,
     /// Number of prediction bins in which records are counted: an even number from 2 to 200. A binary model uses twice
@@ -37,6 +39,11 @@ pub struct EvaluationSpec {
     /// that omits `every` and `noise_multiplier`. Needs manifest version 14.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub single_attempt: Option<bool>,
+    /// For a language model, whether each text or person counts once, instead of each token. The evaluation then also
+    /// measures exact matches, and compares a tuned model with its pretrained base on the same records. True by default
+    /// if all agencies support manifest version 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_record: Option<bool>,
     /// Training rounds between two evaluations, 1 to 100,000; the last evaluation follows the last
     /// training round. By default there is one evaluation, at the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -148,8 +155,32 @@ impl EvaluationSpec {
         self.single_attempt == Some(true)
     }
 
+    /// Whether each text or person counts once in a language model's evaluation.
+    #[must_use]
+    pub fn is_per_record(&self) -> bool {
+        self.per_record == Some(true)
+    }
+
+    /// Validates the settings of a job that does not train. Field names in errors omit the prefix `evaluation.`.
+    pub(crate) fn validate_without_training(&self, kind: EvaluationKind) -> Result<(), SpecError> {
+        require(
+            self.holdout > 0.0 && self.holdout <= 1.0,
+            "holdout",
+            "must be above 0 and at most 1",
+        )?;
+        let problem = "needs training rounds: leave it out, or raise training.rounds";
+        require(self.every.is_none(), "every", problem)?;
+        Self { holdout: default_holdout(), ..*self }.validate(kind)
+    }
+
     /// Validates all settings. Field names in errors omit the prefix `evaluation.`.
     pub(crate) fn validate(&self, kind: EvaluationKind) -> Result<(), SpecError> {
+        let problem = "applies only to language models: leave it out";
+        require(
+            self.per_record.is_none() || kind == EvaluationKind::Tokens,
+            "per_record",
+            problem,
+        )?;
         let problem = match kind {
             EvaluationKind::Numbers => {
                 "numeric targets are evaluated as one sum, without bins: leave out `bins`"
@@ -177,6 +208,14 @@ impl EvaluationSpec {
         let problem = "must be between 1 and 100,000; leave it out to evaluate at the end";
         require((1..=100_000).contains(&every), "every", problem)?;
         self.stopping.map_or(Ok(()), |stopping| stopping.validate(kind))
+    }
+}
+
+impl JobSpec {
+    /// Whether the job evaluates its initial model, and trains nothing.
+    #[must_use]
+    pub fn only_evaluates(&self) -> bool {
+        self.training.rounds == 0 && self.evaluation.is_some() && !self.is_query()
     }
 }
 

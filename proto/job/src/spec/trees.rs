@@ -31,7 +31,10 @@ pub(super) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
     }
     let is_private = privacy.mode.is_private();
     let (field, adds_all_candidates) = ("model.method", trees.candidates == trees.trees_per_round);
+    // The method by which an earlier job grew its trees does not limit the mode in which they are evaluated.
+    let is_finished = spec.only_evaluates() && spec.from_job.is_some();
     match trees.method {
+        _ if is_finished => {}
         Method::Random => {}
         Method::Centred => {
             errors.require(
@@ -62,7 +65,7 @@ pub(super) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
     let is_valid = !is_private || trees.sum_kind() == SumKind::Histograms || adds_all_candidates;
     let candidates_problem = "private modes add every candidate tree to the model, because a discarded one would \
         still increase the noise: omit this setting, or use mode \"none\"";
-    errors.require(is_valid, "model.candidates", candidates_problem);
+    errors.require(is_valid || is_finished, "model.candidates", candidates_problem);
     let unsupported_problem = "does not apply to trees, whose leaf values are computed directly from each round's \
         sum: omit this setting";
     for (field, is_unset) in [

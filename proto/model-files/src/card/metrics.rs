@@ -1,9 +1,10 @@
 //! A model card's metrics with their confidence intervals, units and methods, taken from the evaluation of the released
 //! parameters.
 
+use super::per_record::{self, BaseFigure};
 use super::regression;
 use serde::{Deserialize, Serialize};
-use tributary_job::evaluation::{Interval, Keep, Metric, SelectionRules, optimism};
+use tributary_job::evaluation::{Interval, Keep, Metric, ScoreSums, SelectionRules, optimism};
 use tributary_job::{EvaluationPoint, ModelSelection};
 use tributary_job::{Job, LabelScale, ModelState};
 
@@ -24,14 +25,21 @@ pub struct Quality {
     pub measured_after: u32,
     /// Whether the measured parameters are the released ones. If not, the job ended between two evaluations.
     pub of_released: bool,
-    /// Noisy count of held-out records. For a language model, the token count divided by the context length.
+    /// Noisy count of held-out records. For a language model, the count of what `counted` names, or else the token count
+    /// divided by the context length.
     pub records: f64,
+    /// For a language model whose evaluation counts each once: `texts`, `persons` or `agencies`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub counted: Option<String>,
     /// Standard deviation of the noise in each count, in units of records.
     pub noise: f64,
     /// Number of evaluations that the job planned, including any that did not run.
     pub readings: u32,
     /// The metrics.
     pub figures: Vec<Figure>,
+    /// The comparison of a tuned language model with its pretrained base.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub base: Vec<BaseFigure>,
     /// Upper bound on the expected selection bias, as the metric's name and an amount in its unit. Absent if no
     /// evaluation influenced the selection.
     pub optimism: Option<(String, f64)>,
@@ -42,7 +50,8 @@ pub struct Quality {
 #[serde(deny_unknown_fields)]
 pub struct Figure {
     /// The metric's name. Classifiers: `accuracy`, `log_loss`, `auc`, `calibration_error`. Language models: `accuracy`,
-    /// `bits_per_token`, `perplexity`. Models that predict the features of an unlabelled table: `mean_squared_error`.
+    /// `bits_per_token`, `perplexity`, `exact_match`.
+    /// Models that predict the features of an unlabelled table: `mean_squared_error`.
     /// Numeric labels: `mean_squared_error`, `r_squared`, `mean_absolute_error`. Count labels: `explained_deviance`,
     /// `mean_poisson_deviance`, `mean_absolute_error`.
     pub name: String,
@@ -63,6 +72,7 @@ pub(super) fn quality(
     (job, state): (&Job, &ModelState),
     choice: &ModelSelection,
     evaluations: &[EvaluationPoint],
+    sums: &[(u32, &[u8])],
 ) -> Option<Quality> {
     let chosen = choice.evaluation.and_then(|e| evaluations.get(e as usize));
     let point = chosen.or(evaluations.last())?;
@@ -148,9 +158,12 @@ pub(super) fn quality(
             );
             figure("calibration_error", "probability", method, intervals)
         });
-    let figures: Vec<Figure> = match &scale {
-        Some(_) => regression_figures,
-        None => {
+    let sum = sums.iter().find(|(round, _)| *round == point.round);
+    let scores = sum.and_then(|(_, sum)| job.score_sums(sum));
+    let figures: Vec<Figure> = match (&scores, &scale) {
+        (Some(scores), _) => per_record::figures(job, scores, choice.planned_evaluations),
+        (None, Some(_)) => regression_figures,
+        (None, None) => {
             [accuracy, Some(loss), perplexity, auc, calibration].into_iter().flatten().collect()
         }
     };
@@ -163,19 +176,22 @@ pub(super) fn quality(
                 metric => figures.iter().find(|figure| figure.name == metric.name()),
             };
             let Figure { name, interval, .. } = selection_metric?;
-            // The half-width is 1.96 standard deviations. Use the wider side, because the other side may be clamped to
-            // the metric's range.
-            let half_width = (interval.high - interval.value).max(interval.value - interval.low);
-            Some((name.clone(), optimism(half_width / 1.96, choice.planned_evaluations)))
+            // The margin is 1.96 standard deviations.
+            Some((name.clone(), optimism(interval.margin() / 1.96, choice.planned_evaluations)))
         });
     let source = job.evaluation_source()?;
     Some(Quality {
         measured_after: point.trained,
         of_released: chosen.is_some(),
         records: pointwise.records,
-        noise: source.sigma * job.plan().rows_per_count(state),
+        counted: per_record::counted_units(job).map(str::to_owned),
+        noise: match scores {
+            Some(_) => ScoreSums::count_noise(source.sigma),
+            None => source.sigma * job.plan().rows_per_count(state),
+        },
         readings: choice.planned_evaluations,
         figures,
+        base: scores.map(|scores| per_record::base_figures(job, &scores)).unwrap_or_default(),
         optimism,
     })
 }
@@ -197,7 +213,7 @@ pub(super) fn nats_to_bits(nats: &Interval) -> Interval {
 }
 
 /// Converts nats per token to perplexity.
-fn perplexity(nats: &Interval) -> Interval {
+pub(super) fn perplexity(nats: &Interval) -> Interval {
     Interval { value: nats.value.exp(), low: nats.low.exp(), high: nats.high.exp() }
 }
 

@@ -7,10 +7,13 @@
 
 mod base;
 pub mod calibration;
+pub mod comparison;
 mod difference;
 pub mod fairness;
 mod metrics;
+mod per_record;
 mod regression;
+mod stages;
 mod text;
 
 use std::collections::BTreeSet;
@@ -35,6 +38,8 @@ pub use calibration::CardCalibration;
 pub use difference::first_difference;
 pub use fairness::Fairness;
 pub use metrics::{Figure, Quality};
+pub use per_record::BaseFigure;
+pub use stages::Stages;
 
 /// Format identifier and version. Version 1 has the same fields in [`Wording::Legacy`].
 pub const FORMAT: &str = "tributary-model-card/2";
@@ -81,6 +86,10 @@ pub struct ModelCard {
     pub fairness: Option<Fairness>,
     /// The privacy guarantee.
     pub privacy: Privacy,
+    /// All jobs that trained the model, and their privacy cost together; absent for a first stage, and before manifest
+    /// version 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stages: Option<Stages>,
     /// The agencies that contributed data.
     pub silos: Silos,
     /// What became of the agencies' rows, as they counted it; absent before manifest version 14.
@@ -146,6 +155,10 @@ pub struct Training {
     pub secure_rounds: u32,
     /// Whether early stopping, based on the evaluation results, ended the job before its last planned round.
     pub stopped_early: bool,
+    /// The share of records that a job which reads the model's columns holds out to get none that this job trained on.
+    /// Absent without an evaluation, if `data.groups` influenced the split, and before manifest version 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holdout: Option<f64>,
     /// A description of how the released parameters were selected.
     pub choice: String,
     /// Hex hash of the earlier job from whose model this job started training; absent if training started from scratch.
@@ -252,10 +265,11 @@ impl ModelCard {
                 rounds_planned: plan.schedule.training,
                 secure_rounds: state.completed,
                 stopped_early: choice.stopped,
+                holdout: holdout(job),
                 choice: text::describe_choice(plan, &choice, wording),
                 from_job: manifest.start.as_ref().map(|start| start.job.clone()),
             },
-            quality: metrics::quality((job, state), &choice, &evaluations),
+            quality: metrics::quality((job, state), &choice, &evaluations, &sums),
             calibration: CardCalibration::new((job, state), &choice, &sums),
             means: plan
                 .mean_check(spec, Some(state))
@@ -263,6 +277,7 @@ impl ModelCard {
             evaluations,
             fairness: Fairness::for_card(job, state),
             privacy: privacy(job)?,
+            stages: Stages::from_job(job)?,
             silos: Silos {
                 agencies: manifest.roster.len() as u32,
                 declared_records: job.declared_records(),
@@ -344,6 +359,16 @@ impl ModelCard {
         }
         Ok(model_path.with_file_name(MARKDOWN))
     }
+}
+
+/// See [`Training::holdout`].
+fn holdout(job: &Job) -> Option<f64> {
+    let spec = job.spec();
+    let is_reproducible = spec.data.groups.is_empty() || spec.data.person_column.is_some();
+    let is_stated = job.manifest().version >= tributary_job::Version::FOURTEEN.number()
+        && is_reproducible
+        && !spec.only_evaluates();
+    spec.evaluation.filter(|_| is_stated).map(|evaluation| evaluation.holdout)
 }
 
 fn inputs(spec: &JobSpec) -> Vec<String> {

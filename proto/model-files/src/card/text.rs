@@ -8,6 +8,7 @@ use tributary_job::{EvaluationPoint, ModelSelection, Plan, Wording};
 use tributary_render::{Section, Table, Text, escape_markdown};
 
 use super::metrics::nats_to_bits;
+use super::per_record;
 use super::{CardCalibration, Figure, JSON, ModelCard, Origin, Quality};
 use crate::legacy;
 
@@ -88,15 +89,17 @@ impl ModelCard {
                 section.paragraph(Text::from(&format!("Note: {}.", means.finding)))
             }
         });
-        let middle = calibration
+        let base =
+            self.quality.iter().filter_map(|q| per_record::base_section(&q.figures, &q.base));
+        let middle = base
+            .chain(calibration)
             .chain(means)
             .chain(self.evaluations_section(wording))
             .chain(self.fairness.as_ref().map(|fairness| fairness.card_section(wording)));
-        let after = [
-            self.privacy_section(wording),
-            self.data_section(wording),
-            verification_section(wording),
-        ];
+        let after = [self.privacy_section(wording)]
+            .into_iter()
+            .chain(self.stages.iter().map(super::Stages::section))
+            .chain([self.data_section(wording), verification_section(wording)]);
         before.into_iter().chain(middle).chain(after).collect()
     }
 
@@ -148,12 +151,20 @@ impl ModelCard {
 
     fn quality_section(&self, quality: &Quality, wording: Wording) -> Section {
         let record_unit = if self.model.tokens { "windows of text" } else { "records" };
+        let record_unit = quality.counted.as_deref().unwrap_or(record_unit);
+        let which = if self.training.rounds_planned == 0 {
+            ", without training the model".to_owned()
+        } else {
+            format!(
+                " that the agencies held out from this job's training, after {} training rounds",
+                quality.measured_after
+            )
+        };
         let intro = wording.pick(
             format!(
-                "Evaluated on about {:.0} {record_unit} that the agencies held out from this \
-                 job's training, after {} training rounds. The noise in each count has a standard \
-                 deviation of {:.1} {record_unit}. Intervals are 95 % confidence intervals.",
-                quality.records, quality.measured_after, quality.noise
+                "Evaluated on about {:.0} {record_unit}{which}. The noise in each count has a \
+                 standard deviation of {:.1} {record_unit}. Intervals are 95 % confidence intervals.",
+                quality.records, quality.noise
             ),
             legacy::quality_intro(
                 quality.records,
@@ -248,13 +259,17 @@ impl ModelCard {
         }
         if self.model.tokens {
             let loss = wording.pick("bits per token", legacy::BITS_PER_TOKEN);
-            (vec!["windows", "accuracy", loss, "AUC"], |m| {
-                Some(vec![
-                    format_optional(m.accuracy),
-                    format_with_margin(&nats_to_bits(&m.log_loss)),
-                    format_optional(m.auc),
-                ])
-            })
+            let is_per_record = self.quality.as_ref().is_some_and(|q| q.counted.is_some());
+            (
+                vec![if is_per_record { "records" } else { "windows" }, "accuracy", loss, "AUC"],
+                |m| {
+                    Some(vec![
+                        format_optional(m.accuracy),
+                        format_with_margin(&nats_to_bits(&m.log_loss)),
+                        format_optional(m.auc),
+                    ])
+                },
+            )
         } else {
             (vec!["records", "accuracy", "log loss, nats", "AUC"], |m| {
                 Some(vec![
@@ -431,8 +446,7 @@ fn format_range(interval: &Interval) -> String {
 
 /// Formats an estimate with its margin of error, which is the distance to the farther end of its interval.
 pub(super) fn format_with_margin(interval: &Interval) -> String {
-    let half_width = (interval.high - interval.value).max(interval.value - interval.low);
-    format!("{:.4} ± {half_width:.4}", interval.value)
+    format!("{:.4} ± {:.4}", interval.value, interval.margin())
 }
 
 fn ordinal(n: u32) -> String {

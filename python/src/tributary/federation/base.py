@@ -17,6 +17,7 @@ from .. import _settings
 from .._scenario import AnyPath, temporary_folder
 from . import _command
 from ._catalogue import Entry, columns_frame, datasets_frame
+from ._evaluation import comparison_frame, finished_models, model_name
 from ._tables import answer_frame, require_pandas
 from .descriptive import Survival, Table1
 from .jobs import Job, jobs_frame
@@ -334,6 +335,45 @@ class Federation(ABC):
             changes,
             plan,
         )
+
+    @overload
+    def evaluate(
+        self, table: str, models: Any, *, plan: Literal[False] = False, **options: Any
+    ) -> pandas.DataFrame: ...
+    @overload
+    def evaluate(
+        self, table: str, models: Any, *, plan: Literal[True], **options: Any
+    ) -> Plan: ...
+    def evaluate(
+        self,
+        table: str,
+        models: Any,
+        *,
+        epsilon: Epsilon = DEFAULT,
+        plan: bool = False,
+        **options: Any,
+    ) -> pandas.DataFrame | Plan:
+        """Evaluates models on the agencies' records, and returns one row for each model.
+
+        Language models have the metrics ``bits_per_token`` and ``exact_match``, and classifiers ``accuracy``, ``log_loss``
+        and ``auc``. ``METRIC_difference`` is the difference from the first model, and the columns that end in ``_low``
+        and ``_high`` bound 95 % intervals. A trained model is evaluated on the records that its job held out.
+
+        Args:
+            table: The dataset's name.
+            models: A list of language models on the Hugging Face hub, folders, jobs or trained models.
+            epsilon: The privacy cost of all evaluations together, 1 by default; ``None`` for no differential privacy.
+            plan: Whether to return the jobs and their cost instead.
+            options: Those of ``tributary evaluate``, such as ``target``, ``prompt``, ``person`` and ``holdout``.
+        """
+        models = finished_models(models)
+        names = [model_name(model) for model in models]
+        data = self._ask(
+            "evaluate",
+            {**options, "model": names, "epsilon": _epsilon(epsilon), "plan": plan, "json": True},
+            [table],
+        )
+        return Plan(data) if plan else comparison_frame(data, models)
 
     def jobs(
         self,

@@ -20,7 +20,7 @@ from ..fitting import _show
 from . import _command
 from ._catalogue import Entry
 from ._command import FederationError
-from ._local_jobs import RECORD, TABLE, LocalJob
+from ._local_jobs import RECORD, RESULTS, TABLE, LocalJob
 from .base import Federation, absolute
 from .jobs import FINAL_STATES, Job
 from .results import Plan
@@ -111,7 +111,14 @@ class LocalFederation(Federation):
         folder = self._chosen_folder(
             options.pop("agencies", None), options.pop("without", None)
         )
+        if "model" in options:
+            options["model"] = [self._model_folder(name) for name in options["model"]]
         return {**self._formats, **options, "data": folder}
+
+    def _model_folder(self, name: str) -> str:
+        """The results folder of the job with this identifier; any other name is unchanged."""
+        folder = self.jobs_folder / name / RESULTS
+        return str(folder) if os.sep not in name and folder.is_dir() else name
 
     def _chosen_folder(self, only: str | None, without: str | None) -> Path:
         """A folder with links to the subfolders of the chosen agencies, whose names are separated by commas."""

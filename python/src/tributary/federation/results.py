@@ -181,7 +181,7 @@ class Plan:
         if "count_noise" in self.data:
             half_width = NormalDist().inv_cdf(0.975) * self.data["count_noise"]
             return records_frame([{"figure": "count", "noise_half_width": half_width}])
-        table = records_frame(self.data.get("widths") or self.data.get("terms") or [])
+        table = records_frame(self.data.get("widths") or self.data.get("terms") or self.data.get("jobs") or [])
         # Text columns come before numeric columns.
         return table[
             sorted(table.columns, key=lambda name: table[name].dtype.kind in "if")

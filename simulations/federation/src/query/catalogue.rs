@@ -137,6 +137,12 @@ pub struct PooledTable {
     pub site: String,
     /// Columns that are left out because some agency lacks them.
     pub left_out: Vec<String>,
+    /// The columns that all agencies have.
+    #[serde(skip)]
+    pub columns: Vec<String>,
+    /// The agencies that have the table.
+    #[serde(skip)]
+    pub agencies: Vec<String>,
 }
 
 /// Writes the rows of all agencies into one CSV file, with the columns that all of them have. What the agencies'
@@ -180,7 +186,12 @@ pub fn pool(
         // original error.
         let _ = std::fs::remove_file(out);
     })?;
-    Ok(PooledTable { site, left_out: left_out.into_iter().cloned().collect() })
+    Ok(PooledTable {
+        site,
+        left_out: left_out.into_iter().cloned().collect(),
+        columns: shared.into_iter().map(str::to_owned).collect(),
+        agencies: files.into_iter().map(|(agency, _)| agency).collect(),
+    })
 }
 
 fn write_rows(
@@ -244,7 +255,11 @@ mod tests {
         let pooled = pool(root.path(), "visits", &settings, &out).unwrap();
         assert_eq!(
             pooled,
-            PooledTable { site: "agency_folder".into(), left_out: vec!["extra".into()] }
+            PooledTable {
+                site: "agency_folder".into(),
+                left_out: vec!["extra".into()],
+                ..pooled.clone()
+            }
         );
         assert!(pool(root.path(), "visits", &settings, &out).is_err());
         let expected = "age,agency,agency_folder\n1.5,a,east\n2.25,b,east\n7,c,north\n";

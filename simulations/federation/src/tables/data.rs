@@ -231,14 +231,9 @@ impl DataDir {
 }
 
 impl Tables {
-    /// Returns each agency's declared record count: the number of texts if a text is the privacy unit (a language model
-    /// splits each text into windows, each of which is a record), and otherwise the number of records.
+    /// Returns each agency's [`declared_records`].
     pub fn declared_records(&self, mode: PrivacyMode) -> Vec<u64> {
-        let units = |data: &Dataset| match data.texts().filter(|_| mode.is_private()) {
-            Some(texts) => texts.len() as u64,
-            None => data.len() as u64,
-        };
-        self.silos.iter().map(|(_, data)| units(data)).collect()
+        self.silos.iter().map(|(_, data)| declared_records(data, mode)).collect()
     }
 
     /// Returns the exact account of the user's training tables. Rows that were held out from them count as used.
@@ -261,6 +256,12 @@ impl Tables {
     pub fn sizes(&self) -> Vec<u64> {
         self.silos.iter().map(|(_, data)| data.len() as u64).collect()
     }
+}
+
+/// Returns a table's declared record count: the number of texts if a text is the privacy unit (a language model splits
+/// each text into windows, each of which is a record), and otherwise the number of records.
+pub fn declared_records(data: &Dataset, mode: PrivacyMode) -> u64 {
+    data.texts().filter(|_| mode.is_private()).map_or(data.len(), |texts| texts.len()) as u64
 }
 
 /// Every row number of a table.

@@ -22,7 +22,7 @@ pub fn section(s: &Summary) -> Markup {
             &["records", s.metric_name(), "mean absolute error, in standard deviations"]
         }
         (true, _) => &["records", SQUARED_ERROR],
-        (false, true) => &["windows of text", "AUC", "accuracy", "bits per token"],
+        (false, true) => &["texts or windows", "AUC", "accuracy", "bits per token"],
         (false, false) => &["records", "AUC", "accuracy", "log loss, nats"],
     };
     let figures = |metrics: &EvaluationMetrics| {

@@ -63,6 +63,9 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
     if args.mutant.is_none() {
         let add_rounds = if is_built_in_job { add_calibration } else { add_own_rounds };
         add_rounds(&mut report, &subject)?;
+        if is_built_in_job || subject.reads_texts() {
+            tributary_audit::add_scored_texts(&mut report)?;
+        }
     }
     spinner.finish_and_clear();
     if subject.reads_texts() {

@@ -3,6 +3,7 @@
 mod analysis;
 mod audit;
 mod demo;
+pub mod evaluate;
 mod experiment;
 mod predict;
 mod privacy;
@@ -114,7 +115,14 @@ fn pin_job(job: &Path, out: &Path) -> Result<()> {
         format!("# Generated from {} by `tributary model pin`.\n\n{}", job.display(), pinned.text);
     tributary_files::replace(out, text.as_bytes(), None)
         .with_context(|| format!("cannot write {}", out.display()))?;
-    println!("{}\njob        {}", pinned.description, out.display());
+    println!("{}", pinned.description);
+    if let Some(release) = &pinned.release {
+        println!("builds on  job {}", release.start.job);
+        if release.is_simulated {
+            eprintln!("warning: real agencies cannot build on the model of a simulation");
+        }
+    }
+    println!("job        {}", out.display());
     Ok(())
 }
 

@@ -23,7 +23,6 @@ use tributary_scenario_loader::scenario::{DataSource, Scenario};
 
 use crate::cli::RunArgs;
 use crate::commands::print_summary;
-use crate::plan_report::tuning_plan;
 use crate::tuning_plan::TuningPlan;
 
 /// Runs the scenario and writes its results.
@@ -43,6 +42,13 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let Some(out) = args.out.as_ref().filter(|_| !args.plan) else {
         return super::print_plan(scenario, &args.scenario);
     };
+    if let Some(release) = &scenario.conditions.start {
+        anyhow::ensure!(
+            out.canonicalize().ok() != release.folder.canonicalize().ok(),
+            "{} holds the model that this job builds on, which the results would replace: name another --out",
+            out.display()
+        );
+    }
     if let (Some(program), Some(count)) = (&args.trainer_program, args.trainers) {
         trainers::use_proxy(program, count);
     }
@@ -63,7 +69,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let started = Instant::now();
     let plan = Plan::expected(&scenario.job, &declared, false)
         .with_context(|| format!("job {}", scenario.job_path.display()))?;
-    for warning in tuning_plan(&scenario.job, &plan, &declared, most_rows)
+    for warning in TuningPlan::new(&scenario.job, &plan, &declared, most_rows)
         .iter()
         .flat_map(TuningPlan::warnings)
     {

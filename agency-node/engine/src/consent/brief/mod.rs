@@ -126,6 +126,9 @@ pub struct WorkSummary {
     /// Estimated seconds per round on one processor core. Absent if the time cannot be estimated for this model.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seconds_a_round: Option<f64>,
+    /// A warning if the job's noise is too large for it to learn.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// The data that a job reads.
@@ -318,7 +321,9 @@ fn summarise_work(job: &Job, declared_records: u64, policy: &Policy) -> WorkSumm
         gate: description::describe_gate(spec),
         papers: description::describe_card_texts(spec),
         memory_mib: resources::memory_mib(job, declared_records, policy),
-        seconds_a_round: resources::seconds_per_round(job, declared_records),
+        seconds_a_round: resources::seconds_per_round(job, declared_records)
+            .filter(|_| !spec.only_evaluates()),
+        warning: plan.learning_warning(spec),
     }
 }
 

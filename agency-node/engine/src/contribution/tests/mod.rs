@@ -97,6 +97,7 @@ fn operation(layout: &ParameterLayout) -> OperationPlan {
         personal: None,
         holdout: 0.0,
         counts_once: false,
+        per_record: None,
     }
 }
 

@@ -24,7 +24,9 @@ pub fn job_sections(brief: &JobBrief, has_ended: bool) -> Vec<Section> {
     vec![
         requester_section(brief),
         match &brief.query_description[..] {
-            [] => Section::new("Requested computation").list(describe_work(&brief.work)),
+            [] => Section::new("Requested computation")
+                .list(describe_work(&brief.work))
+                .warn(brief.work.warning.iter().map(|warning| format!("Warning: {warning}."))),
             lines => {
                 let query_section =
                     lines.iter().fold(Section::new("Requested query"), Section::paragraph);
@@ -84,12 +86,18 @@ fn describe_work(work: &WorkSummary) -> Vec<String> {
         ));
     }
     lines.extend(work.from_job.as_ref().map(|other| {
+        if work.training_rounds == 0 {
+            return format!("the model is that of job {other}");
+        }
         format!("training continues from the model of job {other}; that job's privacy loss on the same records adds \
             to this job's")
     }));
     let statistics_prefix = if work.statistics { "one round of statistics, then " } else { "" };
     let rounds = format!("{statistics_prefix}{} rounds of training", work.training_rounds);
     lines.push(match (work.local_epochs, work.local_steps) {
+        _ if work.training_rounds == 0 => {
+            format!("{statistics_prefix}one evaluation of the model; nothing is trained")
+        }
         (_, Some(k)) => format!(
             "{rounds}, with {k} steps in each, which are corrected by a control variate that this node computes from \
              its records and never sends, but stores until the job ends (SCAFFOLD)"

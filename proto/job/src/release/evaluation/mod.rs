@@ -6,7 +6,9 @@ use tributary_dp::Unit;
 
 use super::outline::{PlanInputs, PlanResult};
 use super::{Operation, OperationKind, Round, StateAccess};
-use crate::evaluation::{Bins, EvaluationMetrics, Keep, Metric, RECORD_NORM, SelectionRules};
+use crate::evaluation::{
+    Bins, EvaluationMetrics, Keep, Metric, RECORD_NORM, ScoredModels, SelectionRules,
+};
 use crate::model::history::BestEvaluation;
 use crate::model::state::{ModelState, StateError};
 use crate::plan::{OperationPlan, Plan};
@@ -62,7 +64,12 @@ impl OperationKind for Evaluation {
             (parameters, attempts)
         };
         let plan = job.plan_measurement(Operation::Evaluation, parameters, attempts, holdout);
-        Some(plan.map(|plan| OperationPlan { holdout, personal, ..plan }))
+        // Until they are trained, adapters leave their base unchanged.
+        let is_tuned = job.spec.model.base_files().is_some()
+            && (job.is_continuation || !job.spec.only_evaluates());
+        let models = if is_tuned { ScoredModels::ModelAndBase } else { ScoredModels::Model };
+        let per_record = settings.is_per_record().then_some(models);
+        Some(plan.map(|plan| OperationPlan { holdout, per_record, personal, ..plan }))
     }
 
     fn state_access(&self, _: &Plan) -> StateAccess {

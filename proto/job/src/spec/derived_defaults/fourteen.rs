@@ -39,6 +39,7 @@ pub(super) fn fill(job: &mut JobSpec) {
     if job.open.optimiser
         && job.open.clip_norm
         && !job.open.continues_unscaled_head
+        && job.from_job.is_none()
         && let Some(norm) = job.model.embedding_norm_mut()
     {
         norm.get_or_insert(DEFAULT_EMBEDDING_NORM);
@@ -60,6 +61,10 @@ pub(super) fn fill(job: &mut JobSpec) {
 
 /// Sets the omitted settings that depend on the final rounds and model.
 pub(super) fn fill_dependent(job: &mut JobSpec) {
+    // These settings concern training, and would change a model that is only evaluated.
+    if job.only_evaluates() {
+        return;
+    }
     if job.training.tail_rounds.is_none() {
         job.training.tail_rounds = tail_rounds::default_rounds(job);
         if job.open.calibration_rounds

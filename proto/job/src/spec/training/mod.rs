@@ -20,7 +20,7 @@ use crate::serde_defaults::is_default;
 #[serde(default, deny_unknown_fields)]
 pub struct TrainingSpec {
     /// Number of training rounds, each with one secure sum. The default depends on the model, epsilon and the declared
-    /// records.
+    /// records. With 0 and an `[evaluation]`, the job only evaluates its initial model, which needs manifest version 14.
     #[schemars(default = "no_schema_default")]
     pub rounds: u32,
     /// Number of final rounds, included in `rounds`, that recalibrate the model instead of training it. They fit a

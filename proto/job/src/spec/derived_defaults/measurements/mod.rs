@@ -169,8 +169,29 @@ impl OpenNoise {
 
 /// The job's budget in mu^2; `None` without a valid target epsilon and delta. The job has not been validated yet.
 fn budget(job: &JobSpec) -> Option<f64> {
-    let epsilon = job.privacy.epsilon.filter(|epsilon| *epsilon >= MIN_EPSILON)?.min(MAX_EPSILON);
-    let delta = Some(job.privacy.delta).filter(|delta| *delta > 0.0 && *delta < 1.0)?;
+    budget_of(job.privacy.epsilon?, job.privacy.delta)
+}
+
+/// Returns the epsilon for each of `jobs` jobs that only evaluate, so that together they cost at most `epsilon`. Such jobs
+/// have only Gaussian releases, with default noise that keeps within their budget in mu^2, and these budgets add up.
+#[must_use]
+pub fn epsilon_per_evaluation(epsilon: f64, delta: f64, jobs: usize) -> f64 {
+    let Some(total) = budget_of(epsilon, delta).filter(|_| jobs > 1) else { return epsilon };
+    let (mut fitting, mut too_large) = (0.0, epsilon.min(MAX_EPSILON));
+    for _ in 0..20 {
+        let middle = (fitting + too_large) / 2.0;
+        if budget_of(middle, delta).is_none_or(|budget| budget * jobs as f64 <= total) {
+            fitting = middle;
+        } else {
+            too_large = middle;
+        }
+    }
+    (fitting / MIN_EPSILON).floor() / MIN_EPSILON.recip()
+}
+
+fn budget_of(epsilon: f64, delta: f64) -> Option<f64> {
+    let epsilon = Some(epsilon).filter(|epsilon| *epsilon >= MIN_EPSILON)?.min(MAX_EPSILON);
+    let delta = Some(delta).filter(|delta| *delta > 0.0 && *delta < 1.0)?;
     let limit = AccountTerms::new(epsilon, delta).and_then(|terms| terms.gaussian);
     // Budget accounts do not support a delta below 1e-9, so the budget of a job with such a delta is computed with
     // Renyi differential privacy.

@@ -1,0 +1,57 @@
+//! The options of `tributary evaluate` that local files and real agencies share.
+
+use tributary_arguments::{Output, SharedOption as _, parse_epsilon};
+use tributary_drafting::EpsilonTarget;
+
+// The command's description is in the command tree.
+#[allow(missing_docs, reason = "clap would show a doc comment as the command's description")]
+#[derive(Debug, Clone, clap::Args)]
+pub struct EvaluateArgs {
+    /// The dataset's name at the agencies.
+    #[arg(value_name = "TABLE")]
+    pub dataset: String,
+    /// A model to evaluate: a language model's name on the Hugging Face hub or its folder, an earlier job, or the folder
+    /// of a job's model. Repeatable. The others are compared with the first.
+    #[arg(long = "model", value_name = "MODEL", required = true)]
+    pub models: Vec<String>,
+    /// The column of texts, answers or conversations [default: that of an earlier job, or the column with a conventional
+    /// name such as `text` or `messages`].
+    #[arg(long, value_name = "COLUMN")]
+    pub target: Option<String>,
+    /// The prompt that precedes each answer, with column names in braces, as in "Summarize: {report}" [default: that of
+    /// an earlier job, or the columns with conventional names, such as `question`].
+    #[arg(long, value_name = "TEXT")]
+    pub prompt: Option<String>,
+    /// The maximum number of tokens per record [default: that of an earlier job, or 256, or 512 for conversations].
+    #[arg(long, value_name = "TOKENS")]
+    pub context: Option<u32>,
+    /// The column of person identifiers. Each person is then protected, and counts once in the metrics of a language
+    /// model [default: that of an earlier job, or the cards' `person`; `none` ignores it].
+    #[arg(long, value_name = "COLUMN")]
+    pub person: Option<String>,
+    /// The share of records on which earlier jobs' models are evaluated. A share above the job's `evaluation.holdout`
+    /// includes records that it may have trained on [default: that setting].
+    #[arg(long, value_name = "SHARE", value_parser = parse_share)]
+    pub holdout: Option<f64>,
+    /// The privacy cost of evaluating all models, or `none` for exact results without differential privacy.
+    #[arg(epsilon_option(), default_value = "1", value_parser = |text: &str| parse_epsilon(text).map(EpsilonTarget))]
+    pub epsilon: EpsilonTarget,
+    /// Show the jobs and their cost, without running them.
+    #[arg(plan_option())]
+    pub plan: bool,
+    /// The form of the results.
+    #[command(flatten)]
+    pub output: Output,
+}
+
+impl EvaluateArgs {
+    /// Whether the options say how texts are read.
+    pub(super) fn names_columns(&self) -> bool {
+        self.target.is_some() || self.prompt.is_some() || self.context.is_some()
+    }
+}
+
+fn parse_share(text: &str) -> Result<f64, &'static str> {
+    let share = text.parse().ok().filter(|share| *share > 0.0 && *share <= 1.0);
+    share.ok_or("give a number above 0 and at most 1")
+}

@@ -1,0 +1,110 @@
+//! Tests which jobs evaluate a list of models, on which records, and at what cost.
+
+use clap::Parser;
+use tributary_job::Plan;
+
+use super::*;
+
+const JOB: &str = r#"
+name = "t"
+description = "t"
+agencies = ["a", "b", "c"]
+dataset = "d"
+model = { family = "decoder", width = 16, layers = 1, heads = 2, hidden = 32 }
+privacy = { mode = "none" }
+data.text = { column = "answer", prompt = "{question}", context = 32, end = ".", tokenizer = { kind = "bytes" } }
+"#;
+
+#[derive(Parser)]
+struct Cli {
+    #[command(flatten)]
+    args: EvaluateArgs,
+}
+
+fn public(name: &str) -> Candidate {
+    Candidate { name: name.into(), base: name.into(), trained: None }
+}
+
+fn earlier(name: &str, job: &str, holdout: Option<f64>) -> Candidate {
+    let JobSpec { data, model, .. } = JobSpec::from_toml(job).unwrap();
+    Candidate {
+        trained: Some(Trained {
+            job: "0".repeat(64),
+            data,
+            model,
+            holdout,
+            is_holdout_seen: false,
+        }),
+        ..public(name)
+    }
+}
+
+fn plan(options: &str, candidates: &[Candidate]) -> Result<Evaluation> {
+    let cli = Cli::parse_from(format!("evaluate d --model m {options}").split_whitespace());
+    let columns = ["question".to_owned(), "answer".to_owned()];
+    Evaluation::plan(&cli.args, candidates, &columns, &mut |_| Ok(JobSpec::from_toml(JOB)?))
+}
+
+#[test]
+fn an_earlier_job_is_evaluated_on_its_held_out_records_or_with_a_warning() {
+    for (options, stated, holdout, warns) in [
+        ("", Some(0.1), 0.1, false),
+        ("--holdout 0.3", Some(0.1), 0.3, true),
+        ("--holdout 1", Some(0.1), 1.0, true),
+        ("", None, 1.0, true),
+        ("--holdout 0.2", None, 0.2, true),
+        // Another privacy unit splits the records differently.
+        ("--person who", Some(0.1), 1.0, true),
+        ("--person who --holdout 0.1", Some(0.1), 1.0, true),
+    ] {
+        let evaluation = plan(options, &[earlier("job", JOB, stated)]).unwrap();
+        assert_eq!(evaluation.jobs[0].holdout, holdout, "{options} {stated:?}");
+        assert_eq!(!evaluation.warnings.is_empty(), warns, "{options} {stated:?}");
+    }
+}
+
+#[test]
+fn repeated_models_and_different_tasks_are_refused() {
+    let error = |candidates: &[Candidate]| format!("{:#}", plan("", candidates).unwrap_err());
+    assert!(error(&[public("a"), public("a")]).contains("listed twice"));
+    let other = earlier("job", &JOB.replace("{question}", "{title}"), None);
+    let message = error(&[public("a"), other]);
+    assert!(message.contains("\"title\"") && message.contains("--prompt"), "{message}");
+    let by_person = earlier("job", &format!("{JOB}data.person_column = \"who\""), None);
+    assert!(error(&[public("a"), by_person]).contains("--person"));
+    let longer = earlier("job", &JOB.replace("context = 32", "context = 64"), Some(0.1));
+    assert!(plan("", &[public("a"), longer]).unwrap().warnings[0].contains("context lengths"));
+}
+
+/// Gaussian releases compose by adding their squared inverse noise multipliers.
+#[test]
+fn the_jobs_together_cost_no_more_than_one_job_with_the_whole_epsilon() {
+    let cost = |count: usize| {
+        let candidates: Vec<Candidate> = (0..count).map(|at| public(&at.to_string())).collect();
+        let files = plan("", &candidates)
+            .unwrap()
+            .job_files("agencies = [\"a\", \"b\", \"c\"]\ndataset = \"d\"", 1e-6);
+        let cost_of = |file: &String| {
+            let mut file: Table = toml::from_str(file).unwrap();
+            file.insert("model".into(), toml::from_str::<Table>(JOB).unwrap()["model"].clone());
+            let spec =
+                JobSpec::from_toml(&file.to_string()).unwrap().with_resolved_defaults(&[500; 3]);
+            let plan = Plan::expected(&spec, &[500; 3], false).unwrap();
+            let costs = plan.releases().map(|planned| {
+                f64::from(planned.attempts)
+                    / planned.release().unwrap().parameters.noise_multiplier.powi(2)
+            });
+            costs.sum::<f64>()
+        };
+        files.unwrap().iter().map(cost_of).sum::<f64>()
+    };
+    // One release with the noise multiplier 4.2247 has epsilon 1 at delta 1e-6.
+    let budget = 4.2247_f64.powi(-2);
+    for count in [1, 2, 5] {
+        assert!(
+            (0.85 * budget..=budget).contains(&cost(count)),
+            "{count}: {} of {budget}",
+            cost(count)
+        );
+    }
+}

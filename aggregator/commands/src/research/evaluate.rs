@@ -1,0 +1,213 @@
+//! `tributary evaluate` at real agencies: submits one job for each model, waits for them, and compares their cards.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use tributary_analysis_client::evaluation::{
+    Candidate, EvaluateArgs, Evaluation, FinishedJob, JOB_NAME, read_card,
+};
+use tributary_arguments::Wait;
+use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope};
+use tributary_drafting::{JobOptions, TuningOptions};
+use tributary_job::JobSpec;
+use tributary_model_files::provenance::{MODEL, sha256};
+use tributary_store::JobState;
+use tributary_wire::Text;
+use tributary_wire::control::CatalogueSearch;
+
+use super::agencies::AgencyArgs;
+use super::query::AGENCIES_HEADING;
+use super::waiting;
+use crate::client::Client;
+use crate::target::TargetArgs;
+
+/// Pins the base model of a job file's text. The program passes it in, because pinning reads tokenizers with the code that
+/// reads records, which the aggregator's crates must not contain.
+pub type PinJob = fn(&str) -> Result<JobSpec>;
+
+/// The number of hex digits of a job's hash that its name ends with.
+const NAME_DIGITS: usize = 12;
+
+/// The time for which the command waits by default, which is longer than any job takes.
+const DEFAULT_WAIT: Duration = Duration::from_secs(365 * 24 * 3600);
+
+// The options of `evaluate`. The command's description is in the command tree.
+#[allow(missing_docs, reason = "clap would show a doc comment as the command's description")]
+#[derive(Debug, clap::Args)]
+pub struct Evaluate {
+    /// The options that local files share.
+    #[command(flatten)]
+    pub args: EvaluateArgs,
+    #[command(flatten)]
+    target: TargetArgs,
+    /// Run under this study (its hash, or a prefix of it), which agencies have approved.
+    #[arg(long, help_heading = AGENCIES_HEADING)]
+    study: Option<String>,
+    /// The jobs' project; `--project none` selects no project [default: that of the study, or your only open project with
+    /// the dataset].
+    #[arg(long, help_heading = AGENCIES_HEADING)]
+    project: Option<String>,
+    /// Evaluate again and spend privacy budget, even if you have submitted the same jobs before.
+    #[arg(long, help_heading = AGENCIES_HEADING)]
+    again: bool,
+    #[command(flatten, next_help_heading = AGENCIES_HEADING)]
+    roster: AgencyArgs,
+    #[command(flatten, next_help_heading = AGENCIES_HEADING)]
+    wait: Wait,
+}
+
+/// A job that is ready to be submitted. Its name ends with a hash of its contents.
+struct Submission {
+    spec: JobSpec,
+    /// The identifier of the job whose model it evaluates.
+    parent: Option<String>,
+}
+
+impl Evaluate {
+    pub(super) async fn run(self, pin: PinJob) -> Result<()> {
+        let (args, mut client) = (&self.args, self.target.open().await?);
+        let mut candidates = Vec::new();
+        for name in &args.models {
+            candidates.push(Candidate::open(name, &client.resolve_base(name).await?)?);
+        }
+        let entries = client.find_datasets(CatalogueSearch::Words(Text::clipped(""))).await?;
+        let study = match &self.study {
+            Some(hash) => Some(client.study(hash).await?),
+            None => None,
+        };
+        let project =
+            self.project.as_deref().or(study.as_ref().and_then(|s| s.study.project.as_deref()));
+        let project = client.choose_project(project, &args.dataset, &[]).await?;
+        let scope = Scope {
+            entries: &entries,
+            project: project.as_ref(),
+            study: study.as_ref(),
+            ..Scope::default()
+        };
+
+        let columns =
+            drafting::offered_columns(&entries, &args.dataset).map_err(anyhow::Error::msg)?;
+        let evaluation = Evaluation::plan(args, &candidates, &columns, &mut |base| {
+            let draft = drafting::write(&self.request(Some(base)), &scope, &mut |_| None);
+            pin(&draft.map_err(anyhow::Error::msg)?.0)
+        })?;
+        let mut request = self.request(None);
+        if let Some(data) = evaluation.jobs.first().map(|job| &job.data) {
+            let text = data.text.as_ref().filter(|_| data.is_language_model());
+            request.options.target =
+                Some(text.map_or(&data.label.column, |text| &text.column).clone());
+            request.options.person =
+                Some(data.person_column.as_deref().unwrap_or("none").to_owned());
+        }
+        let frame = drafting::frame(&request, &scope).map_err(anyhow::Error::msg)?;
+        frame.notes.iter().for_each(|note| eprintln!("note: {note}"));
+        if args.plan {
+            evaluation.print_plan(args, &frame.agencies, frame.delta);
+            return Ok(());
+        }
+        evaluation.describe(frame.delta).iter().for_each(|line| eprintln!("note: {line}"));
+        let files = evaluation.job_files(&frame.text, frame.delta)?;
+        let mut specs = Vec::new();
+        for (job, file) in evaluation.jobs.iter().zip(&files) {
+            let is_pinned = job.candidate.pinned_job().is_some();
+            let spec =
+                if is_pinned { JobSpec::from_toml(file).map_err(Into::into) } else { pin(file) };
+            let mut spec = spec.with_context(|| format!("model {}", job.candidate.name))?;
+            let mut parent = None;
+            if let Some(hash) = &spec.from_job {
+                let status = client.status(hash).await.with_context(|| {
+                    format!(
+                        "model {}: agencies can evaluate only the models of this aggregator's jobs. Evaluate a \
+                         simulated model with --data",
+                        job.candidate.name
+                    )
+                })?;
+                parent = Some(status.id);
+            }
+            let hash = sha256(spec.to_toml()?.as_bytes());
+            spec.name = format!("{JOB_NAME}-{}", hash.get(..NAME_DIGITS).unwrap_or_default());
+            specs.push(Submission { spec, parent });
+        }
+        let ids = self.submit(&mut client, &specs).await?;
+
+        let wait = Wait::at_most(self.wait.timeout().unwrap_or(DEFAULT_WAIT));
+        let mut finished = Vec::new();
+        for (id, Submission { spec, .. }) in ids.iter().zip(specs) {
+            waiting::for_job(&mut client, id, wait).await?;
+            let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
+            client.fetch_model(id).await?.save_model(&folder.path().join(MODEL)).await?;
+            finished.push(FinishedJob { spec, card: read_card(folder.path())? });
+        }
+        evaluation.print(args, &finished)
+    }
+
+    /// Returns the options of a draft for the dataset, which tunes `base` if there is one.
+    fn request(&self, base: Option<&str>) -> DraftRequest {
+        let args = &self.args;
+        let tuning = TuningOptions {
+            base: base.map(str::to_owned),
+            prompt: args.prompt.clone(),
+            context: args.context,
+            ..TuningOptions::default()
+        };
+        DraftRequest {
+            dataset: args.dataset.clone(),
+            options: JobOptions {
+                target: args.target.clone(),
+                person: args.person.clone(),
+                tuning,
+                ..JobOptions::default()
+            },
+            epsilon: Some(args.epsilon),
+            agencies: self.roster.to_choice(),
+            ..DraftRequest::default()
+        }
+    }
+
+    /// Submits the jobs that the user has not submitted before, and returns all jobs' identifiers.
+    /// If one is refused, those that were just submitted are cancelled.
+    async fn submit(&self, client: &mut Client, specs: &[Submission]) -> Result<Vec<String>> {
+        let earlier = if self.again { Vec::new() } else { client.jobs().await? };
+        let (mut ids, mut submitted) = (Vec::new(), Vec::<String>::new());
+        for Submission { spec, parent } in specs {
+            let same = earlier.iter().rfind(|job| {
+                job.name == spec.name
+                    && job.submitter == client.member
+                    && job.state != JobState::Failed
+            });
+            if let Some(job) = same {
+                eprintln!(
+                    "note: reusing job {}, at no further cost; --again submits a new one",
+                    job.id
+                );
+                ids.push(job.id.clone());
+                continue;
+            }
+            match client.submit(spec, parent.as_deref()).await {
+                Ok((id, notes)) => {
+                    notes
+                        .iter()
+                        .filter(|note| note.starts_with("warning"))
+                        .for_each(|note| eprintln!("{note}"));
+                    eprintln!(
+                        "note: submitted job {id}; if you interrupt the wait, repeat the command to resume it"
+                    );
+                    submitted.push(id.clone());
+                    ids.push(id);
+                }
+                Err(refusal) => {
+                    for id in &submitted {
+                        match client.cancel(id).await {
+                            Ok(()) => eprintln!("note: cancelled job {id}"),
+                            Err(error) => {
+                                eprintln!("warning: job {id} could not be cancelled: {error:#}")
+                            }
+                        }
+                    }
+                    return Err(refusal);
+                }
+            }
+        }
+        Ok(ids)
+    }
+}

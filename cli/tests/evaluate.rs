@@ -1,0 +1,139 @@
+//! `tributary evaluate` on local files, and the comparison with the base on the card of a tuning draft.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+use tributary_federation::trainers::trainer_is_built;
+
+use crate::tuning::write_base_model;
+
+/// Runs a command line, which must succeed or fail as stated, and returns its output and its messages.
+fn tributary(folder: &Path, line: &str, succeeds: bool) -> [String; 2] {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_simulate"));
+    let output =
+        command.arg("tributary").args(line.split(' ')).current_dir(folder).output().unwrap();
+    let texts = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    assert_eq!(output.status.success(), succeeds, "{line}: {}", texts[1]);
+    texts
+}
+
+fn evaluate(folder: &Path, options: &str) -> Value {
+    let line = format!("evaluate --data tables t --json {options}");
+    serde_json::from_str(&tributary(folder, &line, true)[0]).unwrap()
+}
+
+/// Returns a model's `interval` or `difference` for a metric as its estimate, lower end and upper end.
+fn figure(result: &Value, model: usize, metric: &str, part: &str) -> [f64; 3] {
+    let metrics = result["models"][model]["metrics"].as_array().unwrap();
+    let metric = metrics.iter().find(|found| found["name"] == metric).unwrap();
+    ["value", "low", "high"].map(|key| metric[part][key].as_f64().unwrap())
+}
+
+/// Writes the rows as the table `t` of three agencies, and all of them into `t.csv`.
+fn write_tables(folder: &Path, header: &str, rows: &[String]) {
+    for (agency, own) in ["a", "b", "c"].into_iter().zip(rows.chunks(rows.len().div_ceil(3))) {
+        fs::create_dir_all(folder.join("tables").join(agency)).unwrap();
+        let text = format!("{header}\n{}", own.concat());
+        fs::write(folder.join("tables").join(agency).join("t.csv"), text).unwrap();
+    }
+    fs::write(folder.join("t.csv"), format!("{header}\n{}", rows.concat())).unwrap();
+}
+
+fn read_json(path: &Path) -> Value {
+    serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
+}
+
+#[test]
+fn a_tuned_model_is_compared_with_its_base() {
+    if !trainer_is_built() {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    write_base_model(&folder.join("small"));
+    let rows: Vec<String> = (0..300).map(|row| format!("kind {row},the same text\n")).collect();
+    write_tables(folder, "question,answer", &rows);
+    tributary(folder, "new t.csv --base small --epsilon none --out job", true);
+    let job = fs::read_to_string(folder.join("job/job.toml")).unwrap();
+    fs::write(folder.join("job/job.toml"), job + "[training]\nlearning_rate = 0.02\n").unwrap();
+    tributary(folder, "run job/scenario.toml --out tuned --no-comparisons", true);
+    let card = fs::read_to_string(folder.join("tuned/model-card.md")).unwrap();
+    assert!(card.contains("Tuning lowered the loss") && card.contains("| exact_match |"), "{card}");
+
+    let result = evaluate(folder, "--model small --model tuned --epsilon none");
+    let records = result["models"][1]["records"].as_f64().unwrap();
+    assert!((15.0..60.0).contains(&records), "a tenth of the records is held out: {records}");
+    // The run has measured both models on its test rows, with other code.
+    let summary = read_json(&folder.join("tuned/summary.json"));
+    let curve = summary["learning_curve"].as_array().unwrap();
+    for (model, point) in [(0, curve.first().unwrap()), (1, curve.last().unwrap())] {
+        let expected = point["test_log_loss"].as_f64().unwrap() / std::f64::consts::LN_2;
+        let [bits, ..] = figure(&result, model, "bits_per_token", "interval");
+        assert!((bits - expected).abs() < 0.3, "{model}: {bits} {expected}");
+    }
+    assert!(figure(&result, 1, "bits_per_token", "difference")[2] < 0.0, "{result}");
+
+    // The base scores the same by itself as beside its adapters.
+    let alone = evaluate(folder, "--model small --epsilon none");
+    let paired = evaluate(folder, "--model tuned --model small --epsilon none --holdout 1");
+    let bits =
+        |result: &Value, model: usize| figure(result, model, "bits_per_token", "interval")[0];
+    assert!((bits(&alone, 0) - bits(&paired, 1)).abs() < 1e-3, "{alone} {paired}");
+    assert!(figure(&paired, 1, "bits_per_token", "difference")[1] > 0.0, "{paired}");
+
+    let noisy = evaluate(folder, "--model small --epsilon 4 --seed 1");
+    let [value, low, high] = figure(&noisy, 0, "bits_per_token", "interval");
+    assert!(value != bits(&alone, 0) && (low..high).contains(&bits(&alone, 0)), "{noisy}");
+}
+
+#[test]
+fn classifiers_are_compared_on_their_held_out_records() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let row = |row: u32| {
+        let (signal, noise) = (row * 37 % 1009, row * row % 101);
+        format!("{signal},{noise},{}\n", if signal > 504 { "yes" } else { "no" })
+    };
+    write_tables(folder, "signal,noise,y", &(0..900).map(row).collect::<Vec<_>>());
+    for (name, options) in [("blind", "--ignore signal --family mlp"), ("trees", "--ignore noise")]
+    {
+        tributary(
+            folder,
+            &format!("new t.csv --target y --keep-all --epsilon none {options} --out {name}-job"),
+            true,
+        );
+        let path = folder.join(format!("{name}-job/job.toml"));
+        let job = fs::read_to_string(&path).unwrap();
+        // A draft of trees without noise has an evaluation already, for early stopping.
+        let job = if name == "trees" {
+            job.replace("holdout = 0.125", "holdout = 0.3")
+        } else {
+            job + "\n[evaluation]\nholdout = 0.3\n"
+        };
+        fs::write(&path, job).unwrap();
+        tributary(
+            folder,
+            &format!("run {name}-job/scenario.toml --rounds 10 --out {name} --no-comparisons"),
+            true,
+        );
+    }
+    let result = evaluate(folder, "--model blind --model trees --epsilon 8 --seed 1");
+    assert!((200.0..340.0).contains(&result["models"][1]["records"].as_f64().unwrap()), "{result}");
+    for metric in ["accuracy", "auc"] {
+        assert!(figure(&result, 1, metric, "interval")[0] > 0.9, "{result}");
+        assert!(figure(&result, 1, metric, "difference")[1] > 0.2, "{result}");
+    }
+    let [table, notes] =
+        tributary(folder, "evaluate --data tables t --model blind --model trees", true);
+    assert!(
+        table.contains("difference from the first") && notes.contains("2 jobs"),
+        "{table}{notes}"
+    );
+    let [_, error] =
+        tributary(folder, "evaluate --data tables t --model trees --target noise", false);
+    assert!(error.contains("leave out --target"), "{error}");
+}

@@ -1,0 +1,209 @@
+//! Compares several models by the cards of the jobs that evaluated them, as `tributary evaluate` prints them.
+//!
+//! A model and its pretrained base are scored in one job, so their difference is paired. Other differences add the
+//! variances of two jobs. Their noise is independent, so this is conservative unless the records that one model finds
+//! hard are those that the other finds easy.
+
+use std::fmt;
+
+use serde::Serialize;
+use tributary_job::evaluation::Interval;
+use tributary_job::{JobSpec, have_same_tokenizer};
+use tributary_render::{Section, Table, format_sections};
+
+use super::per_record::BITS_PER_TOKEN;
+use super::text::format_with_margin;
+use super::{ModelCard, Quality};
+
+/// The figures of a card that are left out: they follow from others, depend on the tokenizer, or are biased by noise.
+const OMITTED: [&str; 2] = ["perplexity", "calibration_error"];
+
+/// A model with the job that evaluated it.
+#[derive(Debug, Clone, Copy)]
+pub struct Evaluated<'a> {
+    /// The model's name, as the user gave it.
+    pub name: &'a str,
+    /// The job.
+    pub job: &'a JobSpec,
+    /// The job's card.
+    pub card: &'a ModelCard,
+    /// Whether the model is the pretrained base of the job's model.
+    pub is_base: bool,
+}
+
+/// The metrics of several models.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Comparison {
+    /// One entry for each model, in the user's order.
+    pub models: Vec<ComparedModel>,
+    /// The privacy cost of all evaluations together; absent without differential privacy.
+    pub epsilon: Option<f64>,
+    /// What limits the meaning of the figures.
+    pub warnings: Vec<String>,
+}
+
+/// The metrics of one model.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct ComparedModel {
+    /// The model's name.
+    pub model: String,
+    /// The hash of the job that evaluated it.
+    pub job: String,
+    /// The noisy number of records or persons; absent if noise dominates the evaluation.
+    pub records: Option<f64>,
+    /// The metrics.
+    pub metrics: Vec<ComparedMetric>,
+}
+
+/// One metric of one model.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct ComparedMetric {
+    /// The metric's name on model cards.
+    pub name: String,
+    /// The estimate with its 95 % interval.
+    pub interval: Interval,
+    /// The estimate minus that of the first model, with its 95 % interval. Absent for the first model, and if the two
+    /// are not comparable.
+    pub difference: Option<Interval>,
+}
+
+impl Comparison {
+    /// Compares each model with the first.
+    #[must_use]
+    pub fn new(models: &[Evaluated<'_>], epsilon: Option<f64>, mut warnings: Vec<String>) -> Self {
+        let mut compared = Vec::new();
+        for (at, model) in models.iter().enumerate() {
+            let first = models.first().filter(|_| at > 0);
+            let metric = |(name, interval): (&str, Interval)| ComparedMetric {
+                name: name.to_owned(),
+                interval,
+                difference: first.and_then(|first| model.difference_from(first, name)),
+            };
+            compared.push(ComparedModel {
+                model: model.name.to_owned(),
+                job: model.card.job_hash.clone(),
+                records: model.quality().map(|quality| quality.records.round()),
+                metrics: model.figures().into_iter().map(metric).collect(),
+            });
+            let name = model.name;
+            if model.quality().is_none() {
+                warnings.push(format!(
+                    "{name} has no result, because its evaluation was lost or noise dominates it: use more records or a \
+                     larger epsilon"
+                ));
+            }
+            if let Some(first) = first.filter(|first| !model.has_tokens_of(first)) {
+                warnings.push(format!(
+                    "{name} and {} split texts into different tokens, so their bits per token are not compared",
+                    first.name
+                ));
+            }
+            if !model.is_base {
+                let is_warned =
+                    warnings.iter().any(|text| text.starts_with(&format!("{name} is evaluated")));
+                if !is_warned
+                    && model.card.stages.as_ref().is_some_and(|stages| stages.holdout_seen)
+                {
+                    warnings.push(format!(
+                        "{name} may have been trained on some of the evaluated records, so its results may be too good"
+                    ));
+                }
+                warnings
+                    .extend(model.card.row_warnings.iter().map(|text| format!("{name}: {text}")));
+            }
+        }
+        Self { models: compared, epsilon, warnings }
+    }
+}
+
+impl Evaluated<'_> {
+    fn quality(&self) -> Option<&Quality> {
+        self.card.quality.as_ref()
+    }
+
+    fn figures(&self) -> Vec<(&str, Interval)> {
+        let Some(quality) = self.quality() else { return Vec::new() };
+        if self.is_base {
+            return quality.base.iter().map(|figure| (figure.name.as_str(), figure.base)).collect();
+        }
+        let is_shown = |name: &str| {
+            !(OMITTED.contains(&name) || (self.card.model.tokens && name == "accuracy"))
+        };
+        let figures = quality.figures.iter().map(|figure| (figure.name.as_str(), figure.interval));
+        figures.filter(|(name, _)| is_shown(name)).collect()
+    }
+
+    fn figure(&self, name: &str) -> Option<Interval> {
+        self.figures().into_iter().find(|(own, _)| *own == name).map(|(_, interval)| interval)
+    }
+
+    /// Whether two language models predict the same tokens. It is true of other models.
+    fn has_tokens_of(&self, other: &Self) -> bool {
+        !self.card.model.tokens || have_same_tokenizer(&self.job.data, &other.job.data)
+    }
+
+    /// Returns the difference from the pretrained base, if `other` is that base and read the same texts.
+    fn paired_difference(&self, other: &Self, name: &str) -> Option<Interval> {
+        let files = |job: &JobSpec| job.model.base_files().map(|base| base.files.to_vec());
+        let is_paired = other.is_base
+            && !self.is_base
+            && files(self.job) == files(other.job)
+            && self.job.data.text == other.job.data.text;
+        let figure = self.quality()?.base.iter().find(|figure| figure.name == name)?;
+        is_paired.then_some(figure.difference)
+    }
+
+    fn difference_from(&self, first: &Self, name: &str) -> Option<Interval> {
+        if let Some(Interval { value, low, high }) = first.paired_difference(self, name) {
+            return Some(Interval { value: -value, low: -high, high: -low });
+        }
+        if name == BITS_PER_TOKEN && !self.has_tokens_of(first) {
+            return None;
+        }
+        self.paired_difference(first, name).or_else(|| {
+            let (own, other) = (self.figure(name)?, first.figure(name)?);
+            let value = own.value - other.value;
+            let margin = (own.margin().powi(2) + other.margin().powi(2)).sqrt();
+            Some(Interval { value, low: value - margin, high: value + margin })
+        })
+    }
+}
+
+/// A table for each metric, without the warnings.
+impl fmt::Display for Comparison {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut names: Vec<&str> = Vec::new();
+        for metric in self.models.iter().flat_map(|model| &model.metrics) {
+            if !names.contains(&metric.name.as_str()) {
+                names.push(&metric.name);
+            }
+        }
+        let section = |name: &str| {
+            let row = |model: &ComparedModel| {
+                let metric = model.metrics.iter().find(|metric| metric.name == name)?;
+                Some([
+                    model.model.clone(),
+                    model.records.map(|records| format!("{records:.0}")).unwrap_or_default(),
+                    format_with_margin(&metric.interval),
+                    metric.difference.as_ref().map(format_with_margin).unwrap_or_default(),
+                ])
+            };
+            let table = Table::new_numeric(
+                name,
+                ["model", "records", "value", "difference from the first"],
+            );
+            Section::new(name.replace('_', " "))
+                .table(table.rows(self.models.iter().filter_map(row)))
+        };
+        let sections: Vec<Section> = names.into_iter().map(section).collect();
+        let privacy = match self.epsilon {
+            Some(epsilon) => format!(
+                "Margins are those of 95 % intervals, and include the noise of epsilon {epsilon}."
+            ),
+            None => {
+                "Margins are those of 95 % intervals. There is no differential privacy.".to_owned()
+            }
+        };
+        write!(f, "{}\n\n{privacy}", format_sections(&sections).trim_end())
+    }
+}

@@ -1,0 +1,162 @@
+//! `tributary evaluate` at real daemons, and the warnings about a job that cannot learn.
+
+#![allow(clippy::unwrap_used)]
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::Value;
+use tributary_federation::trainers::trainer_is_built;
+use tributary_tests::binaries::{Program, path};
+use tributary_tests::call::call_within;
+use tributary_tests::{Federation, Outcome, SHORT_TIMEOUT, eventually};
+
+use super::same_draft::{ABOUT, write_base_model};
+use crate::identity::helpers::person;
+
+const AGENCIES: [&str; 3] = ["north", "east", "south"];
+
+/// The part of the dataset's card that describes its columns.
+const COLUMNS: &str = "[columns]\nquestion.about = 'A text.'\nanswer.about = 'A text.'\n\
+                       x.number = { min = 0, max = 1000 }\ny.category = { values = ['no', 'yes'] }\n";
+
+/// Starts a federation whose nodes have the dataset `notes` and the files of the base model in the folder `base`.
+fn federation(needs_approval: bool) -> Federation {
+    let mut federation = Federation::enrolled(&AGENCIES);
+    let root = federation.root().to_owned();
+    write_base_model(&root.join("base"));
+    let card = root.join("notes.card.toml");
+    fs::write(&card, format!("{ABOUT}{COLUMNS}")).unwrap();
+    for (at, node) in federation.nodes.iter().enumerate() {
+        let row = |row: usize| {
+            let x = 5 * row + at;
+            format!("Is it {x}?,So.,{x},{}\n", if x < 500 { "no" } else { "yes" })
+        };
+        node.add_dataset(
+            "notes",
+            &format!("question,answer,x,y\n{}", (0..200).map(row).collect::<String>()),
+            &[],
+        );
+        node.call(&["dataset", "card", "--name", "notes", "--set", card.to_str().unwrap()]).ok();
+        node.write_policy(&["notes"], 3);
+        node.edit("policy.toml", |text| text.replace("\"trees\"]", "\"trees\", \"pretrained\"]"));
+        let assets = node.dir().join("assets");
+        fs::create_dir_all(&assets).unwrap();
+        for name in ["config.json", "model.safetensors", "tokenizer.json"] {
+            fs::copy(root.join("base").join(name), assets.join(name)).unwrap();
+        }
+        if needs_approval {
+            node.require_approval();
+        }
+    }
+    federation.serve_nodes();
+    person(&federation.aggregator, &root, "researcher", "ada");
+    federation
+}
+
+/// Runs a command line as the researcher.
+fn tributary(root: &Path, line: &str) -> Outcome {
+    let mut command = Command::new(path(Program::Simulate));
+    command.arg("tributary").args(line.split(' ')).current_dir(root);
+    command
+        .env("TRIBUTARY_IDENTITY", root.join("researcher-ada"))
+        .env("XDG_CACHE_HOME", root.join("cache"));
+    call_within(&mut command, Duration::from_secs(300))
+}
+
+/// Drafts a job into `job.toml`, pins it if it has a base, and submits it.
+fn submit(root: &Path, options: &str) -> Outcome {
+    let job = eventually("a job of all agencies", SHORT_TIMEOUT, || {
+        let drafted = tributary(root, &format!("job new notes {options}"));
+        if drafted.code == Some(0) { Ok(drafted.stdout) } else { Err(drafted.stderr) }
+    });
+    fs::write(root.join("job.toml"), job).unwrap();
+    if options.contains("--base") {
+        tributary(root, "model pin job.toml --out job.toml").ok();
+    }
+    tributary(root, "job submit job.toml")
+}
+
+fn figure(result: &Value, model: usize, metric: &str, part: &str) -> Value {
+    let metrics = result["models"][model]["metrics"].as_array().unwrap();
+    metrics.iter().find(|found| found["name"] == metric).unwrap()[part].clone()
+}
+
+fn covers(interval: &Value, value: f64) -> bool {
+    // Twice the 95 % interval, because real noise has no seed.
+    let [estimate, low, high] = ["value", "low", "high"].map(|key| interval[key].as_f64().unwrap());
+    (estimate - value).abs() <= 2.0 * (high - estimate).max(estimate - low)
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
+fn agencies_evaluate_a_base_its_tuned_model_and_a_classifier() {
+    if !trainer_is_built() {
+        return;
+    }
+    let federation = federation(false);
+    let (root, aggregator) = (federation.root(), &federation.aggregator);
+    let tuned = submit(
+        root,
+        "--base base --context 48 --epsilon 1 --set training.rounds=2 --set evaluation.holdout=0.4",
+    )
+    .last_line();
+    aggregator.wait_until_done(&tuned);
+    tributary(root, &format!("model export {tuned}")).ok();
+    let card = fs::read_to_string(root.join("model-card.md")).unwrap();
+    assert!(card.contains("Comparison with the base model"), "{card}");
+
+    // A model whose weights are all zero finds each of its 257 tokens equally likely, with or without adapters.
+    let line =
+        format!("evaluate notes --model base --model {tuned} --holdout 1 --epsilon 1 --json");
+    let first = tributary(root, &line);
+    // The base is scored in the job of its tuned model.
+    for words in ["too good", "the job costs epsilon 1"] {
+        assert!(first.stderr.contains(words), "{}", first.stderr);
+    }
+    let first = first.ok();
+    let result: Value = serde_json::from_str(&first).unwrap();
+    assert!((result["models"][0]["records"].as_f64().unwrap() - 600.0).abs() < 100.0, "{result}");
+    assert!(covers(&figure(&result, 0, "bits_per_token", "interval"), 257_f64.log2()), "{result}");
+    assert!(covers(&figure(&result, 1, "bits_per_token", "difference"), 0.0), "{result}");
+    let again = tributary(root, &line);
+    assert!(again.stderr.contains("at no further cost"), "{}", again.stderr);
+    assert_eq!(again.ok(), first);
+    let alone = tributary(root, "evaluate notes --model base --context 48 --epsilon 1").ok();
+    assert!(alone.to_lowercase().contains("exact match"), "{alone}");
+
+    let options = "--target y --ignore question --ignore answer --evaluate --epsilon 1 --set training.rounds=8";
+    let trees = submit(root, options).last_line();
+    aggregator.wait_until_done(&trees);
+    let result =
+        tributary(root, &format!("evaluate notes --model {trees} --epsilon 1 --json")).ok();
+    let result: Value = serde_json::from_str(&result).unwrap();
+    assert!(figure(&result, 0, "accuracy", "interval")["high"].as_f64().unwrap() > 0.7, "{result}");
+    tributary(root, &format!("evaluate notes --model base --model {trees}"))
+        .refused(&["separately"]);
+}
+
+#[test]
+fn researcher_and_steward_are_warned_of_a_job_that_cannot_learn() {
+    if !trainer_is_built() {
+        return;
+    }
+    let federation = federation(true);
+    let submitted = submit(federation.root(), "--base base --epsilon 0.05");
+    assert!(
+        submitted.stderr.contains("warning: this job will learn little or nothing"),
+        "{}",
+        submitted.stderr
+    );
+    let node = &federation.nodes[0];
+    let page = node.call(&["requests", "show", &node.wait_for_request()]).ok();
+    assert!(page.contains("learn little or nothing"), "{page}");
+    let ample = submit(federation.root(), "--base base --epsilon 8");
+    assert!(
+        ample.code == Some(0) && !ample.stderr.contains("little or nothing"),
+        "{}",
+        ample.stderr
+    );
+}
