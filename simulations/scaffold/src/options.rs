@@ -21,7 +21,7 @@ pub struct Options {
     pub target: Option<String>,
     /// The pretrained model: its name on the Hugging Face hub, or the local folder that contains it. A language model is
     /// fine-tuned, and an encoder of texts or pictures gets a classifier. With this option, TABLE may also be a folder of
-    /// documents.
+    /// documents. MODEL may also be the folder of an earlier run or release, whose model is then trained further.
     #[arg(long, value_name = "MODEL", conflicts_with_all = [
         "duration", "exposure", "category", "number", "keep_all", "family",
     ])]

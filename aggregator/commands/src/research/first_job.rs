@@ -83,7 +83,8 @@ pub struct JobOptions {
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct TuningOptions {
     /// Fine-tune this pretrained language model on the text in the target column or, if it is an encoder of texts or
-    /// pictures, train a classifier on it. MODEL is a name on the Hugging Face hub, or a folder.
+    /// pictures, train a classifier on it. MODEL is a name on the Hugging Face hub, a folder, or an earlier job or the
+    /// folder of its release, whose model is then trained further.
     #[arg(long, value_name = "MODEL", conflicts_with_all = ["duration", "exposure", "keep_all", "category", "family"])]
     pub base: Option<String>,
     /// With --base, the prompt for each record; the target column holds the answer. A column name in braces is replaced
