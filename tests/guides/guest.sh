@@ -53,6 +53,8 @@ first_boot() {
 
 second_boot() {
   start_other_agencies
+  # `doctor` rightly fails now, because the desk has no identity provider.
+  eventually prints 'a default query is accepted' tributary node doctor
   ask lung
   check_units
   eventually desk_listens

@@ -53,4 +53,5 @@ done
 reach_first_answer
 administer_node
 administer_aggregator
+as agency eventually tributary node doctor
 ask lung

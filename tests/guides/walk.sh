@@ -100,7 +100,6 @@ set_up_node() {
 
 # ask WARD: counts a ward's patients. Each agency has 1,000, and the noise has a standard deviation of about 25.
 ask() {
-  as agency eventually tributary node doctor
   as central eventually tributary aggregator doctor
   local count
   count=$(as central tributary query --identity ada --project none --format csv "SELECT COUNT(*) FROM visits WHERE ward = '$1'" | awk -F, 'NR == 2 { print int($1) }')
@@ -116,6 +115,7 @@ reach_first_answer() {
   set_up_node
   start_other_agencies
   as central tributary connect --invitation ada.invitation --identity ada
+  as agency eventually tributary node doctor
   ask heart
 }
 
