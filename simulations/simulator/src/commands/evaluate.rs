@@ -123,6 +123,15 @@ fn load_scenario(folder: &Path, site: &str, candidate: &Candidate, file: &str) -
     // A scenario loads the parameters of tuned language models only. Those of other models are added below.
     let mut job: toml::Table = toml::from_str(file)?;
     job.remove("from_job");
+    // Without `from_job`, the method that grew the trees would have to suit this job's privacy mode.
+    if job.get("model").and_then(|model| model.get("family")).and_then(Value::as_str)
+        == Some("trees")
+    {
+        job.insert(
+            "model".into(),
+            toml::Table::from_iter([("family".to_owned(), Value::from("mlp"))]).into(),
+        );
+    }
     write(&folder.join(JOB), &job.to_string())?;
     let text = format!(
         "job = \"{JOB}\"\nseed = 1\n[partition]\ntable = \"{POOLED_TABLE}\"\nby = \"column\"\ncolumn = {}\n",

@@ -32,6 +32,10 @@ const PIN_HINT: &str = "Before you submit the job, pin its base model: `tributar
 const NO_COMPARISON: &str = "note: the job does not compare its model with the base, because its study or an agency's \
     policy allows no evaluation";
 
+/// The note on a tuning job whose evaluation an unpublished policy may refuse.
+const UNKNOWN_POLICY: &str = "note: the job ends with an evaluation against its base. If an agency's policy allows no \
+    evaluation, delete the section [evaluation]";
+
 /// When a drafted job evaluates its model. All evaluations share one privacy budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Evaluations {
@@ -266,6 +270,9 @@ fn attempt(
             let mut notes = fitting.notes();
             let is_unexplained = !draft.is_evaluated && request.evaluation.is_none();
             notes.extend(is_unexplained.then(|| NO_COMPARISON.to_owned()));
+            let is_uncertain =
+                draft.is_evaluated && members.iter().any(|(entry, _)| entry.limits().is_none());
+            notes.extend(is_uncertain.then(|| UNKNOWN_POLICY.to_owned()));
             (fitting.complete(&draft.to_toml()), notes, Some(PIN_HINT))
         }
         Task::Classifier(draft) => {
