@@ -78,7 +78,7 @@ fn only_the_decoders_layer_changes_and_the_other_files_are_copied() {
     let out = folder.path().join("out");
     assert_eq!(read_json(&out.join("config.json")).unwrap()["text_config"]["dtype"], "float32");
     let mut unstated = json!({ "text_config": { "model_type": "qwen3_5_text" } });
-    super::ask_for_full_precision(&mut unstated);
+    ask_for_full_precision(&mut unstated);
     assert_eq!(unstated["text_config"]["dtype"], "float32");
     let index = read_json(&out.join(INDEX)).unwrap();
     assert_eq!(
