@@ -51,6 +51,13 @@ def apply(folder: Path, settings: Mapping[str, Any]) -> None:
         path.write_text(with_setting(path.read_text(encoding="utf-8"), key, value), encoding="utf-8")
 
 
+def has_setting(text: str, key: str) -> bool:
+    """Whether a TOML text that ``tributary new`` has written sets a dotted key, or a key within it."""
+    return any(
+        _is_within(f"{_section(table)}.{_key(statement)}".strip("."), key) for table in _tables(text) for statement in table
+    )
+
+
 def with_setting(text: str, key: str, value: Any) -> str:
     """A TOML text with one setting changed. Knows the forms that ``tributary new`` writes, and not all of TOML."""
     tables = [table for table in _tables(text) if not _is_within(_section(table), key)]

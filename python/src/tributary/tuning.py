@@ -172,7 +172,7 @@ def tune(
     }
     rows = None if isinstance(texts, (str, os.PathLike)) else list(_rows(texts))
     decisions = _training.draft(_texts_file(texts if rows is None else rows, folder / GIVEN), folder / GIVEN, epsilon, options)
-    is_classifier = "\n[data]\nlabel = " in (folder / GIVEN / "job.toml").read_text(encoding="utf-8")
+    is_classifier = _settings.has_setting((folder / GIVEN / "job.toml").read_text(encoding="utf-8"), "data.label")
     if is_classifier and rank is not None and "model.lora.layers" not in changes:
         raise TypeError('a frozen encoder has no adapters: remove rank, or add settings={"model.lora.layers": 1}')
     _settings.apply(folder / GIVEN, changes)

@@ -127,10 +127,7 @@ fn load_scenario(folder: &Path, site: &str, candidate: &Candidate, file: &str) -
     if job.get("model").and_then(|model| model.get("family")).and_then(Value::as_str)
         == Some("trees")
     {
-        job.insert(
-            "model".into(),
-            toml::Table::from_iter([("family".to_owned(), Value::from("mlp"))]).into(),
-        );
+        job.insert("model".into(), toml::from_str("family = 'mlp'\nhidden = [1]")?);
     }
     write(&folder.join(JOB), &job.to_string())?;
     let text = format!(

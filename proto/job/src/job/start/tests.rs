@@ -335,7 +335,7 @@ fn manifest_start_must_be_canonical_and_needs_version_4() {
     assert!(error.contains("version 3 does not support continuing another job"), "{error}");
     let mut upper_case = next;
     let start = upper_case.start.as_mut().unwrap();
-    start.job = start.job.to_uppercase();
+    start.state_hash = start.state_hash.to_uppercase();
     assert!(upper_case.validate().unwrap_err().to_string().contains("lower-case"));
 }
 
