@@ -14,6 +14,15 @@ use super::regression::RegressionMetrics;
 /// The z-score of a single 95 % interval.
 const Z_95: f64 = 1.96;
 
+/// The metric's value in one evaluation.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Reading {
+    /// The metric's value.
+    pub value: f64,
+    /// Standard deviation of the noise, in the metric's unit, excluding sampling error.
+    pub noise: f64,
+}
+
 /// An estimate with its confidence interval.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -34,13 +34,13 @@ pub(crate) use auc::smoothed_auc;
 pub use bins::Bins;
 pub use calibration::{CURVE_BINS, Calibration, Comparison, LossComparison, Mean, PredictionKind};
 pub(crate) use interval::z_score_with;
-pub use interval::{EvaluationMetrics, Interval, SumProperties, optimism, z_score};
+pub use interval::{EvaluationMetrics, Interval, Reading, SumProperties, optimism, z_score};
 pub use per_record::{
     PER_RECORD_LEN, PairedIntervals, RowScore, ScoreSums, ScoredModels, ScoredRow, unit_vector,
 };
 pub use quality::Quality;
 pub use regression::{RegressionMetrics, regression_contribution};
-pub use stopping::{Reading, SelectionRules, StoppingState};
+pub use stopping::{SelectionRules, StoppingState};
 
 /// Maximum L2 norm of one record's contribution: 1 in a bin, and at most 1 (its loss divided by [`LOSS_CAP`]) in the
 /// last coordinate.

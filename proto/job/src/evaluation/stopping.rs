@@ -7,17 +7,9 @@ use serde::Serialize;
 
 use super::bins::Bins;
 use super::counts::Counts;
+use super::interval::Reading;
 use super::per_record::ScoreSums;
 use super::{DEVIANCE, Keep, Metric, SQUARED_ERROR};
-
-/// The metric's value in one evaluation.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Reading {
-    /// The metric's value.
-    pub value: f64,
-    /// Standard deviation of the noise, in the metric's unit, excluding sampling error.
-    pub noise: f64,
-}
 
 /// A job's rules for early stopping and model selection.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]

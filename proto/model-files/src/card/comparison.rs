@@ -11,8 +11,8 @@ use tributary_job::evaluation::Interval;
 use tributary_job::{JobSpec, have_same_tokenizer};
 use tributary_render::{Section, Table, format_sections};
 
+use super::metrics::format_with_margin;
 use super::per_record::BITS_PER_TOKEN;
-use super::text::format_with_margin;
 use super::{ModelCard, Quality};
 
 /// The figures of a card that are left out: they follow from others, depend on the tokenizer, or are biased by noise.

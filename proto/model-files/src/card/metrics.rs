@@ -221,3 +221,8 @@ pub(super) fn perplexity(nats: &Interval) -> Interval {
 fn influences_selection(rules: &SelectionRules, choice: &ModelSelection) -> bool {
     choice.planned_evaluations > 1 && (rules.keep == Keep::Best || rules.patience.is_some())
 }
+
+/// Formats an estimate with its margin of error, which is the distance to the farther end of its interval.
+pub(super) fn format_with_margin(interval: &Interval) -> String {
+    format!("{:.4} ± {:.4}", interval.value, interval.margin())
+}

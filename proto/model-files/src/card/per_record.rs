@@ -6,8 +6,7 @@ use tributary_job::Job;
 use tributary_job::evaluation::{Interval, PairedIntervals, ScoreSums, z_score};
 use tributary_render::{Section, Table};
 
-use super::metrics::{Figure, figure, nats_to_bits, perplexity};
-use super::text::format_with_margin;
+use super::metrics::{Figure, figure, format_with_margin, nats_to_bits, perplexity};
 
 /// The names of the metrics that are also measured for the base.
 pub(super) const BITS_PER_TOKEN: &str = "bits_per_token";

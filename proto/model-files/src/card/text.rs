@@ -7,7 +7,7 @@ use tributary_job::evaluation::{EvaluationMetrics, Interval, Keep, SQUARED_ERROR
 use tributary_job::{EvaluationPoint, ModelSelection, Plan, Wording};
 use tributary_render::{Section, Table, Text, escape_markdown};
 
-use super::metrics::nats_to_bits;
+use super::metrics::{format_with_margin, nats_to_bits};
 use super::per_record;
 use super::{CardCalibration, Figure, JSON, ModelCard, Origin, Quality};
 use crate::legacy;
@@ -442,11 +442,6 @@ fn format_optional(interval: Option<Interval>) -> String {
 
 fn format_range(interval: &Interval) -> String {
     format!("{:.4} to {:.4}", interval.low, interval.high)
-}
-
-/// Formats an estimate with its margin of error, which is the distance to the farther end of its interval.
-pub(super) fn format_with_margin(interval: &Interval) -> String {
-    format!("{:.4} ± {:.4}", interval.value, interval.margin())
 }
 
 fn ordinal(n: u32) -> String {

@@ -25,8 +25,7 @@ use std::f64::consts::SQRT_2;
 use serde::Serialize;
 
 use super::LOSS_CAP;
-use super::interval::{EvaluationMetrics, Interval};
-use super::stopping::Reading;
+use super::interval::{EvaluationMetrics, Interval, Reading};
 
 /// Length of the vector. The length of every other evaluation vector is odd, so a sum shows its layout.
 pub const PER_RECORD_LEN: usize = 10;

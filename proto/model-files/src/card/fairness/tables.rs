@@ -8,7 +8,7 @@ use tributary_render::Table;
 
 use super::Fairness;
 use super::criteria::metric_label;
-use crate::card::text::format_with_margin;
+use crate::card::metrics::format_with_margin;
 use crate::legacy;
 
 /// Placeholder for a metric that is indistinguishable from noise.
