@@ -121,7 +121,7 @@ pub struct Frame {
     pub notes: Vec<String>,
 }
 
-/// Chooses the agencies and thresholds for a job that reads the request's target, as [`write`] does.
+/// Chooses the agencies and thresholds for a job that reads the request's target, as [`write()`] does.
 ///
 /// # Errors
 /// No agency offers the dataset, or too few describe the target.
