@@ -134,7 +134,7 @@ fn rows_without_a_usable_vector_are_counted_and_get_no_prediction() {
         serde_json::from_slice(&fs::read(folder.join("out/summary.json")).unwrap()).unwrap();
     let left_out = summary["row_account"]["left_out"].as_array().unwrap();
     let mut rows: Vec<u64> =
-        left_out.iter().map(|entry| entry["rows"]["count"].as_f64().unwrap() as u64).collect();
+        left_out.iter().map(|entry| entry["count"].as_f64().unwrap() as u64).collect();
     rows.sort_unstable();
     assert_eq!(rows, [12, 24], "{left_out:?}");
     let predicted = predict(folder, "t.jsonl");
