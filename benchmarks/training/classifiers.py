@@ -47,10 +47,9 @@ def clothes(folder: Path, count: int) -> tuple[list[Any], list[str]]:
     return list(pictures[:count]), [f"c{label}" for label in read("train-labels-idx1-ubyte.gz", 8)[:count]]
 
 
-@torch.inference_mode()
 def embed(kind: str, records: list[Any], side: int) -> Any:
     """Each record's mean output, computed by transformers alone."""
-    model = transformers.AutoModel.from_pretrained(BASES[kind])
+    model = transformers.AutoModel.from_pretrained(BASES[kind]).requires_grad_(False)
     tokenizer: Any = transformers.AutoTokenizer.from_pretrained(BASES[kind]) if kind == "texts" else None
     vectors = numpy.zeros((len(records), model.config.hidden_size), numpy.float32)
     # Texts of similar lengths need little padding.
