@@ -125,6 +125,7 @@ def main() -> None:
     private, pooled = statistics.mean(accuracies), 100 * pooled_accuracy(vectors, labels, train)
     print(f"private: {private:.1f} % ({min(accuracies):.1f} to {max(accuracies):.1f}), {seconds:.0f} s a run")
     print(f"pooled: {pooled:.1f} %; difference: {pooled - private:.1f} points")
+    print(f"most frequent class: {100 * labels[train:].count(statistics.mode(labels[:train])) / (count - train):.2f} %")
 
 
 if __name__ == "__main__":
