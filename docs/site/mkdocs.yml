@@ -18,8 +18,8 @@ extra:
   # A page belongs to the first pattern that matches it; `*` also matches `/`. A page that matches none is an error.
   # The pages of one pattern appear in the order in which the section's first page links to them.
   sections:
-    Get started: [README.md, docs/tutorial.md, docs/how-it-works.md]
-    Researchers: [docs/researchers/README.md, docs/researchers/*]
+    Get started: [README.md, docs/start/first-federation.md, docs/how-it-works.md]
+    Researchers: [docs/start/README.md, docs/researchers/*]
     Agencies: [docs/agency-it.md, docs/agency/*]
     Central team: [docs/central-team.md, docs/central/*]
     Operators: [docs/operations.md, docs/kubernetes.md, docs/notices.md]

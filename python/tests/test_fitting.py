@@ -41,7 +41,7 @@ def loans(rows=3000):
 
 def first_block(page, language):
     """Returns the first code block in this language of a guide for researchers."""
-    guide = Path(__file__).resolve().parents[2] / "docs/researchers" / page
+    guide = Path(__file__).resolve().parents[2] / "docs/train" / page
     return guide.read_text(encoding="utf-8").split(f"```{language}\n")[1].split("```")[0]
 
 

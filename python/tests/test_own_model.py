@@ -16,7 +16,7 @@ from unittest import mock
 import tributary
 
 ROOT = Path(__file__).resolve().parents[2]
-GUIDES = ROOT / "docs/researchers"
+GUIDES = ROOT / "docs/train"
 #: What makes it small.
 SMALLER = {"seeds=10": "seeds=2", "[0.5, 1, 2, 4, 8]": "[1, 8], 'rounds': 2", '"records": 3000': '"records": 300'}
 

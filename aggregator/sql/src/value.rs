@@ -217,7 +217,7 @@ pub(crate) fn unsupported_message(expr: &Expr) -> String {
             "*: single rows are never shown. Use COUNT(*), or AVG of a column"
         }
         _ => {
-            "this expression is not supported: docs/researchers/questions.md lists the supported SQL"
+            "this expression is not supported: docs/analyse/sql.md lists the supported SQL"
         }
     };
     text.to_owned()

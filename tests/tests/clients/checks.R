@@ -1,5 +1,5 @@
 
-# Checks the results of the code blocks in docs/researchers/r.md, to which this file is appended.
+# Checks the results of the code blocks in docs/analyse/r.md, to which this file is appended.
 stopifnot(
   nrow(datasets) == 3,
   identical(columns$ward$category$values[[1]], c("01", "02", "X1")),

@@ -56,7 +56,7 @@ fn the_r_guide_runs_at_real_agencies() {
     if call(Command::new(&rscript).args(["-e", "library(jsonlite)"])).code != Some(0) {
         return println!("skipped: {} has no package jsonlite", rscript.display());
     }
-    let page = fs::read_to_string(root().join("docs/researchers/r.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/analyse/r.md")).unwrap();
     let blocks = page.split("```r\n").skip(1).map(|rest| rest.split_once("```").unwrap().0);
     let checks = include_str!("checks.R");
     let clinics = Clinics::start(&python, false);

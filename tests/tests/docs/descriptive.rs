@@ -10,7 +10,7 @@ use super::guide::{chapter, page, run_script, script};
 #[test]
 fn guide_commands_produce_survival_curves_table_1_and_weighted_estimates() {
     let dir = tempfile::tempdir().unwrap();
-    let output = run_script(&script(&page("researchers/survival-and-table1.md")), dir.path());
+    let output = run_script(&script(&page("analyse/survival-and-table1.md")), dir.path());
     for (title, expected) in [
         ("Survival curves", &["EXPECTED PRECISION", "arm=treated", "on 1 df, p < 0.001"][..]),
         ("Table 1", &["age, mean (SD)", "died, n (%)", "SMD (95 % CI)"]),

@@ -76,7 +76,7 @@ const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
 #[test]
 fn tutorial_runs_from_start_to_finish() {
     let dir = tempfile::tempdir().unwrap();
-    let stdout = run_page(&page("tutorial.md"), dir.path());
+    let stdout = run_page(&page("start/first-federation.md"), dir.path());
     for (title, expected) in EXPECTED_OUTPUT {
         let stdout = chapter(&stdout, title);
         for expected in expected {
@@ -104,7 +104,7 @@ fn tutorial_runs_from_start_to_finish() {
 
 #[test]
 fn the_set_up_of_the_tutorial_fits_on_a_screen_of_24_lines() {
-    let tutorial = page("tutorial.md");
+    let tutorial = page("start/first-federation.md");
     let (set_up, _) = tutorial.split_once("## 1. ").unwrap();
     assert!(script(set_up).lines().count() <= 24);
 }
@@ -122,7 +122,7 @@ tributary node study list --data-dir usda --all --json
 
 #[test]
 fn a_project_is_made_joined_used_and_closed() {
-    let (dir, tutorial) = (tempfile::tempdir().unwrap(), page("tutorial.md"));
+    let (dir, tutorial) = (tempfile::tempdir().unwrap(), page("start/first-federation.md"));
     let (set_up, _) = tutorial.split_once("## 1. ").unwrap();
     let end = "## End\n```sh\nkill $(jobs -p)\nwait\n```\n";
     let parts =
@@ -185,7 +185,7 @@ fn five_agencies_with_five_file_formats_train_and_answer_queries() {
     let Some(python) = python::interpreter_with(modules, requirements, temporary) else { return };
     let folder = python.parent().filter(|folder| folder.is_dir());
     let path = folder.map(|folder| format!("```sh\nPATH='{}':$PATH\n```\n", folder.display()));
-    let (dir, tutorial) = (tempfile::tempdir().unwrap(), page("tutorial.md"));
+    let (dir, tutorial) = (tempfile::tempdir().unwrap(), page("start/first-federation.md"));
     let (chapters, _) = tutorial.split_once("## 3. ").unwrap();
     let (setup, table) = ("tributary node setup invitations", "--path tables/$agency/visits.csv");
     assert!(chapters.contains(setup) && chapters.contains(table));

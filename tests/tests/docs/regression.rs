@@ -9,7 +9,7 @@ use super::guide::{chapter, page, run_script, script};
 #[test]
 fn guide_commands_fit_a_model_of_every_regression_family() {
     let dir = tempfile::tempdir().unwrap();
-    let output = run_script(&script(&page("researchers/regression.md")), dir.path());
+    let output = run_script(&script(&page("analyse/regression.md")), dir.path());
     for (title, expected) in [
         ("Fit a model", &["without noise", "odds ratio", "stage=3", "sex=female"][..]),
         ("Model families", &["age:sex=male", "rate ratio", "hazard ratio", "stage=1"]),

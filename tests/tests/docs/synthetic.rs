@@ -9,7 +9,7 @@ use super::guide::{chapter, page, run_script, script};
 #[test]
 fn guide_writes_synthetic_tables_that_queries_and_jobs_can_use() {
     let dir = tempfile::tempdir().unwrap();
-    let output = run_script(&script(&page("researchers/synthetic.md")), dir.path());
+    let output = run_script(&script(&page("analyse/synthetic.md")), dir.path());
     for (title, expected) in [
         (
             "Rows from dataset cards",
