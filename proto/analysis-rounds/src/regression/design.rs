@@ -1,8 +1,9 @@
 //! The design matrix of a model: checks the model against the job's `Context` (its columns and agencies, and whether
 //! the job adds noise), and encodes one row at a time.
 
+use super::quantity::Quantity;
 use super::reader::Reader;
-use super::spec::{Factor, Family, Quantity, Regression};
+use super::spec::{Factor, Family, Regression};
 use crate::linear_algebra::Matrix;
 use crate::{AnalysisError, Context, Methods};
 

@@ -11,6 +11,7 @@ mod extremes;
 mod fit;
 mod leverage;
 mod private;
+mod quantity;
 mod reader;
 mod row_check;
 mod scores;
@@ -23,8 +24,9 @@ mod triangle;
 use design::{Design, Standardisation};
 pub use design::{INTERCEPT, MAX_EXACT_TERMS, MAX_INTERACTION_ORDER, MAX_NOISY_TERMS};
 pub use fit::{Bias, Counts, Estimate, Fit, Precision, Withheld};
+pub use quantity::{Quantity, Transformation};
 pub(crate) use reader::Reader;
-pub use spec::{Factor, Family, Input, Quantity, Regression, Response, Transformation};
+pub use spec::{Factor, Family, Input, Regression, Response};
 
 use crate::account::RowCheck;
 use crate::{

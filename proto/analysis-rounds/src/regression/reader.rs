@@ -1,6 +1,6 @@
 //! Computes one input of a model from a row's cells, and derives its public range.
 
-use super::spec::{Quantity, Transformation};
+use super::quantity::{Quantity, Transformation};
 use crate::{AnalysisError, Context, VariableKind};
 
 /// Maximum number of transformations of one column.
