@@ -18,13 +18,21 @@ extra:
   # A page belongs to the first pattern that matches it; `*` also matches `/`. A page that matches none is an error.
   # The pages of one pattern appear in the order in which the section's first page links to them.
   sections:
-    Get started: [README.md, docs/start/first-federation.md, docs/how-it-works.md]
-    Researchers: [docs/start/README.md, docs/researchers/*]
-    Agencies: [docs/agency-it.md, docs/agency/*]
-    Central team: [docs/central-team.md, docs/central/*]
-    Operators: [docs/operations.md, docs/kubernetes.md, docs/notices.md]
-    Security reviewers: [docs/trust/promises.md, docs/trust/*, proto/secagg/PROTOCOL.md]
-    Reference: [docs/reference/commands.md, docs/reference/all-commands.md, docs/reference/settings/README.md, docs/reference/settings/*, docs/reference/*, CHANGELOG.md]
+    Start: [README.md, docs/start/install.md, docs/start/first-model.md, docs/start/*]
+    Analyse: [docs/analyse/README.md, docs/analyse/*]
+    Train: [docs/train/README.md, docs/train/*]
+    Run a node: [docs/agency-it.md, docs/agency/*]
+    Run the aggregator: [docs/central-team.md, docs/central/*]
+    Both services: [docs/operations.md, docs/kubernetes.md, docs/notices.md]
+    Concepts: [docs/how-it-works.md, docs/trust/promises.md, docs/trust/*, proto/secagg/PROTOCOL.md]
+    Reference:
+      - docs/reference/README.md
+      - docs/reference/commands.md
+      - docs/reference/all-commands.md
+      - docs/reference/settings/README.md
+      - docs/reference/settings/*
+      - docs/reference/*
+      - CHANGELOG.md
     Developers: [ARCHITECTURE.md, CONTRIBUTING.md, docs/developers/*, benchmarks/*, tests/*]
   # Markdown files that are test data.
   not_pages: ["*/tests/*"]
