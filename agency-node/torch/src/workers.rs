@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn guide_states_the_memory_per_extra_thread() {
-        let guide = include_str!("../../../docs/agency-it.md");
+        let guide = include_str!("../../../docs/reference/node/daemon.md");
         let guide = guide.split_whitespace().collect::<Vec<_>>().join(" ");
         let sentence = format!(
             "training threads beyond the first take {BYTES_PER_COORDINATE} bytes per parameter"

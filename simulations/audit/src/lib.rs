@@ -5,7 +5,7 @@
 //! job's plan. It must not depend on the pipeline's internals: it requests vectors from a [`Mechanism`] and analyses
 //! them statistically. Each [`Mutant`] is a mechanism with one fault that the audit must detect. A *release* is one
 //! noisy output of the mechanism, and a *canary* is a planted record that the audit tries to detect.
-//! `docs/trust/privacy.md` describes which faults the audit can and cannot detect.
+//! `docs/reference/privacy-audit.md` describes which faults the audit can and cannot detect.
 
 pub mod black_box;
 mod canaries;

@@ -6,10 +6,12 @@
 use std::fs;
 use std::process::Command;
 
-/// Each systemd unit, its guide, and the `systemd-analyze security` exposure score that the guide states, in tenths: 0
-/// is fully sandboxed and 100 is unrestricted.
-const UNITS: [(&str, &str, u32); 2] =
-    [("agency-node.service", "agency-it.md", 14), ("aggregator.service", "central-team.md", 12)];
+/// The page that states the units' exposure scores.
+const PAGE: &str = "docs/reference/operations/services.md";
+
+/// Each systemd unit and its `systemd-analyze security` exposure score, in tenths: 0 is fully sandboxed and 100 is
+/// unrestricted.
+const UNITS: [(&str, u32); 2] = [("agency-node.service", 14), ("aggregator.service", 12)];
 
 /// The systemd version to which the guides' exposure scores refer.
 const VERSION: &str = "systemd 252 ";
@@ -30,7 +32,7 @@ fn units_are_valid_and_expose_no_more_than_the_guides_say() {
     let version = Command::new("systemd-analyze").arg("--version").output().unwrap();
     let is_reference_version = String::from_utf8_lossy(&version.stdout).starts_with(VERSION);
     let root = tributary_tests::root();
-    for (unit, guide, tenths) in UNITS {
+    for (unit, tenths) in UNITS {
         let path = root.join("deploy/systemd").join(unit);
         let max_exposure = tenths + if is_reference_version { 0 } else { VERSION_TOLERANCE };
         let output = Command::new("systemd-analyze")
@@ -48,9 +50,10 @@ fn units_are_valid_and_expose_no_more_than_the_guides_say() {
         assert!(output.status.success(), "{unit}: {stdout}\n{stderr}");
         // systemd ignores an unrecognised directive and only warns, with "Unknown" or "unknown".
         assert!(!stderr.contains("nknown"), "{unit}: {stderr}");
-        let stated = format!("exposure level {}.{}", tenths / 10, tenths % 10);
-        let text = fs::read_to_string(root.join("docs").join(guide)).unwrap();
-        assert!(text.contains(&stated), "{guide} does not say {stated:?}");
+        let name = unit.trim_end_matches(".service");
+        let stated = format!("| `{name}` | {}.{} |", tenths / 10, tenths % 10);
+        let text = fs::read_to_string(root.join(PAGE)).unwrap();
+        assert!(text.contains(&stated), "{PAGE} does not say {stated:?}");
     }
 }
 

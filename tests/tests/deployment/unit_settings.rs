@@ -8,10 +8,14 @@ use std::path::Path;
 
 use tributary_tests::root;
 
-/// Each systemd unit, the folder with its daemon's guides, and that daemon's sample configuration file.
-const DAEMONS: [(&str, &str, &str); 2] = [
-    ("aggregator.service", "docs/central", "deploy/config/aggregator.toml"),
-    ("agency-node.service", "docs/agency", "deploy/config/node.toml"),
+/// The folders below `docs` whose examples use the node's settings, including those about both services.
+const NODE_PAGES: &[&str] =
+    &["agency", "operations", "reference/data", "reference/node", "reference/operations"];
+
+/// Each systemd unit, the folders with its daemon's pages, and that daemon's sample configuration file.
+const DAEMONS: [(&str, &[&str], &str); 2] = [
+    ("aggregator.service", &["central", "reference/aggregator"], "deploy/config/aggregator.toml"),
+    ("agency-node.service", NODE_PAGES, "deploy/config/node.toml"),
 ];
 
 /// A permission that a setting requires from the unit.
@@ -103,14 +107,12 @@ fn the_units_allow_every_port_and_path_of_the_guides() {
     let mut all = Vec::new();
     for (name, guides, sample) in DAEMONS {
         // The node's guides also describe the desk (the stewards' web interface), which has its own systemd unit.
-        let desk = (guides == "docs/agency").then_some("agency-node-desk.service");
+        let desk = (name == "agency-node.service").then_some("agency-node-desk.service");
         let unit = Unit::load(&[name].into_iter().chain(desk).collect::<Vec<_>>());
-        let pages = fs::read_dir(root().join(guides)).unwrap().map(|entry| entry.unwrap().path());
-        // These two shared pages use node settings in their examples.
-        let shared = ["docs/notices.md", "docs/operations.md"]
-            .into_iter()
-            .filter(|_| guides == "docs/agency");
-        for file in pages.chain(shared.chain([sample]).map(|file| root().join(file))) {
+        let pages = guides
+            .iter()
+            .flat_map(|folder| fs::read_dir(root().join("docs").join(folder)).unwrap());
+        for file in pages.map(|entry| entry.unwrap().path()).chain([root().join(sample)]) {
             for permission in required_permissions(&fs::read_to_string(&file).unwrap()) {
                 assert!(
                     unit.allows(&permission),

@@ -195,7 +195,7 @@ fn five_agencies_with_five_file_formats_train_and_answer_queries() {
         &path.unwrap_or_default(),
         &chapters.replace(setup, OTHER_FORMATS).replace(table, "--dataset visits --path $options"),
         count,
-        &page("agency/files.md"),
+        &page("reference/data/file-types.md"),
         DRAFTS_FROM_OTHER_FORMATS,
         end,
     ];

@@ -12,13 +12,15 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{Outcome, call};
 use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
+const BACKUP_GUIDE: &str = "operations/back-up-node.md";
+
 /// Shell functions that replace the guide's commands for the node's user account and file ownership.
 const PRELUDE: &str = "set -eu\ntributary() { \"$TRIBUTARY\" \"$@\"; }\nchown() { :; }\n\
                        install() { mkdir -p \"${@: -1}\"; }\n";
 
-/// Returns the `sh` code blocks of a section of the agency guide.
+/// Returns the `sh` code blocks of a section of a page below `docs`.
 fn fences(page: &str, section: &str) -> Vec<String> {
-    let page = tributary_tests::root().join("docs/agency").join(page);
+    let page = tributary_tests::root().join("docs").join(page);
     let text = fs::read_to_string(page).unwrap();
     let (_, text) = text.split_once(&format!("\n## {section}\n")).unwrap();
     let text = text.split("\n## ").next().unwrap();
@@ -101,10 +103,11 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
     };
     let charges_at_backup = run_job_and_list_charges(&mut federation);
     let [back_up, restore] =
-        ["Back up", "Restore"].map(|section| fences("backup-and-move.md", section).remove(0));
+        ["Back up", "Restore"].map(|section| fences(BACKUP_GUIDE, section).remove(0));
     // The section's first code block puts the newest database back, and its second recovers the missing entries from a
     // ledger export.
-    let stale_ledger_fences = fences("budget.md", "The ledger is older than its head file");
+    let stale_ledger_fences =
+        fences("reference/node/ledger.md", "The ledger is older than its head file");
     let isle = |federation: &mut Federation, action: &dyn Fn(&mut Machine<'_>)| {
         action(&mut Machine { node: federation.node("isle"), backup: backup.clone() });
     };
@@ -146,7 +149,7 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
         assert_eq!(isle.node.charges(), newest_charges);
         // Move the node to another machine.
         let [old_machine_commands, new_machine_commands] =
-            &fences("backup-and-move.md", "Move to another machine")[..]
+            &fences(BACKUP_GUIDE, "Move to another machine")[..]
         else {
             panic!()
         };

@@ -303,6 +303,12 @@ fn the_doctors_outcomes_are_what_requests_meet() {
         let output = run(&format!("tributary node {command} --data-dir a")).ok();
         expect_words(command, &output, &["0.4 % of the budget is spent, and 99.6 % is left"]);
     }
+    let budget = run("tributary node budget show --data-dir a").ok();
+    expect_words("budget show", &budget, &["guarantee so far  epsilon 0.19", "within the limit"]);
+    // The list of requests has headings, which scripts that read its standard output do not see.
+    let list = run("tributary node study list --all --data-dir a");
+    assert!(list.stderr.contains("request       state"), "{}", list.stderr);
+    assert_eq!(list.stdout.split_whitespace().nth(2), Some("job"), "{}", list.stdout);
 
     // A renamed column stops only the requests that read it.
     run("cp visits.csv saved.csv; sed -i 1s/x/y/ visits.csv").ok();

@@ -1,5 +1,5 @@
 //! Tests of both daemons' notifications (`[[follow]]`) against third-party servers, with the settings and commands of
-//! `docs/notices.md` (*the guide*).
+//! `docs/operations/notifications.md` (*the guide*).
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -22,7 +22,8 @@ const INJECTION_TEXT: &str = "<!channel> @all [see](there) =?utf-8?q?=0D=0ABcc:_
 
 /// Returns the contents of the guide's code blocks that are marked with `language`, such as `toml`.
 fn fences(language: &str) -> Vec<String> {
-    let page = fs::read_to_string(tributary_tests::root().join("docs/notices.md")).unwrap();
+    let page = fs::read_to_string(tributary_tests::root().join("docs/operations/notifications.md"))
+        .unwrap();
     let all = page.split("```").skip(1).step_by(2);
     all.filter_map(|fence| Some(fence.strip_prefix(language)?.strip_prefix('\n')?.to_owned()))
         .collect()
@@ -68,7 +69,8 @@ fn targets(servers: &Servers, lines: &[&str]) -> String {
 
 #[test]
 fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
-    let Some(servers) = Servers::start(&fences("text")[0]) else { return };
+    let rsyslog_rule = fences("text").into_iter().find(|fence| fence.contains("omfile")).unwrap();
+    let Some(servers) = Servers::start(&rsyslog_rule) else { return };
     let mut federation = Federation::enrolled(&["north", "east", "south"]);
     assert_eq!(federation.aggregator.terminate(), Some(0));
     let (file, metrics) = (federation.aggregator.dir().join("aggregator.toml"), unused_address());

@@ -21,7 +21,7 @@ pub struct Servers {
 }
 
 impl Servers {
-    /// Starts the servers with the rsyslog `rule` from `docs/notices.md`. Returns `None` if a program is missing.
+    /// Starts the servers with the rsyslog `rule` of the guide. Returns `None` if a program is missing.
     pub fn start(rule: &str) -> Option<Self> {
         let modules = fs::read_dir("/usr/lib").unwrap().map(|folder| folder.unwrap().path());
         let mut modules = modules.map(|folder| folder.join("rsyslog/lmnsd_gtls.so"));

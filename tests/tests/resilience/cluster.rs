@@ -178,7 +178,8 @@ fn job_survives_a_database_outage_and_the_loss_of_its_process() {
 
 #[test]
 fn example_settings_in_the_cluster_guide_are_valid() {
-    let guide = include_str!("../../../docs/central/cluster.md");
-    let settings = guide.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
+    let guide = include_str!("../../../docs/central/scale.md");
+    let (_, section) = guide.split_once("\n## Set up a cluster\n").unwrap();
+    let settings = section.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
     assert!(Config::parse(settings).unwrap().cluster.is_some());
 }

@@ -48,8 +48,8 @@ fn find_object(data_dir: &Path, content: &Path) -> PathBuf {
     folders.map(|folder| folder.join(&name)).find(|file| file.is_file()).unwrap()
 }
 
-/// Unpacks the objects of a backup as `docs/central/store.md` describes, and returns the scratch data directory that
-/// has them.
+/// Unpacks the objects of a backup as `docs/reference/aggregator/storage.md` describes, and returns the scratch data
+/// directory that has them.
 fn unpack_objects(aggregator: &Aggregator, backup: &str) -> PathBuf {
     let scratch = aggregator.dir().with_file_name("scratch");
     fs::create_dir(&scratch).unwrap();

@@ -1,4 +1,4 @@
-//! Tests what the guide `docs/agency/running.md` says about a running node: registering new datasets during a job,
+//! Tests what `docs/reference/node/daemon.md` says about a running node: registering new datasets during a job,
 //! running two jobs, and failing over from an unresponsive address.
 
 #![allow(clippy::unwrap_used)]
@@ -32,7 +32,7 @@ fn follow_guide(federation: &mut Federation) {
     fs::write(work_dir.join("returns-2027.csv"), table(21, 200)).unwrap();
     fs::write(work_dir.join("mapping.toml"), "missing = [\"NA\"]\n").unwrap();
     fs::write(work_dir.join("card.toml"), CARD).unwrap();
-    let page = tributary_tests::root().join("docs/agency/running.md");
+    let page = tributary_tests::root().join("docs/reference/node/daemon.md");
     let page = fs::read_to_string(page).unwrap();
     let script = page.split("```sh\n").nth(1).unwrap().split("```").next().unwrap();
     let script = script.replace("/srv/data", ".").replace("tributary ", "\"$TRIBUTARY\" ");

@@ -1,5 +1,5 @@
 //! Tests keeping the aggregator's state (all of its stored data) in PostgreSQL and an object store, with the settings
-//! and commands of the guide `docs/central/store.md`. A running job migrates there, survives a database crash and a
+//! and commands of the guide `docs/central/scale.md`. A running job migrates there, survives a database crash and a
 //! modified object, and migrates back with the same evidence.
 
 #![cfg(unix)]
@@ -19,7 +19,7 @@ const PASSWORD: &str = "not-for-any-log";
 
 /// Returns the guide's code blocks in the given language.
 fn guide_code_blocks(language: &str) -> Vec<String> {
-    let page = tributary_tests::root().join("docs/central/store.md");
+    let page = tributary_tests::root().join("docs/central/scale.md");
     let page = fs::read_to_string(page).unwrap();
     let begin = format!("```{language}\n");
     page.split(&begin).skip(1).map(|rest| rest.split("```").next().unwrap().to_owned()).collect()

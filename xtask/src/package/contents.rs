@@ -23,10 +23,8 @@ pub struct Package {
     pub groups: &'static str,
     /// The state directory, which is kept when the package is removed.
     pub state: &'static str,
-    /// The path of the package's guide, relative to `docs`.
-    pub guide: &'static str,
-    /// The folder below `docs` with the pages that the guide links to.
-    pub pages: &'static str,
+    /// The package's part of the manual, as pages and folders below `docs`. It may use only the package's commands.
+    pub pages: &'static [&'static str],
     /// Sample files, as paths from the root of the repository.
     pub examples: &'static [&'static str],
 }
@@ -45,8 +43,16 @@ pub const ALL: &[Package] = &[
         user: "tributary-node",
         groups: "tributary-data",
         state: "/var/lib/tributary-node",
-        guide: "agency-it.md",
-        pages: "agency",
+        pages: &[
+            "agency",
+            "operations/back-up-node.md",
+            "operations/monitor.md",
+            "operations/notifications.md",
+            "operations/upgrade.md",
+            "reference/data",
+            "reference/node",
+            "reference/operations",
+        ],
         examples: &[
             "deploy/config/node.toml",
             "deploy/config/policy.toml",
@@ -69,8 +75,15 @@ pub const ALL: &[Package] = &[
         user: "tributary-aggregator",
         groups: "",
         state: "/var/lib/tributary-aggregator",
-        guide: "central-team.md",
-        pages: "central",
+        pages: &[
+            "central",
+            "operations/back-up-aggregator.md",
+            "operations/monitor.md",
+            "operations/notifications.md",
+            "operations/upgrade.md",
+            "reference/aggregator",
+            "reference/operations",
+        ],
         examples: &[
             "deploy/config/aggregator.toml",
             "simulations/scenarios/demo/flights.toml",

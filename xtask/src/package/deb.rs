@@ -157,12 +157,12 @@ impl StagingTree<'_> {
         self.install(&repo.root().join("LICENSE"), &format!("{folder}/copyright"), 0o644)?;
         let changes = self.folder(&folder)?.join("changelog.gz");
         compress(&repo.root().join("CHANGELOG.md"), &changes)?;
-        for page in [package.guide, "operations.md", "notices.md"] {
-            self.install(&repo.root().join("docs").join(page), &format!("{folder}/{page}"), 0o644)?;
-        }
-        for page in files::list_recursively(&repo.root().join("docs").join(package.pages))? {
-            let name = page.file_name().unwrap_or_default().to_string_lossy();
-            self.install(&page, &format!("{folder}/{}/{name}", package.pages), 0o644)?;
+        let manual = repo.root().join("docs");
+        for page in files::list_recursively(&manual)? {
+            let name = page.strip_prefix(&manual)?;
+            if package.pages.iter().any(|part| name.starts_with(part)) {
+                self.install(&page, &format!("{folder}/{}", name.display()), 0o644)?;
+            }
         }
         for example in package.examples {
             let name = example.rsplit('/').next().unwrap_or(example);

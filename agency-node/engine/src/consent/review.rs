@@ -2,7 +2,7 @@
 //! request) and the policy's automatic approval are both given without seeing the job.
 //!
 //! Each field of a job is either bounded by some other rule or needs human review, in which case a data steward must
-//! read that specific job. `docs/agency/approve.md` has the same list.
+//! read that specific job. `docs/reference/node/approvals.md` has the same list.
 
 use std::fmt;
 
@@ -149,7 +149,7 @@ mod tests {
     use crate::fixtures::groups;
     use crate::fixtures::queries::QUERY_JOB;
 
-    const GUIDE: &str = include_str!("../../../../docs/agency/approve.md");
+    const GUIDE: &str = include_str!("../../../../docs/reference/node/approvals.md");
 
     #[test]
     fn description_that_mentions_an_agency_requires_review() {

@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn guide_matches_the_estimate_for_the_largest_model() {
-        let guide = include_str!("../../../../docs/central/jobs.md");
+        let guide = include_str!("../../../../docs/reference/aggregator/jobs.md");
         let (default_optimiser, adam) =
             (bytes_per_parameter("", 4), bytes_per_parameter("optimiser = \"adam\"", 4));
         let text = format!(
@@ -98,7 +98,7 @@ mod tests {
             default_optimiser.0, adam.0
         );
         assert!(guide.contains(&text), "{text}");
-        // The disk figure in `docs/central/jobs.md` includes 8 bytes per parameter for two copies of the sum on its way
+        // The disk figure on that page includes 8 bytes per parameter for two copies of the sum on its way
         // into the database. The guide lists each upload's 4 bytes per parameter separately.
         let text = format!(
             "| disk | {} bytes ({} in total with Adam",

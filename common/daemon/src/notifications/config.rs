@@ -20,8 +20,9 @@ pub struct FollowConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The kinds of notification to send, such as `waits` (a job has stalled, or a request needs approval) and
-    /// `failed`; `docs/notices.md` lists all kinds. By default, files, syslog and collectors receive the whole audit
-    /// log, including entries that are not notifications, and other targets receive the notifications of all kinds.
+    /// `failed`; `docs/reference/operations/notifications.md` lists all kinds. By default, files, syslog and collectors
+    /// receive the whole audit log, including entries that are not notifications, and other targets receive the
+    /// notifications of all kinds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only: Option<Vec<String>>,
     /// Whether a webhook or command receives every entry of the audit log, starting with the first, instead of only

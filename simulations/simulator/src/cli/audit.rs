@@ -20,7 +20,7 @@ with the plan. It detects noise that is missing, weak, reused or equal at all no
 are not clipped, means in place of sums, sampling that is not Poisson, biased rounding, a sampler
 with the wrong shape. A pass is not proof: it does not detect leaks with a probability below about one
 in the number of repetitions, faults that its records do not trigger, timing leaks, or bad randomness of
-the operating system. More in docs/trust/privacy.md.";
+the operating system. More in docs/reference/privacy-audit.md.";
 
 /// Arguments of `audit`.
 #[derive(Debug, Args)]

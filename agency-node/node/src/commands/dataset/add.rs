@@ -251,7 +251,8 @@ pub(super) async fn register_dataset(
         format!("shares the budget of {account}:")
     };
     println!(
-        "{name}: {} records declared to others; {budget_label} epsilon {} at delta {:e} per {}, over all jobs",
+        "{name}: {} records declared to others in place of the true count; {budget_label} epsilon {} at delta {:e} \
+         per {}, over all jobs",
         row.declared_records, status.limit, status.delta, status.unit
     );
     if let Some(own) = ledger.accounts().get(name) {

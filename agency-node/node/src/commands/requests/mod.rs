@@ -17,7 +17,7 @@ use time::Duration;
 use tributary_arguments::{Output, Wait};
 use tributary_data::records::Inspection;
 use tributary_job::Job;
-use tributary_render::format_sections;
+use tributary_render::{Table, format_sections};
 
 use self::approval::{ApprovalReceipt, ApprovalTerms};
 use self::decide::{Explanation, approve_request, parse_duration, refuse_as, withdraw_approval};
@@ -262,14 +262,19 @@ fn print_list(rows: &[RequestStatus], output: Output) -> anyhow::Result<()> {
         println!(
             "no job is waiting for approval; `tributary node study list --all` shows those that have ended"
         );
+        return Ok(());
     }
-    for RequestStatus { kind, hash, name, dataset, first_seen, state, why, asks } in rows {
-        let short_hash = hash.get(..12).unwrap_or(hash);
-        let kind_prefix = if *kind == "job" { String::new() } else { format!("{kind} ") };
-        println!(
-            "{short_hash}  {state:<9} {kind_prefix}{name} on {dataset}, since {first_seen}: {why}"
-        );
-        asks.iter().for_each(|asks| println!("              {asks}"));
+    let headings = ["request", "state", "kind", "name", "dataset", "received", "details"];
+    let cells = rows.iter().map(|row| -> [&str; 7] {
+        let short_hash = row.hash.get(..12).unwrap_or(&row.hash);
+        [short_hash, row.state, row.kind, &row.name, &row.dataset, &row.first_seen, &row.why]
+    });
+    let mut lines = Table::new_text("Requests", headings).rows(cells).lines().into_iter();
+    // The headings go to standard error, because scripts take a hash from the first line of standard output.
+    eprintln!("{}", lines.next().unwrap_or_default());
+    for (line, row) in lines.zip(rows) {
+        println!("{line}");
+        row.asks.iter().for_each(|asks| println!("              {asks}"));
     }
     Ok(())
 }

@@ -55,7 +55,7 @@ fn certificate_parameters(common_name: &str, host: &str, is_ca: bool) -> Certifi
 #[tokio::test]
 async fn documented_setup_needs_no_superuser_and_survives_password_rotation() {
     let Some((postgres, port)) = start_tcp_server() else { return };
-    let guide = include_str!("../../../../../docs/central/store.md");
+    let guide = include_str!("../../../../../docs/central/scale.md");
     let set_up = guide.split("```sql\n").nth(1).unwrap().split("```").next().unwrap();
     let administrator =
         ["CREATE ROLE admin CREATEDB CREATEROLE", "SET SESSION AUTHORIZATION admin"];
