@@ -70,7 +70,7 @@ mod tests {
 
     use super::*;
 
-    /// Checks the costs that `docs/analyse/sql.md` states. The default noise multiplier is 20.
+    /// Checks the costs that `docs/reference/sql.md` states. The default noise multiplier is 20.
     #[test]
     fn twice_the_noise_is_a_quarter_of_the_cost() {
         let cost = |noise_multiplier| {

@@ -216,9 +216,7 @@ pub(crate) fn unsupported_message(expr: &Expr) -> String {
         Expr::Wildcard(_) | Expr::QualifiedWildcard(..) => {
             "*: single rows are never shown. Use COUNT(*), or AVG of a column"
         }
-        _ => {
-            "this expression is not supported: docs/analyse/sql.md lists the supported SQL"
-        }
+        _ => "this expression is not supported: docs/reference/sql.md lists the supported SQL",
     };
     text.to_owned()
 }

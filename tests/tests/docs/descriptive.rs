@@ -5,16 +5,17 @@
 
 use std::fs;
 
-use super::guide::{chapter, page, run_script, script};
+use super::guide::{assert_shown_output, chapter, page, run_script, script};
 
 #[test]
 fn guide_commands_produce_survival_curves_table_1_and_weighted_estimates() {
-    let dir = tempfile::tempdir().unwrap();
-    let output = run_script(&script(&page("analyse/survival-and-table1.md")), dir.path());
+    let (dir, guide) = (tempfile::tempdir().unwrap(), page("analyse/survival-and-table1.md"));
+    let output = run_script(&script(&guide), dir.path());
+    assert_shown_output(&guide, &output);
     for (title, expected) in [
         ("Survival curves", &["EXPECTED PRECISION", "arm=treated", "on 1 df, p < 0.001"][..]),
-        ("Table 1", &["age, mean (SD)", "died, n (%)", "SMD (95 % CI)"]),
-        ("Weights", &["weighted by weight", "Surv(days, died) ~ 1", "people"]),
+        ("Table 1", &["age, mean (SD)", "stage, n (%)", "SMD (95 % CI)"]),
+        ("Weights and persons", &["weighted by weight", "Surv(days, died) ~ 1"]),
     ] {
         let output = chapter(&output, title);
         assert!(expected.iter().all(|text| output.contains(text)), "{title}: {output}");

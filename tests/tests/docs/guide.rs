@@ -232,6 +232,22 @@ pub(super) fn chapter<'a>(stdout: &'a str, title: &str) -> &'a str {
     rest.split(CHAPTER).next().unwrap()
 }
 
+/// Returns the contents of a page's code blocks in one language.
+pub(super) fn blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a str> {
+    let fences = page.split("```").skip(1).step_by(2);
+    fences.filter_map(move |fence| fence.strip_prefix(language)?.strip_prefix('\n'))
+}
+
+/// Asserts that a page's commands printed every line of its first `text` block. Digits and spacing are not compared,
+/// because they depend on the noise.
+pub(super) fn assert_shown_output(page: &str, output: &str) {
+    let wording = |line: &str| line.replace(|c: char| c.is_ascii_digit() || " ,.-".contains(c), "");
+    for line in blocks(page, "text").next().unwrap().lines() {
+        let is_printed = output.lines().any(|printed| wording(printed) == wording(line));
+        assert!(is_printed, "the guide shows `{line}`, but its commands printed: {output}");
+    }
+}
+
 /// Runs a page's commands in a folder and returns their output.
 fn run_page(page: &str, dir: &Path) -> String {
     // The tutorial assumes that it runs in a subfolder of the repository, so make its paths into `docs` absolute.
@@ -260,6 +276,7 @@ pub(super) fn run_script(script: &str, dir: &Path) -> String {
         .args(["300", "bash", "-c", &guarded_script])
         .current_dir(dir)
         .env("PATH", search_path.unwrap())
+        .env("PYTHONPATH", tributary_tests::root().join("python/src"))
         .env_remove("TRIBUTARY_IDENTITY")
         .env_remove("TRIBUTARY_NODE_DIR")
         .env_remove("TRIBUTARY_AGGREGATOR_DIR")

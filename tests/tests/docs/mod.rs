@@ -9,4 +9,5 @@ mod recipes;
 mod regression;
 mod run_for_real;
 mod shared_options;
+mod sql;
 mod synthetic;

@@ -4,17 +4,18 @@
 
 use std::fs;
 
-use super::guide::{chapter, page, run_script, script};
+use super::guide::{assert_shown_output, chapter, page, run_script, script};
 
 #[test]
 fn guide_commands_fit_a_model_of_every_regression_family() {
-    let dir = tempfile::tempdir().unwrap();
-    let output = run_script(&script(&page("analyse/regression.md")), dir.path());
+    let (dir, guide) = (tempfile::tempdir().unwrap(), page("analyse/regression.md"));
+    let output = run_script(&script(&guide), dir.path());
+    assert_shown_output(&guide, &output);
     for (title, expected) in [
-        ("Fit a model", &["without noise", "odds ratio", "stage=3", "sex=female"][..]),
+        ("Plan and save a fit", &["without noise", "| sex=male"][..]),
         ("Model families", &["age:sex=male", "rate ratio", "hazard ratio", "stage=1"]),
         ("Persons, weights and agencies", &["clustered by person", "agency=west"]),
-        ("Fit without noise", &["\"records\": 15000", "\"covariance\""]),
+        ("Fit without noise", &["\"records\": 20000", "\"covariance\""]),
     ] {
         let output = chapter(&output, title);
         assert!(expected.iter().all(|text| output.contains(text)), "{title}: {output}");

@@ -1,0 +1,96 @@
+"""``python -m tributary.example`` writes the made-up hospital tables that the guides use. It needs no other package."""
+
+from __future__ import annotations
+
+import argparse
+import math
+import random
+import sys
+from collections.abc import Iterator
+from datetime import date, timedelta
+from pathlib import Path
+
+AGENCIES = ("north", "south", "east", "west", "centre")
+ROWS_PER_AGENCY = 4000
+FIRST_DAY = date(2018, 1, 1)
+
+DESCRIPTION = """\
+visits.csv                  5,000 stays at five clinics: PatientID, clinic, ward, age, days, back (readmitted)
+today.csv                   three new stays to predict: ward, age, days
+cohort/AGENCY/stays.csv     two stays for each patient: patient, day, ward, age, sex, days, cost, back
+cohort/AGENCY/patients.csv  one row for each patient: patient, entered, left, days (of follow-up), died, arm, age, sex,
+                            stage, bmi, weight (a sampling weight)"""
+
+
+def build_tables() -> dict[str, str]:
+    """Returns the text of each table by its relative path. The tables are the same in every call."""
+    tables = {
+        "visits.csv": _visits(random.Random(1)),
+        "today.csv": iter(["ward,age,days", "surgery,82,12", "medicine,25,2", "medicine,60,7"]),
+    }
+    for agency in AGENCIES:
+        tables[f"cohort/{agency}/stays.csv"] = _stays(agency, random.Random(f"stays of {agency}"))
+        tables[f"cohort/{agency}/patients.csv"] = _patients(agency, random.Random(f"patients of {agency}"))
+    return {name: "\n".join(lines) + "\n" for name, lines in tables.items()}
+
+
+def main() -> None:
+    """Writes the tables, unless that would overwrite a file with other contents."""
+    parser = argparse.ArgumentParser("python -m tributary.example", description="Write the tables that the guides use.")
+    parser.add_argument("folder", nargs="?", type=Path, default=Path(), help="where to write them (default: here)")
+    folder = parser.parse_args().folder
+    files = {folder / name: text.encode() for name, text in build_tables().items()}
+    try:
+        for path, content in files.items():
+            if path.exists() and path.read_bytes() != content:
+                sys.exit(f"error: {path} exists and is not the example table. Move it, or name another folder")
+        for path, content in files.items():
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content)
+    except OSError as error:
+        sys.exit(f"error: cannot write the example tables: {error}")
+    print(DESCRIPTION)
+
+
+def _visits(chance: random.Random) -> Iterator[str]:
+    """Stays of all clinics in one table. The oldest ages are top-coded, as in many real tables."""
+    yield "PatientID,clinic,ward,age,days,back"
+    for patient in range(5000):
+        clinic, ward = chance.choice(["nih", "va", "doe", "hhs", "usda"]), chance.choice(["surgery", "medicine"])
+        age, days = chance.randint(18, 89), chance.randint(1, 14)
+        back = "yes" if age + days * (6 if ward == "surgery" else 2) > chance.gauss(90, 45) else "no"
+        yield f"{patient},{clinic},{ward},{age if age < 89 else '89+'},{days},{back}"
+
+
+def _stays(agency: str, chance: random.Random) -> Iterator[str]:
+    """Stays in which patients of the heart ward are 25 years older, and a tenth of the costs are missing."""
+    yield "patient,day,ward,age,sex,days,cost,back"
+    for patient in range(ROWS_PER_AGENCY // 2):
+        ward, sex = chance.choice(["heart", "lung", '"ear, nose"']), chance.choice(["female", "male"])
+        age = chance.randint(18, 60) + (25 if ward == "heart" else 0)
+        odds = math.exp(0.03 * (age - 60) + 0.4 * (sex == "male") + 0.3 * (ward == "lung")) / 2
+        for _ in range(2):
+            day, days = FIRST_DAY + timedelta(chance.randrange(365)), chance.randint(1, 14)
+            cost = "" if chance.random() < 0.1 else f"{days * chance.lognormvariate(6, 0.5):.2f}"
+            back = "yes" if chance.random() < odds / (1 + odds) else "no"
+            yield f"{agency}{patient},{day},{ward},{age},{sex},{days},{cost},{back}"
+
+
+def _patients(agency: str, chance: random.Random) -> Iterator[str]:
+    """A cohort in which older patients are treated more often, and the hazard is lowest at a body mass index of 26."""
+    yield "patient,entered,left,days,died,arm,age,sex,stage,bmi,weight"
+    for patient in range(ROWS_PER_AGENCY):
+        age, sex, stage = chance.randint(40, 85), chance.choice(["female", "male"]), chance.choice([1, 1, 2, 3])
+        arm = "treated" if chance.random() < 0.3 + (age - 40) / 120 else "control"
+        bmi = min(max(chance.gauss(27, 4), 16), 42)
+        score = 0.03 * (age - 60) + 0.4 * (sex == "male") + 0.3 * (stage - 1) + 0.01 * (bmi - 26) ** 2
+        death = 1 + chance.expovariate(math.exp(score - 0.5 * (arm == "treated")) / 2000)
+        end = chance.uniform(400, 1825)
+        entered, days = FIRST_DAY + timedelta(chance.randrange(730)), round(min(death, end))
+        measured = "" if chance.random() < 0.03 else f"{bmi:.1f}"
+        follow_up = f"{entered},{entered + timedelta(days)},{days},{int(death < end)}"
+        yield f"{agency}{patient},{follow_up},{arm},{age},{sex},{stage},{measured},{chance.randint(5, 20)}"
+
+
+if __name__ == "__main__":
+    main()
