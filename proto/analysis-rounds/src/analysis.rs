@@ -6,6 +6,7 @@ use crate::Method;
 use crate::descriptive::{Summary, Survival};
 use crate::marginals::Marginals;
 use crate::regression::Regression;
+use crate::subgroups::Subgroups;
 
 /// The analysis that a job asks for, with its settings. It is part of the signed manifest.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -19,9 +20,19 @@ pub enum Analysis {
     Summary(Summary),
     /// The marginal counts from which a synthetic table is generated.
     Marginals(Marginals),
+    /// A regression in each of several disjoint groups of rows.
+    Subgroups(Subgroups),
 }
 
 impl Analysis {
+    /// Returns the model of a regression, whether it is fitted once or in subgroups.
+    pub fn regression(&self) -> Option<&Regression> {
+        match self {
+            Self::Regression(model) | Self::Subgroups(Subgroups { model, .. }) => Some(model),
+            _ => None,
+        }
+    }
+
     /// Returns the implementation.
     pub fn method(&self) -> &dyn Method {
         match self {
@@ -29,6 +40,7 @@ impl Analysis {
             Self::Survival(survival) => survival,
             Self::Summary(summary) => summary,
             Self::Marginals(marginals) => marginals,
+            Self::Subgroups(subgroups) => subgroups,
         }
     }
 }

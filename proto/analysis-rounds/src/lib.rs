@@ -18,6 +18,7 @@ pub mod linear_algebra;
 pub mod marginals;
 mod method;
 pub mod regression;
+pub mod subgroups;
 mod table;
 mod variable;
 

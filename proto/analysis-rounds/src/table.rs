@@ -82,4 +82,9 @@ impl<'a> Unit<'a> {
     pub fn rows(&self) -> ChunksExact<'a, f64> {
         self.cells.chunks_exact(self.width)
     }
+
+    /// Returns the unit with other rows, which `cells` holds row-major.
+    pub(crate) fn with_cells<'b>(&self, cells: &'b [f64]) -> Unit<'b> {
+        Unit { agency: self.agency, is_discarded: self.is_discarded, width: self.width, cells }
+    }
 }

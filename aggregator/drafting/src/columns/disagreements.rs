@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_job::analyses::Analysis;
+use tributary_job::analyses::subgroups::Subgroups;
 use tributary_job::query::QuerySpec;
 use tributary_value::terminal::printable;
 
@@ -67,11 +68,17 @@ impl Columns {
             subject,
             &query.analysis,
         ) {
-            (Subject::Reference, Some(Analysis::Regression(model))) => {
+            (
+                Subject::Reference,
+                Some(Analysis::Regression(model) | Analysis::Subgroups(Subgroups { model, .. })),
+            ) => {
                 let inputs = model.inputs.iter().filter(|input| !input.levels.is_empty());
                 inputs.map(|input| &input.quantity.column).any(|name| name == column)
             }
-            (Subject::Event, Some(Analysis::Regression(_) | Analysis::Survival(_))) => true,
+            (
+                Subject::Event,
+                Some(Analysis::Regression(_) | Analysis::Subgroups(_) | Analysis::Survival(_)),
+            ) => true,
             (Subject::Reference | Subject::Event, _) => false,
             _ => true,
         };

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{find_variable, read_cell};
+use crate::account::{Finding, Omission};
 use crate::regression::{Quantity, Reader, Transformation};
 use crate::{AnalysisError, Context, VariableKind};
 
@@ -109,13 +110,13 @@ impl FactorReader<'_> {
 const MAX_FACTORS: usize = 6;
 
 /// Assigns rows to the combinations of some factors' levels. The last factor varies fastest.
-pub(super) struct GroupReader<'a> {
+pub(crate) struct GroupReader<'a> {
     factors: Vec<FactorReader<'a>>,
-    pub(super) count: usize,
+    pub(crate) count: usize,
 }
 
 impl<'a> GroupReader<'a> {
-    pub(super) fn new(factors: &'a [Factor], context: &Context) -> Result<Self, AnalysisError> {
+    pub(crate) fn new(factors: &'a [Factor], context: &Context) -> Result<Self, AnalysisError> {
         // `MAX_GROUPS` does not limit the number of factors, because a factor with one level adds no groups. That
         // number needs its own limit: `group` stops at the first factor for which a row's cell is missing or not
         // listed, so a long list would make the running time depend on the data.
@@ -136,10 +137,16 @@ impl<'a> GroupReader<'a> {
     }
 
     /// Returns the row's group, or `None` if the row's cell for any factor is missing or not listed.
-    pub(super) fn group(&self, row: &[f64]) -> Option<usize> {
+    pub(crate) fn group(&self, row: &[f64]) -> Option<usize> {
         self.factors
             .iter()
             .try_fold(0, |group, factor| Some(group * factor.levels + factor.level(row)?))
+    }
+
+    /// Returns the reason why a row is in no group, or `None` if it is in one.
+    pub(crate) fn omission(&self, row: &[f64]) -> Option<Finding> {
+        let factor = self.factors.iter().find(|factor| factor.level(row).is_none())?;
+        Some(Finding::unusable(row, factor.position, Omission::Unlisted))
     }
 }
 
@@ -152,7 +159,7 @@ pub fn count_groups(factors: &[Factor], context: &Context) -> Result<usize, Anal
 }
 
 /// Returns " for each value of a and b", or an empty string without factors.
-pub(super) fn describe_groups(factors: &[Factor]) -> String {
+pub(crate) fn describe_groups(factors: &[Factor]) -> String {
     let names: Vec<String> = factors.iter().map(Factor::label).collect();
     if names.is_empty() {
         String::new()

@@ -17,7 +17,7 @@ mod row_check;
 mod scores;
 mod spec;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod time_grid;
 mod triangle;
 
@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// A round in which there is nothing to measure.
-struct EmptyRound;
+pub(crate) struct EmptyRound;
 
 impl RoundProgram for EmptyRound {
     fn contribute(&self, _: Unit<'_>, _: &mut Contribution) {}

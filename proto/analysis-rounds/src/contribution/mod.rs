@@ -1,5 +1,9 @@
 //! Clips the norm of each privacy unit's contribution to a round, and sums the clipped contributions.
 
+mod blocks;
+
+use blocks::Blocks;
+
 use crate::{Table, Unit};
 
 /// Number of privacy units that are summed before their subtotal is added to the total. Short chains of additions keep
@@ -39,6 +43,7 @@ pub struct Contribution {
     sparse: Vec<(usize, f64)>,
     scratch: Vec<f64>,
     clipped_rows: u64,
+    blocks: Blocks,
 }
 
 /// An agency's sum in one round.
@@ -60,6 +65,7 @@ impl Contribution {
             sparse: Vec::new(),
             scratch: Vec::new(),
             clipped_rows: 0,
+            blocks: Blocks::default(),
         }
     }
 
@@ -93,18 +99,31 @@ impl Contribution {
     /// Adds the clipped contribution to `sum` and resets the contribution to zeros. A contribution that is not finite
     /// adds nothing.
     fn move_into(&mut self, sum: &mut [f64], sensitivity: Sensitivity) {
+        // The blocks may cover the same indices as the other values, so the two norms are added and not their squares.
+        let factor = clip_factor(self.measure() + self.blocks.measure(sensitivity), sensitivity);
+        self.clipped_rows += self.blocks.drain_into(sum, factor);
+        self.drain_into(sum, factor);
+    }
+
+    /// Collects the sparse entries, and returns the norm of the values outside the blocks.
+    #[inline]
+    fn measure(&mut self) -> f64 {
         for index in self.touched.drain(..).filter(|index| *index >= self.dense_length) {
             if let Some(value) = self.values.get_mut(index).filter(|value| **value != 0.0) {
                 self.sparse.push((index, std::mem::take(value)));
             }
         }
+        let dense = self.values.get(..self.dense_length).unwrap_or_default();
+        let sparse_squares: f64 = self.sparse.iter().map(|(_, value)| value * value).sum();
+        (sum_squares(dense) + sparse_squares).sqrt()
+    }
+
+    /// Adds `factor` times the values that [`Self::measure`] has measured to `sum`, and resets them to zeros.
+    #[inline]
+    fn drain_into(&mut self, sum: &mut [f64], factor: Option<f64>) {
         let dense =
             self.values.get_mut(..std::mem::take(&mut self.dense_length)).unwrap_or_default();
-        let sparse_squares: f64 = self.sparse.iter().map(|(_, value)| value * value).sum();
-        let norm = (sum_squares(dense) + sparse_squares).sqrt() * NORM_MARGIN;
-        if norm.is_finite() {
-            let factor =
-                if sensitivity == Sensitivity::One && norm > 1.0 { 1.0 / norm } else { 1.0 };
+        if let Some(factor) = factor {
             for (total, value) in sum.iter_mut().zip(dense.iter()) {
                 *total += factor * value;
             }
@@ -117,6 +136,14 @@ impl Contribution {
         dense.fill(0.0);
         self.sparse.clear();
     }
+}
+
+/// Returns the factor that clips a vector with this norm, or `None` if the vector is not finite.
+#[inline]
+fn clip_factor(norm: f64, sensitivity: Sensitivity) -> Option<f64> {
+    let norm = norm * NORM_MARGIN;
+    let is_clipped = sensitivity == Sensitivity::One && norm > 1.0;
+    norm.is_finite().then_some(if is_clipped { 1.0 / norm } else { 1.0 })
 }
 
 /// Returns the sum of all units' contributions, which has `length` values.
@@ -161,10 +188,10 @@ fn sum_and_count(
     };
     for (index, unit) in table.units().enumerate() {
         program.contribute(unit, &mut contribution);
-        clipped_rows +=
-            std::mem::take(&mut contribution.clipped_rows) * u64::from(!unit.is_discarded);
         contribution
             .move_into(if unit.is_discarded { &mut discarded } else { &mut group }, sensitivity);
+        clipped_rows +=
+            std::mem::take(&mut contribution.clipped_rows) * u64::from(!unit.is_discarded);
         if (index + 1) % GROUP_SIZE == 0 {
             flush(&mut group);
         }

@@ -1,0 +1,106 @@
+//! Lets several programs write one privacy unit's contribution, each into its own block of the round's vector.
+//!
+//! Each block is first clipped as if its program ran alone, and then multiplied by its scale. The blocks have no index
+//! in common, so their squared norms add up, and the unit's total is clipped like any other contribution.
+
+use super::{Contribution, RoundProgram, Sensitivity, clip_factor};
+use crate::{Table, Unit};
+
+/// A unit's rows count as clipped if its total is scaled by less than this. Rounding alone gives larger factors.
+const MAX_CLIPPING_FACTOR: f64 = 1.0 - 1e-6;
+
+/// The blocks of a contribution. Block `i` begins at `i` times their common length.
+#[derive(Debug, Default)]
+pub(super) struct Blocks {
+    /// The length of a block, which the first use fixes.
+    length: usize,
+    blocks: Vec<Contribution>,
+    written: Vec<Written>,
+    /// The block for work whose result is discarded, and the sum to which it is added.
+    spare: Option<Box<(Contribution, Vec<f64>)>>,
+}
+
+/// A block that the current unit has written.
+#[derive(Debug)]
+struct Written {
+    index: usize,
+    rows: u64,
+    /// The block's scale and, once it has been measured, its own clipping; `None` if the block is not finite.
+    factor: Option<f64>,
+}
+
+impl Contribution {
+    /// Writes `program`'s contribution for `unit`, times `scale`, into the block with this index and length.
+    pub(crate) fn write_block(
+        &mut self,
+        (index, length): (usize, usize),
+        scale: f64,
+        program: &dyn RoundProgram,
+        unit: Unit<'_>,
+    ) {
+        let Blocks { length: fixed_length, blocks, written, .. } = &mut self.blocks;
+        if blocks.is_empty() {
+            *fixed_length = length;
+            blocks.resize_with(self.values.len() / length.max(1), || Self::new(length));
+        }
+        let Some(block) = blocks.get_mut(index) else { return };
+        program.contribute(unit, block);
+        if written.iter().all(|earlier| earlier.index != index) {
+            written.push(Written { index, rows: unit.rows().len() as u64, factor: Some(scale) });
+        }
+    }
+
+    /// Does the work of [`Self::write_block`] and discards the result.
+    pub(crate) fn discard_block(
+        &mut self,
+        length: usize,
+        program: &dyn RoundProgram,
+        unit: Unit<'_>,
+    ) {
+        let spare = &mut self.blocks.spare;
+        let (block, sum) =
+            &mut **spare.get_or_insert_with(|| Box::new((Self::new(length), vec![0.0; length])));
+        program.contribute(unit, block);
+        block.move_into(sum, Sensitivity::One);
+        std::hint::black_box(sum);
+    }
+
+    /// Returns the numbers of dense and of intermediate values that a program uses for a row of `width` missing cells.
+    /// Two programs of one kind with equal footprints do the same arithmetic for a row.
+    pub(crate) fn footprint(program: &dyn RoundProgram, length: usize, width: usize) -> [usize; 2] {
+        let (mut table, mut probe) = (Table::new(0, width), Self::new(length));
+        table.push_unit(&vec![f64::NAN; width]);
+        table.units().for_each(|unit| program.contribute(unit, &mut probe));
+        [probe.dense_length, probe.scratch.len()]
+    }
+}
+
+impl Blocks {
+    /// Clips each written block, and returns the norm of all of them together.
+    #[inline]
+    pub(super) fn measure(&mut self, sensitivity: Sensitivity) -> f64 {
+        let mut squares = 0.0_f64;
+        for Written { index, rows, factor } in &mut self.written {
+            let norm = self.blocks[*index].measure();
+            *factor = factor.zip(clip_factor(norm, sensitivity)).map(|(scale, clip)| scale * clip);
+            *rows *= u64::from(norm > 0.0);
+            squares += factor.map_or(0.0, |factor| (factor * norm) * (factor * norm));
+        }
+        squares.sqrt()
+    }
+
+    /// Adds `total_factor` times the measured blocks to `sum`, and resets them. Returns the number of clipped rows.
+    #[inline]
+    pub(super) fn drain_into(&mut self, sum: &mut [f64], total_factor: Option<f64>) -> u64 {
+        let is_clipped = total_factor.is_some_and(|factor| factor < MAX_CLIPPING_FACTOR);
+        let mut clipped_rows = 0;
+        for Written { index, rows, factor } in self.written.drain(..) {
+            let block = &mut self.blocks[index];
+            let part = sum.get_mut(index * self.length..).unwrap_or_default();
+            block.drain_into(part, factor.zip(total_factor).map(|(own, total)| own * total));
+            let clipped_by_program = std::mem::take(&mut block.clipped_rows);
+            clipped_rows += if is_clipped { rows } else { clipped_by_program };
+        }
+        clipped_rows
+    }
+}
