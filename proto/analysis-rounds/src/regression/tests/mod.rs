@@ -10,7 +10,7 @@ use crate::{Sensitivity, Variable, VariableKind, sum_units};
 pub(super) type Row = [f64; 4];
 
 /// A linear congruential generator for reproducible test data.
-pub(super) struct Random(pub u64);
+pub(crate) struct Random(pub u64);
 
 impl Random {
     pub fn uniform(&mut self) -> f64 {
@@ -27,7 +27,7 @@ impl Random {
 
 const FAMILIES: [Family; 4] = [Family::Linear, Family::Logistic, Family::Poisson, Family::Cox];
 
-pub(super) fn model(family: Family, columns: &[&str]) -> Regression {
+pub(crate) fn model(family: Family, columns: &[&str]) -> Regression {
     let (outcome, time) = (Quantity::from_column("y"), Quantity::from_column("t"));
     let response = match family {
         Family::Linear => Response::Linear { outcome },
