@@ -76,7 +76,8 @@ pub(super) fn sum_chunks(
             ..LocalSum::default()
         });
     }
-    let mut values = vec![0.0; trainer.sum_len()];
+    // The first chunk's sum becomes the total, which saves a vector of twice the model's size.
+    let mut total: Option<Vec<f64>> = None;
     let (mut non_finite, mut unclipped, mut units) = (0, 0, 0);
     let mut features = Vec::new();
     for chunk in chunks {
@@ -88,14 +89,18 @@ pub(super) fn sum_chunks(
             Some(lengths) => Batch::with_units(rows, &labels, lengths),
         };
         let clipped = trainer.clipped_gradient_sum(&state.parameters, &batch?, clip_norm)?;
-        if clipped.sum.len() != values.len() {
+        if clipped.sum.len() != trainer.sum_len() {
             return Err(ContributionError::GradientLength);
         }
-        values.iter_mut().zip(&clipped.sum).for_each(|(total, addend)| *total += addend);
+        match &mut total {
+            Some(total) => total.iter_mut().zip(&clipped.sum).for_each(|(sum, term)| *sum += term),
+            None => total = Some(clipped.sum),
+        }
         non_finite += clipped.non_finite;
         unclipped += clipped.unclipped;
         units += chunk.unit_count();
     }
+    let values = total.unwrap_or_else(|| vec![0.0; trainer.sum_len()]);
     let count = centred_count(unclipped, units);
     Ok(LocalSum { values, centred_unclipped_count: count, non_finite, ..LocalSum::default() })
 }

@@ -243,6 +243,8 @@ pub(crate) fn compute_vector(
     }
     let scale = operation.scale_at(state);
     let mut integers = tributary_dp::quantise(&values, scale, operation.clamp(), rng);
+    // The next step may reallocate the integers, and each of these vectors is twice the model's size.
+    drop(values);
     if let Some(count_scale) = operation.count_scale() {
         integers.extend(tributary_dp::quantise(&[count], count_scale, operation.clamp(), rng));
     }

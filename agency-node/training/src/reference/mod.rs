@@ -115,11 +115,13 @@ impl ReferenceTrainer {
             let (rows, labels) = (batch.len(), batch.labels().len());
             return Err(TrainerError::LabelCount { rows, labels });
         }
-        let mut total = ClippedSum::zeros(self.shape.dimension());
         let microbatches: Vec<_> = batch.microbatches().collect();
         if microbatches.is_empty() {
-            return Ok(total);
+            return Ok(ClippedSum::zeros(self.shape.dimension()));
         }
+        let (mut non_finite, mut unclipped) = (0, 0);
+        let mut biases: Vec<_> =
+            self.shape.layers().iter().map(|layer| vec![0.0; layer.bias.len()]).collect();
         let network = Network::new(&self.shape, &self.target, parameters, true);
         let mut sums: Vec<_> = self.shape.layers().iter().map(LayerSum::new).collect();
         let threads = self.threads.get().min(microbatches.len());
@@ -145,20 +147,23 @@ impl ReferenceTrainer {
             );
             accumulate_passes(passes, &mut scratches, &mut sums);
             for pass in passes.iter() {
-                total.non_finite += pass.non_finite;
-                total.unclipped += pass.unclipped;
-                for (shape, layer) in self.shape.layers().iter().zip(&pass.layers) {
-                    let sum = &mut total.sum[shape.bias.clone()];
+                non_finite += pass.non_finite;
+                unclipped += pass.unclipped;
+                for (sum, layer) in biases.iter_mut().zip(&pass.layers) {
                     let bias = layer.bias.iter().flat_map(|lanes| lanes.0);
                     sum.iter_mut().zip(bias).for_each(|(sum, value)| *sum += value);
                 }
             }
         }
-        for (shape, sum) in self.shape.layers().iter().zip(&sums) {
-            sum.write(&mut total.sum[shape.weight.clone()]);
-        }
+        // The network, the layers' sums and the result each take twice the model's size, so only two exist at a time.
+        drop(network);
         self.scratch.free_if_large(&self.shape);
-        Ok(total)
+        let mut sum = vec![0.0; self.shape.dimension()];
+        for ((shape, weights), bias) in self.shape.layers().iter().zip(&sums).zip(&biases) {
+            weights.write(&mut sum[shape.weight.clone()]);
+            sum[shape.bias.clone()].copy_from_slice(bias);
+        }
+        Ok(ClippedSum { sum, non_finite, unclipped })
     }
 }
 

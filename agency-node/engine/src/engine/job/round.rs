@@ -321,7 +321,7 @@ impl ActiveJob {
                 NodeOutput::ChargeNeeded { payload_hash } => {
                     self.charge(now, setup, ledger, payload_hash, out)?
                 }
-                NodeOutput::Opened { sum, survivors, .. } => self.apply_sum(&sum, survivors)?,
+                NodeOutput::Opened { sum, survivors, .. } => self.apply_sum(sum, survivors)?,
                 NodeOutput::Certified(result_certificate) => {
                     self.commit_certified_state(result_certificate, out)?;
                     continue;
@@ -595,11 +595,13 @@ impl ActiveJob {
     /// Recomputes the state from the published sum and signs the new state's hash.
     fn apply_sum(
         &mut self,
-        sum: &Lanes,
+        sum: Lanes,
         survivors: NodeSet,
     ) -> Result<Vec<NodeOutput>, AttemptFailure> {
         let Some(running) = &self.running else { return Ok(Vec::new()) };
-        let integer_sum = running.operation.from_lanes(sum);
+        let integer_sum = running.operation.from_lanes(&sum);
+        // Free the lanes before the state is copied.
+        drop(sum);
         let summands = Summands { kind: running.attempt_kind, survivors: survivors.len() };
         let next_state = self
             .job
@@ -633,8 +635,9 @@ impl ActiveJob {
                 "the certified state differs from the one that this node computed".to_owned();
             return Err(AttemptFailure(ReportCode::StateMismatch, text));
         };
-        let (state, certificate) = (next_state.encode(), result_certificate.encode());
+        // Replace the old state first, so that it is not in memory together with the encoded one.
         self.state = next_state;
+        let (state, certificate) = (self.state.encode(), result_certificate.encode());
         self.certificate = Some(result_certificate);
         self.running = None;
         let client_state = self.settle_client_state();
