@@ -14,6 +14,7 @@ impl Outcome {
         let report = match &self.analysis {
             Analysis::Marginals(marginals) => crate::synthetic::summary(marginals, self),
             Analysis::Regression(model) => crate::regression::report(model, self),
+            Analysis::Subgroups(groups) => crate::regression::subgroups::report(groups, self, None),
             Analysis::Survival(survival) => crate::descriptive::survival::report(survival, self),
             Analysis::Summary(summary) => crate::descriptive::table1::report(summary, self),
         };

@@ -3,6 +3,7 @@
 use tributary_analysis_rounds::Analysis;
 use tributary_analysis_rounds::account::{NOT_ACCOUNTED, unchecked_sampling};
 use tributary_analysis_rounds::regression::{Family, Transformation};
+use tributary_analysis_rounds::subgroups::Subgroups;
 use tributary_drafting::columns::Columns;
 use tributary_drafting::event::{FormulaEvent, Model};
 use tributary_job::query::MAX_VALUES;
@@ -17,7 +18,7 @@ impl Outcome {
         if self.row_account.is_none() && !report.notes.iter().any(|note| note == NOT_ACCOUNTED) {
             report.notes.push(NOT_ACCOUNTED.to_owned());
             // A regression has a warning of its own.
-            let is_regression = matches!(self.analysis, Analysis::Regression(_));
+            let is_regression = self.analysis.regression().is_some();
             let limit = self.context.records_per_person.filter(|_| !is_regression);
             report = report.with_cautions(limit.and_then(unchecked_sampling).into_iter().collect());
         }
@@ -32,7 +33,8 @@ impl Outcome {
     /// not record whether its author named that value.
     pub fn default_event_warning(&self, columns: &Columns) -> Option<String> {
         let (name, model) = match &self.analysis {
-            Analysis::Regression(regression) => {
+            Analysis::Regression(regression)
+            | Analysis::Subgroups(Subgroups { model: regression, .. }) => {
                 let model = match regression.response.family() {
                     Family::Linear | Family::Poisson => Model::Mean,
                     Family::Logistic => Model::Logistic,
@@ -52,7 +54,8 @@ impl Outcome {
             _ => value.parse().ok(),
         };
         let takes_default = match &self.analysis {
-            Analysis::Regression(regression) => {
+            Analysis::Regression(regression)
+            | Analysis::Subgroups(Subgroups { model: regression, .. }) => {
                 match regression.response.quantities().0.operations.as_slice() {
                     [] => code == Some(1.0),
                     [Transformation::Equals(number)] => code == Some(*number),

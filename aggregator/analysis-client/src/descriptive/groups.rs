@@ -13,11 +13,11 @@ const MAX_INTEGER_LEVELS: f64 = 30.0;
 
 /// A group's machine-readable and human-readable names.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct GroupName {
+pub(crate) struct GroupName {
     /// The factor levels alone, for JSON and CSV output, such as "1".
-    pub(super) levels: String,
+    pub(crate) levels: String,
     /// The display label, which includes the column names, such as "sex=1".
-    pub(super) label: String,
+    pub(crate) label: String,
 }
 
 /// Returns a column as a factor, with its number of levels.
@@ -59,7 +59,7 @@ fn compile_group(schema: &Schema, quantity: &Quantity) -> Result<(Factor, usize)
 }
 
 /// Returns the grouping columns and comparisons as factors, with the number of groups.
-pub(super) fn compile_groups(schema: &Schema, groups: &[Quantity]) -> Result<(Vec<Factor>, usize)> {
+pub(crate) fn compile_groups(schema: &Schema, groups: &[Quantity]) -> Result<(Vec<Factor>, usize)> {
     let (mut factors, mut count) = (Vec::new(), 1_usize);
     for group in groups {
         let (factor, levels) = compile_group(schema, group)?;
@@ -75,7 +75,7 @@ pub(super) fn compile_groups(schema: &Schema, groups: &[Quantity]) -> Result<(Ve
 }
 
 /// Refuses a column that is named twice in one list.
-pub(super) fn check_distinct(names: &[String], list_name: &str) -> Result<()> {
+pub(crate) fn check_distinct(names: &[String], list_name: &str) -> Result<()> {
     let mut seen = std::collections::BTreeSet::new();
     match names.iter().find(|name| !seen.insert(*name)) {
         Some(name) => bail!("{name} appears twice in {list_name}; name it once"),
@@ -115,7 +115,7 @@ pub(super) fn variable_kind<'a>(context: &'a Context, name: &str) -> Option<&'a 
 
 /// Returns the names of all groups in the order of their cells in the summed vector. Without factors there is one
 /// group, "Overall".
-pub(super) fn group_names(factors: &[Factor], context: &Context) -> Vec<GroupName> {
+pub(crate) fn group_names(factors: &[Factor], context: &Context) -> Vec<GroupName> {
     let mut groups: Vec<Vec<(String, String)>> = vec![Vec::new()];
     for factor in factors {
         let levels = level_names(factor, context);

@@ -2,7 +2,7 @@
 //! securely aggregated sum.
 
 pub(crate) mod display;
-mod groups;
+pub(crate) mod groups;
 pub(crate) mod survival;
 pub(crate) mod table1;
 mod totals;

@@ -5,6 +5,7 @@ mod forecast;
 mod inputs;
 mod preflight;
 mod report;
+pub(crate) mod subgroups;
 mod terms;
 #[cfg(test)]
 mod tests;
@@ -42,6 +43,8 @@ pub struct RegressArgs {
     /// Each agency's policy must set `agency_effects = true`.
     #[arg(long)]
     agency_effects: bool,
+    #[command(flatten)]
+    subgroups: subgroups::SubgroupArgs,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -166,9 +169,10 @@ impl RegressArgs {
         cautions
     }
 
-    /// Returns the outcome, time, exposure and weight columns, which `.` in a formula excludes.
+    /// Returns the outcome, time, exposure, weight and grouping columns, which `.` in a formula excludes.
     fn reserved_columns(&self, formula: &Formula) -> Vec<String> {
         let mut names: Vec<String> = self.exposure.iter().chain(&self.weight).cloned().collect();
+        names.extend(self.subgroups.constant_columns());
         names.dedup();
         for side in formula.time.iter().chain([&formula.outcome]) {
             side.collect_columns(&mut names);
@@ -185,6 +189,7 @@ impl Request for RegressArgs {
     fn columns(&self) -> Result<Option<Vec<String>>> {
         let formula = self.parse_formula()?;
         let mut names = self.reserved_columns(&formula);
+        self.subgroups.collect_columns(&mut names)?;
         let uses_all_columns = formula.right_side.collect_columns(&mut names);
         Ok((!uses_all_columns).then_some(names))
     }
@@ -192,21 +197,31 @@ impl Request for RegressArgs {
     fn compile(&self, schema: &Schema) -> Result<Analysis> {
         let model = self.resolve(schema, &mut Vec::new())?;
         preflight::check(&model, schema)?;
-        Ok(Analysis::Regression(model))
+        self.subgroups.compile(model, schema)
     }
 
     fn forecast(&self, schema: &Schema, forecast: &Forecast) -> Result<Report> {
         let model = as_regression(&forecast.analysis)?;
-        Ok(forecast::report(model, forecast)?.with_cautions(self.cautions(model, schema)))
+        let report = match &forecast.analysis {
+            Analysis::Subgroups(groups) => subgroups::forecast(groups, forecast),
+            _ => forecast::report(model, forecast),
+        };
+        Ok(report?.with_cautions(self.cautions(model, schema)))
     }
 
     fn finish(&self, schema: &Schema, outcome: &Outcome) -> Result<Report> {
         let model = as_regression(&outcome.analysis)?;
-        Ok(report(model, outcome)?.with_cautions(self.cautions(model, schema)))
+        let report = match &outcome.analysis {
+            Analysis::Subgroups(groups) => {
+                subgroups::report(groups, outcome, self.subgroups.term.as_deref())
+            }
+            _ => report(model, outcome),
+        };
+        Ok(report?.with_cautions(self.cautions(model, schema)))
     }
 }
 
 fn as_regression(analysis: &Analysis) -> Result<&Regression> {
-    let Analysis::Regression(model) = analysis else { bail!("this analysis is not a regression") };
+    let Some(model) = analysis.regression() else { bail!("this analysis is not a regression") };
     Ok(model)
 }

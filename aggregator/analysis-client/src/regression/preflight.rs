@@ -11,7 +11,7 @@ use crate::{ColumnInfo, ColumnKind, Schema};
 /// category levels then has dozens of rows.
 const RANDOM_ROWS: usize = 4000;
 
-pub(super) fn context(model: &Regression, schema: &Schema) -> Result<Context> {
+pub(super) fn context(model: &dyn Method, schema: &Schema) -> Result<Context> {
     let variable = |name: String| {
         let kind = match column_kind(schema, &name)? {
             ColumnKind::Number { min, max, .. } | ColumnKind::Date { min, max } => {

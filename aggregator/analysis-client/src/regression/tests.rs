@@ -20,13 +20,15 @@ fn term_names(formula: &str) -> String {
     terms.iter().map(|term| term.name.as_str()).collect::<Vec<_>>().join(" ")
 }
 
-fn run(options: &[&str], rows: &[Row], noise: f64) -> Result<Report> {
+pub(super) fn run(options: &[&str], rows: &[Row], noise: f64) -> Result<Report> {
     run_with(Methods::Version14, options, rows, noise)
 }
 
 fn run_with(methods: Methods, options: &[&str], rows: &[Row], noise: f64) -> Result<Report> {
-    let (model, schema) = (compile(options)?, Schema { methods, ..schema(noise == 0.0) });
-    let context = preflight::context(&model, &schema)?;
+    let request: RegressArgs = parse(options)?;
+    let analysis = request.compile(&schema(true))?;
+    let schema = Schema { methods, ..schema(noise == 0.0) };
+    let context = preflight::context(analysis.method(), &schema)?;
     let position =
         |name: &String| schema.columns.iter().position(|column| column.name == *name).unwrap();
     let mut table = Table::new(0, context.variables.len());
@@ -39,7 +41,6 @@ fn run_with(methods: Methods, options: &[&str], rows: &[Row], noise: f64) -> Res
                 .collect::<Vec<_>>(),
         );
     }
-    let analysis = Analysis::Regression(model);
     let (shape, mut sums, mut random) =
         (analysis.method().shape(&context)?, Vec::<PublishedSum>::new(), Random(3));
     let sensitivity = if context.is_exact { Sensitivity::Unbounded } else { Sensitivity::One };
@@ -53,7 +54,8 @@ fn run_with(methods: Methods, options: &[&str], rows: &[Row], noise: f64) -> Res
         values.iter_mut().for_each(|value| *value += noise * random.normal());
         sums.push(PublishedSum { values, noise });
     }
-    Outcome { analysis, context, sums, row_account: None }.report()
+    let outcome = Outcome { analysis, context, sums, row_account: None };
+    Ok(outcome.account_for_rows(request.finish(&schema, &outcome)?))
 }
 
 /// Returns the 200 rows of a 2x2 contingency table in which 30 of 100 rows in arm a have the event, and 60 of 100 in

@@ -15,6 +15,7 @@ from .regression import Regression
 from .remote import RemoteFederation, connect
 from .results import Figure, Plan, Result
 from .studies import Study
+from .subgroups import Subgroups
 from .synthetic import Measurement, Synthetic
 from .trained import TrainedModel
 
@@ -30,6 +31,7 @@ __all__ = [
     "RemoteFederation",
     "Result",
     "Study",
+    "Subgroups",
     "Survival",
     "Synthetic",
     "Table1",

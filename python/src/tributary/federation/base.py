@@ -24,6 +24,7 @@ from .jobs import Job, jobs_frame
 from .regression import Regression
 from .results import Plan, Result
 from .studies import Status, Study, projects_frame, studies_frame
+from .subgroups import Subgroups
 from .synthetic import Measurement, Synthetic
 
 if TYPE_CHECKING:
@@ -49,6 +50,7 @@ Names = Union[str, Sequence[str]]
 #: The class of a result by the field ``analysis`` of its JSON.
 RESULTS: dict[str, type[Result]] = {
     "regression": Regression,
+    "subgroups": Subgroups,
     "survival": Survival,
     "table1": Table1,
     "synthesize": Measurement,
@@ -126,8 +128,24 @@ class Federation(ABC):
 
     @overload
     def regress(
-        self, formula: str, table: str, *, plan: Literal[False] = False, **options: Any
+        self,
+        formula: str,
+        table: str,
+        *,
+        by: None = None,
+        plan: Literal[False] = False,
+        **options: Any,
     ) -> Regression: ...
+    @overload
+    def regress(
+        self,
+        formula: str,
+        table: str,
+        *,
+        by: Names,
+        plan: Literal[False] = False,
+        **options: Any,
+    ) -> Subgroups: ...
     @overload
     def regress(
         self, formula: str, table: str, *, plan: Literal[True], **options: Any
@@ -138,6 +156,7 @@ class Federation(ABC):
         table: str,
         *,
         family: str | None = None,
+        by: Names | None = None,
         epsilon: Epsilon = DEFAULT,
         where: str | None = None,
         plan: bool = False,
@@ -149,6 +168,8 @@ class Federation(ABC):
             formula: As in R, such as ``"back ~ age + sex"`` or ``"Surv(days, died) ~ age"``.
             table: The dataset's name.
             family: ``"linear"``, ``"logistic"``, ``"poisson"`` or ``"cox"``.
+            by: A column or an expression in each of whose subgroups the model is fitted, for the cost of one fit. The
+                result is then a ``Subgroups``, and the option ``term`` chooses the term of its forest plot.
             epsilon: The privacy cost to each agency; ``None`` for a result without noise.
             where: A condition in SQL that selects the rows.
             plan: Whether to return the privacy cost and the intervals' expected half-widths instead.
@@ -159,7 +180,7 @@ class Federation(ABC):
             [formula, table],
             epsilon,
             plan,
-            {**options, "family": family, "where": where},
+            {**options, "family": family, "by": _listed(by), "where": where},
         )
 
     @overload
