@@ -70,7 +70,7 @@ pub(super) fn resolve_input(
         ColumnKind::Category { values } if quantity.operations.is_empty() => values.clone(),
         _ => Vec::new(),
     };
-    Ok(Input { quantity, levels })
+    Ok(Input { quantity, levels, spline: None })
 }
 
 /// Applies `relevel(x, ref = number)`. The number names the level with that value, or else, as in R, the level at that

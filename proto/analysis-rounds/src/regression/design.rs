@@ -4,6 +4,7 @@
 use super::quantity::Quantity;
 use super::reader::Reader;
 use super::spec::{Factor, Family, Regression};
+use super::spline::SplineInput;
 use crate::linear_algebra::Matrix;
 use crate::{AnalysisError, Context, Methods};
 
@@ -23,7 +24,9 @@ pub const INTERCEPT: &str = "(Intercept)";
 #[derive(Debug, Clone)]
 pub(super) struct Design {
     pub family: Family,
+    /// The model's inputs, the agency if it has terms, and then the second and later columns of each spline.
     pub inputs: Vec<Reader>,
+    pub splines: Vec<SplineInput>,
     pub terms: Vec<Vec<Factor>>,
     pub names: Vec<String>,
     pub outcome: Reader,
@@ -103,9 +106,10 @@ impl Design {
         }
         let number = |quantity: &Quantity| Reader::new(quantity, &[], context);
         let (outcome, duration) = model.response.quantities();
-        let design = Self {
+        let mut design = Self {
             family,
             inputs,
+            splines: Vec::new(),
             terms,
             names,
             outcome: number(outcome)?,
@@ -119,6 +123,7 @@ impl Design {
             records_per_person: context.records_per_person,
             methods: context.methods,
         };
+        design.expand_splines(model, context)?;
         design.check_ranges(&outcome.label())?;
         Ok(design)
     }
@@ -218,12 +223,16 @@ impl Design {
 }
 
 /// Checks a term's indices and returns its name, such as `age:sex=female`.
-fn name_term(model: &Regression, term: &[Factor]) -> Result<String, AnalysisError> {
+pub(super) fn name_term(model: &Regression, term: &[Factor]) -> Result<String, AnalysisError> {
     let name = |(position, factor): (usize, &Factor)| {
         let input = model.inputs.get(factor.input)?;
         let is_repeated = term[..position].iter().any(|earlier| earlier.input == factor.input);
         match factor.level {
             _ if is_repeated => None,
+            column if input.spline.is_some() => {
+                let count = input.spline.as_ref()?.column_count();
+                Some(format!("{}{}", input.label(), column.filter(|column| *column < count)? + 1))
+            }
             Some(level) => Some(format!("{}={}", input.quantity.label(), input.levels.get(level)?)),
             None => input.levels.is_empty().then(|| input.quantity.label()),
         }

@@ -1,6 +1,7 @@
 //! The result of a regression, in the columns' original, unstandardised units.
 
 use super::design::Design;
+use super::spline::FittedSpline;
 use crate::linear_algebra::Matrix;
 
 /// Estimates with their covariance, which includes both sampling error and privacy noise.
@@ -17,6 +18,8 @@ pub struct Fit {
     pub has_long_tail: bool,
     /// Whether the bins of follow-up time of a noisy Cox model are so coarse that they may bias a coefficient.
     pub has_coarse_times: bool,
+    /// The knots of each spline.
+    pub splines: Vec<FittedSpline>,
 }
 
 /// One coefficient, on the scale of the linear predictor.
@@ -100,6 +103,13 @@ impl Fit {
         let terms: Vec<Estimate> =
             design.result_names().into_iter().zip(values).map(estimate).collect();
         let covariance = Matrix::from_fn(terms.len(), |a, b| covariance[(a, b)]);
-        Self { terms, covariance, counts, has_long_tail: false, has_coarse_times: false }
+        Self {
+            terms,
+            covariance,
+            counts,
+            has_long_tail: false,
+            has_coarse_times: false,
+            splines: Vec::new(),
+        }
     }
 }

@@ -10,12 +10,14 @@ mod exact;
 mod extremes;
 mod fit;
 mod leverage;
+mod predictor;
 mod private;
 mod quantity;
 mod reader;
 mod row_check;
 mod scores;
 mod spec;
+mod spline;
 #[cfg(test)]
 pub(crate) mod tests;
 mod time_grid;
@@ -24,9 +26,11 @@ mod triangle;
 use design::{Design, Standardisation};
 pub use design::{INTERCEPT, MAX_EXACT_TERMS, MAX_INTERACTION_ORDER, MAX_NOISY_TERMS};
 pub use fit::{Bias, Counts, Estimate, Fit, Precision, Withheld};
+pub use predictor::Predictor;
 pub use quantity::{Quantity, Transformation};
 pub(crate) use reader::Reader;
 pub use spec::{Factor, Family, Input, Regression, Response};
+pub use spline::{Basis, FittedSpline, MAX_KNOTS, Spline, shortest_decimal};
 
 use crate::account::RowCheck;
 use crate::{
@@ -41,7 +45,8 @@ impl RoundProgram for EmptyRound {
 }
 
 fn shape_of(design: &Design, context: &Context) -> Shape {
-    if context.is_exact { exact::shape(design) } else { private::shape(design) }
+    let shape = if context.is_exact { exact::shape(design) } else { private::shape(design) };
+    design.with_knot_rounds(shape, context.is_exact)
 }
 
 /// Returns copies of the sums, truncated or zero-padded to `length`, with non-finite values replaced by 0 and with
@@ -61,7 +66,7 @@ impl Regression {
     /// # Errors
     /// If rounds are missing, or if exact sums show separation, collinear or constant terms, or no convergence.
     pub fn fit(&self, context: &Context, sums: &[PublishedSum]) -> Result<Fit, AnalysisError> {
-        let design = Design::new(self, context)?;
+        let mut design = Design::new(self, context)?;
         let shape = shape_of(&design, context);
         let incomplete = || {
             AnalysisError(format!(
@@ -74,11 +79,14 @@ impl Regression {
             return Err(incomplete());
         }
         let sums = sanitise(sums, shape.length);
-        if context.is_exact {
-            exact::fit(&design, &sums)
+        let (histograms, sums) = sums.split_at(self.knot_rounds(context));
+        design.place_knots(histograms, context.is_exact);
+        let fit = if context.is_exact {
+            exact::fit(&design, sums)?
         } else {
-            private::fit(&design, &sums).ok_or_else(incomplete)
-        }
+            private::fit(&design, sums).ok_or_else(incomplete)?
+        };
+        Ok(design.report_splines(fit))
     }
 
     /// Forecasts the standard errors for `rows` records and noise with the standard deviation `noise` in each round. It
@@ -156,12 +164,17 @@ impl Method for Regression {
         context: &'a Context,
         earlier: &[PublishedSum],
     ) -> Box<dyn RoundProgram + 'a> {
-        let program = Design::new(self, context).ok().and_then(|design| {
+        let program = Design::new(self, context).ok().and_then(|mut design| {
             let earlier = sanitise(earlier, shape_of(&design, context).length);
+            let Some((histograms, earlier)) = earlier.split_at_checked(self.knot_rounds(context))
+            else {
+                return Some(design.knot_round(&earlier, context.is_exact));
+            };
+            design.place_knots(histograms, context.is_exact);
             if context.is_exact {
-                exact::round(&design, &earlier)
+                exact::round(&design, earlier)
             } else {
-                private::round(design, &earlier)
+                private::round(design, earlier)
             }
         });
         program.unwrap_or_else(|| Box::new(EmptyRound))
@@ -228,6 +241,7 @@ impl Method for Regression {
             self.agency_effects,
             "Each agency has a term of its own, which shows its number of records, its column means and how its outcomes differ from the others'.",
         );
+        sentences.extend(self.describe_splines(context));
         sentences.extend(
             self.weight
                 .iter()

@@ -1,6 +1,7 @@
 //! Computes one input of a model from a row's cells, and derives its public range.
 
 use super::quantity::{Quantity, Transformation};
+use super::spline::Cubic;
 use crate::{AnalysisError, Context, VariableKind};
 
 /// Maximum number of transformations of one column.
@@ -12,6 +13,9 @@ const MAX_MAGNITUDE: f64 = 1e30;
 /// A transformation such as `log` is undefined at 0, so a range that contains 0 is also evaluated near 0. This is the
 /// distance from 0, as a fraction of the range's width.
 const POLE_DISTANCE: f64 = 1e-5;
+
+/// Like [`POLE_DISTANCE`], for the smallest value of which a spline expects a logarithm.
+const LOGARITHM_POLE_DISTANCE: f64 = 1e-12;
 
 /// Reads a numeric or categorical model input, resolved against the analysis' variables.
 #[derive(Debug, Clone)]
@@ -26,6 +30,10 @@ pub(crate) struct Reader {
     /// The public range of a numeric input, as (minimum, maximum). The range is used only to scale the input in the
     /// first round, so a value outside the range does no harm.
     pub range: (f64, f64),
+    /// The column of a spline, which is applied after the operations.
+    spline_column: Option<Cubic>,
+    /// The mean and variance, if earlier rounds have measured them.
+    pub known_moments: Option<(f64, f64)>,
 }
 
 impl Reader {
@@ -91,7 +99,53 @@ impl Reader {
         }
         let codes = levels.iter().map(code).collect::<Result<_, _>>()?;
         let category_count = values.map_or(f64::INFINITY, |values| values.len() as f64);
-        Ok(Self { cell: Some(cell), operations, category_count, codes, range })
+        Ok(Self {
+            cell: Some(cell),
+            operations,
+            category_count,
+            codes,
+            range,
+            spline_column: None,
+            known_moments: None,
+        })
+    }
+
+    /// Returns the reader of a spline's column that has this range, this mean and a variance of 1, or `None` if the range
+    /// is too large.
+    pub(super) fn with_spline_column(
+        &self,
+        column: Cubic,
+        range: (f64, f64),
+        mean: f64,
+    ) -> Option<Self> {
+        let is_bounded = [range.0, range.1, mean].iter().all(|value| value.abs() <= MAX_MAGNITUDE);
+        let (spline_column, known_moments) = (Some(column), Some((mean, 1.0)));
+        is_bounded.then(|| Self { range, spline_column, known_moments, ..self.clone() })
+    }
+
+    /// Returns the public range. If the input takes the logarithm of a column whose bounds include 0, the range extends
+    /// to far smaller values of the column.
+    pub(super) fn range_with_small_logarithms(&self, context: &Context) -> (f64, f64) {
+        use Transformation::{Log, Log2, Log10};
+        let has_logarithm = self.operations.iter().any(|step| matches!(step, Log | Log2 | Log10));
+        let kind =
+            self.cell.and_then(|cell| context.variables.get(cell)).map(|column| &column.kind);
+        let smallest = match kind {
+            Some(VariableKind::Number { min, max })
+                if has_logarithm && *min <= 0.0 && *max > 0.0 =>
+            {
+                self.operations
+                    .iter()
+                    .fold(max * LOGARITHM_POLE_DISTANCE, |value, step| apply(step, value))
+            }
+            _ => f64::NAN,
+        };
+        let (low, high) = self.range;
+        if smallest.abs() <= MAX_MAGNITUDE {
+            (low.min(smallest), high.max(smallest))
+        } else {
+            (low, high)
+        }
     }
 
     /// Creates a categorical input whose levels are the agencies.
@@ -103,6 +157,8 @@ impl Reader {
             category_count: f64::INFINITY,
             codes,
             range: (0.0, 1.0),
+            spline_column: None,
+            known_moments: None,
         }
     }
 
@@ -118,7 +174,7 @@ impl Reader {
             value = Some(apply(operation, value)).filter(|value| value.is_finite())?;
         }
         if self.codes.is_empty() {
-            return Some(value);
+            return Some(self.spline_column.as_ref().map_or(value, |column| column.at(value)));
         }
         // Compare the value with all levels, because a search that stops at the match would mispredict a branch in
         // most rows.

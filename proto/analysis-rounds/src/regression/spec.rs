@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::quantity::Quantity;
+use super::spline::{FittedSpline, Spline};
 
 /// A regression model.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -65,15 +66,18 @@ pub struct Input {
     /// other values are excluded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub levels: Vec<String>,
+    /// The spline through which a numeric input enters the model. It needs manifest version 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spline: Option<Spline>,
 }
 
-/// A numeric input, or the indicator of one level of a categorical input.
+/// A numeric input, the indicator of one level of a categorical input, or one column of a spline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Factor {
     /// The index in [`Regression::inputs`].
     pub input: usize,
-    /// The index in [`Input::levels`].
+    /// The index in [`Input::levels`], or among a spline's columns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<usize>,
 }
@@ -125,11 +129,38 @@ impl Response {
     }
 }
 
+impl Input {
+    /// Returns the input's name in results: `age`, `log(pay)`, `ns(age)`.
+    pub fn label(&self) -> String {
+        let label = self.quantity.label();
+        match &self.spline {
+            Some(spline) => format!("{}({label})", spline.basis.name()),
+            None => label,
+        }
+    }
+
+    /// Returns the input as a formula writes it, with a spline's options.
+    pub fn call(&self) -> String {
+        let label = self.quantity.label();
+        self.spline.as_ref().map_or_else(|| label.clone(), |spline| spline.call(&label))
+    }
+}
+
 impl Regression {
+    /// Returns the model with the knots at which it was fitted.
+    pub fn with_knots(&self, splines: &[FittedSpline]) -> Self {
+        let mut model = self.clone();
+        for fitted in splines {
+            if let Some(input) = model.inputs.get_mut(fitted.input) {
+                input.spline = Some(fitted.spline.clone());
+            }
+        }
+        model
+    }
+
     /// Returns the model as a formula, with interactions written out.
     pub fn formula(&self) -> String {
-        let label =
-            |factor: &Factor| self.inputs.get(factor.input).map(|input| input.quantity.label());
+        let label = |factor: &Factor| self.inputs.get(factor.input).map(Input::call);
         let mut parts: Vec<String> = Vec::new();
         for term in &self.terms {
             let part = term.iter().filter_map(label).collect::<Vec<_>>().join(":");

@@ -216,7 +216,9 @@ pub(super) fn forecast(design: &Design, units: f64, noise: f64) -> Vec<Precision
     let unwhiten = design
         .to_original_units(&newton.point.standardisation, whitening.size())
         .times(&whitening.transpose());
-    let bread = unwhiten.times(&information.map_eigenvalues(|value| 1.0 / value.max(1e-9)));
+    let bread = design
+        .to_reported_bases(unwhiten)
+        .times(&information.map_eigenvalues(|value| 1.0 / value.max(1e-9)));
     let sampling_covariance =
         bread.sandwich(&information.scaled(newton.dispersion / moments.units));
     // The round that measures the score norms typically raises the initial clip norm by a factor of 1.5.

@@ -25,7 +25,7 @@ const MAX_COUNTED_ROWS: u32 = 256;
 const LOPSIDED_RATIO: f64 = 4.0;
 
 /// The offset of each block in the round's vector. A numeric input is encoded as two elements in [-1, 1], and a
-/// categorical input as one indicator per level.
+/// categorical input as one indicator per level. An input whose moments are known has no block.
 pub(super) struct Layout {
     inputs: Vec<usize>,
     outcome: usize,
@@ -69,10 +69,12 @@ impl Layout {
             squared_norm += squares;
             length - values
         };
-        let inputs = design.inputs.iter().map(|input| input.codes.len());
-        let inputs = inputs
-            .map(|levels| if levels == 0 { block(2, 2.0) } else { block(levels, 1.0) })
-            .collect();
+        let inputs = design.inputs.iter().map(|input| match input.codes.len() {
+            _ if input.known_moments.is_some() => block(0, 0.0),
+            0 => block(2, 2.0),
+            levels => block(levels, 1.0),
+        });
+        let inputs = inputs.collect();
         let outcome = block(
             2,
             if matches!(design.family, Family::Linear | Family::Poisson) { 2.0 } else { 1.0 },
@@ -132,6 +134,9 @@ impl RoundProgram for MomentRound {
             for ((reader, start), value) in
                 design.inputs.iter().zip(&layout.inputs).zip(inputs.iter())
             {
+                if reader.known_moments.is_some() {
+                    continue;
+                }
                 if reader.codes.is_empty() {
                     add(*start, &encode_number(reader, *value));
                 } else {
@@ -197,7 +202,8 @@ impl Moments {
         };
         let inputs = design.inputs.iter().zip(&layout.inputs).map(|(reader, &start)| {
             if reader.codes.is_empty() {
-                let (mean, variance) = numeric_moments(reader, start);
+                let (mean, variance) =
+                    reader.known_moments.unwrap_or_else(|| numeric_moments(reader, start));
                 return InputMoments::Number { mean, variance };
             }
             let shares: Vec<f64> =
@@ -243,7 +249,7 @@ impl Moments {
     pub fn assume(design: &Design, units: f64) -> Self {
         let numeric_moments = |reader: &Reader| {
             let (middle, radius) = reader.middle_and_radius();
-            (middle, radius * radius / 9.0)
+            reader.known_moments.unwrap_or((middle, radius * radius / 9.0))
         };
         let inputs = design.inputs.iter().map(|reader| {
             match (reader.codes.len(), numeric_moments(reader)) {

@@ -1,6 +1,7 @@
 //! End-to-end fits on in-memory rows: against reference results, with noise, and with corrupt sums.
 
 mod bias;
+mod splines;
 
 use super::*;
 use crate::distributions::Z_95;
@@ -37,7 +38,11 @@ pub(crate) fn model(family: Family, columns: &[&str]) -> Regression {
     };
     let inputs = columns
         .iter()
-        .map(|name| Input { quantity: Quantity::from_column(name), levels: Vec::new() })
+        .map(|name| Input {
+            quantity: Quantity::from_column(name),
+            levels: Vec::new(),
+            spline: None,
+        })
         .collect();
     let terms = (0..columns.len()).map(|input| vec![Factor { input, level: None }]).collect();
     Regression { response, inputs, terms, intercept: true, weight: None, agency_effects: false }
