@@ -126,6 +126,25 @@ class Local(unittest.TestCase):
                 pickle.loads(pickle.dumps(raised.exception)).code, raised.exception.code
             )
 
+    def test_a_subgroup_has_the_fit_of_its_own_rows(self):
+        model = {"formula": "days ~ age + sex", "table": "visits", "epsilon": None}
+        wards = self.federation.regress(**model, by="ward", term="sex=male")
+        alone = self.federation.regress(**model, where="ward = '02'")
+        numpy.testing.assert_allclose(wards.groups["02"].bse, alone.bse, rtol=1e-6)
+        self.assertEqual(list(wards.summary().index), ["01", "02", "X1"])
+        self.assertAlmostEqual(
+            wards.summary().loc["02", "estimate"], alone.params["sex=male"]
+        )
+        ages = wards.summary("age")
+        weights = ages["std_error"] ** -2
+        mean = numpy.average(ages["estimate"], weights=weights)
+        self.assertAlmostEqual(
+            wards.heterogeneity.loc["age", "statistic"],
+            (weights * (ages["estimate"] - mean) ** 2).sum(),
+        )
+        self.assertIn("ward=X1", wards.figure.svg)
+        self.assertIn("p-value for heterogeneity", repr(wards))
+
     def test_an_exact_regression_is_least_squares_with_robust_errors(self):
         fit = self.federation.regress(
             "days ~ age + sex", "visits", epsilon=None, where="-5 < age"

@@ -123,6 +123,20 @@ class Remote(unittest.TestCase):
             ((noisy.params - exact.params).abs() < 6 * noisy.bse).all(), noisy
         )
 
+    def test_subgroups_cost_one_fit_and_another_plot_is_free(self):
+        model = {"formula": "back ~ age + sex", "table": "visits", "by": "ward"}
+        files = tributary.local(os.environ["TEST_TABLES"], progress=False)
+        exact = files.regress(**model, family="logistic", epsilon=None).summary()
+        noisy, again = (
+            self.federation.regress(**model, family="logistic", epsilon=1, term=term)
+            for term in ("age", "sex=male")
+        )
+        distances = (noisy.summary()["estimate"] - exact["estimate"]).abs()
+        self.assertTrue((distances < 6 * noisy.summary()["std_error"]).all(), noisy)
+        self.assertLessEqual(noisy.epsilon, 1)
+        self.assertEqual(again.job, noisy.job)
+        self.assertIn("sex=male by subgroup", again.figure.svg)
+
     def test_a_model_is_trained_and_predicts(self):
         options = {"target": "back", "epsilon": 2, "ignore": ["days"], "rounds": 10}
         before = len(self.federation.jobs())

@@ -15,6 +15,7 @@ fn guide_commands_fit_a_model_of_every_regression_family() {
         ("Plan and save a fit", &["without noise", "| sex=male"][..]),
         ("Model families", &["age:sex=male", "rate ratio", "hazard ratio", "stage=1"]),
         ("Persons, weights and agencies", &["clustered by person", "agency=west"]),
+        ("Subgroups", &["Heterogeneity between the subgroups", "Subgroup stage=3"]),
         ("Fit without noise", &["\"records\": 20000", "\"covariance\""]),
     ] {
         let output = chapter(&output, title);
