@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::Method;
-use crate::descriptive::{Summary, Survival};
+use crate::descriptive::{Rates, Summary, Survival};
 use crate::marginals::Marginals;
 use crate::regression::Regression;
 use crate::subgroups::Subgroups;
@@ -22,6 +22,8 @@ pub enum Analysis {
     Marginals(Marginals),
     /// A regression in each of several disjoint groups of rows.
     Subgroups(Subgroups),
+    /// Rates per person-time by group.
+    Rates(Rates),
 }
 
 impl Analysis {
@@ -41,6 +43,7 @@ impl Analysis {
             Self::Summary(summary) => summary,
             Self::Marginals(marginals) => marginals,
             Self::Subgroups(subgroups) => subgroups,
+            Self::Rates(rates) => rates,
         }
     }
 }

@@ -31,6 +31,8 @@ pub struct Encoding {
     pub scale: f64,
     /// Scale of the second block, which holds `squares_scale * weight^2 * amount`. `None` without a weight column.
     pub squares_scale: Option<f64>,
+    /// The number of rounds, each of which has all cells.
+    pub rounds: u32,
     weight_position: Option<usize>,
 }
 
@@ -52,7 +54,8 @@ impl Encoding {
         context: &Context,
     ) -> Result<Self, AnalysisError> {
         let scale = if context.is_exact { EXACT_SCALE } else { 1.0 / squared_norm.sqrt() };
-        let mut encoding = Self { block_length, scale, squares_scale: None, weight_position: None };
+        let mut encoding =
+            Self { block_length, scale, squares_scale: None, rounds: 1, weight_position: None };
         if let Some(name) = weight {
             let (position, max) = find_number(context, name)?;
             if !(1e-100..=1e100).contains(&max) {
@@ -76,7 +79,7 @@ impl Encoding {
     /// Returns the analysis's number of rounds and the length of its vector.
     pub fn shape(&self) -> Shape {
         let blocks = if self.squares_scale.is_some() { 2 } else { 1 };
-        Shape { rounds: 1, length: blocks * self.block_length + 1 }
+        Shape { rounds: self.rounds, length: blocks * self.block_length + 1 }
     }
 
     /// Returns a row's survey weight, or `None` if the weight is missing or negative. Without a weight column, the

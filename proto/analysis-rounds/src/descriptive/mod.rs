@@ -1,18 +1,24 @@
-//! Descriptive analyses, which take a single round: the counts behind Kaplan-Meier curves, and the sums behind a "Table
-//! 1" (baseline characteristics by group).
+//! Descriptive analyses: the counts behind Kaplan-Meier curves, the sums behind a "Table 1" (baseline characteristics by
+//! group), and rates per person-time. Each takes a single round, except a table with quartiles.
 //!
-//! Both add each record to the sums (cells) of its group. [`Encoding`] applies survey weights, averages each person's
+//! The first two add each record to the sums (cells) of its group. [`Encoding`] applies survey weights, averages each person's
 //! records, and scales each privacy unit's contribution to a norm of at most 1.
 
 mod encoding;
 mod factor;
+mod quartiles;
+mod rates;
 mod row_check;
+#[cfg(test)]
+mod simulation;
 mod summary;
 mod survival;
 
 pub use encoding::Encoding;
 pub use factor::{Factor, MAX_GROUPS, MAX_LEVELS, count_groups};
 pub(crate) use factor::{GroupReader, describe_groups};
+pub use quartiles::{Quantile, Quartiles};
+pub use rates::{Noisy, Rate, RateEstimates, Rates};
 pub use summary::{CELLS_PER_NUMBER, Characteristic, MAX_CHARACTERISTICS, Summary};
 pub use survival::{
     CELLS_PER_INTERVAL, Intervals, MAX_EXACT_INTERVALS, MAX_NOISY_INTERVALS, Survival,

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::encoding::{Encoding, Program, RecordCells, describe_units};
 use super::factor::{Factor, FactorReader, GroupReader, describe_groups};
+use super::quartiles::{self, Column, ColumnHistograms, Quantile, Quartiles};
 use super::{distinct_names, find_number, read_cell};
 use crate::account::RowCheck;
 use crate::{AnalysisError, Context, Method, PublishedSum, RoundProgram, Shape};
@@ -19,7 +20,7 @@ pub const CELLS_PER_NUMBER: usize = 5;
 
 /// The sums of a Table 1. The block has one part for each group and, if there are grouping columns, one more for the
 /// records whose group is missing or not listed. Each part consists of one cell that counts its records, followed by
-/// each characteristic's cells.
+/// each characteristic's cells. The histograms for the quartiles come after all parts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Summary {
@@ -31,6 +32,9 @@ pub struct Summary {
     /// The column of survey weights.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub weight: Option<String>,
+    /// The numeric characteristics that also get a median and quartiles. With any, the table takes several rounds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub quartiles: Vec<Quartiles>,
 }
 
 /// One summarised column.
@@ -88,10 +92,53 @@ impl Summary {
     /// # Errors
     /// As [`Method::shape`].
     pub fn encoding(&self, context: &Context) -> Result<Encoding, AnalysisError> {
-        Ok(self.prepare(context)?.1)
+        Ok(self.prepare(context, &[])?.1)
     }
 
-    fn prepare(&self, context: &Context) -> Result<(SummaryCells<'_>, Encoding), AnalysisError> {
+    /// Returns the number of cells before the histograms, which count the same in every round.
+    ///
+    /// # Errors
+    /// As [`Method::shape`].
+    pub fn repeated_cells(&self, context: &Context) -> Result<usize, AnalysisError> {
+        let (cells, encoding) = self.prepare(context, &[])?;
+        Ok(encoding.block_length
+            - cells.histograms.iter().map(ColumnHistograms::cell_count).sum::<usize>())
+    }
+
+    /// Returns, for each of [`Self::quartiles`], the three quartiles of all records and then of each group, from the sums
+    /// of all rounds. A group with too few values has none.
+    ///
+    /// # Errors
+    /// As [`Method::shape`].
+    pub fn estimate_quartiles(
+        &self,
+        context: &Context,
+        sums: &[PublishedSum],
+    ) -> Result<Vec<Vec<Option<[Quantile; 3]>>>, AnalysisError> {
+        Ok(self
+            .prepare(context, sums)?
+            .0
+            .histograms
+            .iter()
+            .map(ColumnHistograms::quartiles)
+            .collect())
+    }
+
+    /// Returns the standard deviation of the noise in the (weighted) rank of a group's median, given that in one value of
+    /// a round's sum; 0 for a table without quartiles.
+    ///
+    /// # Errors
+    /// As [`Method::shape`].
+    pub fn rank_noise(&self, context: &Context, noise: f64) -> Result<f64, AnalysisError> {
+        let (cells, encoding) = self.prepare(context, &[])?;
+        Ok(cells.histograms.first().map_or(0.0, |column| column.rank_noise(noise / encoding.scale)))
+    }
+
+    fn prepare(
+        &self,
+        context: &Context,
+        earlier: &[PublishedSum],
+    ) -> Result<(SummaryCells<'_>, Encoding), AnalysisError> {
         let count = self.characteristics.len();
         if !(1..=MAX_CHARACTERISTICS).contains(&count) {
             return Err(AnalysisError(format!(
@@ -105,10 +152,54 @@ impl Summary {
         // The added 1, here and in `squared_norm`, is for the cell that counts the group's records.
         let part_length = 1 + readers.iter().map(Reader::cell_count).sum::<usize>();
         let parts = groups.count + usize::from(!self.groups.is_empty());
-        let squared_norm = 1.0 + readers.iter().map(Reader::squared_norm).sum::<f64>();
-        let encoding =
-            Encoding::new(parts * part_length, squared_norm, self.weight.as_deref(), context)?;
-        Ok((SummaryCells { groups, readers, part_length }, encoding))
+        let mut squared_norm = 1.0 + readers.iter().map(Reader::squared_norm).sum::<f64>();
+        let (mut histograms, mut length) = (Vec::new(), parts * part_length);
+        for column in self.quartile_columns(&readers, context)? {
+            let column = ColumnHistograms::new(&column, parts - 1, length, context);
+            length += column.cell_count();
+            squared_norm += quartiles::SQUARED_NORM;
+            histograms.push(column);
+        }
+        let mut encoding = Encoding::new(length, squared_norm, self.weight.as_deref(), context)?;
+        if !histograms.is_empty() {
+            encoding.rounds = quartiles::rounds(context);
+        }
+        for sum in earlier {
+            histograms.iter_mut().for_each(|column| column.advance(sum, &encoding));
+        }
+        Ok((SummaryCells { groups, readers, part_length, histograms }, encoding))
+    }
+
+    /// Resolves [`Self::quartiles`] against the readers of the characteristics.
+    fn quartile_columns(
+        &self,
+        readers: &[Reader<'_>],
+        context: &Context,
+    ) -> Result<Vec<Column>, AnalysisError> {
+        if !self.quartiles.is_empty() && !context.methods.is_14() {
+            return Err(AnalysisError(
+                "medians in Table 1 need release 0.5.0 at the aggregator and all agencies; until they have upgraded, \
+                 use an SQL query"
+                    .to_owned(),
+            ));
+        }
+        let mut unused: Vec<_> = self.characteristics.iter().zip(readers).collect();
+        let resolve = |Quartiles { column, is_whole }: &Quartiles| {
+            let index =
+                unused.iter().position(|(characteristic, _)| characteristic.column() == column);
+            match index.map(|index| unused.remove(index).1) {
+                Some(&Reader::Number { position, min, max }) => Ok(Column {
+                    position,
+                    bounds: (min, max),
+                    is_whole: *is_whole,
+                    is_weighted: self.weight.is_some(),
+                }),
+                _ => Err(AnalysisError(format!(
+                    "quartiles need a numeric column of the table, named once, but {column:?} is not"
+                ))),
+            }
+        };
+        self.quartiles.iter().map(resolve).collect()
     }
 
     fn column_list(&self) -> String {
@@ -135,9 +226,9 @@ impl Method for Summary {
     fn round<'a>(
         &'a self,
         context: &'a Context,
-        _earlier: &[PublishedSum],
+        earlier: &[PublishedSum],
     ) -> Box<dyn RoundProgram + 'a> {
-        Box::new(Program(self.prepare(context).ok()))
+        Box::new(Program(self.prepare(context, earlier).ok()))
     }
 
     fn row_check<'a>(&'a self, context: &'a Context) -> RowCheck<'a> {
@@ -160,6 +251,14 @@ impl Method for Summary {
              are missing."
                 .to_owned(),
         ];
+        if !self.quartiles.is_empty() {
+            let names: Vec<&str> = self.quartiles.iter().map(|item| item.column.as_str()).collect();
+            sentences.push(format!(
+                "For the medians and quartiles of {} it releases histograms of each group and of all records. Each \
+                 round has narrower bins around the quartiles than the round before.",
+                names.join(", ")
+            ));
+        }
         if context.is_exact {
             sentences.push(
                 "Without noise, a small group can show the values of a single record.".to_owned(),
@@ -198,6 +297,7 @@ struct SummaryCells<'a> {
     groups: GroupReader<'a>,
     readers: Vec<Reader<'a>>,
     part_length: usize,
+    histograms: Vec<ColumnHistograms>,
 }
 
 impl RecordCells for SummaryCells<'_> {
@@ -206,7 +306,9 @@ impl RecordCells for SummaryCells<'_> {
     }
 
     fn visit(&self, row: &[f64], mut add: impl FnMut(usize, f64)) {
-        let mut first_cell = self.groups.group(row).unwrap_or(self.groups.count) * self.part_length;
+        let group = self.groups.group(row);
+        self.histograms.iter().for_each(|column| column.visit(row, group, &mut add));
+        let mut first_cell = group.unwrap_or(self.groups.count) * self.part_length;
         add(first_cell, 1.0);
         first_cell += 1;
         for reader in &self.readers {

@@ -44,7 +44,12 @@ fn survival() -> Survival {
 fn summary() -> Summary {
     let time = Characteristic::Number { column: "time".into(), min: 0.0, max: 40.0 };
     let characteristics = vec![time, Characteristic::Category(factor("event", &[0.0, 1.0]))];
-    Summary { groups: vec![factor("arm", &[])], characteristics, weight: None }
+    Summary {
+        groups: vec![factor("arm", &[])],
+        characteristics,
+        weight: None,
+        quartiles: Vec::new(),
+    }
 }
 
 /// Returns the unclipped sum.
