@@ -3,10 +3,12 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use super::functions::Function;
-use super::{Node, Operator, Value};
+use super::Value;
 use crate::source::{Cell, Number, Row, Zone};
 use tributary_value::calendar::{Moment, Pattern};
+use tributary_value::expression::{
+    Comparison, Function, Node, Operator, first_year, round_to_places,
+};
 use tributary_value::matching::{is_missing, normalize_nfkc};
 
 /// The evaluation context: the positions of the expression's columns in a row, and the time zone.
@@ -24,6 +26,8 @@ pub(super) fn value<'a>(node: &'a Node, row: &'a Row, inputs: Inputs<'_>) -> Val
     match node {
         Node::Number(number) => Value::Number(*number),
         Node::Text(text) => Value::Text(Cow::Borrowed(text)),
+        // Only derived variables have these, and the parser refuses them in a mapping.
+        Node::Boolean(_) | Node::Missing | Node::Named(..) => Value::Invalid,
         Node::Column(column) => {
             let Some(position) = inputs.positions.get(*column) else { return Value::Missing };
             // Use the number that the column's declared format yields. A single character such as `t` (true) stays a
@@ -58,12 +62,13 @@ pub(super) fn has_invalid_date(node: &Node, row: &Row, inputs: Inputs<'_>) -> bo
     };
     match node {
         Node::Number(_) | Node::Text(_) | Node::Column(_) => false,
+        Node::Boolean(_) | Node::Missing | Node::Named(..) => false,
         Node::Negative(inner) | Node::Not(inner) => contains_invalid_date(inner),
         Node::Binary(_, left, right) => contains_invalid_date(left) || contains_invalid_date(right),
         Node::Call(function, arguments) => {
             let call_is_invalid = match function {
                 Function::Date => value(node, row, inputs) == Value::Invalid,
-                Function::DatePart(_) | Function::DateDifference(_) => {
+                Function::DatePart(_) | Function::Days | Function::Years => {
                     arguments.iter().any(is_invalid_date)
                 }
                 _ => false,
@@ -165,13 +170,13 @@ fn binary<'a>(
         Operator::Logic { .. } => {
             Value::Boolean(zip_operands(to_boolean(&left), to_boolean(&right))?.0)
         }
-        Operator::Equal { same } => {
+        Operator::Compare(comparison) if comparison.is_equality() => {
+            let same = comparison == Comparison::Equal;
             Value::Boolean(equal(&left, &right).ok_or(Value::Missing)? == same)
         }
-        Operator::Order(holds) => Value::Boolean(holds(compare(&left, &right)?)),
-        Operator::Arithmetic(apply) => {
-            zip_operands(to_number(&left), to_number(&right)).map(|(a, b)| finite(apply(a, b)))?
-        }
+        Operator::Compare(comparison) => Value::Boolean(comparison.holds(compare(&left, &right)?)),
+        Operator::Arithmetic(arithmetic) => zip_operands(to_number(&left), to_number(&right))
+            .map(|(a, b)| finite(arithmetic.apply(a, b)))?,
     })
 }
 
@@ -243,23 +248,24 @@ fn call<'a>(
                 Value::Boolean(argument_values.any(|other| equal(&wanted, &other) == Some(true)))
             }
         },
-        Function::Numeric(evaluate) => finite(evaluate(to_number(&argument(0))?)),
-        Function::Round => {
-            let power = 10f64.powi(count as i32);
-            finite((to_number(&argument(0))? * power).round() / power)
-        }
-        Function::Reduce(evaluate) => {
+        Function::Numeric(numeric) => finite(numeric.apply(to_number(&argument(0))?)),
+        Function::Round => finite(round_to_places(to_number(&argument(0))?, count as i32)),
+        Function::Reduce(arithmetic) => {
             let numbers =
                 argument_values.map(|value| to_number(&value)).collect::<Result<Vec<f64>, _>>()?;
-            numbers.into_iter().reduce(evaluate).map_or(Value::Missing, Value::Number)
+            numbers
+                .into_iter()
+                .reduce(|a, b| arithmetic.apply(a, b))
+                .map_or(Value::Missing, Value::Number)
         }
-        Function::DatePart(evaluate) => {
-            evaluate(to_moment(&argument(0), zone)?).map_or(Value::Missing, Value::Number)
+        Function::DatePart(part) => {
+            part.extract(to_moment(&argument(0), zone)?).map_or(Value::Missing, Value::Number)
         }
-        Function::DateDifference(evaluate) => {
+        Function::Days | Function::Years => {
             let (from, to) =
                 zip_operands(to_moment(&argument(0), zone), to_moment(&argument(1), zone))?;
-            Value::Number(evaluate(from, to))
+            let is_in_days = matches!(function, Function::Days);
+            Value::Number(if is_in_days { from.days_to(to) } else { from.years_to(to) as f64 })
         }
         Function::Date => {
             let date = to_text(argument(0))?;
@@ -283,6 +289,8 @@ fn call<'a>(
             let hash = hash(as_text(argument(0))?.trim().as_bytes());
             Value::Number((hash % count.max(1) as u64 + 1) as f64)
         }
+        // The parser refuses these functions in a mapping.
+        Function::Derived(_) => Value::Invalid,
     })
 }
 
@@ -295,16 +303,6 @@ fn zip_operands<'a, T>(
         (Ok(left), Ok(right)) => Ok((left, right)),
         (Err(Value::Invalid), _) | (_, Err(Value::Invalid)) => Err(Value::Invalid),
         (Err(other), _) | (_, Err(other)) => Err(other),
-    }
-}
-
-/// Returns the optional argument that gives the first year of the 100-year window for two-digit years.
-pub(super) fn first_year(node: Option<&Node>) -> Option<u16> {
-    match node {
-        Some(Node::Number(year)) if year.fract() == 0.0 && (0.0..=9999.0).contains(year) => {
-            Some(*year as u16)
-        }
-        _ => None,
     }
 }
 

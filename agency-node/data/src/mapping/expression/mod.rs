@@ -1,28 +1,21 @@
-//! A small expression language over the cells of one row: `years(born, visit)`, `weight / (height * height)`,
-//! `if(delay > 15, '1', '0')`.
+//! The expressions of mappings, in the grammar of [`tributary_value::expression`], evaluated on a row's cells as they
+//! are stored.
 //!
-//! It has numbers, 'texts', column names (in `backquotes` unless they are plain words), `+ - * /`, `== != < <= > >=`,
-//! `and or not`, and the functions of `functions.rs`. It has no loops, no variables and no access to other rows. A
-//! missing cell makes the result missing. An undefined operation, such as multiplying a text or dividing by zero, gives
-//! an invalid result that is treated like NaN.
+//! A missing cell makes the result missing. An undefined operation, such as multiplying a text or dividing by zero,
+//! gives an invalid result that is treated like NaN.
 
 mod evaluate;
-mod functions;
-mod parse;
 
 #[cfg(test)]
 mod tests;
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
+
+use tributary_value::expression::{Comparison, Dialect, Function, Node, Operator, Syntax};
 
 use self::evaluate::Inputs;
-pub(super) use self::functions::Function;
 use crate::source::column_format::ColumnFormat;
 use crate::source::{Row, Zone};
-
-/// Maximum length of an expression in bytes.
-const MAX_EXPRESSION_BYTES: usize = 4000;
 
 /// A parsed expression.
 #[derive(Debug, Clone)]
@@ -30,33 +23,6 @@ pub(crate) struct Expression {
     root: Node,
     columns: Vec<String>,
     normalises_dates: bool,
-}
-
-/// A node of the syntax tree.
-#[derive(Debug, Clone)]
-enum Node {
-    Number(f64),
-    Text(String),
-    /// A reference to a column, as an index into the expression's column list.
-    Column(usize),
-    Negative(Box<Node>),
-    Not(Box<Node>),
-    Binary(Operator, Box<Node>, Box<Node>),
-    Call(Function, Vec<Node>),
-}
-
-#[derive(Debug, Clone, Copy)]
-enum Operator {
-    /// `or` or `and`. `decisive` is the operand value that short-circuits: true for `or`, false for `and`.
-    Logic {
-        decisive: bool,
-    },
-    /// `==` if `same` is true, and otherwise `!=`.
-    Equal {
-        same: bool,
-    },
-    Order(fn(Ordering) -> bool),
-    Arithmetic(fn(f64, f64) -> f64),
 }
 
 /// The value of an expression for one row.
@@ -80,10 +46,7 @@ impl Expression {
     /// # Errors
     /// A description of the error and its position.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        if text.len() > MAX_EXPRESSION_BYTES {
-            return Err(format!("the expression is longer than {MAX_EXPRESSION_BYTES} bytes"));
-        }
-        let (root, columns) = parse::parse(text)?;
+        let Syntax { root, columns } = Syntax::parse(text, Dialect::Mapping)?;
         Ok(Self { root, columns, normalises_dates: false })
     }
 
@@ -104,6 +67,7 @@ impl Expression {
         while let Some(node) = nodes.pop() {
             match node {
                 Node::Number(_) | Node::Text(_) | Node::Column(_) => {}
+                Node::Boolean(_) | Node::Missing | Node::Named(..) => {}
                 Node::Negative(inner) | Node::Not(inner) => nodes.push(inner),
                 Node::Binary(_, left, right) => nodes.extend([left.as_ref(), right.as_ref()]),
                 Node::Call(function, arguments) => {
@@ -124,7 +88,10 @@ impl Expression {
     /// Returns an expression that lists the same columns and is always true.
     pub(crate) fn always_true(&self) -> Self {
         let one = || Box::new(Node::Number(1.0));
-        Self { root: Node::Binary(Operator::Equal { same: true }, one(), one()), ..self.clone() }
+        Self {
+            root: Node::Binary(Operator::Compare(Comparison::Equal), one(), one()),
+            ..self.clone()
+        }
     }
 
     /// Returns whether the expression is only a column name.

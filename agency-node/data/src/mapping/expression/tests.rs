@@ -127,6 +127,8 @@ fn syntax_errors_give_the_cause() {
         ("in(a)", "in takes 2 to 1000"),
         ("'abc", "is never closed"),
         ("a = 1", "'=' at character 3"),
+        ("a ^ 2", "'^' at character 3"),
+        ("cut(a, 1)", "unknown function cut"),
         ("1.2.3", "invalid number"),
         ("1 < a < 3", "join them with `and`"),
         ("date(a, 'DD')", "pattern like"),
