@@ -1,4 +1,4 @@
-# Alerts for the aggregator, scraped as the job `tributary-aggregator`. The guide is docs/central/watch.md.
+# Alerts for the aggregator, scraped as the job `tributary-aggregator`. The guide is docs/operations/monitor.md.
 
 groups:
   - name: tributary-aggregator

@@ -1,4 +1,4 @@
-# Alerts for an agency node, scraped as the job `tributary-node`. The guide is docs/agency/watch.md.
+# Alerts for an agency node, scraped as the job `tributary-node`. The guide is docs/operations/monitor.md.
 
 groups:
   - name: tributary-node

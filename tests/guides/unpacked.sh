@@ -44,7 +44,7 @@ export -f sudo chgrp install journalctl systemctl
 
 # Every command in a package's guides has to exist in that package, also where the walk does not run it.
 for role in agency central; do
-  cat "${unpacked[$role]}"/usr/share/doc/*/{*,*/*}.md | awk '/^ *```/ { inside = /```sh$/; next } inside' \
+  cat "${unpacked[$role]}"/usr/share/doc/*/{*/*,*/*/*}.md | awk '/^ *```/ { inside = /```sh$/; next } inside' \
     | grep -Eo '(^|[ ("])tributary [a-z][a-z-]*( [a-z][a-z-]*)?' | sed 's/^[ ("]//' | sort -u > $role.commands
   [ "$(wc -l < $role.commands)" -gt 15 ] || fail "too few commands in the guides for $role"
   while read -r command; do as $role $command --help > /dev/null || fail "$role: $command"; done < $role.commands

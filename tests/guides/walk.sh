@@ -94,7 +94,7 @@ set_up_node() {
   follow agency agency/install.md "Set up" 1 --no-serve "--no-serve --file $node_dir/setup.toml" \
     "tributary node doctor" "eventually prints 'peers pin' tributary node doctor"
   local roster; roster=$(as agency tributary node peers roster | tail -n 1)
-  follow agency agency/policy.md "Keys of the other agencies" 1 $roster_in_guides "$roster"
+  follow agency agency/install.md "Pin the other agencies' keys" 1 $roster_in_guides "$roster"
   for agency in $others; do as agency tributary node peers pin "$roster" --data-dir $agency; done
 }
 
@@ -121,24 +121,24 @@ reach_first_answer() {
 
 administer_node() {
   local backup=$root/srv/backup/node-$(date +%F).tar
-  follow agency agency/watch.md "Check the status" 1 " -f" ""
+  follow agency operations/monitor.md "Monitor" 1 " -f" ""
   follow agency agency/troubleshoot.md "Troubleshoot the node" 1
   follow agency agency/approve.md "In a terminal" 1
   follow agency agency/data.md "Check the values" 1
-  follow agency agency/budget.md "Inspect the budget" 1
+  follow agency agency/budget.md "Manage the privacy budget" 1
   follow agency agency/budget.md "Lower a limit" 1 flights visits
-  follow agency operations.md "The audit log" 1 57:5e0c...91 '"$(tributary node audit verify | grep -Eo "[0-9]+:[0-9a-f]{64}")"' \
+  follow agency operations/monitor.md "The audit log" 1 57:5e0c...91 '"$(tributary node audit verify | grep -Eo "[0-9]+:[0-9a-f]{64}")"' \
     SIGNING_KEY_HEX "$(as agency tributary node status --json | sed -En 's/.*"signing_key": ?"([0-9a-f]+)".*/\1/p')"
-  as_root follow agency agency/backup-and-move.md "Back up" 1
-  as_root follow agency agency/backup-and-move.md "Restore" 1 "$root/srv/backup/node-2026-11-26.tar" "$backup"
+  as_root follow agency operations/back-up-node.md "Back up" 1
+  as_root follow agency operations/back-up-node.md "Restore" 1 "$root/srv/backup/node-2026-11-26.tar" "$backup"
 }
 
 administer_aggregator() {
   local job; job=$(as central tributary aggregator job list --all | grep -Eo 'query-[0-9a-f]+-[0-9a-f]+' | sed -n 1p)
-  follow central central/watch.md "Monitor the aggregator" 1 " -f" ""
+  follow central central/install.md "Check the service" 1 " -f" ""
   follow central central/troubleshoot.md "Troubleshoot the aggregator" 1 JOB "$job"
-  follow central central/backup-and-move.md "Back up" 1
-  follow central central/backup-and-move.md "Archive old jobs" 1 "--older-than 90" "$job" readmission-fd522d77 "$job"
+  follow central operations/back-up-aggregator.md "Back up and restore the aggregator" 1
+  follow central central/jobs.md "Archive old jobs" 1 "--older-than 90" "$job" readmission-fd522d77 "$job"
   follow central central/projects.md "Create a project" 1 "tributary project create --data-dir aggregator" \
     "sudo tributary project create --data-dir $aggregator_dir"
 }

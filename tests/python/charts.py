@@ -72,7 +72,7 @@ def spec(objects: list[Object], kind: str) -> Object:
 
 
 def check_manifests(side: str) -> None:
-    page = (DEPLOY.parent / "docs" / "kubernetes.md").read_text()
+    page = (DEPLOY.parent / "docs" / "operations" / "kubernetes.md").read_text()
     guide = page.split("## The aggregator\n" if side == CENTRE else "## A node\n")[1]
     shown = yaml.safe_load(guide.split("```yaml\n")[1].split("```")[0])
     for values in [{}, shown, PLACED | MOST[side] | {"maintenance": ["check-config"]}]:
@@ -109,7 +109,7 @@ def check_manifests(side: str) -> None:
 
 
 def guide_values(heading: str) -> Object:
-    page = (DEPLOY.parent / "docs" / "kubernetes.md").read_text()
+    page = (DEPLOY.parent / "docs" / "reference" / "operations" / "charts.md").read_text()
     return dict(yaml.safe_load(page.split(f"## {heading}\n")[1].split("```yaml\n")[1].split("```")[0]))
 
 

@@ -15,8 +15,9 @@ from pathlib import Path
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 FOLDER = DEPLOY / "monitoring"
-#: The beginning of each side's files, and the folder of its guide.
-SIDES = {"aggregator": "central", "node": "agency"}
+#: The beginning of each side's files.
+SIDES = ["aggregator", "node"]
+PAGE = DEPLOY.parent / "docs" / "reference" / "operations" / "monitoring.md"
 #: What Prometheus adds to every sample.
 SCRAPED = {"job", "instance"}
 KEYWORDS = {"and", "or", "unless", "offset", "bool"}
@@ -97,12 +98,12 @@ def check_exported(*answers: str) -> None:
 
 
 def check_complete() -> None:
-    for side, reader in SIDES.items():
+    for side in SIDES:
         cases = (FOLDER / "tests" / f"{side}.yml").read_text().split("- name: ")[1:]
-        guide = (DEPLOY.parent / "docs" / reader / "watch.md").read_text()
+        guide = PAGE.read_text().split(f"## Alerts of the {side}\n")[1].split("\n## ")[0]
         prefix = f"Tributary{side.title()}"
         listed = {prefix + name for name in re.findall(r"^\| `([A-Z]\w+)` \|", guide, re.MULTILINE)}
-        assert listed == set(alerts(side)), f"{reader}/watch.md and the rules differ in {listed ^ set(alerts(side))}"
+        assert listed == set(alerts(side)), f"{PAGE.name} and the rules differ in {listed ^ set(alerts(side))}"
         for name, rule in alerts(side).items():
             assert re.fullmatch(r"\{severity: (critical|warning|info)\}", field(rule, "labels")), name
             assert field(rule, "summary") and field(rule, "description"), name

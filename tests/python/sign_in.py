@@ -22,7 +22,9 @@ from collections.abc import Callable
 
 from windows import SOON, Window, plain_windows, real_windows
 
-GUIDE = (pathlib.Path(__file__).parents[2] / "docs/central/sign-in.md").read_text()
+DOCS = pathlib.Path(__file__).parents[2] / "docs"
+GUIDE = (DOCS / "central/sign-in.md").read_text().split("\n## Single sign-on\n")[1]
+REFERENCE = (DOCS / "reference/aggregator/sign-in.md").read_text()
 # With all that has to be escaped on its way.
 SECRET = "s3cret +/:%&="
 WAY_IN = "Sign in with your organisation"
@@ -285,7 +287,7 @@ class Walk:
     def the_settings_for_login_gov_work(self) -> None:
         office, level = self.office, "urn:acr.login.gov:auth-only"
         key, settings = office.data / "client-key.pem", office.data / "aggregator.toml"
-        section = GUIDE.split("```toml\n")[2].split("```")[0].replace("https://secure.login.gov/", office.issuer)
+        section = REFERENCE.split("```toml\n")[1].split("```")[0].replace("https://secure.login.gov/", office.issuer)
         section = re.sub('client = ".*"', 'client = "tributary"\nca_file = "organisation-ca.pem"', section)
         settings.write_text(settings.read_text().split("[sign_in]")[0] + section.replace("select_account", "login"))
         office.people["6"] = {"email": "ada@example.gov", "email_verified": True}

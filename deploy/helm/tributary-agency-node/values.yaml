@@ -1,4 +1,4 @@
-# The guide is docs/kubernetes.md.
+# The guide is docs/operations/kubernetes.md.
 
 # Required: the aggregator's URL, as https://HOST:PORT.
 aggregator: ""

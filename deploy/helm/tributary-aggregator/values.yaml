@@ -1,4 +1,4 @@
-# The guide is docs/kubernetes.md.
+# The guide is docs/operations/kubernetes.md.
 
 # Required: the DNS names or IP addresses that nodes connect to. The server certificate lists them.
 hosts: []
@@ -72,7 +72,7 @@ stopped: false
 # Arguments of one command that a Kubernetes Job runs in place of the daemon. Example: [backup, restore, /backup/FILE].
 maintenance: []
 
-# For large models see docs/central/jobs.md.
+# For large models see docs/reference/aggregator/jobs.md.
 resources:
   requests:
     cpu: "1"
