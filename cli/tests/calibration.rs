@@ -55,10 +55,8 @@ fn default_run_reports_calibration_without_warnings() {
     for epsilon in ["2", "none"] {
         let dir = project(&format!("--epsilon {epsilon} --family trees"));
         let output_text = succeed(dir.path(), RUN);
-        assert!(
-            output_text.contains("for a constant prediction") && output_text.contains("% observed"),
-            "{output_text}"
-        );
+        assert!(!output_text.contains("for a constant prediction"), "{output_text}");
+        assert_eq!(output_text.matches("\nprivacy ").count(), 1, "{output_text}");
         let summary = read_json(&dir.path().join("out/summary.json"));
         assert_eq!((summary.get("remarks"), &summary["default_training"]), (None, &true.into()));
         let report = fs::read_to_string(dir.path().join("out/report.html")).unwrap();
@@ -75,6 +73,10 @@ fn miscalibration_from_a_small_clip_norm_is_printed_and_on_the_model_card() {
     fs::write(&path, job + "\n[evaluation]\nnoise_multiplier = 2.0\n").unwrap();
     let output_text = succeed(dir.path(), RUN);
     assert!(output_text.contains("warning    the model is miscalibrated"), "{output_text}");
+    assert!(
+        output_text.contains("for a constant prediction") && output_text.contains("% observed"),
+        "{output_text}"
+    );
     assert!(output_text.contains("set training.calibration_rounds = "), "{output_text}");
     let page = fs::read_to_string(dir.path().join("out/model-card.md")).unwrap();
     assert!(page.contains("Warning: the model is miscalibrated"), "{page}");

@@ -54,6 +54,8 @@ fn a_model_that_only_tells_sites_apart_is_reported_and_the_site_as_a_feature_rep
     let repaired = train(" --keep hospital");
     assert!(within(&repaired, "shared") > 0.65, "{}", repaired.said);
     assert!(!repaired.said.contains("--keep"), "{}", repaired.said);
+    // Single agencies are listed only with the warning.
+    assert!(blind.said.contains(" records)\n") && !repaired.said.contains(" records)\n"));
 }
 
 #[test]

@@ -22,3 +22,7 @@ class ExampleTest(unittest.TestCase):
         self.assertEqual(refused.returncode, 1)
         self.assertIn("visits.csv exists and is not the example table", refused.stderr)
         self.assertEqual((folder / "visits.csv").read_text(), "mine\n")
+
+
+if __name__ == "__main__":
+    unittest.main()

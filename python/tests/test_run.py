@@ -55,7 +55,7 @@ class MockProgram(unittest.TestCase):
         with self.assertRaises(tributary.SimulationError) as caught:
             self.call("printf \"error: unexpected argument '--epsilon' found\\n\\n  tip: type --precision\\n\" >&2; exit 2")
         first, more = str(caught.exception).splitlines()
-        self.assertEqual(first, "unexpected argument '--epsilon' found")
+        self.assertEqual(first, "unexpected argument 'epsilon' found")
         self.assertIn("Options are those of `tributary run --help`", more)
         with self.assertRaisesRegex(tributary.SimulationError, "SIGKILL"):
             self.call("kill -9 $$")

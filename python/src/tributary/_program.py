@@ -15,6 +15,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import IO, Any, Iterator, Mapping, Optional, Union
 
+from ._messages import usage_error, with_arguments
 from ._progress import Display
 
 NAME = "simulate"
@@ -102,9 +103,11 @@ def call(command: str, file: Path, out: Path, options: Mapping[str, Any], displa
     if code != 0:
         said = "\n".join(failure).strip().removeprefix("error: ")
         if code == MISUSED:
-            # What follows is about words on a command line, which nobody has typed.
-            said = said.split("\n\n")[0]
+            said = usage_error(said)
             said += f"\nOptions are those of `tributary {command} --help`; change other settings in the job or scenario"
+        elif command != "convert":
+            # The options of `convert` have no equivalent in Python.
+            said = with_arguments(said)
         how = signal.Signals(-code).name if code < 0 else f"exit code {code}"
         raise SimulationError(said or f"`tributary {command}` ended with {how}", code, out)
 

@@ -10,6 +10,8 @@ import time
 import warnings
 from typing import Any, Callable, Optional
 
+from ._messages import with_arguments
+
 #: Seconds between two drawings of a bar, and between two lines.
 DRAWN, LINE = 0.1, 10.0
 FORMAT = "{percentage:3.0f}%|{bar}| {n_fmt}/{total_fmt} [{elapsed}<{remaining}{postfix}]"
@@ -52,7 +54,7 @@ class Display:
         if self.warnings is not None and line.startswith("warning: "):
             self.warnings.append(line.removeprefix("warning: "))
         elif not (self.quiet and line.startswith("note: ")):
-            self.say(line)
+            self.say(with_arguments(line))
 
     def take(self, event: dict[str, Any]) -> None:
         """Hears an event."""

@@ -10,12 +10,11 @@ from pathlib import Path
 from typing import Any
 
 from ._frames import cell_text
-from ._messages import with_arguments
-from ._program import SimulationError, call
+from ._program import call
 from ._progress import Display
 
 CLASS_WEIGHTS = "data.label.class_weights"
-#: The notice shown to the user for every simulated model that is trained with differential privacy.
+#: The estimators' warning for a simulated model that is trained with differential privacy.
 SIMULATED_NOISE = (
     "This is a simulation: its noise is derived from a seed and protects nobody. The model shows the accuracy to "
     "expect at this epsilon, and is as sensitive as the table."
@@ -32,12 +31,40 @@ class _Silent(Display):
 def draft(table: Path, folder: Path, epsilon: float | None, options: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Lets ``tributary new`` write ``job.toml`` and ``scenario.toml`` into a folder, and returns its decisions."""
     fixed = {"epsilon": "none" if epsilon is None else epsilon, "replace": True, "progress": None}
-    try:
-        call("new", table, folder, {**options, **fixed}, _Silent())
-    except SimulationError as error:
-        raise SimulationError(with_arguments(str(error)), error.code, error.folder) from None
+    call("new", table, folder, {**options, **fixed}, _Silent())
     decisions: list[dict[str, Any]] = json.loads((folder / "decisions.json").read_text(encoding="utf-8"))
     return decisions
+
+
+def describe_quality(summary: Mapping[str, Any]) -> str:
+    """The line that gives a run's main test metric beside that of the pooled baseline, if there is one."""
+    amounts = summary.get("amounts")
+    if amounts:
+        name = "explained deviance" if amounts["counts"] else "R squared"
+        federated, pooled = amounts["explained"]["federated"], amounts["explained"].get("pooled")
+    else:
+        key, name = ("test_auc", "AUC") if "test_auc" in summary else ("test_accuracy", "accuracy")
+        name = "concordance" if summary.get("times_to_event") else name
+        federated, pooled = summary.get(key), summary.get(f"pooled_{key}")
+    if federated is None:
+        return f"Test loss: {summary['test_log_loss']} federated."
+    baseline = "" if pooled is None else f", {pooled:.3f} on the pooled rows without privacy"
+    return f"Test {name}: {federated:.3f} federated{baseline}."
+
+
+def print_outcome(summary: Mapping[str, Any]) -> None:
+    """Prints a simulated model's quality, and its privacy."""
+    Display().say(describe_quality(summary))
+    print_privacy(summary)
+
+
+def print_privacy(summary: Mapping[str, Any]) -> None:
+    """Prints the one line about the privacy of a simulated model."""
+    epsilon = summary.get("epsilon")
+    if epsilon is None:
+        Display().say("Privacy: none, so the model is as sensitive as the table.")
+    else:
+        Display().say(f"Privacy: epsilon {epsilon:.2f} in a real federation. Simulated noise protects nobody.")
 
 
 def seed_settings(seed: Any) -> dict[str, int]:

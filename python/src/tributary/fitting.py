@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Mapping, Optional, Sequence, Union
 from . import _names, _scenario, _scores, _settings, _training
 from ._frames import cell_text, is_missing
 from ._given import Given
-from ._messages import as_argument, warn, with_arguments
+from ._messages import as_argument, warn
 from ._prediction import with_names
 from ._program import MISUSED, SimulationError
 from ._progress import Display, display
@@ -170,7 +170,8 @@ def fit(
 ) -> Fitted:
     """Trains a model in a simulated federation, from a table and its target column.
 
-    It prints how it interpreted the table's columns, with the argument that changes each decision.
+    It prints how it interpreted the table's columns, with the argument that changes each decision, and then the
+    model's quality beside a baseline.
 
     Args:
         table: A file, a frame of pandas or polars, an Arrow table, a dictionary of columns or an array. Categorical
@@ -271,18 +272,17 @@ def fit(
         if error.code != MISUSED:
             raise
         raise SimulationError(_misuse(str(error).splitlines()[0]), error.code, error.folder) from None
-    warn(map(with_arguments, shown.warnings))
-    if run.summary.get("epsilon") is not None:
-        Display().say(_training.SIMULATED_NOISE)
+    warn(shown.warnings)
+    _training.print_outcome(run.summary)
     return Fitted(run, _classes(run, given), tuple(decisions), given.layouts)
 
 
 def _misuse(problem: str) -> str:
     """The program's complaint about its options, in terms of the arguments of ``fit``."""
-    option = re.search(r"unexpected argument '--([\w-]+)", problem)
+    option = re.search(r"unexpected argument '(\w+)", problem)
     if option is None:
         return f"{problem}\nhelp(tributary.fit) lists the arguments; {_names.OTHER_SETTINGS}"
-    name = option.group(1).replace("-", "_")
+    name = option.group(1)
     known = [*inspect.signature(fit).parameters, *_settings.SHORTCUTS, *_names.OTHER_NAMES, "rounds"]
     return f"unexpected argument {name!r}: {_names.advice(name, known, {})}\nhelp(tributary.fit) lists the arguments"
 

@@ -193,8 +193,7 @@ def tune(
         # exp overflows above 709, which only a diverged model reaches.
         before, after = (math.exp(min(loss, 700)) for loss in (losses[0], losses[-1]))
         Display().say(f"Perplexity of the held-out texts: {before:.1f} before, {after:.1f} after.")
-    if run.summary.get("epsilon") is not None:
-        Display().say(_training.SIMULATED_NOISE)
+    _training.print_privacy(run.summary)
     return _classifier(run, rows or [], decisions) if is_classifier else Tuned(run)
 
 

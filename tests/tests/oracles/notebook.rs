@@ -25,6 +25,7 @@ fn python_runs_simulations_and_sweeps() {
         "test_predictions.py",
         "test_fitting.py",
         "test_example.py",
+        "test_messages.py",
     ];
     run_python_tests(&scripts, ("pandas, matplotlib", "results.txt"));
 }

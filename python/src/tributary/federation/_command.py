@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from .._messages import warn
+from .._messages import usage_error, warn, with_arguments
 from .._program import MISUSED, _lines, _option, find
 from .._progress import Display
 
@@ -67,7 +67,7 @@ class Output:
         elif line:
             self.notes.append(line.removeprefix("note: "))
             if echo:
-                Display().say(line)
+                Display().say(with_arguments(line))
 
     def error_message(self) -> str:
         """The command's error without its prefix; empty if there is none."""
@@ -177,11 +177,9 @@ def _job_in(lines: Sequence[str]) -> str | None:
 def _error(command: str, code: int, output: Output) -> FederationError:
     message = output.error_message()
     if code == MISUSED:
-        # The usage lines that follow are about a command line, which the caller has not typed.
-        message = (
-            message.split("\n\n")[0]
-            + f"\nKeyword arguments are the options of `tributary {command} --help`"
-        )
+        message = f"{usage_error(message)}\nKeyword arguments are the options of `tributary {command} --help`"
+    else:
+        message = with_arguments(message)
     if not message:
         ending = signal.Signals(-code).name if code < 0 else f"exit code {code}"
         message = "\n".join(

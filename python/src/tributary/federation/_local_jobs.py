@@ -18,10 +18,10 @@ from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
 
-from .._messages import warn, with_arguments
+from .._messages import warn
 from .._program import _event
 from .._progress import Display
-from .._training import SIMULATED_NOISE
+from .._training import print_outcome
 from ..results import Run
 from ..run import _warning_count
 from ._command import FederationError, Output, command_line
@@ -133,9 +133,8 @@ class LocalJob(Job):
         remarks = summary.get("remarks", [])[
             : _warning_count(summary.get("calibration") or {})
         ]
-        warn(map(with_arguments, [*status["warnings"], *summary.get("warnings", []), *remarks]))
-        if summary.get("epsilon") is not None:
-            Display().say(SIMULATED_NOISE)
+        warn([*status["warnings"], *summary.get("warnings", []), *remarks])
+        print_outcome(summary)
         return TrainedModel(self.id, self.folder / RESULTS)
 
     def _is_running(self) -> bool:

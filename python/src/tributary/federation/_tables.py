@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from .._messages import with_arguments
+
 if TYPE_CHECKING:
     import pandas
 
@@ -89,12 +91,13 @@ def answer_frame(report: Mapping[str, Any]) -> pandas.DataFrame:
     answer.attrs.update(
         {
             name: report[name]
-            for name in ("epsilon", "delta", "agencies", "job", "warnings")
+            for name in ("epsilon", "delta", "agencies", "job")
         }
     )
     for name in ("covered", "left_out_agencies"):
         if name in report:
             answer.attrs[name] = report[name]
     answer.attrs["row_account"] = report.get("row_account")
-    answer.attrs["notes"] = report.get("notes", [])
+    for name in ("warnings", "notes"):
+        answer.attrs[name] = list(map(with_arguments, report.get(name, [])))
     return answer

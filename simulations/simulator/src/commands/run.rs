@@ -22,7 +22,7 @@ use tributary_results::results_folder::{EVIDENCE, RunFolder};
 use tributary_scenario_loader::scenario::{DataSource, Scenario};
 
 use crate::cli::RunArgs;
-use crate::commands::print_summary;
+use crate::commands::run_summary::print_summary;
 use crate::tuning_plan::TuningPlan;
 
 /// Runs the scenario and writes its results.

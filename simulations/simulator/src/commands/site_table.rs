@@ -7,20 +7,24 @@ use tributary_value::number::format_thousands;
 /// Maximum number of agencies that are listed. The report has all of them.
 const MAX_LISTED: usize = 6;
 
-/// Returns the lines, or none if the agencies have no test rows of their own.
+/// Returns the lines, or none if the agencies have no test rows of their own. Single agencies are listed only if the
+/// run has a warning.
 pub(super) fn lines(summary: &Summary) -> Vec<String> {
     let Some(sites) = &summary.sites else { return Vec::new() };
     let metric =
         |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |value| format!("{value:.4}"));
     let verdict = summary.site_verdict().map(|verdict| {
         let (alone, better, compared) = (metric(sites.alone), verdict.better, verdict.compared);
-        format!(", {alone} alone; the shared model is better at {better} of {compared} agencies")
+        format!(", {alone} for each agency alone; federated is better at {better} of {compared}")
     });
     let mut lines = vec![format!(
         "own rows   {} federated{}",
         metric(sites.shared),
         verdict.unwrap_or_default()
     )];
+    if summary.warnings.is_empty() {
+        return lines;
+    }
     let mut listed: Vec<&Site> = sites.agencies.iter().collect();
     if listed.len() > MAX_LISTED {
         listed.sort_by_key(|site| std::cmp::Reverse(site.test_records));
