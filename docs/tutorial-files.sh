@@ -1,4 +1,4 @@
-# Sourced by tutorial.md: writes synthetic tables and their dataset card into the current folder, and defines the function `approve`.
+# Sourced by start/first-federation.md: writes synthetic tables and their dataset card into the current folder, and defines the function `approve`.
 
 agencies="nih va doe hhs usda"
 

@@ -19,8 +19,21 @@ extra:
   # The pages of one pattern appear in the order in which the section's first page links to them.
   sections:
     Start: [README.md, docs/start/install.md, docs/start/first-model.md, docs/start/*]
-    Analyse: [docs/analyse/README.md, docs/analyse/*]
-    Train: [docs/train/README.md, docs/train/*]
+    Analyse:
+      - docs/analyse/connect.md
+      - docs/analyse/sql.md
+      - docs/analyse/regression.md
+      - docs/analyse/survival-and-table1.md
+      - docs/analyse/synthetic.md
+      - docs/analyse/*
+    Train:
+      - docs/train/tables.md
+      - docs/train/agencies.md
+      - docs/train/tuning.md
+      - docs/train/classifiers.md
+      - docs/train/network.md
+      - docs/train/fairness.md
+      - docs/train/*
     Run a node: [docs/agency-it.md, docs/agency/*]
     Run the aggregator: [docs/central-team.md, docs/central/*]
     Both services: [docs/operations.md, docs/kubernetes.md, docs/notices.md]

@@ -193,8 +193,8 @@ class Refusals(unittest.TestCase):
         self.check(Sorting(), ROW, unknown, "x.topk(4)", "supported operators: abs, ")
 
     def test_the_guide_lists_what_is_known(self):
-        guide = (Path(__file__).parents[2] / "docs/train/models.md").read_text(encoding="utf-8")
-        section = guide.split("\n## Your own PyTorch model\n")[1].split("\n## ")[0]
+        guide = (Path(__file__).parents[2] / "docs/reference/training/networks.md").read_text(encoding="utf-8")
+        section = guide.split("\n## Supported operators\n")[1].split("\n## ")[0]
         for name in operators().split(", "):
             self.assertIn(f"`{name}`", section)
 

@@ -17,6 +17,7 @@ import numpy
 import pandas
 
 import tributary
+from tributary.example import build_tables
 
 #: Quick, and without what a model is compared with.
 OPTIONS = {"progress": False, "no_comparisons": True, "trainer": "reference"}
@@ -41,7 +42,7 @@ def loans(rows=3000):
 
 def first_block(page, language):
     """Returns the first code block in this language of a guide for researchers."""
-    guide = Path(__file__).resolve().parents[2] / "docs/train" / page
+    guide = Path(__file__).resolve().parents[2] / "docs" / page
     return guide.read_text(encoding="utf-8").split(f"```{language}\n")[1].split("```")[0]
 
 
@@ -52,11 +53,15 @@ class Fitting(unittest.TestCase):
         self.folder = Path(folder.name)
 
     def test_the_guide_prints_the_output_it_shows(self):
-        example = first_block("simulate.md", "python") + first_block("python.md", "python")
-        expected, printed = first_block("python.md", "text"), io.StringIO()
+        example = first_block("start/first-model.md", "python")
+        expected, printed = first_block("start/first-model.md", "text"), io.StringIO()
         self.addCleanup(os.chdir, os.getcwd())
         os.chdir(self.folder)
-        with contextlib.redirect_stdout(printed), self.assertWarnsRegex(tributary.TributaryWarning, r"89\+"):
+        for name in ("visits.csv", "today.csv"):
+            Path(name).write_text(build_tables()[name], encoding="utf-8")
+        with contextlib.redirect_stdout(printed), contextlib.redirect_stderr(printed), warnings.catch_warnings():
+            warnings.simplefilter("always", tributary.TributaryWarning)
+            warnings.showwarning = lambda message, category, *_: print(f"{category.__name__}: {message}")
             exec(example, {})
         self.assertEqual(printed.getvalue(), expected)
 
@@ -115,7 +120,7 @@ class Fitting(unittest.TestCase):
         self.assertEqual(model.run.model.columns, ["branch", "income", "kind"])
         model, printed, _ = self.told(loans(), keep="written_off", ignore=["branch", "kind"], positive=False)
         self.assertEqual((model.run.model.columns, model.classes_.tolist()), (["income", "written_off"], [True, False]))
-        self.assertNotIn("protects nobody", printed)
+        self.assertRegex(printed, r"Test AUC: \d\.\d+ federated\.\nPrivacy: none[^\n]*\n$")
 
     def test_a_question_names_the_argument_that_answers_it(self):
         frame = loans().assign(status=lambda rows: 1 + rows["defaulted"], days=lambda rows: rows["number"] % 90 + 1)

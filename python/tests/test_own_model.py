@@ -16,7 +16,7 @@ from unittest import mock
 import tributary
 
 ROOT = Path(__file__).resolve().parents[2]
-GUIDES = ROOT / "docs/train"
+GUIDES = ROOT / "docs"
 #: What makes it small.
 SMALLER = {"seeds=10": "seeds=2", "[0.5, 1, 2, 4, 8]": "[1, 8], 'rounds': 2", '"records": 3000': '"records": 300'}
 
@@ -66,7 +66,7 @@ class OwnModel(unittest.TestCase):
         self.addCleanup(patch.stop)
 
     def test_the_guide_leads_to_its_curve(self):
-        story, names = code("models.md", "## Your own PyTorch model", "python")[0], {}
+        story, names = code("train/network.md", "# Train your own network", "python")[0], {}
         for usual, small in SMALLER.items():
             self.assertIn(usual, story)
             story = story.replace(usual, small)
@@ -76,12 +76,12 @@ class OwnModel(unittest.TestCase):
         self.assertEqual(list(names["sweep"].table["seeds"]), [2, 2])
 
     def test_the_guide_leads_from_a_table_to_a_model(self):
-        job, chance, names = code("jobs.md", "# Jobs", "toml")[0], random.Random(1), {}
+        job, chance, names = code("reference/training/jobs.md", "# Jobs", "toml")[0], random.Random(1), {}
         Path("visits-job.toml").write_text(job.replace("[data]", "[training]\nrounds = 2\n\n[data]"), encoding="utf-8")
         wards, answers = ["surgery", "medicine"], ["yes", "no"]
         rows = [f"{chance.randrange(100)},{chance.choice(wards)},{chance.choice(answers)}\n" for _ in range(600)]
         Path("visits.csv").write_text("age,ward,back\n" + "".join(rows), encoding="utf-8")
-        story = code("models.md", "## Your own PyTorch model", "python")[1]
+        story = code("train/network.md", "## Train on your own table", "python")[0]
         # Comparisons take ten times as long as the run, and `simulations/simulator/tests/families.rs` has those of such a network.
         self.assertIn('"results")', story)
         story = story.replace('"results")', '"results", no_comparisons=True)')

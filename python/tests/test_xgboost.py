@@ -20,7 +20,7 @@ import shap
 import tributary
 import xgboost
 
-GUIDE = Path(__file__).parents[2] / "docs" / "researchers" / "models.md"
+GUIDE = Path(__file__).parents[2] / "docs/reference/training/models.md"
 COUNTIES = ["Bernalillo", "Doña Ana", "Otero", "Évora", "東京"]
 
 

@@ -1,8 +1,9 @@
-"""``python -m tributary.example`` writes the made-up hospital tables that the guides use. It needs no other package."""
+"""``python -m tributary.example`` writes the made-up tables that the guides use. It needs no other package."""
 
 from __future__ import annotations
 
 import argparse
+import json
 import math
 import random
 import sys
@@ -17,6 +18,7 @@ FIRST_DAY = date(2018, 1, 1)
 DESCRIPTION = """\
 visits.csv                  5,000 stays at five clinics: PatientID, clinic, ward, age, days, back (readmitted)
 today.csv                   three new stays to predict: ward, age, days
+reports.jsonl               200 short texts: report, summary
 cohort/AGENCY/stays.csv     two stays for each patient: patient, day, ward, age, sex, days, cost, back
 cohort/AGENCY/patients.csv  one row for each patient: patient, entered, left, days (of follow-up), died, arm, age, sex,
                             stage, bmi, weight (a sampling weight)"""
@@ -27,6 +29,7 @@ def build_tables() -> dict[str, str]:
     tables = {
         "visits.csv": _visits(random.Random(1)),
         "today.csv": iter(["ward,age,days", "surgery,82,12", "medicine,25,2", "medicine,60,7"]),
+        "reports.jsonl": _reports(),
     }
     for agency in AGENCIES:
         tables[f"cohort/{agency}/stays.csv"] = _stays(agency, random.Random(f"stays of {agency}"))
@@ -60,6 +63,14 @@ def _visits(chance: random.Random) -> Iterator[str]:
         age, days = chance.randint(18, 89), chance.randint(1, 14)
         back = "yes" if age + days * (6 if ward == "surgery" else 2) > chance.gauss(90, 45) else "no"
         yield f"{patient},{clinic},{ward},{age if age < 89 else '89+'},{days},{back}"
+
+
+def _reports() -> Iterator[str]:
+    """Reports of bird strikes, each with a summary that names the part of the aircraft."""
+    for flight in range(50):
+        for part in ("engine", "wing", "windshield", "radome"):
+            report = f"A bird hit the {part} of flight {flight} during the climb."
+            yield json.dumps({"report": report, "summary": f"{part} strike"})
 
 
 def _stays(agency: str, chance: random.Random) -> Iterator[str]:

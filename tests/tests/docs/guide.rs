@@ -1,7 +1,7 @@
 //! Runs the tutorial's commands: a federation of five agencies, from set-up to the withdrawal of a dataset.
 //!
-//! All plain `sh` fences form one script. Fences with an additional tag build the programs and are skipped, because the
-//! script uses the programs that were already built for this test run.
+//! All plain `sh` fences form one script. Fences with an additional tag are skipped: they prepare a folder or an
+//! identity that the script already has.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -22,8 +22,16 @@ const PORTS: [&str; 2] = [":7443", ":8443"];
 /// Prefix of a chapter's title in the script's output.
 const CHAPTER: &str = "CHAPTER ";
 
+/// The heading of the tutorial's last chapter, which stops the daemons.
+const LAST_CHAPTER: &str = "## Continue, or stop";
+
+/// The guides that continue with the tutorial's federation. The text before a guide's first heading is a chapter whose
+/// title is the guide's path.
+const CONTINUATIONS: [&str; 4] =
+    ["analyse/connect.md", "train/agencies.md", "train/fairness.md", "train/releases.md"];
+
 /// Each chapter's title, with texts that its output must contain.
-const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
+const EXPECTED_OUTPUT: [(&str, &[&str]); 12] = [
     ("Set up", &["enrolled as nih"]),
     (
         "1. Train a model",
@@ -40,31 +48,35 @@ const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
         &["5 agencies, 30,000 rows. Cost to each agency", "5 agencies. Cost to each agency"],
     ),
     (
-        "3. Request a study and release a model",
-        &[
-            "no commercial use",
-            "approved by 5 of 5",
-            "5 agencies. Cost to each agency",
-            "all rounds are certified",
-            "signed by the aggregator",
-            "model, card and lineage recomputed",
-            "release/model.safetensors is as it was given out",
-        ],
+        "Request access",
+        &["no commercial use", "approved by 5 of 5", "5 agencies. Cost to each agency"],
     ),
+    ("train/agencies.md", &["all rounds are certified"]),
     (
-        "4. Investigate a fairness gap",
+        "train/fairness.md",
         &[
             "NUMBERS ABOUT THIS AGENCY ALONE",
             "at least 0.8: FAIL",
             "did not pass its fairness gate",
-            "Private report",
+        ],
+    ),
+    ("Find the cause at an agency", &["Private report"]),
+    (
+        "Repair the model or waive the gate",
+        &[
             "at least 0.8: PASS",
             "its model card states who granted the waiver",
             "**The model was released under a waiver**",
         ],
     ),
+    ("train/releases.md", &["signed by the aggregator", "All checks passed."]),
     (
-        "5. An agency withdraws its data",
+        "Verify without trusting the aggregator",
+        &["model, card and lineage recomputed", "All checks passed."],
+    ),
+    ("Look up a model's lineage", &["release/model.safetensors is as it was given out"]),
+    (
+        "When an agency withdraws its data",
         &[
             "visits is withdrawn",
             "nih/visits is in 4 models and 2 answers",
@@ -76,7 +88,10 @@ const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
 #[test]
 fn tutorial_runs_from_start_to_finish() {
     let dir = tempfile::tempdir().unwrap();
-    let stdout = run_page(&page("start/first-federation.md"), dir.path());
+    let tutorial = page("start/first-federation.md");
+    let (chapters, stop) = tutorial.split_once(LAST_CHAPTER).unwrap();
+    let guides = CONTINUATIONS.map(|name| format!("## {name}\n{}", page(name))).concat();
+    let stdout = run_page(&[chapters, &guides, LAST_CHAPTER, stop].concat(), dir.path());
     for (title, expected) in EXPECTED_OUTPUT {
         let stdout = chapter(&stdout, title);
         for expected in expected {
@@ -90,16 +105,26 @@ fn tutorial_runs_from_start_to_finish() {
     let answers = chapter(&stdout, "2. Run an SQL query");
     let intervals = answers.matches("95 % interval").count();
     assert!(intervals >= 4, "expected two answers with two intervals each: {answers}");
-    let release = chapter(&stdout, "3. Request a study and release a model");
-    assert_eq!(release.matches("All checks passed.").count(), 2, "{release}");
+    assert!(dir.path().join("predictions.csv").is_file());
 
     // The fairness attribution ranks first the two agencies whose tables omit most readmitted women.
-    let fairness_chapter = chapter(&stdout, "4. Investigate a fairness gap");
+    let fairness_chapter = chapter(&stdout, "train/fairness.md");
     let (_, agencies) = fairness_chapter.split_once("\n  without  ").unwrap();
     let first = agencies.lines().skip(1).take(2).filter_map(|line| line.split_whitespace().next());
     let mut first: Vec<&str> = first.collect();
     first.sort_unstable();
     assert_eq!(first, ["doe", "usda"], "{fairness_chapter}");
+}
+
+#[test]
+fn the_commands_of_the_first_model_print_what_the_guide_shows() {
+    let (dir, guide) = (tempfile::tempdir().unwrap(), page("start/first-model.md"));
+    let (_, commands) = guide.split_once("## On the command line").unwrap();
+    let output =
+        run_script(&format!("python3 -m tributary.example\n{}", script(commands)), dir.path());
+    for shown in [page("start/install.md").as_str(), commands, &page("train/tables.md")] {
+        assert_shown_output(shown, &output);
+    }
 }
 
 #[test]
@@ -186,7 +211,7 @@ fn five_agencies_with_five_file_formats_train_and_answer_queries() {
     let folder = python.parent().filter(|folder| folder.is_dir());
     let path = folder.map(|folder| format!("```sh\nPATH='{}':$PATH\n```\n", folder.display()));
     let (dir, tutorial) = (tempfile::tempdir().unwrap(), page("start/first-federation.md"));
-    let (chapters, _) = tutorial.split_once("## 3. ").unwrap();
+    let (chapters, _) = tutorial.split_once(LAST_CHAPTER).unwrap();
     let (setup, table) = ("tributary node setup invitations", "--path tables/$agency/visits.csv");
     assert!(chapters.contains(setup) && chapters.contains(table));
     let count = "## Count\n```sh\ntributary query --identity ada --format csv 'SELECT COUNT(*) FROM visits WHERE age >= 20'\n```\n";

@@ -1,6 +1,6 @@
-//! Runs the commands of the README's section "Run it for real": each party works in a folder of its own, and each
+//! Runs the commands of the guide "Run it for real": each party works in a folder of its own, and each
 //! agency answers the questions of `node setup` on a terminal. The five tables spell their names and values in five
-//! ways. No file is edited, and the commands and prompts are counted to check the numbers that the README states.
+//! ways. No file is edited, and the commands and prompts are counted to check the numbers that the guide states.
 
 #![allow(clippy::unwrap_used)]
 
@@ -192,11 +192,9 @@ fn five_differently_spelled_tables_give_the_true_count_after_eleven_commands() {
     if !has_script() {
         return;
     }
-    let readme = fs::read_to_string(tributary_tests::root().join("README.md")).unwrap();
-    let section =
-        readme.split_once("## Run it for real\n").unwrap().1.split("\n## ").next().unwrap();
+    let guide = super::guide::page("start/real-federation.md");
     let local = format!("127.0.0.1 --listen 127.0.0.1:{}", free_port());
-    let script = super::guide::script(section).replace("aggregator.example.gov", &local);
+    let script = super::guide::script(&guide).replace("aggregator.example.gov", &local);
     let lines: Vec<&str> = script.lines().collect();
     let [init, serve, invite, setup, roster, connect, query] = lines[..].try_into().unwrap();
     let root = tempfile::tempdir().unwrap();
@@ -205,7 +203,7 @@ fn five_differently_spelled_tables_give_the_true_count_after_eleven_commands() {
         root.path().join(name)
     };
     let central = folder("central");
-    let codebook = section.split_once("```toml\n").unwrap().1.split("```").next().unwrap();
+    let codebook = guide.split_once("```toml\n").unwrap().1.split("```").next().unwrap();
     fs::write(central.join("visits.card.toml"), codebook).unwrap();
     let deliver_invitation = |name: &str| {
         let file = format!("{name}.invitation");

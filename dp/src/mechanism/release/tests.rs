@@ -284,7 +284,7 @@ fn compact_encoding_trades_bytes_for_noise() {
     }
 }
 
-/// Checks the claim in `docs/train/jobs.md` that for large tables, compact encoding saves almost no bits and adds
+/// Checks the claim in `docs/reference/training/jobs.md` that for large tables, compact encoding saves almost no bits and adds
 /// noise.
 #[test]
 fn compact_encoding_does_not_benefit_large_tables() {
@@ -310,7 +310,7 @@ fn compact_encoding_does_not_benefit_large_tables() {
     let sentence = format!(
         "{ten} % more noise at 10 million, {twenty} % at 20 million and {fifty} % at 50 million"
     );
-    let guide = include_str!("../../../../docs/train/jobs.md");
+    let guide = include_str!("../../../../docs/reference/training/jobs.md");
     assert!(guide.contains(&sentence), "{sentence}");
 }
 

@@ -29,7 +29,7 @@ pub(crate) fn prepare(
     arguments: &[&str],
 ) -> Result<(DataDir, Vec<u8>), SimulationError> {
     let raw = find_raw_folder(data, folder)
-        .ok_or_else(|| missing_files_error(data, folder, "train/language.md"))?;
+        .ok_or_else(|| missing_files_error(data, folder, "reference/training/language.md"))?;
     written.put_tables("tables", |tables| {
         // Python's isolated mode (`-I`) keeps the working directory and environment variables from changing the
         // script's imports.
