@@ -34,10 +34,15 @@ extra:
       - docs/train/network.md
       - docs/train/fairness.md
       - docs/train/*
-    Run a node: [docs/agency-it.md, docs/agency/*]
-    Run the aggregator: [docs/central-team.md, docs/central/*]
-    Both services: [docs/operations.md, docs/kubernetes.md, docs/notices.md]
-    Concepts: [docs/how-it-works.md, docs/trust/promises.md, docs/trust/*, proto/secagg/PROTOCOL.md]
+    Run a node: [docs/agency/README.md, "docs/agency/[!w]*"]
+    Run the aggregator: [docs/central/README.md, docs/central/*]
+    Both services: [docs/operations/README.md, docs/operations/*]
+    Concepts:
+      - docs/how-it-works.md
+      - docs/trust/privacy.md
+      - docs/trust/promises.md
+      - docs/agency/what-leaves.md
+      - docs/trust/roster.md
     Reference:
       - docs/reference/README.md
       - docs/reference/commands.md
@@ -45,6 +50,8 @@ extra:
       - docs/reference/settings/README.md
       - docs/reference/settings/*
       - docs/reference/*
+      - docs/trust/*
+      - proto/secagg/PROTOCOL.md
       - CHANGELOG.md
     Developers: [ARCHITECTURE.md, CONTRIBUTING.md, docs/developers/*, benchmarks/*, tests/*]
   # Markdown files that are test data.
