@@ -34,6 +34,7 @@ extra:
       - docs/train/network.md
       - docs/train/fairness.md
       - docs/train/*
+    # what-leaves.md belongs to Concepts.
     Run a node: [docs/agency/README.md, "docs/agency/[!w]*"]
     Run the aggregator: [docs/central/README.md, docs/central/*]
     Both services: [docs/operations/README.md, docs/operations/*]
