@@ -5,12 +5,13 @@
 //! privacy guarantee.
 //!
 //! From the published sums of the earlier rounds, every party must derive the same computation for the next round, bit
-//! for bit. This crate therefore uses only `+ - * /`, `sqrt` and the `libm` crate, in a fixed order. It is independent
+//! for bit. The methods therefore use only `+ - * /`, `sqrt` and the `libm` crate, in a fixed order. The crate is independent
 //! of files, noise, keys and jobs.
 
 pub mod account;
 mod analysis;
 mod contribution;
+pub mod derived;
 pub mod descriptive;
 pub mod distributions;
 pub mod isotonic;
