@@ -15,6 +15,7 @@ impl Outcome {
             Analysis::Marginals(marginals) => crate::synthetic::summary(marginals, self),
             Analysis::Regression(model) => crate::regression::report(model, self),
             Analysis::Subgroups(groups) => crate::regression::subgroups::report(groups, self, None),
+            Analysis::Rates(rates) => crate::descriptive::rates::report(rates, self),
             Analysis::Survival(survival) => crate::descriptive::survival::report(survival, self),
             Analysis::Summary(summary) => crate::descriptive::table1::report(summary, self),
         };

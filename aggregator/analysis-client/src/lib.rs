@@ -21,6 +21,7 @@ mod remarks;
 mod request;
 mod synthetic;
 
+pub use descriptive::rates::RatesArgs;
 pub use descriptive::survival::SurvivalArgs;
 pub use descriptive::table1::Table1Args;
 pub use options::{Epsilon, Options, OutputFormat};

@@ -42,6 +42,7 @@ impl Outcome {
                 };
                 (&regression.response.quantities().0.column, model)
             }
+            Analysis::Rates(rates) => (&rates.event, Model::Curves),
             Analysis::Survival(survival) => (&survival.event, Model::Curves),
             Analysis::Summary(_) | Analysis::Marginals(_) => return None,
         };
@@ -63,6 +64,7 @@ impl Outcome {
                     _ => false,
                 }
             }
+            Analysis::Rates(rates) => code == Some(rates.event_value),
             Analysis::Survival(survival) => code == Some(survival.event_value),
             Analysis::Summary(_) | Analysis::Marginals(_) => false,
         };

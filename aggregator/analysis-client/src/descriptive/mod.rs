@@ -1,8 +1,11 @@
-//! The `survival` and `table1` commands: their options, and the estimates and reports that each computes from a single
-//! securely aggregated sum.
+//! The `survival`, `table1` and `rates` commands: their options, and the estimates and reports that each computes from
+//! securely aggregated sums.
 
 pub(crate) mod display;
+mod event;
+mod formula;
 pub(crate) mod groups;
+pub(crate) mod rates;
 pub(crate) mod survival;
 pub(crate) mod table1;
 mod totals;

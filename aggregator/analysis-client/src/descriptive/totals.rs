@@ -1,9 +1,9 @@
 //! The published sum of a descriptive analysis, scaled back to (weighted) numbers of records.
 
-use anyhow::{Result, bail, ensure};
-use tributary_analysis_rounds::PublishedSum;
+use anyhow::{Result, ensure};
 use tributary_analysis_rounds::descriptive::Encoding;
 use tributary_analysis_rounds::distributions::Z_95;
+use tributary_analysis_rounds::{PublishedSum, Shape};
 
 use crate::Outcome;
 
@@ -36,15 +36,7 @@ impl Totals {
     /// Decodes the sum, which holds the cells, then any sums with squared weights, and last the count of privacy units
     /// without a usable record.
     pub(super) fn decode(encoding: &Encoding, outcome: &Outcome) -> Result<Self> {
-        let sums = outcome.sums.as_slice();
-        let [PublishedSum { values, noise }] = sums else {
-            bail!("expected the sum of one round, but found {}", sums.len())
-        };
-        let is_finite = values.iter().chain([noise]).all(|value| value.is_finite());
-        ensure!(
-            values.len() == encoding.shape().length && is_finite,
-            "the published sum does not belong to this analysis"
-        );
+        let PublishedSum { values, noise } = &average_rounds(&outcome.sums, encoding.shape())?;
         let (cell_sums, rest) = values.split_at(encoding.block_length);
         let cell = |(index, value): (usize, &f64)| {
             let sum = value / encoding.scale;
@@ -63,6 +55,29 @@ impl Totals {
             unaccounted: left_out.filter(|_| outcome.row_account.is_none()),
         })
     }
+}
+
+/// Returns the mean of the rounds' sums, which has less noise than one of them.
+fn average_rounds(sums: &[PublishedSum], shape: Shape) -> Result<PublishedSum> {
+    ensure!(
+        sums.len() == shape.rounds as usize,
+        "expected {} sums, one for each round, but found {}",
+        shape.rounds,
+        sums.len()
+    );
+    let (mut totals, mut variance) = (vec![0.0; shape.length], 0.0);
+    let rounds = f64::from(shape.rounds);
+    for PublishedSum { values, noise } in sums {
+        let is_finite = values.iter().chain([noise]).all(|value| value.is_finite());
+        ensure!(
+            values.len() == shape.length && is_finite,
+            "the published sum does not belong to this analysis"
+        );
+        totals.iter_mut().zip(values).for_each(|(total, value)| *total += value);
+        variance += noise * noise;
+    }
+    totals.iter_mut().for_each(|total| *total /= rounds);
+    Ok(PublishedSum { values: totals, noise: f64::sqrt(variance) / rounds })
 }
 
 impl std::ops::Add for Cell {

@@ -5,10 +5,9 @@ use serde_json::json;
 use tributary_analysis_rounds::descriptive::{
     CELLS_PER_INTERVAL, Factor, MAX_NOISY_INTERVALS, Survival,
 };
-use tributary_analysis_rounds::{Method, Methods, VariableKind};
+use tributary_analysis_rounds::{Method, Methods};
 use tributary_render::svg::Scale;
 use tributary_render::{Section, Table};
-use tributary_value::matching::parse_bool;
 
 use super::curve::{Interval, Median, Point, estimate_curve, estimate_median};
 use super::log_rank::{LogRank, log_rank};
@@ -19,9 +18,8 @@ use super::resolution::{
 use crate::descriptive::display::{
     decimals_for, format_count, format_fixed, format_interval, into_fields, round_float_error,
 };
-use crate::descriptive::groups::{
-    GroupName, describe_persons, describe_weight, group_names, variable_kind,
-};
+use crate::descriptive::event::{decode_event, describe_event};
+use crate::descriptive::groups::{GroupName, describe_persons, describe_weight, group_names};
 use crate::descriptive::totals::{MIN_COUNT_DEVIATIONS, Totals};
 use crate::plot::{SurvivalPlot, SurvivalSeries, survival_curves};
 use crate::{Figure, Outcome, Report};
@@ -78,19 +76,12 @@ pub(crate) fn report(survival: &Survival, outcome: &Outcome) -> Result<Report> {
     );
     let coverage =
         if context.is_exact { "sampling error" } else { "sampling error and privacy noise" };
-    let event_value = match variable_kind(context, &survival.event) {
-        Some(VariableKind::Category { values }) => {
-            values.get(survival.event_value as usize).cloned().unwrap_or_default()
-        }
-        _ => survival.event_value.to_string(),
-    };
-    let event_sentence = (parse_bool(event_value.as_bytes()) != Some(true))
-        .then(|| format!("The event is the value {event_value:?} of {}.", survival.event));
+    let event_value = decode_event(&survival.event, survival.event_value, context);
     let section = Section::new("Survival")
         .with_subject(&survival.title())
         .table(estimates.summary_table())
         .paragraph(estimates.test_sentence())
-        .paragraphs(event_sentence)
+        .paragraphs(describe_event(&survival.event, &event_value))
         .paragraphs(describe_weight(survival.weight.as_deref()));
     let over_time = Section::new("Survival over time")
         .table(estimates.time_table())

@@ -16,7 +16,9 @@ use crate::{Forecast, Report};
 /// `min + (max - min) / 4` and that the levels of each categorical column are equally frequent.
 pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
     let context = &forecast.context;
-    let noise = forecast.noise / summary.encoding(context)?.scale;
+    let encoding = summary.encoding(context)?;
+    let noise = forecast.noise / encoding.scale / f64::from(encoding.rounds).sqrt();
+    let rank_noise = summary.rank_noise(context, forecast.noise)?;
     let (weight, weight_note) = assumed_weight(summary.weight.as_deref(), context);
     let records = (forecast.rows as f64 / count_groups(&summary.groups, context)? as f64).round();
     // Returns the weighted sums over the group of a quantity whose mean per record is `share`.
@@ -27,6 +29,12 @@ pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
     let mut noise_half_widths = vec![("n", "count", Some(Z_95 * noise))];
     for characteristic in &summary.characteristics {
         let (statistic, variance) = match characteristic {
+            Characteristic::Number { column, .. }
+                if summary.quartiles.iter().any(|wanted| wanted.column == *column) =>
+            {
+                let percentiles = 100.0 * rank_noise / (records * weight).max(1.0);
+                ("median, in percentiles", Some(percentiles * percentiles))
+            }
             Characteristic::Number { min, max, .. } => {
                 // Values are scaled to `[-1, 1]`, where the assumed mean is -0.5. The other four cells, for the higher
                 // moments and the missing values, are zero.

@@ -3,12 +3,13 @@
 mod difference;
 mod estimate;
 mod forecast;
+mod quartiles;
 mod report;
 mod table;
 
 use anyhow::{Result, bail, ensure};
 use tributary_analysis_rounds::Analysis;
-use tributary_analysis_rounds::descriptive::{Characteristic, Summary};
+use tributary_analysis_rounds::descriptive::{Characteristic, Quartiles, Summary};
 use tributary_analysis_rounds::regression::Quantity;
 
 pub(crate) use self::report::report;
@@ -31,6 +32,10 @@ pub struct Table1Args {
     /// Numeric columns to treat as categorical: the table shows a count for each value instead of the mean.
     #[arg(long, value_name = "A,B,...", value_delimiter = ',')]
     categorical: Vec<String>,
+    /// Numeric columns for which the table shows the median and the quartiles instead of the mean. Each adds as much
+    /// noise as another numeric column.
+    #[arg(long, value_name = "A,B,...", value_delimiter = ',')]
+    median: Vec<String>,
     /// Narrower bounds for a numeric column, which reduce the noise in its statistics. Values outside these bounds are
     /// clamped. Repeat the option for several columns.
     #[arg(long, value_name = "COLUMN=LOW:HIGH", value_parser = parse_clip)]
@@ -72,6 +77,7 @@ impl Table1Args {
             columns: respell(&self.columns),
             by: respell(&self.by),
             categorical: respell(&self.categorical),
+            median: respell(&self.median),
             clip: clip.collect(),
             weight: self.weight.as_ref().map(|name| schema.spelling(name)),
         }
@@ -98,7 +104,28 @@ impl Table1Args {
                 "--categorical or --clip refers to {name}, which is not summarised: add it to --columns"
             );
         }
-        Ok(Summary { groups, characteristics, weight: self.weight.clone() })
+        check_distinct(&self.median, "--median")?;
+        let quartiles = self.median.iter().map(|name| self.quartiles(schema, name, &names));
+        let quartiles = quartiles.collect::<Result<_>>()?;
+        Ok(Summary { groups, characteristics, weight: self.weight.clone(), quartiles })
+    }
+
+    fn quartiles(
+        &self,
+        schema: &Schema,
+        name: &String,
+        summarised: &[String],
+    ) -> Result<Quartiles> {
+        ensure!(
+            summarised.contains(name),
+            "--median refers to {name}, which is not summarised: add it to --columns"
+        );
+        match schema.column(name)?.kind {
+            ColumnKind::Number { is_whole, .. } if !self.categorical.contains(name) => {
+                Ok(Quartiles { column: name.clone(), is_whole: is_whole == Some(true) })
+            }
+            _ => bail!("--median applies only to continuous columns, but {name} is categorical"),
+        }
     }
 
     /// Returns the columns to summarise.

@@ -9,7 +9,8 @@ use tributary_analysis_rounds::distributions::Z_95;
 use tributary_analysis_rounds::{Context, VariableKind};
 use tributary_render::{Section, Table, escape_markdown};
 
-use super::difference::Difference;
+use super::difference::{Difference, TOO_FEW_RECORDS};
+use super::quartiles;
 use super::table::{CharacteristicBlock, Entry, Group, Table1Statistics};
 use crate::descriptive::display::{
     decimals_for, format_count, format_fixed, format_interval, into_fields,
@@ -27,7 +28,7 @@ const WITHHELD: &str = "withheld";
 pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
     let context = &outcome.context;
     let totals = Totals::decode(&summary.encoding(context)?, outcome)?;
-    let statistics = Table1Statistics::new(summary, context, &totals);
+    let statistics = Table1Statistics::new(summary, outcome, &totals)?;
     let (rows, mut notes) = (formatted_rows(&statistics), notes(summary, context, &statistics));
     // Without noise, a figure is withheld only if it is undefined, which a footnote explains.
     let mut withheld = describe_withheld(&statistics);
@@ -42,6 +43,10 @@ pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
     let mut markdown = table.markdown() + &markdown_notes;
     let mut sections = vec![Section::new("Table 1").table(table).paragraphs(&notes)];
 
+    if let Some(table) = quartiles::interval_table(&statistics) {
+        markdown += &format!("\n{}", table.markdown());
+        sections.push(Section::new("Medians and quartiles").table(table));
+    }
     let differences = listed_differences(&statistics);
     if pair_count(&statistics) > 1 {
         let pairs = differences.iter().map(|(block, reference, group, difference)| {
@@ -74,6 +79,7 @@ pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
         "analysis": "table1", "by": group_columns, "weight": summary.weight, "groups": groups.collect::<Vec<_>>(),
         "rows": statistics.blocks.iter().flat_map(|block| block.lines.iter().flatten()).collect::<Vec<_>>(),
         "differences": differences.collect::<Vec<_>>(), "table": rows, "markdown": markdown, "left_out": totals.left_out,
+        "quartiles": quartiles::to_json(&statistics),
     });
     Ok(Report {
         sections,
@@ -151,18 +157,22 @@ fn formatted_rows(statistics: &Table1Statistics) -> Vec<Vec<String>> {
             let Some(overall) = line.first() else { continue };
             let (statistic, unit, decimals) = match overall.level {
                 Some(_) => ("n (%)", " %", 1),
+                None if block.quartiles.is_some() => ("median (Q1 to Q3)", "", 0),
                 None => (
                     "mean (SD)",
                     "",
                     decimals_for(overall.sd.or(overall.mean).unwrap_or_default().abs(), 3),
                 ),
             };
-            let cells = line
-                .iter()
-                .zip(groups)
-                .map(|(entry, group)| format_entry(entry, group, decimals))
-                .collect();
-            let noise = line.iter().filter_map(|entry| entry.noise).reduce(f64::max);
+            let (cells, noise) = if let Some(quartiles) = &block.quartiles {
+                (quartiles.cells(placeholder(count_noise)), quartiles.noise())
+            } else {
+                let cells = line
+                    .iter()
+                    .zip(groups)
+                    .map(|(entry, group)| format_entry(entry, group, decimals));
+                (cells.collect(), line.iter().filter_map(|entry| entry.noise).reduce(f64::max))
+            };
             let noise = noise
                 .map(|noise| format!("±{}{unit}", format_fixed(noise, decimals_for(noise, 2))))
                 .unwrap_or_default();
@@ -203,8 +213,13 @@ fn format_count_or_bound(count: Option<f64>, group: &Group) -> String {
     )
 }
 
+/// Returns what stands in place of a figure that is withheld or, without noise, undefined.
+fn placeholder(noise: f64) -> &'static str {
+    if noise > 0.0 { WITHHELD } else { "-" }
+}
+
 fn format_entry(entry: &Entry, group: &Group, decimals: usize) -> String {
-    let placeholder = if group.noise > 0.0 { WITHHELD } else { "-" };
+    let placeholder = placeholder(group.noise);
     let number = |value: Option<f64>| {
         value.map_or(placeholder.to_owned(), |value| format_fixed(value, decimals))
     };
@@ -250,6 +265,9 @@ fn notes(summary: &Summary, context: &Context, statistics: &Table1Statistics) ->
         notes.push("SMD: standardised mean difference, the group listed later minus the group listed earlier. For a \
             characteristic with two levels, the SMD compares the second level; with more levels, it has no sign.".to_owned());
     }
+    if pair_count(statistics) > 0 && !summary.quartiles.is_empty() {
+        notes.push("The SMD compares means, also in a row that shows medians.".to_owned());
+    }
     if !context.is_exact {
         notes.push("Statistics include privacy noise, so counts need not add up. The Noise column gives the largest 95 % noise \
          margin in the row.".to_owned());
@@ -278,7 +296,10 @@ fn notes(summary: &Summary, context: &Context, statistics: &Table1Statistics) ->
 fn describe_withheld(statistics: &Table1Statistics) -> Vec<String> {
     let mut columns_by_reason: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
     for block in &statistics.blocks {
-        let entries = block.lines.iter().flatten().filter_map(|entry| {
+        let lacks_quartiles = block.quartiles.as_ref().is_some_and(|line| line.0.contains(&None));
+        let quartiles = lacks_quartiles.then_some(("medians and quartiles", TOO_FEW_RECORDS));
+        let shown_lines = block.lines.iter().filter(|_| block.quartiles.is_none());
+        let entries = shown_lines.flatten().filter_map(|entry| {
             let statistic_kind = match (&entry.level, entry.mean) {
                 (Some(_), _) => "percentages",
                 (None, Some(_)) => "standard deviations",
@@ -290,7 +311,7 @@ fn describe_withheld(statistics: &Table1Statistics) -> Vec<String> {
             .differences
             .iter()
             .filter_map(|(_, _, difference)| Some(("standardised differences", difference.err()?)));
-        for reason in entries.chain(differences) {
+        for reason in entries.chain(quartiles).chain(differences) {
             let columns = columns_by_reason.entry(reason).or_default();
             if columns.last() != Some(&block.column.as_str()) {
                 columns.push(&block.column);

@@ -3,13 +3,15 @@
 
 use std::f64::consts::SQRT_2;
 
+use anyhow::Result;
 use serde::Serialize;
-use tributary_analysis_rounds::Context;
 use tributary_analysis_rounds::descriptive::{CELLS_PER_NUMBER, Characteristic, Summary};
 use tributary_analysis_rounds::distributions::Z_95;
 
 use super::difference::{self, Difference, TOO_FEW_RECORDS, TOO_MUCH_NOISE};
 use super::estimate::{Moments, Shares, sum_squares};
+use super::quartiles::QuartileLine;
+use crate::Outcome;
 use crate::descriptive::display::round_float_error;
 use crate::descriptive::groups::{GroupName, group_names, level_names};
 use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS, Totals};
@@ -25,6 +27,8 @@ pub(super) struct Group {
     /// The standard deviation of the noise in each of the group's cells (entries of the published sum).
     pub(super) noise: f64,
     cells: Vec<Cell>,
+    /// The group's position among all groups, including empty ones. The overall group has 0.
+    position: usize,
 }
 
 /// The statistics of one group for a numeric column, or for one level of a categorical column.
@@ -59,6 +63,8 @@ pub(super) struct CharacteristicBlock {
     /// For each pair of groups: the reference group's index, the other group's index, and their standardised
     /// difference.
     pub(super) differences: Vec<(usize, usize, Difference)>,
+    /// The quartiles, which the printed table shows in place of the mean.
+    pub(super) quartiles: Option<QuartileLine>,
 }
 
 /// The whole table.
@@ -72,31 +78,34 @@ pub(super) struct Table1Statistics {
 }
 
 impl Table1Statistics {
-    pub(super) fn new(summary: &Summary, context: &Context, totals: &Totals) -> Self {
+    pub(super) fn new(summary: &Summary, outcome: &Outcome, totals: &Totals) -> Result<Self> {
+        let context = &outcome.context;
         let names = if summary.groups.is_empty() {
             Vec::new()
         } else {
             group_names(&summary.groups, context)
         };
         // The sum has one chunk of cells per group, and a last chunk for the records that are in no listed group.
+        let part_length = summary.repeated_cells(context)? / (names.len() + 1);
         let group_cells: Vec<&[Cell]> =
-            totals.cells.chunks(totals.cells.len() / (names.len() + 1)).collect();
+            totals.cells.chunks(part_length).take(names.len() + 1).collect();
         let add = |total: Vec<Cell>, part: Vec<Cell>| {
             total.into_iter().zip(part).map(|(a, b)| a + b).collect()
         };
         let overall = group_cells.iter().map(|part| part.to_vec()).reduce(add).unwrap_or_default();
         let mut groups = vec![Group::new(
             GroupName::overall(),
+            0,
             overall,
             totals.noise * (group_cells.len() as f64).sqrt(),
         )];
         let last_size =
             group_cells.last().and_then(|part| count_above_noise(part.first()?.sum, totals.noise));
         let ungrouped = last_size.filter(|size| *size > 0.0 && !names.is_empty());
-        let listed_groups = names
-            .into_iter()
-            .zip(&group_cells)
-            .map(|(name, part)| Group::new(name, part.to_vec(), totals.noise));
+        let listed_groups =
+            names.into_iter().zip(&group_cells).zip(1..).map(|((name, part), position)| {
+                Group::new(name, position, part.to_vec(), totals.noise)
+            });
         groups.extend(listed_groups.filter(|group| group.size != Some(0.0)));
 
         // A group's first cell is its record count. A categorical column has a cell per level, one for unlisted values
@@ -115,18 +124,28 @@ impl Table1Statistics {
             offset += cells;
             block
         };
-        let blocks = summary.characteristics.iter().map(block).collect();
-        Self { groups, blocks, ungrouped }
+        let mut blocks: Vec<CharacteristicBlock> =
+            summary.characteristics.iter().map(block).collect();
+        for (wanted, found) in
+            summary.quartiles.iter().zip(summary.estimate_quartiles(context, &outcome.sums)?)
+        {
+            if let Some(block) = blocks.iter_mut().find(|block| block.column == wanted.column) {
+                let line = groups.iter().map(|group| found.get(group.position).copied().flatten());
+                block.quartiles = Some(QuartileLine(line.collect()));
+            }
+        }
+        Ok(Self { groups, blocks, ungrouped })
     }
 }
 
 impl Group {
-    fn new(name: GroupName, cells: Vec<Cell>, noise: f64) -> Self {
+    fn new(name: GroupName, position: usize, cells: Vec<Cell>, noise: f64) -> Self {
         Self {
             name,
             size: cells.first().and_then(|cell| count_above_noise(cell.sum, noise)),
             noise,
             cells,
+            position,
         }
     }
 
@@ -214,7 +233,12 @@ fn numeric_block(
             _ => Err(TOO_FEW_RECORDS),
         }
     });
-    CharacteristicBlock { column: column.to_owned(), lines: vec![entries.collect()], differences }
+    CharacteristicBlock {
+        column: column.to_owned(),
+        lines: vec![entries.collect()],
+        differences,
+        quartiles: None,
+    }
 }
 
 fn category_block(
@@ -268,5 +292,6 @@ fn category_block(
         column: column.to_owned(),
         lines: names.iter().enumerate().map(line).collect(),
         differences,
+        quartiles: None,
     }
 }

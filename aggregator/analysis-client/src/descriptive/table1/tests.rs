@@ -48,6 +48,41 @@ fn statistics_without_noise_match_tableone() {
 }
 
 #[test]
+fn medians_without_noise_match_r_and_leave_the_other_figures_as_they_are() {
+    let [plain, report] = ["", " --median time"].map(|option| {
+        analyse(
+            &format!("--by arm --columns time,stage{option}"),
+            &fixed_rows(),
+            0.0,
+            &mut Random(0),
+        )
+        .unwrap()
+    });
+    assert_eq!(
+        report.csv[2][..5].join("|"),
+        "time, median (Q1 to Q3)||21.0 (10.0 to 28.0)|21.0 (8.5 to 29.0)|23.0 (10.2 to 27.8)"
+    );
+    assert_eq!(report.csv[3..], plain.csv[3..]);
+    assert_close(&report.json["rows"][1]["sd"], plain.json["rows"][1]["sd"].as_f64().unwrap());
+    assert!(report.json["markdown"].as_str().unwrap().contains("Median (95 % CI)"));
+}
+
+#[test]
+fn noisy_medians_have_intervals_and_are_withheld_for_a_small_group() {
+    let mut random = Random(1);
+    let row = |index: u32| [40.0 * random.uniform().powi(3), 0.0, f64::from(index < 20), 0.0, 1.0];
+    let rows: Vec<Row> = (0..4000).map(row).collect();
+    let report = analyse("--by arm --columns time --median time", &rows, 2.0, &mut random).unwrap();
+    let quartiles = &report.json["quartiles"];
+    assert!(
+        covers(&quartiles[1]["median"], 5.0) && !covers(&quartiles[1]["median"], 7.0),
+        "{quartiles}"
+    );
+    assert!(quartiles[2]["median"].is_null() && report.csv[2][4] == "withheld");
+    assert!(report.warnings[0].contains("medians and quartiles of time are withheld"));
+}
+
+#[test]
 fn standardised_difference_is_withheld_for_a_column_constant_in_each_group() {
     let row = |index: u32| [7.3 + f64::from(index % 2), 0.0, f64::from(index % 2), 0.0, 1.0];
     let rows: Vec<Row> = (0..999).map(row).collect();
@@ -213,6 +248,9 @@ fn mistakes_are_refused_with_a_remedy() {
         ("--columns time --clip time=9", "two ascending numbers"),
         ("--columns arm --clip arm=0:1", "arm is categorical"),
         ("--columns time --by arm --clip arm=0:1", "select groups with --where"),
+        ("--columns stage --median time", "add it to --columns"),
+        ("--columns stage --median stage", "stage is categorical"),
+        ("--columns time --median time,time", "twice"),
         ("--columns time --categorical event", "add it to --columns"),
     ] {
         let error = analyse(options, &[], 1.0, &mut Random(0)).unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! Parses `Surv(time, event) ~ group + group`.
+//! Parses `Surv(time, event) ~ group + group` and `Surv(start, stop, event) ~ group`.
 
 use anyhow::{Result, anyhow, ensure};
 use tributary_analysis_rounds::regression::Quantity;
@@ -11,6 +11,8 @@ use crate::expression::syntax::parse_expression;
 /// A parsed formula, before its columns are checked against the schema.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Formula {
+    /// The time at which follow-up begins, if `Surv` has three arguments.
+    pub(super) entry: Option<Term>,
     pub(super) time: Term,
     pub(super) event: String,
     /// The value that denotes an event, if the formula gives one as `event == value`.
@@ -50,23 +52,38 @@ impl Formula {
     pub(super) fn parse(text: &str) -> Result<Self> {
         let formula = parse_parts(text).map_err(|problem| {
             anyhow!("cannot read the formula {text:?}: {problem}. Write \"Surv(time, event) ~ group\", or \
-                \"Surv(time, event) ~ 1\" for one curve")
+                \"Surv(time, event) ~ 1\" for all records together")
         })?;
         formula.checked()
     }
 
     /// Parses a formula, and spells its column names as the schema does.
     pub(super) fn resolve(text: &str, schema: &Schema) -> Result<Self> {
-        let Self { time, event, event_level, groups } = Self::parse(text)?;
+        let Self { entry, time, event, event_level, groups } = Self::parse(text)?;
         let respell = |term: Term| Term { column: schema.spelling(&term.column), ..term };
         let groups = groups.into_iter().map(respell).collect();
-        Self { time: respell(time), event: schema.spelling(&event), event_level, groups }.checked()
+        let (entry, time) = (entry.map(respell), respell(time));
+        Self { entry, time, event: schema.spelling(&event), event_level, groups }.checked()
+    }
+
+    /// Returns the columns that the formula and the weight name, each once.
+    pub(super) fn columns(&self, weight: Option<&String>) -> Vec<String> {
+        let terms = self.groups.iter().chain(&self.entry).chain([&self.time]);
+        let names: std::collections::BTreeSet<&String> =
+            terms.map(|term| &term.column).chain([&self.event]).chain(weight).collect();
+        names.into_iter().cloned().collect()
     }
 
     fn checked(self) -> Result<Self> {
         ensure!(
             self.time.column != self.event,
             "Surv needs two different columns: the time, and whether the event occurred"
+        );
+        ensure!(
+            self.entry
+                .as_ref()
+                .is_none_or(|entry| *entry != self.time && entry.column != self.event),
+            "Surv needs three different arguments: the start, the stop, and whether the event occurred"
         );
         let text = |term: &Term| term.expression.as_ref().unwrap_or(&term.column).clone();
         check_distinct(&self.groups.iter().map(text).collect::<Vec<_>>(), "the formula")?;
@@ -86,8 +103,10 @@ fn parse_parts(text: &str) -> Result<Formula, String> {
         return Err("it needs exactly one ~".to_owned());
     };
     let arguments = call_argument(left, "Surv").ok_or("its left side is not Surv(...)")?;
-    let [time, event] = split_unquoted(arguments, ",")[..] else {
-        return Err("Surv takes two arguments; entry times are not supported".to_owned());
+    let (entry, time, event) = match split_unquoted(arguments, ",")[..] {
+        [time, event] => (None, time, event),
+        [entry, time, event] => (Some(entry), time, event),
+        _ => return Err("Surv takes two or three arguments".to_owned()),
     };
     let event = call_argument(event, "I").unwrap_or(event);
     let (event, event_level) = match split_unquoted(event, "==")[..] {
@@ -103,6 +122,7 @@ fn parse_parts(text: &str) -> Result<Formula, String> {
         Term::parse(call_argument(term, "factor").or(call_argument(term, "C")).unwrap_or(term))
     });
     Ok(Formula {
+        entry: entry.map(Term::parse).transpose()?,
         time: Term::parse(time)?,
         event: column_name(event)?,
         event_level,
