@@ -17,13 +17,14 @@ const AWAITABLE: &[&str] = &[
     "query",
     "regress",
     "survival",
+    "rates",
     "table1",
     "synthesize",
 ];
 
 /// The last words of the commands that spend privacy budget, and must offer `--plan`.
 const SPENDING: &[&str] =
-    &["submit", "evaluate", "query", "regress", "survival", "table1", "synthesize"];
+    &["submit", "evaluate", "query", "regress", "survival", "rates", "table1", "synthesize"];
 
 /// Spellings that must never name an option of their own, each with the shared option that it is an alias of.
 const SYNONYMS: &[(&str, &str)] =

@@ -17,7 +17,7 @@ const SIMULATE: &[(Option<&str>, &[&str])] = &[
         None,
         &["demo", "new", "run", "sweep", "predict", "check-config", "report", "convert", "privacy"],
     ),
-    (None, &["query", "regress", "survival", "table1", "synthesize"]),
+    (None, &["query", "regress", "survival", "rates", "table1", "synthesize"]),
     (None, &["utility", "inventory", "language", "trainer"]),
     (Some("catalogue"), &["tables"]),
     (Some("job"), &["finish"]),

@@ -31,6 +31,7 @@ pub(crate) const SECTIONS: &[Section] = &[
             ("query", "Run an SQL query at agencies or on local files"),
             ("regress", "Fit a regression with standard errors"),
             ("survival", "Estimate Kaplan-Meier curves, with a log-rank test"),
+            ("rates", "Estimate rates per person-time by group"),
             ("table1", "Summarise baseline characteristics by group (Table 1)"),
             ("synthesize", "Write synthetic tables for preparing analyses"),
             ("evaluate", "Compare pretrained and trained models on the agencies' records"),

@@ -45,7 +45,7 @@ With --data the models run on local files: DATADIR/AGENCY/TABLE.csv is the table
 With --identity they run at real agencies, as one job for each model, and together cost each agency --epsilon. Repeating the command resumes the wait, or returns the earlier result at no cost.";
 
 /// For each analysis and for `evaluate`: its name, its required arguments for the usage line, and the arguments of two examples.
-const ANALYSES: [(&str, &str, [&str; 2]); 5] = [
+const ANALYSES: [(&str, &str, [&str; 2]); 6] = [
     (
         EVALUATE,
         "--model <MODEL> <TABLE>",
@@ -68,6 +68,14 @@ const ANALYSES: [(&str, &str, [&str; 2]); 5] = [
         [
             "--data tables --svg curves.svg \"Surv(days, died) ~ arm\" cohort",
             "--identity ada --epsilon 0.5 \"Surv(days, died) ~ 1\" cohort",
+        ],
+    ),
+    (
+        "rates",
+        "<FORMULA> <TABLE>",
+        [
+            "--data tables --time-in days \"Surv(days, died) ~ arm\" cohort",
+            "--identity ada --per 100000 --person id \"Surv(start, stop, stroke) ~ sex\" episodes",
         ],
     ),
     (

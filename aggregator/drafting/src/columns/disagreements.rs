@@ -77,7 +77,12 @@ impl Columns {
             }
             (
                 Subject::Event,
-                Some(Analysis::Regression(_) | Analysis::Subgroups(_) | Analysis::Survival(_)),
+                Some(
+                    Analysis::Regression(_)
+                    | Analysis::Subgroups(_)
+                    | Analysis::Survival(_)
+                    | Analysis::Rates(_),
+                ),
             ) => true,
             (Subject::Reference | Subject::Event, _) => false,
             _ => true,

@@ -5,7 +5,8 @@
 
 use clap::Parser;
 use tributary_analysis_client::{
-    AnalysisQuery, Options, RegressArgs, Request, SurvivalArgs, SynthesizeArgs, Table1Args,
+    AnalysisQuery, Options, RatesArgs, RegressArgs, Request, SurvivalArgs, SynthesizeArgs,
+    Table1Args,
 };
 use tributary_data::query::read_analysis_table;
 use tributary_data::source::{CsvDialect, CsvTable};
@@ -106,6 +107,15 @@ pub fn add_planted_analyses(
             ("subgroups", regress(&["y ~ x", "--family", "logistic", "--by", "g"])?),
             ("survival", compile::<SurvivalArgs>(&["Surv(time, y) ~ g"], unit)?),
             ("table1", compile::<Table1Args>(&["--by", "y", "--columns", "x,g"], unit)?),
+            (
+                "table1.medians",
+                compile::<Table1Args>(&["--by", "y", "--columns", "x", "--median", "x"], unit)?,
+            ),
+            ("rates", compile::<RatesArgs>(&["Surv(time, y) ~ g"], unit)?),
+            (
+                "rates.weighted",
+                compile::<RatesArgs>(&["Surv(x, time, y) ~ 1", "--weight", "w"], unit)?,
+            ),
             (
                 "survival.weighted",
                 compile::<SurvivalArgs>(&["Surv(time/7, y) ~ I(x > 5)", "--weight", "w"], unit)?,

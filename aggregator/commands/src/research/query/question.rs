@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use tributary_analysis_client::{
-    LocalQuestion, RegressArgs, SurvivalArgs, SynthesizeArgs, Table1Args,
+    LocalQuestion, RatesArgs, RegressArgs, SurvivalArgs, SynthesizeArgs, Table1Args,
 };
 
 use super::analysis::RemoteAnalysis;
@@ -30,6 +30,8 @@ pub enum Question {
     Table1(RemoteAnalysis<Table1Args>),
     /// Estimate Kaplan-Meier curves by group, with confidence bands and a log-rank test.
     Survival(RemoteAnalysis<SurvivalArgs>),
+    /// Estimate rates per person-time by group, with confidence intervals.
+    Rates(RemoteAnalysis<RatesArgs>),
 }
 
 impl Question {
@@ -41,6 +43,7 @@ impl Question {
             Self::Synthesize(analysis) => analysis.to_local(),
             Self::Table1(analysis) => analysis.to_local(),
             Self::Survival(analysis) => analysis.to_local(),
+            Self::Rates(analysis) => analysis.to_local(),
         }
     }
 
@@ -51,6 +54,7 @@ impl Question {
             Self::Synthesize(analysis) => analysis.run().await,
             Self::Table1(analysis) => analysis.run().await,
             Self::Survival(analysis) => analysis.run().await,
+            Self::Rates(analysis) => analysis.run().await,
         }
     }
 }

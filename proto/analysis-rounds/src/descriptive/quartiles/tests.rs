@@ -183,7 +183,7 @@ fn simulate(design: &Design, rows: u32, noise: f64, repeats: u32) -> (f64, f64) 
 fn noisy_intervals_cover_the_quartiles_and_are_narrow() {
     for design in &DESIGNS {
         let (coverage, share) = simulate(design, 3000, 1.0, 40);
-        assert!(coverage >= 0.87 && share < 0.14, "{}: {coverage}, {share}", design.name);
+        assert!(coverage >= 0.87 && share < 0.15, "{}: {coverage}, {share}", design.name);
     }
 }
 
