@@ -32,7 +32,7 @@ pub use accountant::{
 };
 pub use budget::{
     Accountant, Adversary, CRYPTO_ADVANTAGE, DeltaTerms, Guarantee, JobPrivacy, MASKING_FAILURE,
-    Part, ReleaseSeries, RunningEpsilon,
+    Part, ReleaseSeries, RunningEpsilon, gaussian_membership_accuracy,
 };
 pub use clip::{add_clipped, clip_factor, clip_in_place, norm_upper, summation_error};
 pub use error::DpError;

@@ -1,5 +1,5 @@
-//! The middleware in front of all pages. It identifies the visitor (the signed-in or anonymous user), checks access and
-//! the CSRF token, and wraps the page's content in the site layout.
+//! The middleware in front of all pages. It identifies the visitor (the signed-in or anonymous user), checks access,
+//! the agreement to any notice of use and the CSRF token, and wraps the page's content in the site layout.
 
 use std::sync::Arc;
 
@@ -10,8 +10,8 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use maud::html;
 use tributary_control_plane::identity::sign_in::codes;
-use tributary_daemon::web;
-use tributary_render::{Page, Reload};
+use tributary_daemon::web::{self, NOTICE_PATH};
+use tributary_render::{Page, Reload, STYLE_PATH, forms};
 use tributary_transport::Member;
 
 use super::{Portal, SIGN_IN_LINK_PATH, SIGN_OUT_FORM_PATH, organisation};
@@ -27,7 +27,10 @@ const SITE: &str = "Tributary";
 /// Passes an authorised request to its handler, or responds with an error page.
 pub async fn gate(State(portal): State<Arc<Portal>>, request: Request, next: Next) -> Response {
     let (path, headers) = (request.uri().path().to_owned(), request.headers().clone());
-    let visitor = match portal.session(&headers).await {
+    // A browser also makes requests by itself: for a page that reloads, for the stylesheet, and for an icon.
+    let is_page = request.extensions().get::<MatchedPath>().is_some() && path != STYLE_PATH;
+    let is_activity = is_page && !web::is_automatic_reload(request.uri());
+    let visitor = match portal.session(&headers, is_activity).await {
         Ok(session) => Visitor { portal, session },
         Err(error) => {
             let anonymous = Visitor { portal, session: None };
@@ -53,6 +56,7 @@ async fn admit(visitor: &Visitor, request: Request) -> Result<Request, ErrorPage
         // Do not reveal to anonymous visitors which pages exist.
         return Err(sign_in_required());
     }
+    check_notice(visitor, path.as_deref(), &request)?;
     if !is_allowed {
         return Err(match rule {
             None => ErrorPage::not_found("The available pages are listed at the top."),
@@ -90,6 +94,28 @@ async fn admit(visitor: &Visitor, request: Request) -> Result<Request, ErrorPage
     }
 }
 
+/// Answers with the notice of use if the signed-in user has not agreed to it in this session. Only signing in and out
+/// works before that.
+fn check_notice(
+    visitor: &Visitor,
+    route: Option<&str>,
+    request: &Request,
+) -> Result<(), ErrorPage> {
+    let (Some(notice), Some(session)) = (&visitor.portal.notice, &visitor.session) else {
+        return Ok(());
+    };
+    let is_exempt = route.is_some_and(|route| {
+        [STYLE_PATH, NOTICE_PATH, SIGN_IN_LINK_PATH, SIGN_OUT_FORM_PATH].contains(&route)
+            || route.starts_with(organisation::SIGN_IN_PATH)
+    });
+    if is_exempt || notice.is_agreed(request.headers(), session) {
+        return Ok(());
+    }
+    let next = if request.method() == Method::GET { request.uri().path() } else { "/" };
+    let main = forms::notice(NOTICE_PATH, &session.form_token, notice.text(), next);
+    Err(ErrorPage::with_content(StatusCode::FORBIDDEN, "Notice of use", main))
+}
+
 /// Wraps page content in the site layout. Files and redirects pass through unchanged.
 fn apply_layout(visitor: &Visitor, address: &str, mut response: Response) -> Response {
     let Some(mut content) = response.extensions_mut().remove::<PageContent>() else {
@@ -99,6 +125,10 @@ fn apply_layout(visitor: &Visitor, address: &str, mut response: Response) -> Res
     // `organisation` is set if single sign-on is configured.
     if visitor.portal.organisation.is_some() && visitor.session.is_none() && offers_sign_in {
         content.main = html! { (organisation::sign_in_link(address, None)) (content.main) };
+    }
+    if content.status == StatusCode::UNAUTHORIZED {
+        let timeout = visitor.portal.sessions.idle_timeout.to_string();
+        content.main = html! { (content.main) p.note { (timeout) } };
     }
     let sections: Vec<_> = visitor.sections().map(|(path, part)| (part.title, path)).collect();
     let name = visitor.member().map(Member::to_string).unwrap_or_default();

@@ -28,14 +28,14 @@ use tokio::sync::{Notify, Semaphore};
 use tributary_control_plane::config::{Config, PortalConfig};
 use tributary_control_plane::data_dir::{DataDir, portal_tls};
 use tributary_control_plane::identity::sign_in::SignIn;
-use tributary_daemon::web::{self, Session};
+use tributary_daemon::web::{self, IdleTimeout, NOTICE_PATH, Notice, Session};
 use tributary_secagg::Identity;
 use tributary_store::{Store, StoreError};
 use tributary_transport::{Fingerprint, RevocationList};
 
 use organisation::Organisation;
 use pages::training;
-use request::sessions::{SessionUser, Sessions};
+use request::sessions::{self, SessionUser, Sessions};
 
 /// The route of sign-in links.
 const SIGN_IN_LINK_PATH: &str = "/enter/{secret}";
@@ -52,6 +52,8 @@ pub struct Portal {
     identity: Arc<Identity>,
     revocations: RevocationList,
     sessions: Sessions,
+    /// The notice of use, if the settings have one.
+    notice: Option<Notice>,
     /// Whether browsers reach the pages only over HTTPS.
     is_secure: bool,
     /// Single sign-on through the organisation's identity provider, if configured.
@@ -106,8 +108,11 @@ impl Portal {
         data_dir: DataDir,
     ) -> Self {
         let is_secure = settings.address(&config.hosts).starts_with("https://");
+        let idle_timeout = IdleTimeout::from_minutes(settings.idle_minutes);
+        let notice = settings.notice.as_deref();
         Self {
-            sessions: Sessions::new(store.clone(), is_secure),
+            sessions: Sessions::new(store.clone(), is_secure, idle_timeout),
+            notice: notice.map(|text| Notice::new(text, sessions::COOKIE, is_secure)),
             is_secure,
             organisation: None,
             store,
@@ -142,12 +147,13 @@ impl Portal {
         Self { organisation: organisation.map(Arc::new), ..self }
     }
 
-    /// Returns the request's session, unless its member has been revoked.
+    /// Returns the request's session, unless its member has been revoked. `is_activity` is as in [`Sessions::find`].
     async fn session(
         &self,
         headers: &HeaderMap,
+        is_activity: bool,
     ) -> Result<Option<Session<SessionUser>>, StoreError> {
-        let session = self.sessions.find(headers).await?;
+        let session = self.sessions.find(headers, is_activity).await?;
         let is_live = |user: &SessionUser| !self.revocations.ends_session(&user.member, user.since);
         Ok(session.filter(|session| is_live(&session.user)))
     }
@@ -166,6 +172,7 @@ fn router(portal: Arc<Portal>) -> Router {
             SIGN_OUT_FORM_PATH,
             post(pages::session_links::sign_out).get(web::ignore_sign_out_get),
         )
+        .route(NOTICE_PATH, post(pages::session_links::agree).get(web::ignore_sign_out_get))
         .route("/catalogue", get(pages::catalogue::page))
         .route("/catalogue/{agency}/{dataset}", get(pages::dataset::page))
         .route("/catalogue/{agency}/{dataset}/{format}", get(pages::dataset::file))

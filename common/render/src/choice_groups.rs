@@ -9,6 +9,16 @@ pub fn checkboxes(name: &str, legend: &str, hint: &str, choices: &[(&str, &str, 
     group("checkbox", (name, legend, hint), choices)
 }
 
+/// Like [`checkboxes`], in several columns, for many short labels. A long list scrolls.
+pub fn checkbox_grid(
+    name: &str,
+    legend: &str,
+    hint: &str,
+    choices: &[(&str, &str, bool)],
+) -> Markup {
+    html! { div.grid-of-boxes { (checkboxes(name, legend, hint, choices)) } }
+}
+
 /// Renders radio buttons under one legend. Each choice is `(value, label, is_checked)`.
 pub fn radio_buttons(
     name: &str,
@@ -28,10 +38,12 @@ fn group(
     html! {
         fieldset.field id=(name) aria-describedby=[hint_id.as_deref()] {
             legend { (legend) }
-            @for (value, label_text, is_checked) in choices {
-                label.box {
-                    input type=(kind) name=(name) value=(value) checked[*is_checked];
-                    span { (label_text) }
+            div.boxes {
+                @for (value, label_text, is_checked) in choices {
+                    label.box {
+                        input type=(kind) name=(name) value=(value) checked[*is_checked];
+                        span { (label_text) }
+                    }
                 }
             }
             @if let Some(id) = &hint_id { p.note id=(id) { (hint) } }

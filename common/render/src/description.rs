@@ -16,14 +16,14 @@ use crate::text::{Text, escape_markdown};
 /// A heading and its content.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Section {
-    title: String,
+    pub(crate) title: String,
     /// A line that identifies the section's subject. May be empty.
     subject: String,
-    parts: Vec<Part>,
+    pub(crate) parts: Vec<Part>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Part {
+pub(crate) enum Part {
     Facts(Vec<(String, Text)>),
     Paragraph(Text),
     List(Vec<Text>),
@@ -186,20 +186,24 @@ impl fmt::Display for Section {
 /// Renders the section as HTML.
 impl Render for Section {
     fn render(&self) -> Markup {
+        html! { section { h2 { (self.title) } (self.body()) } }
+    }
+}
+
+impl Section {
+    /// Renders the content as HTML, without the heading.
+    pub(crate) fn body(&self) -> Markup {
         html! {
-            section {
-                h2 { (self.title) }
-                @if !self.subject.is_empty() { p.note { (self.subject) } }
-                @for part in &self.parts {
-                    @match part {
-                        Part::Facts(facts) => { dl { @for (label, text) in facts { dt { (label) } dd { (text) } } } },
-                        Part::Paragraph(text) => { p { (text) } },
-                        Part::List(items) => { ul { @for item in items { li { (item) } } } },
-                        Part::Warning(text) => { p.problem { (text) } },
-                        Part::Command(line) => { pre { code { (line) } } },
-                        Part::Table(table) => { (table) },
-                        Part::Svg(label, svg) => { (scrolling(label, &PreEscaped(svg.clone()))) },
-                    }
+            @if !self.subject.is_empty() { p.note { (self.subject) } }
+            @for part in &self.parts {
+                @match part {
+                    Part::Facts(facts) => { dl { @for (label, text) in facts { dt { (label) } dd { (text) } } } },
+                    Part::Paragraph(text) => { p { (text) } },
+                    Part::List(items) => { ul { @for item in items { li { (item) } } } },
+                    Part::Warning(text) => { p.problem { (text) } },
+                    Part::Command(line) => { pre { code { (line) } } },
+                    Part::Table(table) => { (table) },
+                    Part::Svg(label, svg) => { (scrolling(label, &PreEscaped(svg.clone()))) },
                 }
             }
         }

@@ -36,6 +36,12 @@ pub fn search(action: &str, fields: &Markup, button: &str) -> Markup {
     }
 }
 
+/// Renders a site's notice of use, with the form that agrees to it and continues to the path `next`.
+pub fn notice(action: &str, token: &str, text: &str, next: &str) -> Markup {
+    let fields = html! { input type="hidden" name="next" value=(next); };
+    html! { section { p.text { (text) } (post(action, token, &fields, "I agree")) } }
+}
+
 impl Field<'_> {
     /// Renders a single-line text input.
     pub fn text_input(&self) -> Markup {

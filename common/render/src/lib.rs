@@ -11,16 +11,20 @@ mod description;
 pub mod forms;
 pub mod groups;
 mod indicators;
+pub mod operators;
 mod page;
+mod page_sections;
 pub mod rounds;
 pub mod svg;
 mod table;
 mod text;
 
-pub use choice_groups::{checkboxes, radio_buttons};
+pub use choice_groups::{checkbox_grid, checkboxes, radio_buttons};
 pub use description::{Section, Table, format_sections};
 pub use indicators::{Step, Tile, Tone, badge, progress, steps, tiles};
+pub use operators::{for_operators, message};
 pub use page::{Page, PageUser, Reload, STYLE_PATH};
+pub use page_sections::folded;
 pub use table::{Column, facts, nowrap, scrolling, table};
 pub use text::{Text, escape_markdown};
 

@@ -81,7 +81,7 @@ impl Page<'_> {
                                 a href=(reload.paused_url) { "Stop reloading" }
                             }
                         }
-                        (self.main)
+                        (crate::operators::gather(self.main))
                     }
                 }
             }

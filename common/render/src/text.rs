@@ -54,6 +54,13 @@ impl Text {
         &self.markdown
     }
 
+    /// Returns the text without emphasis, with its code spans in backticks.
+    pub(crate) fn unstyled(&self) -> String {
+        let span =
+            |(style, text)| if style == SpanStyle::Code { format!("`{text}`") } else { text };
+        self.spans().into_iter().map(span).collect()
+    }
+
     /// Splits the Markdown into unescaped spans, each with its style.
     fn spans(&self) -> Vec<(SpanStyle, String)> {
         let (mut style, mut spans) = (SpanStyle::Plain, vec![(SpanStyle::Plain, String::new())]);

@@ -6,6 +6,7 @@
 
 mod estimate;
 mod job;
+mod membership;
 mod noise;
 mod part;
 mod running_total;
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::accountant::Epsilon;
 use crate::mechanism::{NoiseScope, Release};
 
+pub use membership::gaussian_membership_accuracy;
 pub use noise::Accountant;
 pub use part::Part;
 pub use running_total::RunningEpsilon;

@@ -45,6 +45,20 @@ struct Properties {
 }
 
 impl Operation {
+    /// Names the operation in a few words, for people who request or approve a study.
+    #[must_use]
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Training => "training of models",
+            Self::Statistics => "column statistics before training",
+            Self::Evaluation => "evaluation of models",
+            Self::Query => "queries and statistical analyses",
+            Self::Fairness => "comparison of a model's results between groups of people",
+            Self::Direction => "preparation for tracing a gap between groups",
+            Self::Attribution => "tracing a gap between groups to named agencies",
+        }
+    }
+
     /// All operations, in the order used by model cards, plans and policies.
     pub const ALL: [Self; 7] = [
         Self::Statistics,

@@ -31,6 +31,7 @@ pub use error::{ApprovalError, InvalidFingerprint, InvalidName, UnreadableCard, 
 pub use judge::{ApprovalBasis, JobCase, Verdict, judge_job};
 pub use passkey::Passkey;
 pub use requester::Requester;
+pub use review::{ReviewReason, review_reasons};
 pub use statement::{Approval, SignedApproval};
 pub use studies::{StudyCase, StudyStatus, study_status};
 pub use validity::{ANY_VERSION, SHOW_HINT, without_command_hint};

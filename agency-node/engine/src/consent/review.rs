@@ -12,7 +12,7 @@ use tributary_job::spec::BoundsFrom;
 
 /// A property of a job that requires review by a data steward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ReviewReason {
+pub enum ReviewReason {
     /// The job supplies a custom neural network.
     Network,
     /// The job learns numeric targets without noise.
@@ -60,6 +60,14 @@ pub(super) fn find_review_reason(
     spec: &JobSpec,
     is_network_approved: bool,
 ) -> Option<ReviewReason> {
+    review_reasons(spec, is_network_approved).next()
+}
+
+/// Returns all properties of a job that require review. `is_network_approved` is as in `find_review_reason`.
+pub fn review_reasons(
+    spec: &JobSpec,
+    is_network_approved: bool,
+) -> impl Iterator<Item = ReviewReason> {
     // Destructure exhaustively, so that a new field causes a compile error.
     let JobSpec {
         // The name is only a label in lists and logs.
@@ -125,7 +133,7 @@ pub(super) fn find_review_reason(
         (names_agencies, ReviewReason::AgencyNames),
         (has_agency_text, ReviewReason::FreeText),
     ];
-    reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+    reasons.into_iter().filter_map(|(applies, reason)| applies.then_some(reason))
 }
 
 /// Returns whether a text contains a name as a whole word, ignoring case. Single-letter names never match, because they

@@ -6,6 +6,7 @@
 //! numbers.
 
 mod approval;
+mod checks;
 mod error;
 mod graphs;
 pub mod hours;
@@ -17,7 +18,6 @@ use std::num::NonZeroUsize;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
-use tributary_dp::Unit;
 use tributary_job::spec::PrivacyMode;
 use tributary_job::version::{FRESH_VERSION, MANIFEST_VERSION};
 use tributary_job::{Job, Operation};
@@ -27,6 +27,7 @@ use tributary_wire::reasons::released;
 use tributary_wire::session::{RefusalCode, RefusalDetail};
 
 pub use approval::{Approval, Automatic};
+pub use checks::PolicyCheck;
 pub use error::{HoursError, PolicyError};
 pub use hours::Hours;
 
@@ -317,96 +318,6 @@ impl Policy {
             warnings.push("approval.required = false: jobs run without approval");
         }
         warnings
-    }
-
-    /// Checks a job against the policy.
-    ///
-    /// # Errors
-    /// Returns a refusal for the first rule that the job violates.
-    pub fn check(&self, job: &Job) -> Result<(), Refusal> {
-        let (spec, plan) = (job.spec(), job.plan());
-        let refuse = |code, text: String| Err(Refusal::new(code, text));
-        if !self.datasets.contains(&spec.dataset) {
-            return refuse(RefusalCode::UnknownDataset, format!("dataset {}", spec.dataset));
-        }
-        if self.approval.project_required && spec.project.is_none() {
-            return Err(Refusal::with_detail(
-                RefusalCode::PolicyOperation,
-                RefusalDetail::ProjectRequired,
-            ));
-        }
-        if !self.modes.contains(&spec.privacy.mode) {
-            return refuse(RefusalCode::PolicyMode, format!("mode {}", spec.privacy.mode.name()));
-        }
-        let (version, minimum) = (job.manifest().version, self.min_manifest_version);
-        if version < minimum {
-            let text = format!(
-                "the job has manifest version {version}; the policy requires at least {minimum}"
-            );
-            return refuse(RefusalCode::PolicyMode, text);
-        }
-        self.check_model(job)?;
-        let is_denied = |kind: &Operation| !self.operations.contains(kind);
-        if let Some(kind) = plan.releases().map(|planned| planned.operation).find(is_denied) {
-            return refuse(RefusalCode::PolicyOperation, format!("operation {}", kind.name()));
-        }
-        self.check_size(job)?;
-        self.check_analysis(job)?;
-        // Even an analysis without noise groups records by its person column. That column may be hidden on the dataset
-        // card, so the job's person column must be the one that `person_columns` names.
-        let groups_by_person = spec.analysis().is_some() && spec.person_column().is_some();
-        if groups_by_person || (spec.privacy.mode.is_private() && spec.unit() == Unit::Person) {
-            let column = spec.person_column();
-            if column != self.person_columns.get(&spec.dataset) || column.is_none() {
-                let text = "the job's person column differs from the one in this agency's policy";
-                return refuse(RefusalCode::PolicyMode, text.into());
-            }
-        }
-        let thresholds = plan.thresholds;
-        if thresholds.u_min < self.min_survivors {
-            let text = format!(
-                "the job unmasks sums of {} agencies; the policy requires at least {}",
-                thresholds.u_min, self.min_survivors
-            );
-            return refuse(RefusalCode::PolicySurvivors, text);
-        }
-        if thresholds.corrupt < self.min_colluders {
-            let text = format!(
-                "the job tolerates {} colluders; the policy requires at least {}",
-                thresholds.corrupt, self.min_colluders
-            );
-            return refuse(RefusalCode::PolicyCollusion, text);
-        }
-        // The tolerance of 1e-9 keeps a rounding error from refusing a job that meets the fraction exactly.
-        if f64::from(thresholds.corrupt)
-            < self.min_corrupt_fraction * f64::from(thresholds.n) - 1e-9
-        {
-            let minimum = self.min_corrupt_fraction;
-            let text = format!(
-                "the job tolerates {} colluders among {} agencies; the policy requires a fraction of at least {minimum}",
-                thresholds.corrupt, thresholds.n
-            );
-            return refuse(RefusalCode::PolicyCollusion, text);
-        }
-        if spec.privacy.mode.is_private() && spec.privacy.delta > self.max_delta {
-            let text = format!(
-                "the job has delta {:e}; the policy allows at most {:e}",
-                spec.privacy.delta, self.max_delta
-            );
-            return refuse(RefusalCode::PolicyDelta, text);
-        }
-        let epsilon =
-            plan.epsilon().map_err(|e| Refusal::new(RefusalCode::BadManifest, e.to_string()))?;
-        match epsilon {
-            Some(e) if e.epsilon > self.max_epsilon_per_job => {
-                let text = format!(
-                    "the job costs epsilon {:.3}; the policy allows at most {}",
-                    e.epsilon, self.max_epsilon_per_job
-                );
-                refuse(RefusalCode::PolicyEpsilon, text)
-            }
-            _ => Ok(()),
-        }
     }
 
     /// Checks the two kinds of analysis that the policy must allow explicitly: those without noise, and those with a

@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use tributary_daemon::notifications::{FollowConfig, Target};
 use tributary_daemon::settings::{self, ConfigError};
+use tributary_daemon::web::{IdleTimeout, check_notice};
 use tributary_training::compute::{Device, Precision};
 use tributary_training::{Compute, TrainerKind};
 use tributary_transport::Proxy;
@@ -115,6 +116,14 @@ pub struct Config {
     /// node's systemd unit, for at most a minute. `TRIBUTARY_TITLE` is free text: quote it in shell scripts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub on_request: Vec<String>,
+    /// Minutes without activity after which a session at the desk ends, from 1 to 480; 30 if left out. It applies to a
+    /// local desk and to the service, from their next start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub desk_idle_minutes: Option<u32>,
+    /// A notice of use, as plain text of at most 4000 characters. Data stewards must agree to it after each sign-in at
+    /// the desk, before they see any page. It applies to a local desk and to the service, from their next start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub desk_notice: Option<String>,
     /// Targets that receive notifications about events, or a copy of the audit log.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub follow: Vec<FollowConfig>,
@@ -250,6 +259,10 @@ impl Config {
         if config.on_request.first().is_some_and(|program| !Path::new(program).is_absolute()) {
             return Err("on_request must begin with the full path of a program".into());
         }
+        IdleTimeout::check(config.desk_idle_minutes)
+            .map_err(|problem| format!("desk_idle_minutes {problem}"))?;
+        check_notice(config.desk_notice.as_deref())
+            .map_err(|problem| format!("desk_notice {problem}"))?;
         if let Some(desk) = &config.desk {
             desk.check().map_err(|problem| format!("desk.{problem}"))?;
             if Some(desk.listen) == config.metrics {

@@ -1,6 +1,6 @@
 //! Authentication middleware for all pages of the desk, the data stewards' web interface. It requires the desk's own
-//! host name, a session for viewing, and the session's CSRF token for changes. It also wraps page content in the site
-//! layout.
+//! host name, a session and agreement to any notice of use for viewing, and the session's CSRF token for changes. It
+//! also wraps page content in the site layout.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use maud::html;
 use tributary_daemon::sign_in::{BACK_CHANNEL_LOGOUT, CALLBACK_PATH, SIGN_IN_PATH};
-use tributary_daemon::web::{self, AllowScripts, Session};
-use tributary_render::{Page, PageUser, STYLE_PATH};
+use tributary_daemon::web::{self, AllowScripts, NOTICE_PATH, Session};
+use tributary_render::{Page, PageUser, STYLE_PATH, forms, message};
 
 use super::service::{SCRIPT_PATH, Steward, passkey, sign_in};
 use super::{Desk, ENTER_PATH, LEAVE_PATH, MAX_FORM_BYTES, PageContent, SessionOwner};
@@ -61,8 +61,8 @@ impl DeskRequest {
         match &self.steward {
             Some(steward) if !context.policy.approval.may_approve(&steward.name, dataset) => {
                 let text = format!(
-                    "The policy does not name {} as a data steward of {dataset}. The node's operator can change that under \
-                     approval.stewards.",
+                    "The policy does not name {} as a data steward of {dataset}. The node's operator can change that \
+                     (approval.stewards).",
                     steward.name
                 );
                 Err(error_page(StatusCode::FORBIDDEN, "Nothing was changed", &text))
@@ -85,7 +85,7 @@ impl DeskRequest {
 
 /// Builds an error page with a reason and remedy.
 pub fn error_page(status: StatusCode, title: &str, text: &str) -> PageContent {
-    PageContent { status, ..PageContent::new(title, html! { p.problem { (text) } }) }
+    PageContent { status, ..PageContent::new(title, html! { p.problem { (message(text)) } }) }
 }
 
 /// The page for a URL path that this desk does not have.
@@ -135,6 +135,7 @@ async fn admit(
 ) -> Result<Request, PageContent> {
     let path = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
     let is_page = path.is_some();
+    let needs_notice = !matches!(path, Some(NOTICE_PATH | LEAVE_PATH));
     if matches!(
         path,
         Some(
@@ -148,18 +149,31 @@ async fn admit(
     ) {
         return Ok(request);
     }
+    let next = if request.method() == Method::GET { request.uri().path() } else { "/" };
     let Some(session) = session else {
+        let timeout = desk.sessions.idle_timeout().to_string();
         if desk.service().is_ok() {
-            let next = if request.method() == Method::GET { request.uri().path() } else { "/" };
-            let main = html! { p { "These pages are for the data stewards of this agency." } (sign_in::sign_in_link(next)) };
+            let main = html! {
+                p { "These pages are for the data stewards of this agency. " (timeout) }
+                (sign_in::sign_in_link(next))
+            };
             return Err(PageContent {
                 status: StatusCode::UNAUTHORIZED,
                 ..PageContent::new("Sign in", main)
             });
         }
-        let text = "`tributary node desk` prints a single-use link to these pages. Restart it to get a new link.";
-        return Err(error_page(StatusCode::UNAUTHORIZED, "You are not signed in", text));
+        let text = format!(
+            "These pages open with a single-use link. {timeout} To get a new link, restart the desk \
+             (`tributary node desk`)."
+        );
+        return Err(error_page(StatusCode::UNAUTHORIZED, "You are not signed in", &text));
     };
+    let notice = desk.notice.as_ref().filter(|_| needs_notice);
+    if let Some(notice) = notice.filter(|notice| !notice.is_agreed(request.headers(), session)) {
+        let main = forms::notice(NOTICE_PATH, &session.form_token, notice.text(), next);
+        let page = PageContent::new("Notice of use", main);
+        return Err(PageContent { status: StatusCode::FORBIDDEN, ..page });
+    }
     if !is_page {
         return Err(no_such_page());
     }

@@ -26,7 +26,7 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::{get, post};
 use maud::Markup;
 use tokio::net::TcpListener;
-use tributary_daemon::web::{self, Sessions, Tls};
+use tributary_daemon::web::{self, IdleTimeout, NOTICE_PATH, Notice, Sessions, Tls};
 use tributary_job::catalogue::MAX_CARD_BYTES;
 use tributary_render::{SITE_STYLE, STYLE_PATH};
 use zeroize::Zeroizing;
@@ -56,6 +56,8 @@ struct Desk {
     /// The only accepted value of the `Host` header, including the port.
     host: String,
     sessions: Sessions<SessionOwner>,
+    /// The notice of use, if the settings have one.
+    notice: Option<Notice>,
     authentication: Authentication,
     /// The verified prefix of the audit log.
     audit_verifier: tokio::sync::Mutex<audit_verifier::AuditVerifier>,
@@ -73,6 +75,30 @@ enum Authentication {
 }
 
 impl Desk {
+    /// Creates the state, with the session settings of `node.toml`. `origin` is the desk's scheme and host, and
+    /// `cookie` names its session cookie.
+    fn new(
+        dir: DataDir,
+        origin: &str,
+        cookie: &str,
+        authentication: Authentication,
+    ) -> anyhow::Result<Self> {
+        let (config, (scheme, host)) =
+            (dir.config()?, origin.split_once("://").unwrap_or_default());
+        let (idle_timeout, is_secure) =
+            (IdleTimeout::from_minutes(config.desk_idle_minutes), scheme == "https");
+        Ok(Self {
+            dir,
+            key: None,
+            host: host.to_owned(),
+            sessions: Sessions::new(cookie, is_secure, idle_timeout),
+            notice: config.desk_notice.map(|text| Notice::new(&text, cookie, is_secure)),
+            authentication,
+            audit_verifier: Default::default(),
+            fits: Default::default(),
+        })
+    }
+
     /// Returns the sign-in service, or a "not found" page if the desk runs locally.
     fn service(&self) -> Result<&Service, PageContent> {
         match &self.authentication {
@@ -94,7 +120,7 @@ impl DeskServer {
     /// link.
     ///
     /// # Errors
-    /// Fails if the port is in use or the system's random number generator fails.
+    /// Fails if the port is in use, the settings are invalid, or the system's random number generator fails.
     pub async fn bind_local(
         dir: DataDir,
         key: Option<PathBuf>,
@@ -104,21 +130,13 @@ impl DeskServer {
             format!("cannot listen on --port {port}: is another program using it?")
         })?;
         let address = listener.local_addr()?;
-        let host = address.to_string();
+        let origin = format!("http://{address}");
         let (link, secret) = Link::generate()?;
-        let link_url = Zeroizing::new(format!("http://{host}/enter/{}", *secret));
+        let link_url = Zeroizing::new(format!("{origin}/enter/{}", *secret));
         // Include the port in the cookie name: a steward of several agencies may have several desks open, and browsers
         // share cookies across ports.
-        let sessions = Sessions::new(&format!("tributary-desk-{}", address.port()), false);
-        let desk = Desk {
-            dir,
-            key,
-            host,
-            sessions,
-            authentication: Authentication::Link(link),
-            audit_verifier: Default::default(),
-            fits: Default::default(),
-        };
+        let cookie = format!("tributary-desk-{}", address.port());
+        let desk = Desk { key, ..Desk::new(dir, &origin, &cookie, Authentication::Link(link))? };
         Ok((Self { listener, tls: None, desk: Arc::new(desk) }, link_url))
     }
 
@@ -131,19 +149,8 @@ impl DeskServer {
         let listener = TcpListener::bind(config.listen).await.with_context(|| {
             format!("cannot listen on desk.listen {}: is another program using it?", config.listen)
         })?;
-        let (scheme, host) = config.address.split_once("://").unwrap_or_default();
-        let (host, sessions) =
-            (host.to_owned(), Sessions::new("tributary-desk", scheme == "https"));
         let authentication = Authentication::SignIn(Box::new(service));
-        let desk = Desk {
-            dir,
-            key: None,
-            host,
-            sessions,
-            authentication,
-            audit_verifier: Default::default(),
-            fits: Default::default(),
-        };
+        let desk = Desk::new(dir, &config.address, "tributary-desk", authentication)?;
         Ok(Self { listener, tls, desk: Arc::new(desk) })
     }
 
@@ -171,6 +178,7 @@ fn router(desk: Arc<Desk>) -> Router {
     auth_routes
         .route(STYLE_PATH, get(|| async { web::stylesheet_response(SITE_STYLE) }))
         .route(LEAVE_PATH, post(pages::link_sign_in::leave).get(web::ignore_sign_out_get))
+        .route(NOTICE_PATH, post(pages::notice::agree).get(web::ignore_sign_out_get))
         .route("/", get(pages::home::page))
         .route("/requests", get(pages::requests::page))
         .route("/requests/{hash}", get(pages::request::page).post(pages::decision::decide))

@@ -36,7 +36,7 @@ pub(super) struct DeskClient {
 
 impl DeskClient {
     /// Starts the desk for a node's data directory, without opening a session.
-    async fn open(dir: &DataDir, key: Option<PathBuf>) -> Self {
+    pub(super) async fn open(dir: &DataDir, key: Option<PathBuf>) -> Self {
         let (desk, link) = DeskServer::bind_local(dir.clone(), key, 0).await.unwrap();
         let (host, socket) = (desk.desk.host.clone(), desk.listener.local_addr().unwrap());
         tokio::spawn(desk.serve());
@@ -45,7 +45,7 @@ impl DeskClient {
     }
 
     /// Starts the desk and opens a session.
-    async fn enter(dir: &DataDir, key: Option<PathBuf>) -> Self {
+    pub(super) async fn enter(dir: &DataDir, key: Option<PathBuf>) -> Self {
         let site = Self::open(dir, key).await;
         let response = site.send("POST", &site.host, &site.link, "").await;
         assert_eq!((status(&response), header(&response, "location")), (303, "/"), "{response}");
@@ -93,8 +93,18 @@ pub(super) fn header<'a>(response: &'a str, name: &str) -> &'a str {
     lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or_default()
 }
 
-/// Checks that the page has one `h1`, that no heading skips a level, and that every input has a label.
+/// Checks that commands, options and settings appear only in the section for operators, or in the editor of a card.
+pub(super) fn check_no_commands(page: &str, path: &str) {
+    let text = page.split("<details id=\"operators\">").next().unwrap();
+    let text = text.split("<textarea").next().unwrap();
+    for sign in [" --", "(--", "`--", ">--", "tributary ", ".toml", "approval.s", "max_", "<!--"] {
+        assert!(!text.contains(sign), "{path}: {sign}: {text}");
+    }
+}
+
+/// Checks that the page has no commands and one `h1`, that no heading skips a level, and that every input has a label.
 pub(super) fn check_accessibility(page: &str, path: &str) {
+    check_no_commands(page, path);
     let headings = page.match_indices("<h").filter_map(|(at, _)| page[at + 2..].chars().next());
     let levels: Vec<u32> = headings.filter_map(|level| level.to_digit(10)).collect();
     assert_eq!(levels.iter().filter(|level| **level == 1).count(), 1, "{path}: {page}");
@@ -144,6 +154,58 @@ async fn the_link_opens_the_desk_once_and_nothing_is_shown_without_it() {
     let second = site.send("POST", &site.host, &site.link, "").await;
     assert!(status(&second) == 403 && second.contains("has already been used"), "{second}");
     assert_eq!(header(&second, "set-cookie"), "");
+}
+
+fn add_settings(dir: &DataDir, lines: &str) {
+    let settings = std::fs::read_to_string(dir.config_file()).unwrap();
+    std::fs::write(dir.config_file(), format!("{lines}\n{settings}")).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_session_ends() {
+    let (_root, dir) = enrolled_data_dir();
+    add_settings(&dir, "desk_idle_minutes = 15");
+    let (mut server, link) = DeskServer::bind_local(dir.clone(), None, 0).await.unwrap();
+    let desk = Arc::get_mut(&mut server.desk).unwrap();
+    assert_eq!(desk.sessions.idle_timeout().0.as_secs(), 15 * 60);
+    // No setting is short enough for a test to wait for it.
+    let timeout = std::time::Duration::from_millis(50);
+    desk.sessions = Sessions::new("desk", false, IdleTimeout(timeout));
+    let (host, socket) = (desk.host.clone(), server.listener.local_addr().unwrap());
+    tokio::spawn(server.serve());
+    let link = link.strip_prefix(&format!("http://{host}")).unwrap().to_owned();
+    let mut site = DeskClient { host, socket, link, cookie: String::new() };
+    let response = site.send("POST", &site.host, &site.link, "").await;
+    site.cookie = header(&response, "set-cookie").split(';').next().unwrap().to_owned();
+    tokio::time::sleep(2 * timeout).await;
+    let page = site.get("/budget").await;
+    assert!(status(&page) == 401 && page.contains("without activity"), "{page}");
+
+    let (_root, dir) = enrolled_data_dir();
+    add_settings(&dir, "desk_idle_minutes = 0");
+    assert!(dir.config().unwrap_err().to_string().contains("desk_idle_minutes must be from 1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_shown_or_decided_until_the_user_agrees_to_the_notice() {
+    let (_root, dir, job) = node_with_pending_job().await;
+    add_settings(&dir, &format!("desk_notice = \"Monitored. {SCRIPT}\""));
+    let (mut site, address) = (DeskClient::enter(&dir, None).await, format!("/requests/{job}"));
+    for path in PAGES.into_iter().chain([address.as_str()]) {
+        let page = site.get(path).await;
+        assert!(status(&page) == 403 && page.contains(ESCAPED_SCRIPT), "{path}: {page}");
+        assert!(!page.contains("toy") && page.contains(&format!("name=\"next\" value=\"{path}\"")));
+    }
+    assert_eq!(status(&site.form(&address, &[("what", "deny"), ("reason", "no")]).await), 403);
+    assert!(load_context(&dir).await.consent.decisions.is_empty());
+    let without_token = site.send("POST", &site.host, NOTICE_PATH, "next=/").await;
+    assert_eq!((status(&without_token), header(&without_token, "set-cookie")), (403, ""));
+    let elsewhere = site.form(NOTICE_PATH, &[("next", "//example.org")]).await;
+    assert_eq!(header(&elsewhere, "location"), "/");
+    let agreed = site.form(NOTICE_PATH, &[("next", &address)]).await;
+    assert_eq!(header(&agreed, "location"), address);
+    site.cookie += &format!("; {}", header(&agreed, "set-cookie").split(';').next().unwrap());
+    assert_eq!(status(&site.get(&address).await), 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]

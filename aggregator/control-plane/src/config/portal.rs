@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tributary_daemon::web::check_site;
+use tributary_daemon::web::{IdleTimeout, check_notice, check_site};
 
 use super::{Config, https_url};
 
@@ -30,6 +30,14 @@ pub struct PortalConfig {
     /// Whether the catalogue can be browsed without signing in.
     #[serde(default)]
     pub public_catalogue: bool,
+    /// Minutes without activity after which a session ends, from 1 to 480; 30 if left out. A page that reloads itself
+    /// does not count as activity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idle_minutes: Option<u32>,
+    /// A notice of use, as plain text of at most 4000 characters. Users must agree to it after each sign-in, before
+    /// they see any page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub notice: Option<String>,
 }
 
 impl PortalConfig {
@@ -50,6 +58,10 @@ impl PortalConfig {
                 "portal.listen: must differ from the addresses for nodes and metrics".into()
             );
         }
+        IdleTimeout::check(self.idle_minutes)
+            .map_err(|problem| format!("portal.idle_minutes: {problem}"))?;
+        check_notice(self.notice.as_deref())
+            .map_err(|problem| format!("portal.notice: {problem}"))?;
         let has_tls_files = (certificate.is_some(), key.is_some());
         check_site(*listen, has_tls_files, address.as_deref())
             .map_err(|problem| format!("portal.{problem}"))

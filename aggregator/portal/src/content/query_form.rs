@@ -33,6 +33,8 @@ static SUBMISSIONS: Semaphore = Semaphore::const_new(1);
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct QueryForm {
+    /// The dataset that the user has picked before writing a query.
+    pub dataset: String,
     /// The SQL text.
     pub sql: String,
     /// The target accuracy: the desired half-width of a count's confidence interval, in rows.
@@ -79,6 +81,20 @@ pub struct NewQuery {
 }
 
 impl QueryForm {
+    /// Reads the submitted fields. `agencies` occurs once per ticked box.
+    pub fn from_fields(fields: &[(String, String)]) -> Self {
+        let form = serde_json::from_value(fields.iter().cloned().collect()).unwrap_or_default();
+        let agencies = fields.iter().filter(|(name, _)| name == "agencies");
+        let agencies: Vec<&str> = agencies.map(|(_, agency)| agency.as_str()).collect();
+        Self { agencies: agencies.join(","), ..form }
+    }
+
+    /// Returns the dataset that the query names, or else the one that the user has picked.
+    pub fn dataset(&self) -> String {
+        let named = ParsedQuery::parse(&self.sql).map(|parsed| parsed.table().to_owned());
+        named.unwrap_or_else(|_| self.dataset.clone())
+    }
+
     fn noise(&self) -> Result<Noise, FieldError> {
         // Unparsable input becomes NaN, which fails the range check.
         let number = |text: &str| text.parse().unwrap_or(f64::NAN);

@@ -15,8 +15,10 @@ pub struct StudyForm {
     pub dataset: String,
     /// Agency names, separated by commas or spaces.
     pub agencies: String,
-    /// Column names, separated by commas because they may contain spaces.
-    pub columns: String,
+    /// The ticked columns.
+    pub columns: Vec<String>,
+    /// Columns that no card lists, separated by commas because they may contain spaces.
+    pub other_columns: String,
     /// The kind of research. The value `disease` means research on the disease in [`Self::disease`].
     pub research: String,
     pub disease: String,
@@ -67,12 +69,17 @@ impl StudyForm {
         }
     }
 
-    /// Reads the posted fields. `operations` occurs once per ticked box.
+    /// Reads the posted fields. `operations`, `columns` and `agencies` occur once per ticked box.
     pub fn from_fields(fields: Vec<(String, String)>) -> Self {
-        let (ticked, others): (Vec<_>, _) =
-            fields.into_iter().partition(|(name, _)| name == "operations");
+        const LISTS: [&str; 3] = ["operations", "columns", "agencies"];
+        let (ticked, others): (Vec<_>, Vec<_>) =
+            fields.into_iter().partition(|(name, _)| LISTS.contains(&name.as_str()));
+        let [operations, columns, agencies] = LISTS.map(|list| {
+            let boxes = ticked.iter().filter(|(name, value)| name == list && !value.is_empty());
+            boxes.map(|(_, value)| value.clone()).collect::<Vec<_>>()
+        });
         let draft = serde_json::from_value(others.into_iter().collect()).unwrap_or_default();
-        Self { operations: ticked.into_iter().map(|(_, text)| text).collect(), ..draft }
+        Self { operations, columns, agencies: agencies.join(","), ..draft }
     }
 
     /// Validates the form and returns the equivalent study file.
@@ -86,8 +93,9 @@ impl StudyForm {
         };
         let separates = |letter: char| letter == ',' || letter.is_whitespace();
         let agencies = self.agencies.split(separates).filter(|name| !name.is_empty());
-        let columns =
-            self.columns.split([',', '\n']).map(str::trim).filter(|name| !name.is_empty());
+        let columns = self.columns.iter().map(String::as_str);
+        let columns = columns.chain(self.other_columns.split([',', '\n']).map(str::trim));
+        let columns = columns.filter(|name| !name.is_empty());
         let file = File {
             title: one_line(&self.title),
             purpose: one_line(&self.purpose),
@@ -140,7 +148,10 @@ mod tests {
             field("title", "Delays by hour"),
             field("purpose", "Find out when delays begin,\r\nfor a \"public\" report."),
             field("dataset", "flights"),
-            field("agencies", "nih, cdc va"),
+            field("agencies", "nih"),
+            field("agencies", "cdc va"),
+            field("columns", "city, state"),
+            field("other_columns", "age, px*"),
             field("research", "disease"),
             field("disease", " MONDO:0005148"),
             field("commercial", "yes"),
@@ -156,6 +167,7 @@ mod tests {
         assert!(!file.contains("secret"), "{file}");
         let study = Study::from_toml(&file, test_requester()).unwrap();
         assert_eq!(study.purpose, "Find out when delays begin, for a \"public\" report.");
+        assert_eq!(study.columns, ["city, state", "age", "px*"]);
         assert_eq!(study.agencies, ["nih", "cdc", "va"]);
         assert_eq!((study.research.as_str(), study.commercial), ("disease:MONDO:0005148", true));
         let operations: Vec<&str> = study.operations.iter().map(|kind| kind.name()).collect();

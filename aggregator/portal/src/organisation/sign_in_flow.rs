@@ -19,6 +19,7 @@ use tributary_control_plane::identity::sign_in::people::{self, SignedInUser};
 use tributary_control_plane::identity::sign_in::{Refusal, Secret};
 use tributary_control_plane::membership;
 use tributary_daemon::sign_in::{CallbackParams, SIGN_IN_TIMEOUT_SECONDS};
+use tributary_render::message;
 use tributary_transport::Role;
 
 use super::{Organisation, safe_return_path, sign_in_link};
@@ -36,6 +37,7 @@ pub struct SignInParams {
 
 /// Sends the browser to the provider.
 pub async fn begin(
+    visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
     headers: HeaderMap,
     Query(params): Query<SignInParams>,
@@ -44,7 +46,9 @@ pub async fn begin(
     let role = params.role.parse().map_or("", Role::as_str);
     let secret = Secret::generate().map_err(|problem| ErrorPage::internal(&problem))?;
     let cookie = Secret::new(format!("{}:{role}:{next}", secret.reveal()));
-    let has_signed_out = organisation.signed_out.read(&headers).is_some();
+    // After an idle timeout, the provider's own session must not let whoever is at the browser back in.
+    let has_ended = visitor.session.is_none() && visitor.portal.sessions.has_cookie(&headers);
+    let has_signed_out = has_ended || organisation.signed_out.read(&headers).is_some();
     let provider_url =
         organisation.sign_in.provider.begin(Secret::new(cookie.reveal()), has_signed_out).await;
     let provider_url =
@@ -113,7 +117,7 @@ fn welcome(user: &SignedInUser, next: &str) -> Response {
     let main = html! {
         p { "You are signed in as " (user.member.to_string()) "." }
         @if let Some(why) = &user.operator_refusal {
-            p.problem { "You do not have the operator role in this session. " (why.to_string()) }
+            p.problem { "You do not have the operator role in this session. " (message(&why.to_string())) }
         }
         p { a href=(next) { "Continue" } }
     };
@@ -137,7 +141,7 @@ fn refusal_page(
         organisation.sign_in.provider.log(refusal, subject);
     }
     let main = html! {
-        p.problem { (refusal.to_string()) }
+        p.problem { (message(&refusal.to_string())) }
         p { "For help, ask " (organisation.sign_in.settings().contact) "." }
         (sign_in_link(next, None))
     };

@@ -58,7 +58,7 @@ pub async fn page(
             p.problem { "Only the first " (MAX_TEXT_CHARS) " characters were used in the search." }
         }
         @if found.is_empty() {
-            p { (text::no_results_message(words)) "." }
+            p { (tributary_render::message(text::no_results_message(words))) "." }
         }
         @for (name, entries) in text::group_by_key(found.iter().map(|entry| (entry.report.dataset.as_str(), entry))) {
             (dataset(&visitor, name, &entries, words))

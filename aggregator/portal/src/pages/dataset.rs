@@ -33,7 +33,7 @@ pub async fn page(
     let entry = entry(&visitor.view(), &agency, &dataset).await?;
     let (name, access) = (entry.name(), access(&visitor, &entry).await?);
     let main = html! {
-        (text::card_section(&entry))
+        (text::card_section(&entry).for_page())
         (access)
         @if entry.card.is_some() {
             section {

@@ -1,19 +1,60 @@
-//! Form fields with inline validation errors.
+//! Form fields with inline validation errors, and the lists from which a researcher picks datasets and agencies.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
+use tributary_control_plane::catalogue::Entry;
+use tributary_control_plane::planning::selection::AgencyChoice;
+use tributary_control_plane::query::format_agency_count;
+use tributary_render::checkbox_grid;
 use tributary_render::forms::Field;
+use tributary_render::operators::{operator_note, plain_message};
+
+/// The command-line options that messages name, with the labels of the fields that have the same effect.
+const FIELD_LABELS: [(&str, &str); 11] = [
+    ("--agencies", "Agencies"),
+    ("--duration", "Duration"),
+    ("--epsilon", "Epsilon"),
+    ("--event", "Positive value"),
+    ("--exposure", "Exposure"),
+    ("--family", "Model"),
+    ("--kind", "Kind of target"),
+    ("--person", "Column with the person identifier"),
+    ("--positive", "Positive value"),
+    ("--target", "Target"),
+    ("--within", "Accuracy in rows"),
+];
+
+/// The hint of a form whose agencies are chosen automatically if none is ticked.
+pub const LARGEST_GROUP: &str =
+    "Tick none for the largest group of connected agencies that have confirmed each other's keys.";
+
+/// Rewrites a message for a form, so that it names the form's fields instead of command-line options.
+pub fn with_field_labels(message: &str) -> String {
+    let rename = |word: &str| {
+        let (opening, rest) = word.split_at(usize::from(word.starts_with(['(', '['])));
+        let option = rest.trim_end_matches([')', ']', ',', '.', ';', ':']);
+        match FIELD_LABELS.iter().find(|(known, _)| *known == option) {
+            Some((_, label)) => format!("{opening}\"{label}\"{}", rest.split_at(option.len()).1),
+            None => word.to_owned(),
+        }
+    };
+    message.split(' ').map(rename).collect::<Vec<_>>().join(" ")
+}
 
 /// Prefixes a hint with the field's error, so that a screen reader announces both.
 pub fn hint(problem: Option<&str>, hint: &str) -> String {
     match problem {
-        Some(problem) => format!("Invalid value: {problem}.\n{hint}"),
+        Some(problem) => {
+            format!("Invalid value: {}.\n{hint}", plain_message(&with_field_labels(problem)))
+        }
         None => hint.to_owned(),
     }
 }
 
 /// Highlights a field if it has an error.
 pub fn mark_invalid(problem: Option<&str>, field: &Markup) -> Markup {
-    html! { div.wrong[problem.is_some()] { (field) } }
+    html! { div.wrong[problem.is_some()] { (field) } @if let Some(problem) = problem { (operator_note(&with_field_labels(problem))) } }
 }
 
 /// Renders a field with its error, if any.
@@ -26,10 +67,58 @@ pub fn field_with_error(
     mark_invalid(problem, &input(&Field { hint: &full_hint, ..field }))
 }
 
-/// Renders the field in which a researcher chooses the agencies of a query or a job.
-pub fn agencies_field(value: &str, problem: Option<&str>) -> Markup {
-    let hint = "Names separated by commas (--agencies). Leave empty for the largest group of connected agencies that \
-        have pinned each other's keys.";
-    let field = Field { name: "agencies", label: "Agencies", hint, value };
-    field_with_error(field, problem, |field| field.text_input())
+/// Renders the list of the datasets among `entries`, each with its number of agencies. Returns `None` if there is none.
+pub fn dataset_field<'a>(
+    entries: impl IntoIterator<Item = &'a Entry>,
+    field: Field<'_>,
+    problem: Option<&str>,
+) -> Option<Markup> {
+    let mut datasets = BTreeMap::<&str, usize>::new();
+    for entry in entries {
+        *datasets.entry(entry.report.dataset.as_str()).or_default() += 1;
+    }
+    let label =
+        |(name, count): (&&str, &usize)| format!("{name} ({})", format_agency_count(*count));
+    let labels: Vec<String> = datasets.iter().map(label).collect();
+    let options: Vec<_> = datasets.keys().copied().zip(labels.iter().map(String::as_str)).collect();
+    (!options.is_empty()).then(|| field_with_error(field, problem, |field| field.select(&options)))
+}
+
+/// Renders a checkbox for each agency among `entries`. `ticked` lists names, separated by commas or spaces.
+pub fn agencies_field<'a>(
+    entries: impl IntoIterator<Item = &'a Entry>,
+    ticked: &str,
+    about: &str,
+    problem: Option<&str>,
+) -> Markup {
+    let offered = entries.into_iter().map(Entry::agency);
+    let field = Field { name: "agencies", label: "Agencies", hint: about, value: "" };
+    names_field(field, offered, &AgencyChoice::from_list(ticked).only, problem)
+}
+
+/// Renders a checkbox for each name. A ticked name that is not offered gets one too, so that it can be unticked.
+pub fn names_field<'a>(
+    field: Field<'_>,
+    offered: impl IntoIterator<Item = &'a str>,
+    ticked: &[String],
+    problem: Option<&str>,
+) -> Markup {
+    let offered: BTreeSet<&str> = offered.into_iter().collect();
+    let ticked: BTreeSet<&str> = ticked.iter().map(String::as_str).collect();
+    let boxes = offered.union(&ticked).map(|name| (*name, *name, ticked.contains(name)));
+    let (boxes, about) = (boxes.collect::<Vec<_>>(), hint(problem, field.hint));
+    mark_invalid(problem, &checkbox_grid(field.name, field.label, &about, &boxes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_become_the_labels_of_fields() {
+        assert_eq!(
+            with_field_labels("Use --duration. [--positive no] (--person) --personal"),
+            "Use \"Duration\". [\"Positive value\" no] (\"Column with the person identifier\") --personal"
+        );
+    }
 }

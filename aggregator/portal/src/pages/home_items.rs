@@ -7,7 +7,7 @@ use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::projects::ProjectStatus;
 use tributary_control_plane::studies::{ApprovalState, StudyStatus};
 use tributary_control_plane::text::join_truncated;
-use tributary_render::{Text, Tone, badge, escape_markdown};
+use tributary_render::{Tone, badge, message};
 use tributary_store::JobState;
 use tributary_value::calendar::{SECONDS_PER_DAY, format_utc_date};
 
@@ -37,7 +37,7 @@ pub struct Item {
     /// The link target; may be empty.
     address: String,
     /// The explanatory note.
-    note: Text,
+    note: String,
 }
 
 impl Render for Item {
@@ -45,7 +45,7 @@ impl Render for Item {
         html! {
             (badge(self.kind.0, self.kind.1)) " "
             @if self.address.is_empty() { (self.title) } @else { a href=(self.address) { (self.title) } }
-            @if !self.note.is_empty() { p.note { (self.note) } }
+            @if !self.note.is_empty() { p.note { (message(&self.note)) } }
         }
     }
 }
@@ -82,18 +82,18 @@ impl Item {
             kind: (progress::tone(job), badge_label),
             title: query_title.unwrap_or(purpose).to_owned(),
             address: format!("/{section}/{}", job.id),
-            note: format!("{name}{}, by {}{why}", job.dataset, job.describe_submission()).into(),
+            note: format!("{name}{}, by {}{why}", job.dataset, job.describe_submission()),
         }
     }
 
     fn study(kind: (Tone, &'static str), status: &StudyStatus, note: String) -> Self {
         let (title, address) = (status.study.title.clone(), format!("/studies/{}", status.hash));
-        Self { kind, title, address, note: note.into() }
+        Self { kind, title, address, note }
     }
 
-    /// Creates an item without a link. `note` must be trusted Markdown.
+    /// Creates an item without a link.
     fn plain(kind: (Tone, &'static str), title: String, note: &str) -> Self {
-        Self { kind, title, address: String::new(), note: Text::from_markdown(note) }
+        Self { kind, title, address: String::new(), note: note.to_owned() }
     }
 }
 
@@ -197,7 +197,7 @@ pub fn pending_projects(overview: &Overview) -> Vec<Item> {
         let note = format!("Waiting for {}; {}.", names(all.into_iter())?, status.summary());
         let (title, address) =
             (status.project.title.clone(), format!("/projects/{}", status.name()));
-        Some(Item { kind: (Tone::Waiting, "project"), title, address, note: note.into() })
+        Some(Item { kind: (Tone::Waiting, "project"), title, address, note })
     };
     overview.projects.iter().filter_map(pending_item).collect()
 }
@@ -225,7 +225,7 @@ pub fn recent_changes(overview: &Overview, now: i64) -> Vec<Item> {
     }
     for (dataset, published) in cards {
         let Some((day, by)) = summarise_since(published.into_iter(), &earliest) else { continue };
-        let note = escape_markdown(&format!("New or changed dataset cards from {by}, on {day}."));
+        let note = format!("New or changed dataset cards from {by}, on {day}.");
         let item = Item::plain((Tone::Plain, "dataset"), dataset.to_owned(), &note);
         all.push((day, Item { address: format!("/catalogue?words={dataset}"), ..item }));
     }

@@ -11,7 +11,7 @@ use tributary_control_plane::projects::{self, ProjectStatus};
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_control_plane::view::View;
 use tributary_job::catalogue::{Study, StudyRequester};
-use tributary_render::{Table, Text, radio_buttons};
+use tributary_render::{Table, Text, message, radio_buttons};
 
 use super::fields::{hint, mark_invalid};
 use crate::request::page_content::{ErrorPage, PageContent};
@@ -33,10 +33,7 @@ pub async fn list(visitor: Visitor) -> Result<PageContent, ErrorPage> {
     };
     let main = html! {
         @if all.is_empty() {
-            p {
-                "You have no projects. An operator creates one, and adds its members, with "
-                code { "tributary project" } "."
-            }
+            p { (message("You have no projects. An operator creates one and adds its members (`tributary project`).")) }
         } @else {
             (Table::new_text("Projects", ["project", "title", "status"]).rows(all.iter().map(row)))
         }
@@ -75,7 +72,7 @@ pub async fn page(visitor: Visitor, Path(name): Path<String>) -> Result<PageCont
         ]
     };
     let main = html! {
-        @for section in project.sections() { (section) }
+        @for section in project.sections() { (section.for_page()) }
         section {
             h2 { "Studies" }
             @if studies.is_empty() { p { "The project has no studies yet." } } @else {

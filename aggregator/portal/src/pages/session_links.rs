@@ -1,24 +1,25 @@
-//! The `/enter/SECRET` and `/leave` routes, which sign in by link and sign out. Mail programs prefetch links, so
-//! opening a link only shows a button, and pressing that button consumes the link.
+//! The `/enter/SECRET`, `/notice` and `/leave` routes, which sign in by link, agree to the notice of use and sign out.
+//! Mail programs prefetch links, so opening a link only shows a button, and pressing that button consumes the link.
 
 use std::time::SystemTime;
 
-use axum::extract::Path;
+use axum::extract::{Form, Path};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use maud::html;
 use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::identity::links;
-use tributary_daemon::web::redirect_home;
+use tributary_daemon::sign_in::safe_return_path;
+use tributary_daemon::web::{NoticeForm, redirect_home};
 
 use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::sessions::SignInMethod;
 use crate::request::visitor::Visitor;
 
 /// Asks whether to sign in.
-pub async fn confirm_page() -> PageContent {
+pub async fn confirm_page(visitor: Visitor) -> PageContent {
     let main = html! {
-        p { "This link signs you in at this aggregator for eight hours or until you sign out. It works only once." }
+        p { "This link signs you in at this aggregator, and works only once. " (visitor.portal.sessions.idle_timeout.to_string()) }
         form method="post" { button type="submit" { "Sign in" } }
     };
     PageContent::new("Sign in", main)
@@ -47,6 +48,15 @@ pub async fn redeem(
     let actor = Actor::new(visitor.portal.identity.clone(), name.clone());
     actor.log_event(&visitor.portal.store, AuditEvent::SignedIn { member: name }).await?;
     visitor.portal.sessions.sign_in(&headers, &member, SignInMethod::Link, redirect_home()).await
+}
+
+/// Records that the user agrees to the notice of use, and continues to the page that they asked for.
+pub async fn agree(visitor: Visitor, Form(form): Form<NoticeForm>) -> Response {
+    let (Some(notice), Some(session)) = (&visitor.portal.notice, &visitor.session) else {
+        return redirect_home();
+    };
+    tracing::info!(member = %session.user.member, "agreed to the notice of use");
+    notice.agree(session, safe_return_path(&form.next))
 }
 
 /// Ends the session, and redirects a single sign-on user to the identity provider's sign-out.

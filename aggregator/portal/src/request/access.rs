@@ -55,6 +55,7 @@ pub const PAGES: &[Rule] = &[
     unlisted("/", Audience::Everybody),
     unlisted("/enter/{secret}", Audience::Everybody),
     unlisted("/leave", Audience::Everybody),
+    unlisted("/notice", Audience::Everybody),
     section(
         "/catalogue",
         Audience::Catalogue,

@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use maud::html;
 use tributary_control_plane::error::OperationError;
+use tributary_render::message;
 
 use super::page_content::ErrorPage;
 
@@ -56,7 +57,7 @@ impl From<PortalError> for ErrorPage {
     fn from(portal_error: PortalError) -> Self {
         match portal_error {
             PortalError::Field(FieldError { problem, .. }) => {
-                let main = html! { p.problem.text { (problem) } };
+                let main = html! { p.problem.text { (message(&problem)) } };
                 Self::with_content(StatusCode::CONFLICT, "Request refused", main)
             }
             PortalError::Other(problem) => problem,

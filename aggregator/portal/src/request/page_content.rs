@@ -10,6 +10,7 @@ use maud::{Markup, html};
 use tokio_stream::{Stream, StreamExt as _};
 use tributary_control_plane::error::OperationError;
 use tributary_daemon::web;
+use tributary_render::message;
 use tributary_store::{FailureCause, StoreError};
 
 /// A page's title and main content.
@@ -50,7 +51,7 @@ pub fn download_stream(
 impl ErrorPage {
     /// Creates an error page with a title and a short message.
     pub fn new(status: StatusCode, title: &str, text: &str) -> Self {
-        Self::with_content(status, title, html! { p.problem { (text) } })
+        Self::with_content(status, title, html! { p.problem { (message(text)) } })
     }
 
     /// Creates an error page with custom content.

@@ -10,6 +10,7 @@ use maud::{Markup, html};
 use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::view::{LOCAL, View};
 use tributary_daemon::web::Session;
+use tributary_render::for_operators;
 use tributary_transport::access::Caller;
 use tributary_transport::{Member, PeerIdentity};
 
@@ -101,11 +102,14 @@ pub fn sign_in_required() -> ErrorPage {
 /// Renders the sign-in instructions.
 pub fn how_to_sign_in() -> Markup {
     html! {
-        p { "These pages are for people with a role at this aggregator. You sign in with a single-use link:" }
-        ul {
-            li { "if you have a client certificate, create the link with " code { "tributary portal --identity DIR" } }
-            li { "otherwise, an operator creates the link with " code { "tributary aggregator role link" } }
-        }
+        p { "These pages are for people with a role at this aggregator. You sign in with a single-use link, which \
+            an operator of the aggregator can send you." }
+        (for_operators(&html! {
+            ul {
+                li { "An operator creates a link with " code { "tributary aggregator role link" } "." }
+                li { "With a client certificate, you can create your own with " code { "tributary portal --identity DIR" } "." }
+            }
+        }))
         // Browsers omit the session cookie when the visitor arrives from another site, but send it for this same-site
         // link.
         p { "Are you signed in already? " a href="" { "Open this page again" } "." }

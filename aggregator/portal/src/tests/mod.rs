@@ -9,6 +9,7 @@ mod overview;
 mod projects;
 mod queries;
 mod releases;
+mod sessions;
 mod studies;
 mod training;
 
@@ -113,7 +114,9 @@ impl Site {
     }
 
     async fn get(&self, path: &str, cookie: &str) -> String {
-        self.send("GET", path, cookie, "").await
+        let response = self.send("GET", path, cookie, "").await;
+        check_no_commands(path, &response);
+        response
     }
 
     /// Returns a session's CSRF token.
@@ -151,6 +154,21 @@ impl Site {
     }
 }
 
+/// Checks that a page has commands, options and settings only in the section for operators, or in the text of a job
+/// file. Every page that a test opens is checked, except the one that only operators see.
+fn check_no_commands(path: &str, response: &str) {
+    if !header(response, "content-type").starts_with("text/html") || path.starts_with("/operations")
+    {
+        return;
+    }
+    let text = response.split("<details id=\"operators\">").next().unwrap();
+    let text = text.split("<summary>The job file").next().unwrap();
+    let text = text.split("<input type=\"hidden\" name=\"job\"").next().unwrap();
+    for sign in [" --", "(--", "[--", "`--", ">--", "tributary ", "<!--"] {
+        assert!(!text.contains(sign), "{path}: {sign}: {text}");
+    }
+}
+
 fn status(response: &str) -> u16 {
     response.split(' ').nth(1).unwrap().parse().unwrap()
 }
@@ -169,8 +187,10 @@ async fn every_page_enforces_its_access_rule() {
         for role in Role::ALL {
             visitors.push((Caller::Person(role), site.sign_in(&format!("{role}/ada")).await));
         }
-        // The sign-out route accepts only form submissions.
-        for rule in PAGES.iter().filter(|rule| rule.path != SIGN_OUT_FORM_PATH) {
+        // Two routes accept only form submissions.
+        for rule in
+            PAGES.iter().filter(|rule| ![SIGN_OUT_FORM_PATH, NOTICE_PATH].contains(&rule.path))
+        {
             let address = rule
                 .path
                 .replace("{agency}/{dataset}", "nih/flights")
@@ -305,7 +325,7 @@ async fn job_and_model_pages_show_their_status() {
     }
 
     let runs = site.get("/jobs/runs", &ada).await;
-    assert_eq!(header(&runs, "refresh"), "10");
+    assert_eq!(header(&runs, "refresh"), "10; url=?reload=auto");
     // `isle` is one of the job's agencies.
     for part in ["according to the job log", "Privacy budget spent by round", "isle", "?reload=no"]
     {
@@ -325,7 +345,14 @@ async fn job_and_model_pages_show_their_status() {
     let over = site.get("/models/over", &ada).await;
     let file = "/models/over/model.safetensors";
     assert!(over.contains("Learn a made-up rule") && over.contains(file), "{over}");
+    for page in [&over, &site.get("/jobs/over", &ada).await] {
+        let first_part = page.split_once("<h2>Details</h2>").unwrap().0;
+        for part in ["quality is unknown", "Download the model", "tributary.load_model("] {
+            assert!(first_part.contains(part), "{part}: {page}");
+        }
+    }
     let auditor = site.sign_in("auditor/joe").await;
+    assert!(!site.get("/jobs/over", &auditor).await.contains(file));
     assert!(!site.get("/models/over", &auditor).await.contains(file));
     let model = site.get(file, &ada).await;
     assert!(header(&model, "content-disposition").contains("model.safetensors"));

@@ -291,6 +291,7 @@ fn pages_and_calls_never_bypass_the_view() {
         "end_session",
         "has_account",
         "job_log_range",
+        "move_session_end",
         "put_link",
         "put_session",
         "session",

@@ -44,7 +44,7 @@ async fn query_preview_shows_the_cost_and_submission_is_idempotent() {
     assert_eq!(site.store.jobs().await.unwrap().len(), before + 1);
     let pending_page = site.get(&answer_url, &ada).await;
     assert!(pending_page.contains("No answer yet"), "{pending_page}");
-    assert_eq!(header(&pending_page, "refresh"), "1");
+    assert_eq!(header(&pending_page, "refresh"), "1; url=?reload=auto");
     assert!(site.get(&form_url(COUNT), &ada).await.contains("submitted already"));
 }
 
@@ -178,4 +178,22 @@ async fn invalid_evidence_gives_no_answer() {
     site.store.commit(&site.answered_query, &malformed_log_entry).await.unwrap();
     let page = site.get(&format!("/answers/{}", site.answered_query), &ada).await;
     assert!(status(&page) == 409 && page.contains("NOT VERIFIED: rounds.jsonl: "), "{page}");
+}
+
+#[tokio::test]
+async fn the_form_offers_datasets_columns_and_agencies() {
+    let site = Site::start("").await;
+    let ada = site.sign_in("researcher/ada").await;
+    assert!(site.get("/ask", &ada).await.contains(">flights (6 agencies)</option>"));
+    let form = site.get("/ask?dataset=flights", &ada).await;
+    for part in [">dep_delay</td>", "FROM flights", "name=\"agencies\" value=\"va\">"] {
+        assert!(form.contains(part) && !form.contains("tail_number"), "{part}: {form}");
+    }
+    let ticked =
+        ["cdc", "doe", "ed", "hud", "nih"].map(|name| format!("&agencies={name}")).concat();
+    let preview = site.get(&format!("/ask?sql=SELECT+COUNT(*)+FROM+flights{ticked}"), &ada).await;
+    for part in ["Run query at 5 agencies", "value=\"nih\" checked", "value=\"cdc,doe,ed,hud,nih\""]
+    {
+        assert!(preview.contains(part), "{part}: {preview}");
+    }
 }

@@ -18,10 +18,14 @@ async fn a_study_requested_through_the_form_is_stored_and_listed() {
     let form = site.get("/studies/new?dataset=flights", &bob).await;
     for part in [
         "name=\"dataset\" value=\"flights\"",
-        "Comparing groups of people needs &quot;fairness&quot;",
+        "name=\"columns\" value=\"dep_delay\">",
+        "name=\"agencies\" value=\"va\">",
+        "tracing a gap between groups to named agencies",
     ] {
-        assert!(form.contains(part), "{part}: {form}");
+        // The card hides the column `tail_number`.
+        assert!(form.contains(part) && !form.contains("tail_number"), "{part}: {form}");
     }
+    assert!(site.get("/studies/new", &bob).await.contains(">flights (6 agencies)</option>"));
 
     let sent = site.post("/studies/new", &bob, FORM).await;
     assert!(status(&sent) == 200 && sent.contains("request goes to cdc, doe, ed, hud, nih, va"));
@@ -71,7 +75,7 @@ async fn invalid_study_shows_field_errors_and_keeps_the_input() {
     assert!(!page.contains("<script"), "{page}");
     let unknown = FORM.replace("dataset=flights", "dataset=flight");
     let page = site.post("/studies/new", &ada, &unknown).await;
-    assert!(page.contains("Invalid value: no agency has flight; did you mean flights?"), "{page}");
+    assert!(page.contains("no agency has flight; did you mean flights?"), "{page}");
     assert_eq!(site.store.study_changes().await.unwrap(), before);
 }
 

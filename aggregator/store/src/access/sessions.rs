@@ -17,7 +17,7 @@ pub struct StoredSession {
     pub member: String,
     /// The session's start time, in Unix seconds.
     pub since: i64,
-    /// Expiry time, in Unix seconds.
+    /// Expiry time, in Unix seconds. The portal moves it while the user is active.
     pub ends_at: i64,
     /// Whether the user signed in through the identity provider rather than with a one-time link. It is stored in the
     /// column `vouched`.
@@ -61,6 +61,17 @@ impl Store {
             ends_at,
             is_single_sign_on,
         }))
+    }
+
+    /// Moves the expiry of a session. A session that has been deleted stays deleted.
+    pub async fn move_session_end(
+        &self,
+        secret_hash: &[u8; 32],
+        ends_at: i64,
+    ) -> Result<(), StoreError> {
+        let update = query("UPDATE portal_session SET ends_at = $1 WHERE secret = $2");
+        update.bind(ends_at).bind(secret_hash).execute(&self.pool).await?;
+        Ok(())
     }
 
     /// Deletes a session.

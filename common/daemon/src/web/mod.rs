@@ -5,6 +5,8 @@
 
 mod certificate;
 mod cookie;
+mod idle;
+mod notice;
 mod page_content;
 mod sessions;
 mod site;
@@ -37,6 +39,8 @@ use self::write_timeout::WriteTimeout;
 
 pub use self::certificate::{Tls, load_tls_config};
 pub use self::cookie::Cookie;
+pub use self::idle::{IdleTimeout, is_automatic_reload};
+pub use self::notice::{NOTICE_PATH, Notice, NoticeForm, check_notice};
 pub use self::page_content::PageContent;
 pub use self::sessions::{Session, Sessions, ignore_sign_out_get, redirect_home};
 pub use self::site::check_site;
@@ -124,8 +128,9 @@ fn connection_limit(address: IpAddr) -> usize {
 /// Builds an HTML response. With `reload`, the browser refreshes the page after that many seconds.
 pub fn html_response(status: StatusCode, html: String, reload: Option<u32>) -> Response {
     let mut response = (status, axum::response::Html(html)).into_response();
-    if let Some(seconds) = reload {
-        response.headers_mut().insert(REFRESH, seconds.into());
+    let refresh = reload.map(|seconds| format!("{seconds}; url=?{}", idle::AUTOMATIC_RELOAD));
+    if let Some(Ok(refresh)) = refresh.map(HeaderValue::try_from) {
+        response.headers_mut().insert(REFRESH, refresh);
     }
     response
 }

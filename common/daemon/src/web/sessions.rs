@@ -16,15 +16,17 @@ use serde::Deserialize;
 
 use super::MAX_BODY_BYTES;
 use super::cookie::Cookie;
+use super::idle::IdleTimeout;
 
 /// Maximum number of sessions. A new session beyond it evicts the oldest.
 const MAX_SESSIONS: usize = 1000;
 /// How long a session lasts from sign-in, regardless of activity.
-const LIFETIME: Duration = Duration::from_secs(8 * 3600);
+pub(super) const LIFETIME: Duration = Duration::from_secs(8 * 3600);
 
 /// The sessions of one website.
 pub struct Sessions<T> {
     cookie: Cookie,
+    idle_timeout: IdleTimeout,
     /// Keyed by the hash of the secret, so that lookup timing reveals nothing about stored secrets.
     by_secret_hash: Mutex<BTreeMap<[u8; 32], StoredSession<T>>>,
 }
@@ -32,6 +34,8 @@ pub struct Sessions<T> {
 struct StoredSession<T> {
     session: Session<T>,
     expires_at: Instant,
+    /// The time of the latest request.
+    seen_at: Instant,
 }
 
 /// The session of a signed-in user.
@@ -62,14 +66,25 @@ struct CsrfForm {
 impl<T: Clone + Send> Sessions<T> {
     /// Creates an empty session store. `is_secure` means that browsers connect only over TLS, which a proxy may
     /// terminate. Websites on one host need different cookie names, because cookies are not scoped by port.
-    pub fn new(cookie_name: &str, is_secure: bool) -> Self {
+    pub fn new(cookie_name: &str, is_secure: bool, idle_timeout: IdleTimeout) -> Self {
         Self {
+            idle_timeout,
             cookie: Cookie::new(cookie_name, "Strict", is_secure),
             by_secret_hash: Mutex::default(),
         }
     }
 
-    /// Returns the session that a request's cookie identifies.
+    /// How long a session lasts without a request.
+    pub fn idle_timeout(&self) -> IdleTimeout {
+        self.idle_timeout
+    }
+
+    /// Whether a request has the cookie of a session that has ended.
+    pub fn has_ended(&self, headers: &HeaderMap) -> bool {
+        self.cookie.read(headers).is_some() && self.find(headers).is_none()
+    }
+
+    /// Returns the session that a request's cookie identifies, and counts the request as activity.
     pub fn find(&self, headers: &HeaderMap) -> Option<Session<T>> {
         self.find_at(headers, Instant::now())
     }
@@ -125,10 +140,10 @@ impl<T: Clone + Send> Sessions<T> {
         page: Response,
     ) -> Result<Response, String> {
         let (secret, form_token) = (random_hex_secret()?, random_hex_secret()?);
-        let stored =
-            StoredSession { session: Session { user, form_token }, expires_at: now + LIFETIME };
+        let session = Session { user, form_token };
+        let stored = StoredSession { session, expires_at: now + LIFETIME, seen_at: now };
         let mut sessions = self.lock();
-        sessions.retain(|_, stored| stored.expires_at > now);
+        sessions.retain(|_, stored| self.is_live(stored, now));
         if sessions.len() >= MAX_SESSIONS {
             let oldest =
                 sessions.iter().min_by_key(|(_, stored)| stored.expires_at).map(|(key, _)| *key);
@@ -140,11 +155,14 @@ impl<T: Clone + Send> Sessions<T> {
 
     fn find_at(&self, headers: &HeaderMap, now: Instant) -> Option<Session<T>> {
         let key = hash(self.cookie.read(headers)?);
-        let sessions = self.lock();
-        sessions
-            .get(&key)
-            .filter(|stored| stored.expires_at > now)
-            .map(|stored| stored.session.clone())
+        let mut sessions = self.lock();
+        let stored = sessions.get_mut(&key).filter(|stored| self.is_live(stored, now))?;
+        stored.seen_at = stored.seen_at.max(now);
+        Some(stored.session.clone())
+    }
+
+    fn is_live(&self, stored: &StoredSession<T>, now: Instant) -> bool {
+        now < stored.expires_at.min(stored.seen_at + self.idle_timeout.0)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<[u8; 32], StoredSession<T>>> {
@@ -220,7 +238,7 @@ mod tests {
 
     #[test]
     fn session_ends_on_expiry_or_sign_out() {
-        let sessions = Sessions::new("desk", false);
+        let sessions = Sessions::new("desk", false, IdleTimeout(LIFETIME));
         let now = Instant::now();
         let (ada, bob) = (
             sessions.start_session_at("ada", now).unwrap(),
@@ -240,8 +258,21 @@ mod tests {
     }
 
     #[test]
+    fn activity_postpones_the_idle_timeout_but_not_the_end_of_the_lifetime() {
+        let sessions = Sessions::new("desk", false, IdleTimeout::from_minutes(Some(15)));
+        let now = Instant::now();
+        let start = || with_cookie(&sessions.start_session_at((), now).unwrap());
+        let (busy, idle) = (start(), start());
+        let is_live = |headers, minutes: u64| {
+            sessions.find_at(headers, now + Duration::from_secs(60 * minutes)).is_some()
+        };
+        assert!(is_live(&idle, 14) && !is_live(&idle, 29) && !is_live(&idle, 30));
+        assert!((1..48).all(|step| is_live(&busy, 10 * step)) && !is_live(&busy, 480));
+    }
+
+    #[test]
     fn session_limit_evicts_the_oldest_session() {
-        let sessions = Sessions::new("portal", true);
+        let sessions = Sessions::new("portal", true, IdleTimeout(LIFETIME));
         let now = Instant::now();
         let first = sessions.start_session_at(0, now).unwrap();
         assert!(set_cookie_header(&first).starts_with("__Host-portal="));
@@ -255,7 +286,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_form_needs_the_token_of_its_own_session() {
-        let sessions = Sessions::new("portal", true);
+        let sessions = Sessions::new("portal", true, IdleTimeout(LIFETIME));
         let session = |user: &'static str| {
             let response = sessions.sign_in(&HeaderMap::new(), user).unwrap();
             sessions.find(&with_cookie(&response)).unwrap()

@@ -57,7 +57,7 @@ async fn responses_have_security_headers_and_requests_have_size_limits() {
         }
     }
     assert!(hello.contains("content-type: text/html; charset=utf-8\r\n"), "{hello}");
-    assert!(hello.contains("refresh: 7\r\n"), "{hello}");
+    assert!(hello.contains("refresh: 7; url=?reload=auto\r\n"), "{hello}");
     let cacheable = get("/kept").await;
     assert!(cacheable.contains("max-age=60") && !cacheable.contains("no-store"), "{cacheable}");
 

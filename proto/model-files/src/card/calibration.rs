@@ -181,7 +181,8 @@ fn describe(section: Section, calibration: &Calibration) -> Section {
 }
 
 /// Plots observed against predicted values, with the diagonal for reference.
-fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
+#[must_use]
+pub fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
     let mut chart = Chart::new("Observed against predicted", "mean prediction");
     chart.has_numeric_axis = true;
     let mark = |group: &Comparison, value| {

@@ -198,6 +198,18 @@ pub struct BudgetImpact {
     pub shares: BudgetShares,
 }
 
+impl BudgetImpact {
+    /// Names the limits that the job would exceed.
+    pub fn exceeded_limits(&self) -> Vec<&'static str> {
+        let exceeds_year = self.year_would_be > self.year_limit && self.shares.year_limit < 1.0;
+        let limits = [
+            (self.would_be > self.limit, "what is left"),
+            (exceeds_year, "the policy's yearly limit"),
+        ];
+        limits.into_iter().filter_map(|(is_exceeded, limit)| is_exceeded.then_some(limit)).collect()
+    }
+}
+
 /// The effect of a job in shares of the whole privacy budget.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct BudgetShares {

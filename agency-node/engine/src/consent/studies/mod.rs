@@ -306,7 +306,7 @@ fn fit_to_terms(terms: &CardTerms, study: &Study) -> TermsMatch {
 
 /// Returns the reason why the terms of use require a steward to approve a job without a study, or `None` if they impose
 /// no restriction.
-fn terms_restriction(terms: &CardTerms, dataset: &str) -> Option<String> {
+pub fn terms_restriction(terms: &CardTerms, dataset: &str) -> Option<String> {
     let terms = match terms {
         Ok(terms) => terms.as_ref()?,
         Err(problem) => return Some(problem.to_string()),

@@ -81,7 +81,7 @@ fn describe_work(work: &WorkSummary) -> Vec<String> {
     if !work.personal.is_empty() {
         lines.push(format!(
             "the personalised layers {} are trained on this agency's records alone and never leave this node; they \
-             are kept after the job, for `tributary node model export`",
+             are kept after the job (`tributary node model export`)",
             work.personal.join(", ")
         ));
     }
@@ -173,42 +173,41 @@ fn privacy_section(privacy: &PrivacySummary) -> Section {
         .table(Table::new_numeric("Epsilon by adversary", ["adversary", "epsilon"]).rows(rows))
 }
 
-fn budget_section(budget: &BudgetImpact, has_ended: bool) -> Section {
-    let BudgetShares { job, charged, is_reserved, left, last_year, year_limit } = budget.shares;
-    let [job, left] = [job, left].map(format_share);
-    let section = Section::new("Budget");
+/// Describes what a job costs or has cost, and what is left, as shares of the budget.
+pub fn describe_cost(shares: &BudgetShares, has_ended: bool) -> String {
+    let [job, charged, left] = [shares.job, shares.charged, shares.left].map(format_share);
     if has_ended {
-        let cost = if charged > 0.0 {
-            format!("{} of the budget", format_share(charged))
+        let cost = if shares.charged > 0.0 {
+            format!("{charged} of the budget")
         } else {
-            "nothing".to_owned()
+            "nothing".into()
         };
-        return section.paragraph(format!(
-            "This job has ended, and cost {cost}; {left} of the budget is left."
-        ));
-    }
-    let cost = if is_reserved {
+        format!("This job has ended, and cost {cost}; {left} of the budget is left.")
+    } else if shares.is_reserved {
         format!(
-            "This job has reserved {job} of the budget, and has spent {} so far; {left} is left for other jobs.",
-            format_share(charged)
+            "This job has reserved {job} of the budget, and has spent {charged} so far; {left} is left for other jobs."
         )
     } else {
         format!(
             "This job costs up to {job} of the budget, including any repeated attempts; {left} is left."
         )
-    };
+    }
+}
+
+fn budget_section(budget: &BudgetImpact, has_ended: bool) -> Section {
+    let BudgetShares { last_year, year_limit, .. } = budget.shares;
+    let section = Section::new("Budget").paragraph(describe_cost(&budget.shares, has_ended));
+    if has_ended {
+        return section;
+    }
     let year = (year_limit < 1.0).then(|| {
         let [last_year, year_limit] = [last_year, year_limit].map(format_share);
         format!("The policy allows {year_limit} a year; {last_year} is spent or reserved in the last 365 days.")
     });
-    let limits = [
-        (budget.would_be > budget.limit, "what is left"),
-        (budget.year_would_be > budget.year_limit && year.is_some(), "the policy's yearly limit"),
-    ];
-    let exceeded = limits.into_iter().filter(|(is_exceeded, _)| *is_exceeded);
-    section.paragraph(cost).paragraph(year.unwrap_or_default()).warn(
-        exceeded.map(|(_, limit)| format!("The job does not fit the budget: it exceeds {limit}.")),
-    )
+    let exceeded = budget.exceeded_limits().into_iter();
+    section
+        .paragraph(year.unwrap_or_default())
+        .warn(exceeded.map(|limit| format!("The job does not fit the budget: it exceeds {limit}.")))
 }
 
 fn roster_table(roster: &[RosterMember]) -> Table {

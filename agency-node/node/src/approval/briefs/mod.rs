@@ -9,8 +9,8 @@ use tributary_render::Section;
 
 use crate::consent::{ANY_VERSION, ApprovalSummary};
 
-pub use job::job_sections;
-pub use study::{study_sections, terms_section};
+pub use job::{describe_cost, job_sections};
+pub use study::{describe_research, study_sections, terms_section};
 
 /// Renders a request's status and the time at which this node first received the request from the aggregator.
 /// `warnings` describe problems with the dataset's table.

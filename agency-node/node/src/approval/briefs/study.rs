@@ -29,7 +29,7 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
     }
     let approval_exceptions = "Some jobs still need your approval: for example, if a job trains without noise, if its \
         model's provenance documents name this agency, if its feature bounds were derived from records without noise, \
-        or if it uses a custom network and you approved the study without `--own-networks`.";
+        or if it uses a custom network that your approval does not cover (`--own-networks`).";
     vec![
         requester_section(brief),
         Section::new("Purpose").facts([
@@ -147,7 +147,8 @@ pub fn terms_section(brief: &StudyBrief) -> Section {
         .table(table.rows(brief.terms.iter().map(row)))
 }
 
-fn describe_research(study: &Study) -> String {
+/// Names the kind of research that a study declares.
+pub fn describe_research(study: &Study) -> String {
     match study.kind() {
         Some(Research::General) => "research of any kind".to_owned(),
         Some(Research::Health) => "research on health and medicine".to_owned(),

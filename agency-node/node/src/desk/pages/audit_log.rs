@@ -3,7 +3,7 @@
 use axum::Extension;
 use maud::{Markup, html};
 use tributary_ledger::Entry;
-use tributary_render::{Table, Text};
+use tributary_render::{Table, Text, message};
 
 use super::{PageResult, RequestContext, run_blocking};
 use crate::desk::gate::failure_page;
@@ -30,7 +30,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
                     p { "There are no events yet." }
                 } @else {
                     (table)
-                    p.note { "Up to " (MAX_SHOWN_EVENTS) " of the newest events are shown: " code { "tributary node audit export" } " prints all events." }
+                    p.note { (message(&format!("Up to {MAX_SHOWN_EVENTS} of the newest events are shown; `tributary node audit export` prints all events."))) }
                 }
             }
         };
@@ -57,7 +57,7 @@ fn verdict(verification: anyhow::Result<VerifiedAuditLog>) -> Markup {
             }
         },
         Err(problem) => {
-            html! { p.problem { "The audit log is not valid: " (format!("{problem:#}")) } }
+            html! { p.problem { "The audit log is not valid: " (message(&format!("{problem:#}"))) } }
         }
     }
 }

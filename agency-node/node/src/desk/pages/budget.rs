@@ -7,7 +7,7 @@ use maud::{Markup, PreEscaped, html};
 use time::{Date, OffsetDateTime};
 use tributary_job::Manifest;
 use tributary_render::budget_history::{self, DailyBudget};
-use tributary_render::{Table, Text, facts, scrolling};
+use tributary_render::{Table, Text, facts, message, scrolling};
 
 use super::{PageResult, RequestContext, run_blocking};
 use crate::budget_ledger::{BudgetAccount, BudgetLedger, DailyBalance, JobSpending, format_share};
@@ -40,7 +40,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
                 section {
                     h2 { (name) }
                     (budget_summary(account, year))
-                    @for line in account_notes(&ledger, name) { p { (line) } }
+                    @for line in account_notes(&ledger, name) { p { (message(&line)) } }
                     (scrolling(&format!("Budget of {name} by day"), &chart))
                     h3 { "By job" }
                     (jobs_table(&spendings, &names, &account.unprotected))
@@ -48,7 +48,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
             });
         }
         let main = html! {
-            @if let Some(problem) = head_error { p.problem { (problem.to_string()) } }
+            @if let Some(problem) = head_error { p.problem { (message(&problem.to_string())) } }
             @if accounts.is_empty() { p { "No dataset is registered, so there are no budgets." } }
             @for account in &accounts { (account) }
             p.note {

@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use tributary_job::catalogue::{CardError, DatasetCard};
 use tributary_render::forms::{self, Field};
+use tributary_render::message;
 
 use super::card_view::render_card;
 use super::{PageResult, RequestContext, run_blocking};
@@ -63,7 +64,7 @@ pub async fn page(Extension(desk_request): RequestContext, Path(name): Path<Stri
                 (locked.unwrap_or_default())
                 @match &text {
                     Ok(text) => { (editor_form(&desk_request, &name, text)) },
-                    Err(problem) => { p.problem { "The table cannot be read now: " (format!("{problem:#}")) } },
+                    Err(problem) => { p.problem { "The table cannot be read now: " (message(&format!("{problem:#}"))) } },
                 }
             }
             @if cards.contains_key(&name) {

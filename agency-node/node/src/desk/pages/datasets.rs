@@ -2,7 +2,8 @@
 
 use axum::Extension;
 use maud::html;
-use tributary_render::{Table, Text};
+use tributary_render::operators::{operator_note, plain_message};
+use tributary_render::{Table, Text, message};
 use tributary_value::number::format_thousands;
 
 use super::{PageResult, RequestContext, run_blocking};
@@ -29,10 +30,11 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
         let fits = super::fit::sections(&desk_request, &storage, &offered, "/datasets").await?;
         let main = html! {
             @if datasets.is_empty() {
-                p { "No dataset is registered: " code { "tributary node dataset add" } " registers one." }
+                p { (message("No dataset is registered: `tributary node dataset add` registers one.")) }
             } @else {
                 (Table { numeric_columns: 1..2, ..table })
                 p.note { "File paths and formats are not shared with other parties." }
+                @for problem in datasets.iter().filter_map(|dataset| dataset.problem.as_ref()) { (operator_note(problem)) }
                 (fits)
             }
         };
@@ -46,7 +48,7 @@ fn row(dataset: &DatasetState, ledger: &BudgetLedger) -> [Text; 6] {
     let status = match (&dataset.withdrawn, &dataset.retired, &dataset.problem) {
         (Some(since), _, _) => format!("withdrawn since {since}"),
         (None, Some(since), _) => format!("retired since {since}"),
-        (None, None, Some(problem)) => problem.clone(),
+        (None, None, Some(problem)) => plain_message(problem),
         (None, None, None) => "available to jobs".to_owned(),
     };
     [

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use serde::{Deserialize, Deserializer};
 use tributary_job::catalogue::Study;
 use tributary_render::forms::{self, Field};
-use tributary_render::{checkboxes, facts};
+use tributary_render::{checkboxes, facts, for_operators, message};
 use zeroize::Zeroizing;
 
 use super::{PageResult, RequestContext, run_blocking, without_command_hint};
@@ -103,20 +103,26 @@ pub fn section(
     let has_several_approvals = approvals.is_some_and(|approvals| approvals.len() > 1);
     let steward_name = current_steward(desk_request)
         .filter(|steward_name| approvals.is_some_and(|all| all.contains_key(steward_name)));
+    let approval = || approval_form(desk_request, context, subject);
     html! {
-        section {
+        section id="decision" {
             h2 { "Your decision" }
             @if state == "over" {
                 p { "This request has ended: nothing is left to decide." }
             } @else if let Err(page) = desk_request.check_dataset(context, &subject.request.dataset) {
                 (page.main)
             } @else {
-                h3 { @if steward_name.is_some() { "Approve the request again" } @else { "Approve the request" } }
-                (approval_form(desk_request, context, subject))
+                @if steward_name.is_some() && state == "approved" {
+                    details { summary { "Approve the request again" } (approval()) }
+                } @else {
+                    (approval())
+                }
                 @if let Some(steward_name) = &steward_name {
-                    h3 { "Withdraw your own approval" }
-                    p { "This affects the approval of " (steward_name) " only. Other approvals remain valid, and the request is suspended if too few remain." }
-                    (refusal_form(desk_request, subject, "take-back", "Withdraw my approval"))
+                    details {
+                        summary { "Withdraw your own approval" }
+                        p { "This affects the approval of " (steward_name) " only. Other approvals remain valid, and the request is suspended if too few remain." }
+                        (refusal_form(desk_request, subject, "take-back", "Withdraw my approval"))
+                    }
                 }
                 @if is_approved {
                     h3 { @if has_several_approvals { "Revoke all approvals" } @else { "Revoke the approval" } }
@@ -149,27 +155,31 @@ fn approval_form(
         (Err(_), Some(_)) => version_field(None),
         (Ok(version), None) => html! {
             input type="hidden" name="version" value=(version);
-            p { "For version " (version) " of " (dataset) " only: a changed file or mapping, or other codes on the card, void the approval." }
+            p.note { "A changed table, mapping or codes on the card end the approval." }
         },
         (Err(problem), None) => {
-            return html! { p.problem { "The dataset cannot be read now: " (problem.to_string()) } };
+            return html! { p.problem { "The dataset cannot be read now: " (message(&problem.to_string())) } };
         }
     };
     let rules = &context.policy.approval;
     let max_days = if subject.study.is_some() { rules.study_days() } else { rules.max_days };
-    let hint = "The key file's passphrase. It is not stored.";
-    let passphrase = Field { name: "passphrase", label: "Passphrase", hint, value: "" };
+    let passphrase =
+        Field { name: "passphrase", label: "Passphrase of your key file", hint: "", value: "" };
+    let networks = html! { @if subject.allows_custom_networks { (networks_field()) } };
     let fields = html! {
         input type="hidden" name="what" value="approve";
         input type="hidden" name="before" value=(last_refusal(context, hash));
-        @if let Some(study) = subject.study.filter(|study| !study.charter) { (whole_study_field(context, study)) }
-        (validity_field(max_days, subject.last_day()))
-        (version)
-        @if subject.allows_custom_networks { (networks_field()) }
+        (validity_field(max_days))
+        @if let Some(study) = subject.study.filter(|study| !study.charter) {
+            (whole_study_field(context, study))
+            details { summary { "Versions of the data, and other terms" } (version) (networks) }
+        } @else {
+            (version)
+        }
         @if needs_passphrase { (passphrase.password_input()) }
     };
     html! {
-        p { "You sign as " strong { (name) } "." }
+        p.note { "You sign as " strong { (name) } "." }
         (forms::post(&format!("/requests/{hash}"), &desk_request.token, &fields, "Approve"))
     }
 }
@@ -189,14 +199,18 @@ fn signer(
     let Some(key) = &desk_request.desk.key else {
         let short = hash.get(..12).unwrap_or(hash);
         return Err(html! {
-            p {
-                "Approval requires the steward's key. Open the desk with " code { "tributary node desk --key FILE" }
-                ", or approve the request in a terminal: "
-                code { "tributary node study approve " (short) " --key FILE" }
-            }
+            p.problem { "You cannot approve here, because the desk was opened without your key. Your node's operator can open it with the key." }
+            (for_operators(&html! {
+                p {
+                    "Open the desk with " code { "tributary node desk --key FILE" }
+                    ", or approve the request in a terminal: "
+                    code { "tributary node study approve " (short) " --key FILE" }
+                }
+            }))
         });
     };
-    let key = KeyFile::inspect(key).map_err(|error| html! { p.problem { (error.to_string()) } })?;
+    let key = KeyFile::inspect(key)
+        .map_err(|error| html! { p.problem { (message(&error.to_string())) } })?;
     Ok((key.name, key.is_encrypted))
 }
 
@@ -211,19 +225,18 @@ fn last_refusal(context: &CommandContext, hash: &str) -> String {
 /// Renders the checkbox that approves a study for as long as the policy allows, including refreshed data.
 fn whole_study_field(context: &CommandContext, study: &Study) -> Markup {
     let period = match studies::whole_duration(context, study) {
-        (_, true) => format!("the whole study, until {}", study.until),
+        (_, true) => format!("until {}", study.until),
         (allowed, false) => {
-            format!("the study for {} days, the most that the policy allows", allowed.whole_days())
+            format!("for {} days, the policy's maximum", allowed.whole_days())
         }
     };
     let label = format!("Approve {period}, including refreshed data");
-    let hint = "This replaces the next two choices. The study's budget and columns still apply, and you can revoke the \
-        approval at any time.";
-    checkboxes("whole_study", "Whole study", hint, &[("yes", &label, false)])
+    let hint = "Otherwise a refresh of the data ends the approval. You can revoke it at any time.";
+    checkboxes("whole_study", "Or the whole study", hint, &[("yes", &label, false)])
 }
 
 /// Renders the choice of validity, up to the policy's maximum.
-fn validity_field(max_days: u32, last_day: Option<&str>) -> Markup {
+fn validity_field(max_days: u32) -> Markup {
     let mut days: Vec<u32> = VALIDITY_DAYS.into_iter().filter(|days| *days < max_days).collect();
     days.push(max_days);
     let preselected =
@@ -235,12 +248,8 @@ fn validity_field(max_days: u32, last_day: Option<&str>) -> Markup {
     let choices: Vec<(String, String)> = days.iter().map(option_for).collect();
     let choices: Vec<(&str, &str)> =
         choices.iter().map(|(v, w)| (v.as_str(), w.as_str())).collect();
-    let hint = match last_day {
-        Some(day) => format!("The approval expires no later than the request's last day, {day}."),
-        None => String::new(),
-    };
     let value = format!("{preselected}d");
-    Field { name: "valid", label: "Validity period", hint: &hint, value: &value }.select(&choices)
+    Field { name: "valid", label: "Validity period", hint: "", value: &value }.select(&choices)
 }
 
 /// Renders the choice of dataset version for a study's approval.
@@ -273,7 +282,7 @@ fn refusal_form(
     button: &str,
 ) -> Markup {
     let hint = match (what, subject.last_day()) {
-        ("deny" | "take-back", _) => "The reason stays in this agency's audit log.",
+        ("deny" | "take-back", _) => "It stays in this agency's audit log.",
         _ if subject.request.kind == "project" => {
             "The reason stays in this agency's audit log. The agency leaves the project, whose jobs end at this node."
         }
@@ -296,7 +305,7 @@ fn refusal_form(
     let message_hint = format!(
         "Optional. This text LEAVES the agency. {readers} Write nothing about records or people in your data."
     );
-    let message = Field {
+    let message_field = Field {
         name: "message",
         label: "Message to the researcher",
         hint: &message_hint,
@@ -305,15 +314,13 @@ fn refusal_form(
     let name = if what == "take-back" { "take_back_reason" } else { "reason" };
     let fields = html! {
         input type="hidden" name="what" value=(what);
-        (Field { name, label: "Why", hint, value: "" }.limited_text_input(MAX_REASON))
-        @if what != "take-back" { (message.limited_text_input(MAX_MESSAGE)) }
+        (Field { name, label: "Reason", hint, value: "" }.limited_text_input(MAX_REASON))
+        @if what != "take-back" {
+            details { summary { "Add a message to the researcher" } (message_field.limited_text_input(MAX_MESSAGE)) }
+        }
     };
-    forms::post(
-        &format!("/requests/{}", subject.request.hash),
-        &desk_request.token,
-        &fields,
-        button,
-    )
+    let action = format!("/requests/{}", subject.request.hash);
+    html! { div.refusal { (forms::post(&action, &desk_request.token, &fields, button)) } }
 }
 
 /// Handles a submitted decision.
@@ -394,7 +401,7 @@ pub async fn decide(
 fn confirmation_page(title: &str, hash: &str, summary: &str, note: Option<&str>) -> PageContent {
     let main = html! {
         p.lead.text { (summary) "." }
-        @if let Some(note) = note { p { "Note: " (without_command_hint(note)) "." } }
+        @if let Some(note) = note { p { "Note: " (message(&without_command_hint(note))) "." } }
         p { a href={ "/requests/" (hash) } { "Back to the request" } }
         p { a href="/requests" { "All requests" } }
     };

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use maud::{Markup, html};
 use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_profile::conformance::Conformance;
-use tributary_render::Table;
+use tributary_render::{Table, message};
 
 use crate::commands::dataset::fit::needs_mapping;
 use crate::desk::PageContent;
@@ -49,7 +49,7 @@ pub(super) async fn sections(
                 @match pending.as_ref().map(|fit| fit.recv_timeout(deadline.saturating_duration_since(Instant::now()))) {
                     Err(notice) => { (notice) },
                     Ok(Ok(Ok(conformance))) => { (render(name, &conformance, codebook)) },
-                    Ok(Ok(Err(problem))) => { p.problem { "The table cannot be read now: " (problem) } },
+                    Ok(Ok(Err(problem))) => { p.problem { "The table cannot be read now: " (message(&problem)) } },
                     Ok(Err(_)) => { p { "The table is being read. " a href=(address) { "Load this page again" } " in a moment." } },
                 }
             }
@@ -62,10 +62,10 @@ fn render(name: &str, conformance: &Conformance, codebook: &Codebook) -> Markup 
     let table = Table { numeric_columns: 1..4, ..table.rows(conformance.shares()) };
     html! {
         @for finding in conformance.findings(codebook) {
-            p.problem[finding.is_serious] { (finding.text) "." }
+            p.problem[finding.is_serious] { (message(&finding.text)) "." }
         }
         @if needs_mapping(conformance) {
-            p { "Your node's operator gets a proposed mapping from " code { "tributary node dataset map " (name) " --propose" } "." }
+            p { (message(&format!("Your node's operator can have a mapping proposed (`tributary node dataset map {name} --propose`)."))) }
         }
         @if !table.rows.is_empty() { (table) }
         p.note { "These figures describe the current table as jobs read it. They are not shared with other parties." }

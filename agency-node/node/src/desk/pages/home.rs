@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use axum::Extension;
 use maud::{Markup, html};
-use tributary_render::{Tile, Tone, badge, tiles};
+use tributary_render::{Tile, Tone, badge, message, tiles};
 use tributary_transport::pki::certificate;
 
 use super::{PageResult, RequestContext, run_blocking, without_command_hint};
@@ -31,8 +31,8 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
         let main = html! {
             @if let Ok(overview) = &overview { (summary_tiles(overview)) }
             (attention_section(&daemon, &overview, renewal_warning(dir, &config)))
-            @for [_, running, spent] in overview.iter().map(Overview::sections) { (running) (spent) }
-            (node_section(dir, &config, &daemon))
+            @for [_, running, spent] in overview.iter().map(Overview::sections) { (running.for_page()) (spent.for_page()) }
+            (node_section(dir, &config, &daemon).for_page())
         };
         Ok(PageContent::new("Overview", main))
     })
@@ -86,11 +86,11 @@ fn attention_section(
                     @if request.kind != "job" { (request.kind) ": " }
                     (request.name)
                 }
-                p.note { @if !request.dataset.is_empty() { "On " (request.dataset) ": " } (request.why) }
+                p.note { @if !request.dataset.is_empty() { "On " (request.dataset) ": " } (message(&request.why)) }
             }
         })
     };
-    let line = |tone, badge_text, text: &String| html! { (badge(tone, badge_text)) " " span.text { (text) } };
+    let line = |tone, badge_text, text: &String| html! { (badge(tone, badge_text)) " " span.text { (message(text)) } };
     let all: Vec<Markup> = request(true, "awaiting decision")
         .chain(problems.iter().map(|text| line(Tone::Failure, "problem", text)))
         .chain(request(false, "waiting"))

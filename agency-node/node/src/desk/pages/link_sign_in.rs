@@ -15,9 +15,9 @@ use crate::desk::{Authentication, Desk, PageContent};
 const SIGNED_OUT_SECONDS: i64 = 90 * 24 * 3600;
 
 /// Renders the confirmation page of the link.
-pub async fn link_page() -> PageContent {
+pub async fn link_page(State(desk): State<Arc<Desk>>) -> PageContent {
     let main = html! {
-        p { "This single-use link opens the desk in this browser for eight hours or until you sign out." }
+        p { "This single-use link opens the desk in this browser. " (desk.sessions.idle_timeout().to_string()) }
         form method="post" { button type="submit" { "Open the desk" } }
     };
     PageContent::new("Open the desk", main)
@@ -30,8 +30,8 @@ pub async fn enter(
     headers: HeaderMap,
 ) -> Result<Response, PageContent> {
     if !matches!(&desk.authentication, Authentication::Link(link) if link.redeem(&secret)) {
-        let text = "This single-use link is invalid or has already been used. Restart `tributary node desk` to get a new \
-            link.";
+        let text = "This single-use link is invalid or has already been used. To get a new link, restart the desk \
+            (`tributary node desk`).";
         return Err(error_page(StatusCode::FORBIDDEN, "You are not signed in", text));
     }
     let unavailable_page = |text: String| {

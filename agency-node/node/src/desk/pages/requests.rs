@@ -4,7 +4,7 @@ use axum::Extension;
 use axum::extract::Query;
 use maud::{Markup, html};
 use serde::Deserialize;
-use tributary_render::{Column, table};
+use tributary_render::{Column, message, table};
 
 use super::{PageResult, RequestContext, run_blocking, without_command_hint};
 use crate::commands::requests::{RequestStatus, list_requests};
@@ -30,7 +30,7 @@ pub async fn page(
             Ok(context) => list(&context, filter.all == "yes").await.map_err(failure_page)?,
             // Without a policy nothing runs, and there is nothing to decide.
             Err(problem) => {
-                html! { p.problem { "No job can run here: " (format!("{problem:#}")) } }
+                html! { p.problem { "No job can run here: " (message(&format!("{problem:#}"))) } }
             }
         };
         Ok(PageContent::new("Requests", main))
@@ -64,6 +64,6 @@ fn row(state: &RequestStatus) -> Vec<Markup> {
         html! { (state.dataset) },
         html! { (state.state) },
         html! { (first_seen) },
-        html! { (without_command_hint(&state.why)) },
+        message(&without_command_hint(&state.why)),
     ]
 }

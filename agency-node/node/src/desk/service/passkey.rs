@@ -7,6 +7,7 @@ use axum::Extension;
 use axum::http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
+use tributary_render::for_operators;
 
 use super::SCRIPT_PATH;
 use super::ceremony::Purpose;
@@ -58,8 +59,8 @@ pub async fn page(
         let main = html! {
             p.lead { "Your passkey has been registered since " (row.added) ", for " (row.passkey.origin) "." }
             p { "Its fingerprint is " code.hash { (row.passkey.fingerprint()) } "." }
-            p { "If you lose it or need another, ask the node's operator to run:" }
-            p { code.hash { "tributary node steward remove " (steward.name) " --passkey" } }
+            p { "If you lose it or need another, ask the node's operator to remove it." }
+            (for_operators(&html! { p { code.hash { "tributary node steward remove " (steward.name) " --passkey" } } }))
         };
         return Ok(PageContent::new("Your passkey", main));
     }
@@ -105,10 +106,9 @@ pub async fn store_new_passkey(
         p { strong { code.hash id="fingerprint" { (fingerprint) } } }
         p {
             "Give the fingerprint to the operator in person or by telephone, not by mail or chat that uses the same \
-             sign-in as this site. "
-            "The operator then runs:"
+             sign-in as this site. The operator then registers it."
         }
-        p { code.hash { "tributary node steward add " (name) " --passkey " (fingerprint) } }
+        (for_operators(&html! { p { code.hash { "tributary node steward add " (name) " --passkey " (fingerprint) } } }))
     };
     Ok(PageContent::new("Your passkey was created", main))
 }

@@ -16,6 +16,7 @@ use tributary_daemon::sign_in::{
     CallbackParams, Claims, Refusal, SIGN_IN_PATH, SIGN_IN_TIMEOUT_SECONDS, Secret,
     safe_return_path, subject_key,
 };
+use tributary_render::message;
 
 use super::ceremony::Ceremonies;
 use super::{Service, Steward};
@@ -50,7 +51,9 @@ pub(super) async fn begin(
     let secret =
         Secret::generate().map_err(|why| refusal_page(service, &Refusal::Internal(why), next))?;
     let cookie = Secret::new(format!("{}:{next}", secret.reveal()));
-    let has_signed_out = service.signed_out.read(&headers).is_some();
+    // After an idle timeout, the provider's own session must not let whoever is at the browser back in.
+    let has_signed_out =
+        service.signed_out.read(&headers).is_some() || desk.sessions.has_ended(&headers);
     let provider = service.provider.begin(Secret::new(cookie.reveal()), has_signed_out).await;
     let provider = provider.map_err(|refusal| refusal_page(service, &refusal, next))?;
     Ok(service.pending_sign_in.set(
@@ -114,7 +117,7 @@ fn admit(desk: &Desk, service: &Service, claims: Claims) -> Result<Steward, Refu
         return Err(user_info_failure.unwrap_or_else(|| {
             Refusal::NotAdmitted(format!(
                 "Your organisation knows you as the subject {} with {address}. The node's operator has to list this \
-                 identity for exactly one data steward under desk.stewards in node.toml.",
+                 identity for exactly one data steward (desk.stewards in node.toml).",
                 subject_key(&subject)
             ))
         }));
@@ -136,6 +139,6 @@ fn refusal_page(service: &Service, refusal: &Refusal, next: &str) -> PageContent
     if *refusal != Refusal::UnknownSignIn {
         service.provider.log(refusal, None);
     }
-    let main = html! { p.problem { (refusal.to_string()) } (sign_in_link(next)) };
+    let main = html! { p.problem { (message(&refusal.to_string())) } (sign_in_link(next)) };
     PageContent { status: refusal.status(), ..PageContent::new("You are not signed in", main) }
 }

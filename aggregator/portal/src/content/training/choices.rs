@@ -54,6 +54,11 @@ impl Choices {
         self.0.iter().filter(move |(field, _)| field == name).map(|(_, value)| value.as_str())
     }
 
+    /// The ticked agencies, separated by commas.
+    pub fn agencies(&self) -> String {
+        self.values("agencies").collect::<Vec<_>>().join(",")
+    }
+
     /// Whether the form was submitted, rather than opened through a link. A submitted form is recognised by its
     /// `epsilon` field.
     pub fn is_sent(&self) -> bool {
@@ -148,7 +153,7 @@ impl Choices {
             is_ticked("final").then_some(Evaluations::Final)
         };
         let dataset = self.value("dataset").to_owned();
-        let agencies = AgencyChoice::from_list(self.value("agencies"));
+        let agencies = AgencyChoice::from_list(&self.agencies());
         Ok(DraftRequest { dataset, options, epsilon, evaluation, family, agencies })
     }
 

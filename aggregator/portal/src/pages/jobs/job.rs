@@ -1,21 +1,19 @@
-//! The `/jobs/JOB` page: a job's status, participants, privacy cost and model quality.
+//! The `/jobs/JOB` page: a finished job's model, or else its progress, followed by its participants and privacy cost.
 
 use axum::extract::{Path, Query};
-use maud::{Markup, PreEscaped, html};
+use maud::html;
 use serde::Deserialize;
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::{job_names, queue};
 use tributary_control_plane::models::fairness;
-use tributary_job::EvaluationPoint;
 use tributary_job::JobSpec;
-use tributary_job::evaluation::{EvaluationMetrics, Interval, SQUARED_ERROR};
 use tributary_model_files::card::Fairness;
-use tributary_render::rounds::{self, MetricPoint};
-use tributary_render::{Section, Table};
+use tributary_render::{Section, folded, message, rounds};
 use tributary_store::JobState;
 
 use super::cancel::may_cancel;
-use super::{progress, waiting};
+use super::result::{ModelResult, card_warnings};
+use super::{model, progress, waiting};
 use crate::content::job_metrics::JobMetrics;
 use crate::pages::training;
 use crate::request::page_content::{ErrorPage, PageContent};
@@ -61,28 +59,59 @@ pub async fn page(
     let (job, status, metrics, fairness_results) = loaded.await??;
     let (spec, is_query) = (job.spec(), job.is_known_query());
     let is_unfinished = matches!(status.state, JobState::Waiting | JobState::Training);
-    let awaits_curve = is_unfinished && spec.as_ref().is_ok_and(|spec| spec.evaluation.is_some());
+    let awaits_evaluation =
+        is_unfinished && spec.as_ref().is_ok_and(|spec| spec.evaluation.is_some());
     let cancel = html! {
         @if may_cancel(&visitor, &job) {
             form action={ "/jobs/" (status.id) "/cancel" } { button type="submit" { "Cancel this job" } }
         }
     };
-    let main = html! {
-        (waiting::section(&status, &cancel))
-        @if status.state == JobState::Done && !is_query {
-            p.lead { "Training is finished: " a href={ "/models/" (status.id) } { "see the model and download it" } "." }
+    let is_trained = status.state == JobState::Done && !is_query;
+    let card = if is_trained { model::exportable_card(&visitor, &status.id).await } else { None };
+    let known = metrics.as_ref().ok();
+    let mut warnings = card.as_ref().map(card_warnings).unwrap_or_default();
+    for remark in known.iter().flat_map(|metrics| &metrics.remarks) {
+        if !warnings.iter().any(|warning| warning.contains(remark)) {
+            warnings.push(remark.clone());
         }
-        (progress::section(&status, metrics.as_ref().ok(), is_query))
-        // The page's title already names the job.
-        (status.section().with_subject(&status.describe_state()))
+    }
+    let result = ModelResult {
+        id: &status.id,
+        evaluations: known.map_or(&[][..], |metrics| metrics.evaluations.as_slice()),
+        card: card.as_ref(),
+        warnings,
+        awaits_evaluation,
+    };
+    let progress = progress::section(&status, known, is_query);
+    // The page's title already names the job.
+    let facts = status.section().with_subject(&status.describe_state());
+    let main = html! {
+        @if is_trained {
+            p.lead { "Training is finished: " a href={ "/models/" (status.id) } { "see the model's card" } "." }
+        } @else {
+            @if status.state == JobState::Failed { p.problem { "The job has ended: " (message(&status.reason)) } }
+            (waiting::section(&status, &cancel))
+            (progress)
+        }
+        @if !status.lost_objects.is_empty() { p.problem { "Stored data of this job are lost: ask an operator." } }
         @if let Err(parse_error) = &spec { p.problem.text { (parse_error.to_string()) } }
+        (result.section(&visitor))
+        @for part in fairness_results.iter().flat_map(Fairness::sections) { (part.for_page()) }
         @if let Ok(spec) = spec {
             @if spec.is_query() { (Section::new("Query description").paragraphs(spec.describe_query())) }
-            (progress::agencies(&spec.agencies, &status, metrics.as_ref().ok()))
-            (costs(spec, &metrics))
+            @if !is_trained { (progress::agencies(&spec.agencies, &status, known)) }
         }
-        @if let Ok(metrics) = &metrics { (quality(metrics, awaits_curve)) }
-        @for part in fairness_results.iter().flat_map(Fairness::sections) { (part) }
+        section {
+            h2 { "Details" }
+            (facts.folded())
+            @if let Ok(spec) = spec {
+                (costs(spec, &metrics).folded())
+                @if is_trained { (folded("Agencies", &progress::agency_table(&spec.agencies, &status, known))) }
+            }
+            @if let Some(rows) = known.and_then(|metrics| metrics.rows.as_ref()) {
+                (folded("Rows", &html! { p { (message(rows)) } }))
+            }
+        }
         p {
             @if is_query {
                 a href={ "/answers/" (status.id) } { "View answer" }
@@ -128,62 +157,4 @@ fn costs(spec: &JobSpec, metrics: &anyhow::Result<JobMetrics>) -> Section {
             ("spent", spent.unwrap_or_default()),
         ])
         .drawings(drawing.map(|svg| ("Privacy budget spent by round".to_owned(), svg)))
-}
-
-/// Renders the learning curve with the first available metric of AUC, accuracy, share of variance explained, mean
-/// absolute error and squared error. Warnings about features and unreliable metrics appear above the curve, and are
-/// shown even if there is no curve yet. `awaits_curve` is true for a waiting or running job with evaluation rounds.
-fn quality(metrics: &JobMetrics, awaits_curve: bool) -> Markup {
-    let measured = || metrics.evaluations.iter().filter_map(|point| point.measured.as_ref());
-    // The field `misses`, used below, holds the regression metrics.
-    let has_metric = |select_metric: fn(&EvaluationMetrics) -> Option<Interval>| {
-        measured().any(|m| select_metric(m).is_some())
-    };
-    let (metric_name, select_metric): (&str, fn(&EvaluationMetrics) -> Option<Interval>) =
-        if has_metric(|measured| measured.auc) {
-            ("AUC", |measured| measured.auc)
-        } else if has_metric(|measured| measured.accuracy) {
-            ("accuracy", |measured| measured.accuracy)
-        } else if has_metric(|measured| measured.misses?.explained) {
-            ("share of variance explained", |measured| measured.misses?.explained)
-        } else if has_metric(|measured| Some(measured.misses?.absolute)) {
-            ("mean absolute error, in standard deviations", |measured| {
-                Some(measured.misses?.absolute)
-            })
-        } else {
-            // For a network that predicts features (`model.target`), the field `log_loss` contains the squared error.
-            (SQUARED_ERROR, |measured| Some(measured.log_loss))
-        };
-    let to_point = |point: &EvaluationPoint| {
-        let Interval { value, low, high } = select_metric(point.measured.as_ref()?)?;
-        Some(MetricPoint { round: point.round + 1, value, low, high, released: false })
-    };
-    let points: Vec<MetricPoint> = metrics.evaluations.iter().filter_map(to_point).collect();
-    let rows = points.iter();
-    let rows = rows.map(|one| {
-        [one.round.to_string(), rounds::format_with_margin(one.value, one.low, one.high)]
-    });
-    let table = Table::new_numeric("Quality by round", ["after round", metric_name]).rows(rows);
-    html! {
-        @if !points.is_empty() || !metrics.remarks.is_empty() || metrics.rows.is_some() || awaits_curve {
-            section {
-                h2 { "Model quality" }
-                @for line in &metrics.remarks { p.problem { (line) } }
-                @if let Some(rows) = &metrics.rows { p.note { (rows) } }
-                @if !points.is_empty() {
-                    p.note { "Measured on the agencies' held-out records. The 95 % intervals cover sampling error and noise." }
-                }
-                @if points.len() > 1 {
-                    @let chart = rounds::held_out_chart(&points, metric_name);
-                    h3 { (chart.title) }
-                    (PreEscaped(chart.html("quality")))
-                    details { summary { "Show as a table" } (table) }
-                } @else if !points.is_empty() {
-                    (table)
-                } @else if awaits_curve {
-                    p { "The model's quality appears here once it has been evaluated." }
-                }
-            }
-        }
-    }
 }

@@ -4,6 +4,7 @@ pub mod cancel;
 pub mod job;
 pub mod model;
 pub(crate) mod progress;
+mod result;
 mod waiting;
 
 use std::collections::BTreeSet;
@@ -15,7 +16,7 @@ use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::job_list::{self, JobFilter, JobMatches};
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_render::forms::Field;
-use tributary_render::{Column, nowrap, table};
+use tributary_render::{Column, message, nowrap, table};
 use tributary_store::JobState;
 use tributary_value::number::format_thousands;
 
@@ -102,7 +103,7 @@ fn row(job: &JobStatus) -> Vec<Markup> {
     vec![
         html! { div { a href={ "/jobs/" (job.id) } { (name) } div.note { (nowrap(&job.id)) } } },
         nowrap(&job.dataset),
-        html! { div { (progress::compact_status(job)) @if !why.is_empty() { div.note { (why) } } } },
+        html! { div { (progress::compact_status(job)) @if !why.is_empty() { div.note { (message(why)) } } } },
         nowrap(&job.submitter),
         nowrap(&minute),
     ]

@@ -1,4 +1,5 @@
-//! The `/models/JOB` page: a model's card, lineage and downloads, or the reason why it cannot be exported.
+//! The `/models/JOB` page: a model's quality and download, followed by its card and lineage, or the reason why it cannot
+//! be exported.
 
 use axum::body::Body;
 use axum::extract::Path;
@@ -13,16 +14,22 @@ use tributary_control_plane::jobs::{StoredJob, job_names};
 use tributary_control_plane::models::transfer::file_archive;
 use tributary_control_plane::models::transfer::file_receiver::MODEL;
 use tributary_control_plane::models::{export, fairness};
+use tributary_control_plane::text::join_truncated;
 use tributary_control_plane::{studies, unix_now};
 use tributary_model_files::ModelCard;
 use tributary_model_files::card::{Fairness, JSON, MARKDOWN};
 use tributary_model_files::provenance::Lineage;
+use tributary_render::{Section, facts, folded, message};
 use tributary_store::StoreError;
 use tributary_wire::control::FileChunk;
 
+use super::result::{ModelResult, card_warnings};
 use crate::request::page_content::{self, ErrorPage, PageContent};
 use crate::request::throttle::run_throttled;
 use crate::request::visitor::{Visitor, sign_in_required};
+
+/// Maximum number of input columns that the summary names. The card lists all of them.
+const MAX_NAMED_INPUTS: usize = 30;
 
 /// Renders the model's page.
 ///
@@ -45,26 +52,63 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
     });
     let (model_card, model_lineage, fairness_results) = loaded.await??;
     let model_card = split_export_error(model_card)?;
+    let lineage: Vec<Section> = model_lineage.iter().flat_map(Lineage::sections).collect();
     let main = html! {
-        @match model_card {
-            Ok(model_card) => { (card(model_card)) (links(&visitor, &id)) },
-            Err(why) => { p.problem { "This model cannot be exported from the aggregator: " (why) "." } },
+        @match &model_card {
+            Ok(card) => { (summary(&visitor, &id, card)) },
+            Err(why) => { p.problem { "This model cannot be exported from the aggregator: " (message(why)) "." } },
         }
-        @for part in fairness_results.iter().flat_map(Fairness::sections) { (part) }
-        @for part in model_lineage.iter().flat_map(Lineage::sections) { (part) }
+        @for part in fairness_results.iter().flat_map(Fairness::sections) { (part.for_page()) }
+        @if model_card.is_ok() || !lineage.is_empty() {
+            section {
+                h2 { "Details" }
+                @if let Ok(card) = model_card {
+                    (links(&visitor, &id))
+                    // The sections above show the fairness results in more detail than the card.
+                    @let card = ModelCard { fairness: None, ..card };
+                    @for section in card.sections() { (section.folded()) }
+                }
+                @for part in &lineage { (part.folded()) }
+            }
+        }
         p { a href={ "/jobs/" (id) } { "View job" } }
     };
     Ok(PageContent::new(format!("The model of {id}"), main))
 }
 
-/// Renders the model card without its fairness part, which the page shows in more detail below.
-fn card(card: ModelCard) -> Markup {
-    let card = ModelCard { fairness: None, ..card };
+/// Renders the model's purpose and result, and the conditions of its use.
+fn summary(visitor: &Visitor, id: &str, card: &ModelCard) -> Markup {
+    let result = ModelResult {
+        id,
+        evaluations: &card.evaluations,
+        card: Some(card),
+        warnings: card_warnings(card),
+        awaits_evaluation: false,
+    };
+    let (privacy, origin) = (&card.privacy, card.origin.as_ref());
+    let epsilon = privacy
+        .epsilon
+        .map(|epsilon| format!("epsilon {epsilon:.2} for {} in this job", privacy.unit));
+    let conditions = [
+        ("predicts", card.model.label.clone()),
+        ("from", join_truncated(&card.model.inputs, MAX_NAMED_INPUTS).unwrap_or_default()),
+        ("intended use", card.intended_use.clone().unwrap_or_default()),
+        ("limits", card.limits.clone().unwrap_or_default()),
+        ("terms of use", origin.map(|origin| origin.terms.describe()).unwrap_or_default()),
+        ("markings", origin.map(|origin| origin.markings.join("; ")).unwrap_or_default()),
+        ("privacy", epsilon.unwrap_or_default()),
+    ];
     html! {
         p.lead { (card.description) }
-        @if let Some(warning) = &card.warning { p.problem { (warning) } }
-        @for section in card.sections() { (section) }
+        (result.section(visitor))
+        section { h2 { "Using the model" } (facts(&conditions)) }
     }
+}
+
+/// Returns a job's model card, if the visitor may see the job's results and its model can be exported.
+pub(super) async fn exportable_card(visitor: &Visitor, id: &str) -> Option<ModelCard> {
+    let (job, store) = (authorise_results(visitor, id).await.ok()?, visitor.portal.store.clone());
+    run_throttled(async move { export::card(&store, &job).await }).await.ok()?.ok()
 }
 
 /// Downloads one of the model's files.
@@ -172,23 +216,24 @@ fn card_download(card: &ModelCard, name: &str) -> Result<Response, ErrorPage> {
 }
 
 fn links(visitor: &Visitor, id: &str) -> Markup {
-    html! {
-        @if visitor.may_open("/models/{job}/{*file}") {
-            section {
-                h2 { "Downloads" }
-                ul {
-                    @for name in [MODEL, JSON, MARKDOWN] {
-                        li { a href={ "/models/" (id) "/" (name) } { (name) } }
-                    }
-                }
-                @if visitor.may_open("/models/{job}/release.tar") {
-                    p {
-                        a href={ "/models/" (id) "/release.tar" } { "Signed release" }
-                        ": the model with its card, its provenance in machine-readable formats, and a signature over \
-                         all of it. Unpack it and check it with " code { "tributary model verify" } "."
-                    }
-                }
+    if !visitor.may_open("/models/{job}/{*file}") {
+        return Markup::default();
+    }
+    let files = html! {
+        ul {
+            @for name in [MODEL, JSON, MARKDOWN] {
+                li { a href={ "/models/" (id) "/" (name) } { (name) } }
             }
         }
-    }
+        @if visitor.may_open("/models/{job}/release.tar") {
+            p {
+                a href={ "/models/" (id) "/release.tar" } { "Signed release" } ": "
+                (message(
+                    "the model with its card, its provenance in machine-readable formats, and a signature over all of \
+                     it. Anyone can verify the unpacked release (`tributary model verify`)."
+                ))
+            }
+        }
+    };
+    folded("All downloads, and the signed release", &files)
 }

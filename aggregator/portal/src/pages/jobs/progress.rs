@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use tributary_control_plane::jobs::status::JobStatus;
+use tributary_render::operators::plain_message;
 use tributary_render::{Column, Step, Tone, badge, nowrap, progress, steps, table};
 use tributary_store::JobState;
 use tributary_wire::reasons::RefusalReason;
@@ -30,7 +31,7 @@ pub fn describe_deferral(why: &RefusalReason) -> String {
     match why.cause() {
         Some(RefusalCode::NotApproved) => "waiting for a data steward".to_owned(),
         Some(RefusalCode::OutsideHours) => "outside the agency's operating hours".to_owned(),
-        _ => format!("deferred ({why})"),
+        _ => format!("deferred ({})", plain_message(&why.to_string())),
     }
 }
 
@@ -107,8 +108,23 @@ fn approximate_duration(seconds: u64) -> String {
     }
 }
 
-/// Renders a job's agencies, starting with those that may need attention.
+/// Renders the section with a job's agencies.
 pub fn agencies(names: &[String], job: &JobStatus, metrics: Option<&JobMetrics>) -> Markup {
+    let list = agency_table(names, job, metrics);
+    html! {
+        section {
+            h2 { "Agencies" }
+            @if names.len() > MAX_EXPANDED_AGENCIES {
+                details { summary { "All " (names.len()) " agencies" } (list) }
+            } @else {
+                (list)
+            }
+        }
+    }
+}
+
+/// Renders a job's agencies, starting with those that may need attention.
+pub fn agency_table(names: &[String], job: &JobStatus, metrics: Option<&JobMetrics>) -> Markup {
     let mut all: Vec<(&String, Option<(Tone, String)>)> =
         names.iter().map(|name| (name, agency_status(name, job))).collect();
     all.sort_by_key(|(_, status)| !matches!(status, Some((Tone::Waiting | Tone::Failure, _))));
@@ -128,25 +144,15 @@ pub fn agencies(names: &[String], job: &JobStatus, metrics: Option<&JobMetrics>)
     columns.extend((rounds > 0).then_some(Column::Text("rounds contributed")));
     columns
         .extend(all.iter().any(|(_, status)| status.is_some()).then_some(Column::Text("status")));
-    let agency_table =
-        table("Agencies of the job", &columns, &all.iter().map(row).collect::<Vec<_>>());
-    html! {
-        section {
-            h2 { "Agencies" }
-            @if columns.len() == 1 {
-                p { (names.join(", ")) }
-            } @else if names.len() > MAX_EXPANDED_AGENCIES {
-                details { summary { "All " (names.len()) " agencies" } (agency_table) }
-            } @else {
-                (agency_table)
-            }
-        }
+    if columns.len() == 1 {
+        return html! { p { (names.join(", ")) } };
     }
+    table("Agencies of the job", &columns, &all.iter().map(row).collect::<Vec<_>>())
 }
 
 fn agency_status(name: &String, job: &JobStatus) -> Option<(Tone, String)> {
     if let Some(why) = job.sits_out.get(name) {
-        return Some((Tone::Failure, format!("not participating: {why}")));
+        return Some((Tone::Failure, plain_message(&format!("not participating: {why}"))));
     }
     let agency_deferral = job.deferrals.iter().find(|one| one.agency == *name);
     if let Some(deferral) = agency_deferral.filter(|_| job.state == JobState::Training) {

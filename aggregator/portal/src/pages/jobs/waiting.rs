@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::text::join_truncated;
+use tributary_render::message;
 use tributary_store::JobState;
 use tributary_wire::reasons::{PauseReason, WaitReason};
 use tributary_wire::session::RefusalCode;
@@ -24,7 +25,7 @@ pub fn section(job: &JobStatus, actions: &Markup) -> Markup {
         section.attention[!reasons.is_empty()] {
             h2 { "What the job is waiting for" }
             @if reasons.is_empty() { p { "Nothing: the agencies are working on it." } }
-            @for reason in reasons { p { (reason) } }
+            @for reason in reasons { p { (message(&reason)) } }
             (actions)
         }
     }
@@ -159,7 +160,7 @@ fn busy<T: AsRef<str>>(agencies: &[T]) -> String {
 }
 
 fn held() -> String {
-    "The job is on hold until its submitter or an operator resumes it with the command \"job resume\"."
+    "The job is on hold until its submitter or an operator resumes it (`tributary job resume`)."
         .to_owned()
 }
 

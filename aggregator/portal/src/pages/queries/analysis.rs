@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use tributary_analysis_client::{AnalysisOutput, Outcome};
+use tributary_render::message;
 use tributary_sql::show;
 
 use crate::content::answers::LoadedAnswer;
@@ -47,19 +48,19 @@ pub fn result(job: &str, outcome: &Outcome) -> (Markup, Markup) {
             // Rows that were left out may be the reason why there is no result.
             let warnings = outcome.row_account.iter().flat_map(|account| account.warnings());
             let problems = html! {
-                p.problem { "No result can be computed from the sums: " (format!("{error:#}")) }
-                @for warning in warnings { p.problem { (warning) } }
+                p.problem { "No result can be computed from the sums: " (message(&format!("{error:#}"))) }
+                @for warning in warnings { p.problem { (message(&warning)) } }
             };
             return (problems, html! {});
         }
     };
     let figures = html! {
-        @for warning in &report.warnings { p.problem { (warning) } }
+        @for warning in &report.warnings { p.problem { (message(warning)) } }
         // The plot needs no escaping here: Tributary generates the SVG, and escapes the text that comes from the
         // researcher and from dataset cards.
         @if let Some(figure) = &report.figure { figure { (maud::PreEscaped(&figure.svg)) } }
-        @for section in &report.sections { (section) }
-        @for line in report.closing_lines() { p { (line) } }
+        @for section in &report.sections { (section.for_page()) }
+        @for line in report.closing_lines() { p { (message(&line)) } }
     };
     let files = FILES.iter().filter(|(name, _)| *name != PLOT || report.figure.is_some());
     let links = html! {

@@ -13,6 +13,7 @@ use tributary_control_plane::query::{
     AnswerContent, ProgressMessages, RECONNECT_GRACE, WaitOutcome,
 };
 use tributary_control_plane::unix_now;
+use tributary_render::message;
 use tributary_store::JobState;
 
 use super::{analysis, rendering, study_hint};
@@ -48,7 +49,9 @@ pub async fn page(
             let study_suggestion = study_hint::while_waiting(&visitor, spec, &status).await?;
             (html! { (waiting(&status, elapsed)) (study_suggestion) }, None)
         }
-        Err(error) => (html! { p.problem { (error.to_string()) "." } }, Some("Run again")),
+        Err(error) => {
+            (html! { p.problem { (message(&error.to_string())) "." } }, Some("Run again"))
+        }
     };
     let main = html! {
         (main)
@@ -112,10 +115,10 @@ pub async fn render_answer(
     Ok(html! {
         section {
             h2 { "The answer" }
-            @for warning in &warnings { p.problem { (warning.trim_end_matches('.')) "." } }
+            @for warning in &warnings { p.problem { (message(warning.trim_end_matches('.'))) "." } }
             (figures)
             p { (agencies) ", on " (verified.day()) "." (verified.describe_person_limit()) (cost) }
-            p { (coverage.describe()) }
+            p { (message(&coverage.describe())) }
             @if attempts > 1 { p.note { "The query took " (attempts) " attempts, each with at most the stated privacy cost." } }
             (files)
         }
@@ -137,7 +140,7 @@ fn no_answer_section(ended: &WaitOutcome) -> Markup {
     html! {
         section {
             h2 { "No answer" }
-            p.problem { (agencies.join(", ")) ": " (why) "." }
+            p.problem { (agencies.join(", ")) ": " (message(&why.to_string())) "." }
         }
     }
 }
@@ -150,7 +153,7 @@ fn waiting(status: &JobStatus, elapsed: Duration) -> Markup {
             @if lines.is_empty() {
                 p { "The agencies are computing. This usually takes a second or two." }
             } @else {
-                ul { @for line in &lines { li { (line) } } }
+                ul { @for line in &lines { li { (message(line)) } } }
             }
         }
     }

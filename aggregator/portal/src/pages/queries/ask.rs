@@ -12,6 +12,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
 use tributary_control_plane::catalogue::{self, Entry};
 use tributary_control_plane::jobs::job_names;
+use tributary_control_plane::planning::drafting::dataset_entries;
 use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::query::driver::Reuse;
 use tributary_control_plane::query::{DEFAULT_NOISE, format_agency_count};
@@ -19,9 +20,9 @@ use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_render::forms::{self, Field};
 use tributary_render::radio_buttons;
 
-use super::{answer, preview, study_hint};
+use super::{answer, dataset_picker, preview, study_hint};
 use crate::content::query_form::{self, ANY_STUDY, NewQuery, QueryForm, QueryPreview};
-use crate::pages::fields::{agencies_field, field_with_error, hint, mark_invalid};
+use crate::pages::fields::{LARGEST_GROUP, agencies_field, field_with_error, hint, mark_invalid};
 use crate::pages::projects;
 use crate::request::error::{FieldError, PortalError};
 use crate::request::page_content::{ErrorPage, PageContent};
@@ -38,17 +39,19 @@ const MAX_SQL_CHARS: u32 = 4000;
 pub async fn page(
     visitor: Visitor,
     Query(fields): Query<Vec<(String, String)>>,
-    Query(input): Query<QueryForm>,
 ) -> Result<PageContent, ErrorPage> {
     // An empty `study` parameter is an explicit choice of no study; an absent one is not.
     let is_study_unset = !fields.iter().any(|(name, _)| name == "study");
+    let input = QueryForm::from_fields(&fields);
     let (view, is_empty) = (visitor.view(), input.sql.trim().is_empty());
     let studies = studies::all(&view).await?;
-    let entries = Arc::new(if is_empty { Vec::new() } else { catalogue::all(&view).await? });
+    let entries = Arc::new(catalogue::all(&view).await?);
     let own_studies = approved_studies(&visitor, studies.clone());
     let input = with_study(&own_studies, &entries, input, is_study_unset);
     if is_empty {
-        return render_page(&visitor, &own_studies, &input, None, &intro_note()).await;
+        let input = QueryForm { sql: dataset_picker::example(&entries, &input.dataset), ..input };
+        return render_page(&visitor, &entries, &own_studies, &input, None, &Markup::default())
+            .await;
     }
     let (task_visitor, task_input, task_entries) =
         (visitor.clone(), input.clone(), entries.clone());
@@ -85,6 +88,7 @@ pub async fn page(
         Err(PortalError::Field(field_error)) => {
             return render_page(
                 &visitor,
+                &entries,
                 &own_studies,
                 &input,
                 Some(&field_error),
@@ -96,14 +100,18 @@ pub async fn page(
     };
     // The form's action scrolls to this anchor, which would otherwise be below the visible part of most windows.
     let preview_markup = html! { div id="costs" { (preview_markup) } };
-    render_page(&visitor, &own_studies, &input, None, &preview_markup).await
+    render_page(&visitor, &entries, &own_studies, &input, None, &preview_markup).await
 }
 
 /// Submits the query and redirects to its answer page.
 ///
 /// # Errors
 /// If the user's queue quota is reached, or on a store error.
-pub async fn submit(visitor: Visitor, Form(input): Form<QueryForm>) -> Result<Response, ErrorPage> {
+pub async fn submit(
+    visitor: Visitor,
+    Form(fields): Form<Vec<(String, String)>>,
+) -> Result<Response, ErrorPage> {
+    let input = QueryForm::from_fields(&fields);
     let (task_visitor, view, task_input) = (visitor.clone(), visitor.view(), input.clone());
     let done = run_throttled(async move {
         let prepared_query =
@@ -115,9 +123,16 @@ pub async fn submit(visitor: Visitor, Form(input): Form<QueryForm>) -> Result<Re
         Ok(job) => Ok(Redirect::to(&format!("/answers/{job}")).into_response()),
         Err(PortalError::Field(field_error)) => {
             let own_studies = approved_studies(&visitor, studies::all(&visitor.view()).await?);
-            let content =
-                render_page(&visitor, &own_studies, &input, Some(&field_error), &Markup::default())
-                    .await?;
+            let entries = catalogue::all(&visitor.view()).await?;
+            let content = render_page(
+                &visitor,
+                &entries,
+                &own_studies,
+                &input,
+                Some(&field_error),
+                &Markup::default(),
+            )
+            .await?;
             Ok(PageContent { status: StatusCode::BAD_REQUEST, ..content }.into_response())
         }
         Err(PortalError::Other(problem)) => Err(problem),
@@ -167,35 +182,37 @@ fn with_study(
 
 async fn render_page(
     visitor: &Visitor,
+    entries: &[Entry],
     own_studies: &[StudyStatus],
     input: &QueryForm,
     field_error: Option<&FieldError>,
     preview_markup: &Markup,
 ) -> Result<PageContent, ErrorPage> {
-    let problem = field_error
-        .filter(|field_error| field_error.field == "project")
-        .map(|field_error| field_error.problem.as_str());
-    let project = projects::field(&visitor.view(), &input.project, problem).await?;
-    Ok(PageContent::new(
-        "Run a query",
-        html! { (form(input, field_error, own_studies, &project)) (preview_markup) },
-    ))
-}
-
-fn intro_note() -> Markup {
-    html! {
-        p.note {
-            "The page of each dataset in the " a href="/catalogue" { "catalogue" }
-            " has its columns and an example query."
-        }
-    }
+    let problem = |field: &str| {
+        let field_error = field_error.filter(|field_error| field_error.field == field);
+        field_error.map(|field_error| field_error.problem.as_str())
+    };
+    let project = projects::field(&visitor.view(), &input.project, problem("project")).await?;
+    let dataset = input.dataset();
+    let offering: Vec<&Entry> = dataset_entries(entries, &dataset).collect();
+    let candidates = if offering.is_empty() { entries.iter().collect() } else { offering.clone() };
+    let scope = html! {
+        (agencies_field(candidates, &input.agencies, LARGEST_GROUP, problem("agencies")))
+        (project)
+    };
+    let main = html! {
+        (dataset_picker::render(entries, &offering, input))
+        (form(input, field_error, own_studies, &scope))
+        (preview_markup)
+    };
+    Ok(PageContent::new("Run a query", main))
 }
 
 fn form(
     input: &QueryForm,
     field_error: Option<&FieldError>,
     own_studies: &[StudyStatus],
-    project: &Markup,
+    scope: &Markup,
 ) -> Markup {
     let problem = |field: &str| {
         let field_error = field_error.filter(|field_error| field_error.field == field);
@@ -233,6 +250,7 @@ fn form(
     html! {
         // This form changes nothing, so it needs no CSRF token.
         form action="/ask#costs" {
+            @if !input.dataset.is_empty() { input type="hidden" name="dataset" value=(input.dataset); }
             (field_with_error(sql, problem("sql"), |field| field.limited_text_area(6, MAX_SQL_CHARS)))
             (field_error.and_then(|field_error| highlight_error(&input.sql, field_error.position?)).unwrap_or_default())
             (field_with_error(within, problem("within"), |field| field.text_input()))
@@ -240,8 +258,7 @@ fn form(
             @if !input.person.is_empty() || problem("person").is_some() {
                 (field_with_error(person, problem("person"), |field| field.text_input()))
             }
-            (agencies_field(&input.agencies, problem("agencies")))
-            (project)
+            (scope)
             @if !own_studies.is_empty() || !input.study.is_empty() {
                 (study(&input.study, problem("study"), own_studies))
             }

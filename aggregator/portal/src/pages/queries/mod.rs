@@ -3,7 +3,8 @@
 mod analysis;
 pub mod answer;
 pub mod ask;
-pub(crate) mod preview;
+pub(crate) mod dataset_picker;
+mod preview;
 pub(crate) mod rendering;
 pub mod repeated;
 pub(crate) mod study_hint;

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use tributary_control_plane::query::few_agencies_warning;
-use tributary_render::{Table, scrolling};
+use tributary_render::{Table, message, scrolling};
 use tributary_sql::show::{self, Cells, Heading};
 
 use crate::content::query_form::NewQuery;
@@ -15,11 +15,11 @@ pub fn costs(new_query: &NewQuery) -> Markup {
         @for line in &forecast.description { p { (line) } }
         p { "Cost to each agency: " (forecast.cost.to_string()) "." }
         (cells("Expected accuracy", &show::widths(forecast)))
-        @for warning in warnings { p.problem { (warning) "." } }
+        @for warning in warnings { p.problem { (message(warning)) "." } }
         @if let Some(roster_warning) = few_agencies_warning(spec.agencies.len()) { p.problem { "Note: " (roster_warning) "." } }
         @if !omitted.is_empty() {
             h3 { "Omitted agencies" }
-            ul { @for why in omitted { li { (why) } } }
+            ul { @for why in omitted { li { (message(why)) } } }
         }
     }
 }

@@ -5,6 +5,7 @@ use axum::extract::Query;
 use axum::http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
+use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::error::{OperationError, invalid};
 use tributary_control_plane::studies::SubmittedStudy;
 use tributary_control_plane::studies::proposal::{Proposal, excluded_everywhere, propose};
@@ -13,18 +14,22 @@ use tributary_control_plane::{catalogue, submission, unix_now};
 use tributary_job::Operation;
 use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_render::forms::{self, Field};
-use tributary_render::{checkboxes, radio_buttons};
+use tributary_render::{checkboxes, message, radio_buttons};
 use tributary_settings::SettingError;
 use tributary_value::calendar::format_utc_date;
 
 use crate::content::study_form::StudyForm;
-use crate::pages::fields::{field_with_error, hint, mark_invalid};
+use crate::pages::fields::{
+    agencies_field, dataset_field, field_with_error, hint, mark_invalid, names_field,
+};
 use crate::pages::projects;
 use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
 
 /// The path of the form and of its action.
 const FORM_PATH: &str = "/studies/new";
+
+const TITLE: &str = "Request access to a dataset";
 
 /// The kinds of research, with their labels.
 const RESEARCH: [(&str, &str); 5] = [
@@ -43,7 +48,7 @@ pub struct FormParams {
     dataset: String,
 }
 
-/// Renders the form.
+/// Renders the form, or the list of datasets if none is chosen yet.
 ///
 /// # Errors
 /// Fails if the store cannot be read.
@@ -53,8 +58,12 @@ pub async fn page(
 ) -> Result<PageContent, ErrorPage> {
     let (_, token) = visitor.require_member()?;
     let view = visitor.view();
-    let Proposal { research, until } =
-        propose(&catalogue::dataset_entries(&view, &params.dataset).await?);
+    let entries = catalogue::dataset_entries(&view, &params.dataset).await?;
+    if entries.is_empty() {
+        let main = dataset_step(&catalogue::all(&view).await?, &params.dataset);
+        return Ok(PageContent::new(TITLE, main));
+    }
+    let Proposal { research, until } = propose(&entries);
     let research = research.unwrap_or_default();
     let (research, disease) = research.split_once(':').unwrap_or((&research, ""));
     let (research, disease) = (research.to_owned(), disease.to_owned());
@@ -123,7 +132,7 @@ fn confirmation_page(
     let main = html! {
         p { "A data steward at each agency decides about the study, once for all jobs that name it." }
         ul {
-            @for note in notes { li { (note.strip_prefix("note: ").unwrap_or(note)) } }
+            @for note in notes { li { (message(note.strip_prefix("note: ").unwrap_or(note))) } }
         }
         p { a href={ "/studies/" (hash.to_string()) } { "View agency decisions" } }
     };
@@ -139,24 +148,65 @@ async fn render_page(
     let problem = mistakes.iter().find(|mistake| mistake.field == "project");
     let problem = problem.map(|mistake| mistake.problem.as_str());
     let project = projects::field(view, &draft.project, problem).await?;
+    let entries = catalogue::dataset_entries(view, &draft.dataset).await?;
     let main = html! {
+        p id="dataset" {
+            "To the dataset " strong { (draft.dataset) } ". You can also " a href=(FORM_PATH) { "choose another dataset" } "."
+        }
         @if !mistakes.is_empty() {
             div.problem {
                 p { "Nothing was sent:" }
                 ul {
                     @for SettingError { field, problem } in mistakes {
-                        li { a href={ "#" (field) } { (field) } ": " (problem) }
+                        li { a href={ "#" (field) } { (field) } ": " (message(problem)) }
                     }
                 }
             }
         }
-        (forms::post(FORM_PATH, token, &html! { (fields(draft, mistakes)) (project) }, "Send to the agencies"))
+        (forms::post(FORM_PATH, token, &html! { (fields(draft, &entries, mistakes)) (project) }, "Send to the agencies"))
     };
     let status = if mistakes.is_empty() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
-    Ok(PageContent { status, ..PageContent::new("Request access to a dataset", main) })
+    Ok(PageContent { status, ..PageContent::new(TITLE, main) })
 }
 
-fn fields(draft: &StudyForm, mistakes: &[SettingError]) -> Markup {
+/// The first step: the list of datasets. `unknown` is a name that no agency offers, or empty.
+fn dataset_step(entries: &[Entry], unknown: &str) -> Markup {
+    let problem =
+        (!unknown.is_empty()).then(|| format!("no agency offers the dataset {unknown:?}"));
+    let field = Field { name: "dataset", label: "Dataset", hint: "", value: "" };
+    html! {
+        @if let Some(list) = dataset_field(entries, field, problem.as_deref()) {
+            form action=(FORM_PATH) { (list) button type="submit" { "Describe the study" } }
+            p { "The " a href="/catalogue" { "catalogue" } " describes each dataset." }
+        } @else {
+            p { "No agency offers a dataset yet." }
+        }
+    }
+}
+
+/// Renders the columns on the agencies' cards, and a field for others.
+fn columns(draft: &StudyForm, entries: &[Entry], problem: Option<&str>) -> Markup {
+    let cards = entries.iter().filter_map(|entry| entry.card.as_ref());
+    let shown = cards.flat_map(|card| &card.columns).filter(|(_, column)| !column.hidden);
+    let hint =
+        "The columns that the study's jobs read. Tick none for all columns on each agency's card.";
+    let field = Field { name: "columns", label: "Columns", hint, value: "" };
+    let others = Field {
+        name: "other_columns",
+        label: "Other columns",
+        hint: "Names separated by commas. Data stewards see that their card does not list them.",
+        value: &draft.other_columns,
+    };
+    html! {
+        (names_field(field, shown.map(|(name, _)| name.as_str()), &draft.columns, problem))
+        details.columns open[!draft.other_columns.is_empty()] {
+            summary { "Ask for columns that no card lists" }
+            (others.text_input())
+        }
+    }
+}
+
+fn fields(draft: &StudyForm, entries: &[Entry], mistakes: &[SettingError]) -> Markup {
     let problem = |name: &str| {
         let own = mistakes.iter().find(|mistake| mistake.field == name);
         own.map(|mistake| mistake.problem.as_str())
@@ -175,20 +225,9 @@ fn fields(draft: &StudyForm, mistakes: &[SettingError]) -> Markup {
     html! {
         (line("title", "Title", "What the study is called, in a few words.", &draft.title))
         (field_with_error(purpose, problem("purpose"), |field| field.text_area(5)))
-        (line("dataset", "Dataset", "The dataset's name in the catalogue, without the agency, such as flights.", &draft.dataset))
-        (line(
-            "columns",
-            "Columns",
-            "The columns that the study's jobs read, separated by commas. Leave empty for all columns on each \
-             agency's dataset card.",
-            &draft.columns
-        ))
-        (line(
-            "agencies",
-            "Agencies",
-            "Names separated by commas. Leave empty to ask all agencies that have the dataset.",
-            &draft.agencies
-        ))
+        input type="hidden" name="dataset" value=(draft.dataset);
+        (columns(draft, entries, problem("columns")))
+        (agencies_field(entries, &draft.agencies, "Tick none to ask all agencies that have the dataset.", problem("agencies")))
         (research(&draft.research, problem("research")))
         (line(
             "disease",
@@ -228,13 +267,11 @@ fn commercial(input: &str) -> Markup {
 
 fn operations(input: &[String], problem: Option<&str>) -> Markup {
     let is_ticked = |name: &str| input.iter().any(|one| one == name);
-    let choices = Operation::ALL.map(|kind| (kind.name(), kind.name(), is_ticked(kind.name())));
-    let about = "Tick \"query\" for SQL queries. For a model, tick \"training\", usually also \"statistics\", and \
-        \"evaluation\" if the model is evaluated during training. Comparing groups of people needs \"fairness\", and \
-        attributing a fairness gap to agencies needs \"direction\" and \"attribution\". Jobs that compute anything \
-        else are refused.";
+    let choices = Operation::ALL.map(|kind| (kind.name(), kind.label(), is_ticked(kind.name())));
+    let about = "A model usually needs the first three, and tracing a gap needs the last three. Jobs that compute \
+        anything else are refused.";
     mark_invalid(
         problem,
-        &checkboxes("operations", "Permitted operations", &hint(problem, about), &choices),
+        &checkboxes("operations", "What the study computes", &hint(problem, about), &choices),
     )
 }

@@ -35,7 +35,7 @@ pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageCont
         && visitor.owns(&study.submitter)
         && visitor.may_open("/ask");
     let main = html! {
-        @for section in study.sections() { (section) }
+        @for section in study.sections() { (section.for_page()) }
         section {
             h2 { "Jobs" }
             @if jobs.is_empty() { p { "No job has used this study yet." } } @else { (list(&jobs)) }

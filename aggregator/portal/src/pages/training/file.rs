@@ -88,7 +88,9 @@ async fn show(
     let (outcome, field_error) = match outcome {
         Ok(review) => (review, None),
         Err(PortalError::Field(field_error)) => {
-            (review::error_section(&field_error), Some(field_error))
+            // The error is about the file, so it names the file's settings.
+            let problem = html! { (field_error.problem) };
+            (review::error_section(field_error.field, &problem), Some(field_error))
         }
         Err(PortalError::Other(problem)) => return Err(problem),
     };
@@ -118,7 +120,7 @@ async fn show(
 
 fn file_field(problem: Option<&str>) -> Markup {
     let about = format!(
-        "A .toml file of at most {}, in the same format as job files for the command line.",
+        "A TOML file of at most {}, in the same format as job files for the command line.",
         upload::format_size_limit()
     );
     let field = html! {

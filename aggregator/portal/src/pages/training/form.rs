@@ -2,7 +2,7 @@
 //!
 //! The choices are part of the URL, so that a researcher can return to them or pass them on.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use axum::Extension;
 use axum::extract::Query;
@@ -13,13 +13,16 @@ use tributary_control_plane::studies::StudyStatus;
 use tributary_job::Operation;
 use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::MAX_DESCRIPTION_CHARS;
-use tributary_render::checkboxes;
 use tributary_render::forms::Field;
+use tributary_render::{checkboxes, message};
 
 use super::{FILE, FORM, problem_of, review, scope_fields};
 use crate::content::training::choices::{Choices, usable_columns};
 use crate::content::training::{self, own_studies};
-use crate::pages::fields::{agencies_field, field_with_error, hint, mark_invalid};
+use crate::pages::fields::{
+    LARGEST_GROUP, agencies_field, dataset_field, field_with_error, hint, mark_invalid,
+    with_field_labels,
+};
 use crate::request::error::{FieldError, PortalError};
 use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::throttle::run_throttled;
@@ -74,7 +77,8 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Er
         match draft_and_review(visitor, &choices, &entries).await {
             Ok(review) => outcome = review,
             Err(PortalError::Field(mistake)) => {
-                outcome = review::error_section(&mistake);
+                let problem = message(&with_field_labels(&mistake.problem));
+                outcome = review::error_section(mistake.field, &problem);
                 field_error = Some(mistake);
             }
             Err(PortalError::Other(problem)) => return Err(problem),
@@ -85,15 +89,14 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Er
     let scope = (choices.value("project"), choices.value("study"));
     let scope = scope_fields(visitor, scope, &studies, "None", field_error.as_ref()).await?;
     let form = Form { choices: &choices, columns: &columns, field_error: field_error.as_ref() };
-    let cards =
-        drafting::dataset_entries(&entries, &dataset).filter_map(|entry| entry.card.as_ref());
-    let needs_person =
-        cards.into_iter().any(|card| card.facts.unit == "person" && card.person.is_none());
+    let offering: Vec<&Entry> = drafting::dataset_entries(&entries, &dataset).collect();
+    let mut cards = offering.iter().filter_map(|entry| entry.card.as_ref());
+    let needs_person = cards.any(|card| card.facts.unit == "person" && card.person.is_none());
     let fields = html! {
         input type="hidden" name="dataset" value=(dataset);
         (form.main_fields())
         (scope)
-        (form.further_fields(needs_person))
+        (form.further_fields(&offering, needs_person))
     };
     let name_bytes: usize = columns.iter().map(|(name, _)| name.len()).sum();
     let (action, button) = (format!("{FORM}#{}", review::ANCHOR), "Preview cost");
@@ -164,15 +167,6 @@ fn preselect(choices: &mut Choices, columns: &[(&str, &ColumnCard)], studies: &[
 
 /// The first step: the datasets that have a dataset card, each with the number of agencies that publish a card for it.
 fn dataset_step(entries: &[Entry], choices: &Choices) -> Markup {
-    let mut datasets = BTreeMap::<&str, usize>::new();
-    for entry in entries.iter().filter(|entry| entry.card.is_some()) {
-        *datasets.entry(entry.report.dataset.as_str()).or_default() += 1;
-    }
-    let label = |(name, count): (&&str, &usize)| {
-        format!("{name} ({count} {})", if *count == 1 { "agency" } else { "agencies" })
-    };
-    let labels: Vec<String> = datasets.iter().map(label).collect();
-    let options: Vec<_> = datasets.keys().copied().zip(labels.iter().map(String::as_str)).collect();
     let value = choices.value("dataset");
     let problem =
         format!("no dataset card lists numeric or categorical columns for the dataset {value:?}");
@@ -180,16 +174,16 @@ fn dataset_step(entries: &[Entry], choices: &Choices) -> Markup {
     let hint = "A job needs at least three agencies that describe the dataset in a card.";
     let field = Field { name: "dataset", label: "Dataset", hint, value };
     html! {
-        @if options.is_empty() {
-            p { "No agency has published a card for a dataset yet, so there are no columns to choose from." }
-        } @else {
+        @if let Some(list) = dataset_field(entries.iter().filter(|entry| entry.card.is_some()), field, problem) {
             form action=(FORM) {
-                (field_with_error(field, problem, |field| field.select(&options)))
+                (list)
                 @for name in ["project", "study"] {
                     @if !choices.value(name).is_empty() { input type="hidden" name=(name) value=(choices.value(name)); }
                 }
                 button type="submit" { "Choose the columns" }
             }
+        } @else {
+            p { "No agency has published a card for a dataset yet, so there are no columns to choose from." }
         }
         p {
             "The " a href="/catalogue" { "catalogue" } " describes each dataset. For custom neural networks, language \
@@ -269,7 +263,22 @@ impl Form<'_> {
         }
     }
 
-    fn further_fields(&self, needs_person: bool) -> Markup {
+    /// Offers the target's values once the target is chosen, if the cards list them.
+    fn positive_input(&self, field: &Field<'_>, offering: &[&Entry]) -> Markup {
+        let cards = offering.iter().filter_map(|entry| entry.card.as_ref());
+        let targets = cards.filter_map(|card| card.columns.get(self.choices.value("target")));
+        let values = targets.filter_map(|column| column.category.as_ref());
+        let mut values: BTreeSet<&str> =
+            values.flat_map(|category| &category.values).map(String::as_str).collect();
+        if values.is_empty() {
+            return field.text_input();
+        }
+        values.extend(Some(field.value).filter(|value| !value.is_empty()));
+        let automatic = [("", "Inferred from the dataset cards")].into_iter();
+        field.select(&automatic.chain(values.into_iter().map(|one| (one, one))).collect::<Vec<_>>())
+    }
+
+    fn further_fields(&self, offering: &[&Entry], needs_person: bool) -> Markup {
         let is_used = |name: &&str| !self.choices.value(name).is_empty();
         // An error about the job as a whole can often be fixed with one of these fields.
         let is_open = needs_person
@@ -287,21 +296,19 @@ impl Form<'_> {
             ("count", "A count"),
         ];
         let numbers = self.column_list("None", |column| column.number.is_some());
-        let positive = "The target's value whose probability is predicted, or that marks the event (--positive, --event).";
-        let duration =
-            "For a survival model: the column with each record's follow-up time (--duration).";
-        let exposure = "For a count target: the column with the time or amount over which events were counted \
-            (--exposure).";
+        let positive =
+            "The target's value whose probability is predicted, or that marks the event.";
+        let duration = "For a survival model: the column with each record's follow-up time.";
+        let exposure = "For a count target: the column with the time or amount over which events were counted.";
         let person = "Needed if the dataset's privacy unit is a person and its cards do not name the column. Ask the \
-         contact on the dataset card (--person).";
+         contact on the dataset card.";
         html! {
             details open[is_open] {
                 summary { "Further settings" }
-                p.note { "Errors and notes refer to these settings by their command-line options, shown in parentheses." }
-                (agencies_field(self.choices.value("agencies"), problem_of(self.field_error, "agencies")))
-                (self.field("family", "Model", "The model family (--family).", |field| field.select(&families)))
-                (self.field("kind", "Kind of target", "The type of values in the target column (--kind).", |field| field.select(&kinds)))
-                (self.field("positive", "Positive value", positive, |field| field.text_input()))
+                (agencies_field(offering.iter().copied(), &self.choices.agencies(), LARGEST_GROUP, problem_of(self.field_error, "agencies")))
+                (self.field("family", "Model", "", |field| field.select(&families)))
+                (self.field("kind", "Kind of target", "", |field| field.select(&kinds)))
+                (self.field("positive", "Positive value", positive, |field| self.positive_input(field, offering)))
                 (self.field("duration", "Duration", duration, |field| field.select(&numbers)))
                 (self.field("exposure", "Exposure", exposure, |field| field.select(&numbers)))
                 (self.field("person", "Column with the person identifier", person, |field| field.text_input()))

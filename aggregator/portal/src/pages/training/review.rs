@@ -6,11 +6,12 @@ use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::query::format_agency_count;
 use tributary_control_plane::text::join_truncated;
 use tributary_job::spec::FeatureSpec;
-use tributary_render::facts;
+use tributary_render::operators::{operator_note, without_commands};
+use tributary_render::{facts, message};
 
 use super::{FILE, SUBMIT};
 use crate::content::training::{JobText, Review};
-use crate::request::error::FieldError;
+use crate::pages::fields::with_field_labels;
 use crate::request::upload;
 
 /// The HTML `id` of the review, to which the browser scrolls after a form is sent.
@@ -20,12 +21,12 @@ pub const ANCHOR: &str = "review";
 const MAX_NAMES: usize = 30;
 
 /// Renders a field's validation error in place of the review.
-pub fn error_section(field_error: &FieldError) -> Markup {
+pub fn error_section(field: &str, problem: &Markup) -> Markup {
     html! {
         section.attention id=(ANCHOR) {
             h2 { "Nothing was submitted" }
-            p.text { (field_error.problem) }
-            @if field_error.field != "job" { p { a href={ "#" (field_error.field) } { "Go to the field" } } }
+            p.text { (problem) }
+            @if field != "job" { p { a href={ "#" (field) } { "Go to the field" } } }
         }
     }
 }
@@ -49,7 +50,7 @@ pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &s
             @if is_refused {
                 section.attention {
                     h2 { "Why the job would be refused" }
-                    ul { @for refusal in &preview.refusals { li { (refusal) } } }
+                    ul { @for refusal in &preview.refusals { li { (message(refusal)) } } }
                     p { "Nothing was submitted and no privacy budget was spent. Change the job above and check it again." }
                 }
             }
@@ -58,7 +59,7 @@ pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &s
                 p { (cost(review)) }
                 (summary(review))
                 h3 { "Notes" }
-                ul { @for note in notes { li { (note.strip_prefix("note: ").unwrap_or(note)) } } }
+                ul { @for note in notes { (list_item(note)) } }
                 @if let Some(id) = &review.duplicate {
                     p { "You have submitted this job already: " a href={ "/jobs/" (id) } { "view its status" } "." }
                 } @else if !is_refused {
@@ -68,6 +69,13 @@ pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &s
             }
         }
     }
+}
+
+/// Renders a note. One that concerns only the command line appears only in the section for operators.
+fn list_item(note: &str) -> Markup {
+    let note = with_field_labels(note.strip_prefix("note: ").unwrap_or(note));
+    let plain = without_commands(&note);
+    html! { @if !plain.is_empty() { li { (plain) } } (operator_note(&note)) }
 }
 
 /// The text of a drafted job, and a button that opens it for editing.

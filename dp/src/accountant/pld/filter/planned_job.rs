@@ -83,6 +83,15 @@ impl JobLoss {
         *self.cache_entry(delta).get_or_init(|| self.search(delta))
     }
 
+    /// Returns an upper bound on the total variation distance between the job's outputs on neighbouring datasets,
+    /// which is delta at epsilon 0. The distance is symmetric, so one direction suffices.
+    pub fn total_variation(&self) -> f64 {
+        match self.loss_distribution(Direction::Remove) {
+            Some(pld) => self.delta(&pld, 0.0),
+            None => hockey_stick(self.mu, 0.0).high,
+        }
+    }
+
     /// Returns the cache entry for an epsilon, creating it if necessary.
     fn cache_entry(&self, delta: f64) -> CachedEpsilon {
         let Self { mu, ref sampled, tail_mass, rounding } = *self;
