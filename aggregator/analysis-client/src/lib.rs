@@ -6,6 +6,7 @@
 
 mod default_report;
 mod descriptive;
+mod estimates;
 pub mod evaluation;
 mod expression;
 #[cfg(test)]
@@ -19,6 +20,7 @@ mod question;
 mod regression;
 mod remarks;
 mod request;
+mod stored_fit;
 mod synthetic;
 
 pub use descriptive::rates::RatesArgs;
@@ -32,5 +34,6 @@ pub use query_args::{AnswerFormat, LocalQuestion, QueryArgs, answer_as_markdown}
 pub use question::AnalysisQuery;
 pub use regression::RegressArgs;
 pub use request::Request;
+pub use stored_fit::ContrastArgs;
 pub use synthetic::{SynthesizeArgs, read_declared_sizes};
 pub use tributary_drafting::columns::{ColumnInfo, ColumnKind, Schema};

@@ -30,6 +30,7 @@ pub(crate) const SECTIONS: &[Section] = &[
             ("connect", "Sign in at an aggregator and store your identity"),
             ("query", "Run an SQL query at agencies or on local files"),
             ("regress", "Fit a regression with standard errors"),
+            ("contrast", "Compute contrasts, joint tests and curves from a stored fit"),
             ("survival", "Estimate Kaplan-Meier curves, with a log-rank test"),
             ("rates", "Estimate rates per person-time by group"),
             ("table1", "Summarise baseline characteristics by group (Table 1)"),

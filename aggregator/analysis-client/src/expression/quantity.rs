@@ -10,7 +10,7 @@ pub(crate) fn column_kind<'a>(schema: &'a Schema, name: &str) -> Result<&'a Colu
     Ok(&schema.column(name)?.kind)
 }
 
-fn numeric_constant(expression: &Expression) -> Option<f64> {
+pub(crate) fn numeric_constant(expression: &Expression) -> Option<f64> {
     match &expression.node {
         Node::Number(number) => Some(*number),
         Node::Negation(inner) => numeric_constant(inner).map(|number| -number),
@@ -65,7 +65,7 @@ pub(crate) fn resolve_quantity(expression: &Expression, schema: &Schema) -> Resu
                 "log10" => &[Transformation::Log10],
                 "sqrt" => &[Transformation::Sqrt],
                 _ => {
-                    let known = "I, log, log1p, log2, log10 and sqrt; C, factor, relevel and offset can be applied \
+                    let known = "I, log, log1p, log2, log10 and sqrt; C, factor, relevel, ns, rcs and offset can be applied \
                         only to a whole predictor";
                     return Err(expression.error(format!(
                         "{function}() cannot be used here; the functions are {known}"

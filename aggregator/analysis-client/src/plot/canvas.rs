@@ -52,6 +52,19 @@ pub struct Figure {
 }
 
 impl Figure {
+    /// Returns one figure with this plot at the top and `other` below it.
+    #[must_use]
+    pub fn above(self, other: Self) -> Self {
+        let Self { description, mut canvas, size: (width, height), title, .. } = self;
+        let _ = writeln!(
+            canvas.body,
+            "<g transform=\"translate(0 {height:.0})\">\n{}</g>",
+            other.canvas.body
+        );
+        let size = (width.max(other.size.0), height + other.size.1);
+        canvas.finish(size, &title, format!("{description} {}", other.description))
+    }
+
     /// Writes warnings below the plot.
     #[must_use]
     pub fn with_captions(self, warnings: &[String]) -> Self {

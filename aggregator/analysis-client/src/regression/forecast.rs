@@ -7,8 +7,8 @@ use tributary_analysis_rounds::distributions::Z_95;
 use tributary_analysis_rounds::regression::{Precision, Regression};
 use tributary_render::{Section, Table};
 
-use super::report::{format_number, to_csv};
 use crate::descriptive::display::{format_count, into_fields};
+use crate::estimates::{format_number, to_csv};
 use crate::{Forecast, Report};
 
 pub(super) fn report(model: &Regression, forecast: &Forecast) -> Result<Report> {

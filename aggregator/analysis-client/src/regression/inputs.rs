@@ -65,6 +65,9 @@ pub(super) fn resolve_input(
         }
         return apply_category_options(input, options, schema);
     }
+    if let Some(input) = super::spline::resolve(expression, schema)? {
+        return Ok(input);
+    }
     let quantity = resolve_quantity(expression, schema)?;
     let levels = match column_kind(schema, &quantity.column)? {
         ColumnKind::Category { values } if quantity.operations.is_empty() => values.clone(),

@@ -5,6 +5,7 @@ mod forecast;
 mod inputs;
 mod preflight;
 mod report;
+mod spline;
 pub(crate) mod subgroups;
 mod terms;
 #[cfg(test)]

@@ -34,6 +34,7 @@ pub(super) fn context(model: &dyn Method, schema: &Schema) -> Result<Context> {
 pub(super) fn check(model: &Regression, schema: &Schema) -> Result<()> {
     let context = context(model, schema)?;
     model.shape(&context)?;
+    let model = &super::spline::straighten(model)?;
     // Skip the collinearity check if a term contains a comparison, such as `age > 65`. Random rows can miss the narrow
     // range in which the comparison holds, and the term would then look constant.
     if model.inputs.iter().any(|input| input.quantity.operations.iter().any(is_comparison)) {

@@ -1,121 +1,25 @@
-//! A fitted regression as a table, JSON, CSV and a forest plot.
+//! A fitted regression as a table, JSON, CSV and a plot.
 
 use anyhow::Result;
 use serde_json::{Map, Value, json};
 use tributary_analysis_rounds::Method;
-use tributary_analysis_rounds::distributions::{Z_95, normal_p_value};
-use tributary_analysis_rounds::regression::{Bias, Family, Fit, INTERCEPT, Regression, Withheld};
+use tributary_analysis_rounds::regression::{
+    Bias, Factor, Family, Fit, INTERCEPT, Regression, Withheld,
+};
 use tributary_render::{Section, Table};
 
 use super::bias;
-use crate::descriptive::display::{decimals_for, format_count, format_fixed, into_fields};
+use crate::descriptive::display::{format_count, into_fields};
+use crate::estimates::{CSV_FIELDS, Estimate, to_csv};
 use crate::plot::{Forest, ForestRow, forest};
+use crate::stored_fit::{self, StoredColumn};
 use crate::{Outcome, Report};
-
-const CSV_COLUMNS: [&str; 10] = [
-    "term",
-    "estimate",
-    "std_error",
-    "low",
-    "high",
-    "p_value",
-    "ratio",
-    "ratio_low",
-    "ratio_high",
-    "withheld",
-];
 
 /// The report warns if the number of events per term is below this many standard deviations of one round's noise. The
 /// normal approximation is unreliable below that.
 const EVENTS_PER_TERM_AND_NOISE: f64 = 4.5;
 
-/// One row of the result.
-struct Term<'a> {
-    name: &'a str,
-    /// The estimate and its standard error, or why they are withheld.
-    result: Result<(f64, f64), &'static str>,
-    bias: Option<Bias>,
-}
-
-impl Term<'_> {
-    /// Returns the estimate and the ends of its 95 % confidence interval, exponentiated to odds, rate or hazard ratios
-    /// if `is_ratio`.
-    fn interval(&self, is_ratio: bool) -> Option<[f64; 3]> {
-        let (estimate, std_error) = self.result.ok()?;
-        let interval = [estimate, estimate - Z_95 * std_error, estimate + Z_95 * std_error];
-        Some(if is_ratio { interval.map(f64::exp) } else { interval })
-    }
-
-    fn p_value(&self) -> Option<f64> {
-        self.result
-            .ok()
-            .map(|(estimate, std_error)| normal_p_value(estimate / std_error))
-            .filter(|value| value.is_finite())
-    }
-
-    fn to_json(&self, has_ratio: bool) -> Value {
-        let coefficient = |index: usize| self.interval(false).map(|interval| interval[index]);
-        let ratio = |index: usize| {
-            self.interval(true).filter(|_| has_ratio).map(|interval| interval[index])
-        };
-        json!({
-            "term": self.name,
-            "estimate": coefficient(0),
-            "std_error": self.result.ok().map(|(_, std_error)| std_error),
-            "low": coefficient(1),
-            "high": coefficient(2),
-            "p_value": self.p_value(),
-            "ratio": ratio(0),
-            "ratio_low": ratio(1),
-            "ratio_high": ratio(2),
-            "withheld": self.result.err(),
-            "bias": self.bias.map(bias::code),
-        })
-    }
-
-    fn cells(&self, is_ratio: bool) -> [String; 4] {
-        let Some([estimate, low, high]) = self.interval(is_ratio) else {
-            return [self.name.to_owned(), "withheld".to_owned(), String::new(), String::new()];
-        };
-        // `width` determines the number of decimals. For a ratio it is capped at the estimate, so that a wide interval
-        // does not cause a small ratio to be rounded to zero.
-        let width = if high > low {
-            (high - low).min(if is_ratio { estimate } else { f64::MAX })
-        } else {
-            estimate.abs()
-        };
-        let [estimate, low, high] = [estimate, low, high].map(|value| format_number(value, width));
-        let p_value = self
-            .p_value()
-            .map(|value| if value < 0.001 { "< 0.001".to_owned() } else { format!("{value:.3}") });
-        [self.name.to_owned(), estimate, format!("{low} to {high}"), p_value.unwrap_or_default()]
-    }
-}
-
-/// Formats a number with enough decimals to show three significant digits of `width`.
-pub(super) fn format_number(value: f64, width: f64) -> String {
-    if value != 0.0 && !(1e-6..1e12).contains(&value.abs()) {
-        format!("{value:.3e}")
-    } else {
-        format_fixed(value, decimals_for(width, 3))
-    }
-}
-
-/// Returns CSV rows: the header `columns`, then one row per object with the fields that `columns` names.
-pub(super) fn to_csv(columns: &[&str], objects: &[Value]) -> Vec<Vec<String>> {
-    let cell = |value: &Value| match value {
-        Value::Null => String::new(),
-        Value::String(text) => text.clone(),
-        number => number.to_string(),
-    };
-    let rows =
-        objects.iter().map(|object| columns.iter().map(|column| cell(&object[*column])).collect());
-    std::iter::once(columns.iter().map(|column| (*column).to_owned()).collect())
-        .chain(rows)
-        .collect()
-}
-
-fn fitted_terms(fit: &Fit) -> Vec<Term<'_>> {
+fn fitted_terms(fit: &Fit) -> Vec<Estimate> {
     let terms = fit.terms.iter().enumerate().map(|(index, term)| {
         let std_error = fit.covariance[(index, index)].max(0.0).sqrt();
         // The reasons are values in the JSON and CSV output, so their wording is fixed. The word "it" in a reason
@@ -129,7 +33,8 @@ fn fitted_terms(fit: &Fit) -> Vec<Term<'_>> {
                 Err("its estimate did not converge: separation, or bounds far wider than the data")
             }
         };
-        Term { name: &term.name, result, bias: term.bias.filter(|_| result.is_ok()) }
+        let bias = term.bias.filter(|_| result.is_ok()).map(|bias| bias::code(bias).to_owned());
+        Estimate { name: term.name.clone(), result: result.map_err(str::to_owned), bias }
     });
     terms.collect()
 }
@@ -198,17 +103,26 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
         .table(table.rows(terms.iter().map(|term| term.cells(is_ratio))))
         .facts(facts);
 
-    let row = |term: &Term<'_>| ForestRow {
-        label: term.name.to_owned(),
+    let row = |term: &Estimate| ForestRow {
+        label: term.name.clone(),
         interval: term.interval(is_ratio),
         note: "withheld".to_owned(),
     };
-    let rows =
-        terms.iter().filter(|term| term.name != INTERCEPT || terms.len() == 1).map(row).collect();
-    let figure =
-        forest(&Forest { title: model.title(), axis_label: heading.to_string(), is_ratio, rows });
+    // A spline gets a plot of its curve instead of rows for its coefficients.
+    let has_spline =
+        |term: &Vec<Factor>| term.iter().any(|factor| model.inputs[factor.input].spline.is_some());
+    let first_term = usize::from(terms.len() > 1 && terms[0].name == INTERCEPT);
+    let drawn = terms.iter().skip(first_term).enumerate();
+    let drawn = drawn.filter(|(index, term)| {
+        term.result.is_err() || !model.terms.get(*index).is_some_and(has_spline)
+    });
+    let rows: Vec<ForestRow> = drawn.map(|(_, term)| row(term)).collect();
+    let figure = (!rows.is_empty()).then(|| {
+        forest(&Forest { title: model.title(), axis_label: heading.to_string(), is_ratio, rows })
+    });
 
-    let objects: Vec<Value> = terms.iter().map(|term| term.to_json(is_ratio)).collect();
+    let objects: Vec<Value> =
+        terms.iter().map(|term| Value::Object(term.to_json("term", is_ratio))).collect();
     let entry = |a: usize, b: usize| {
         (terms[a].result.is_ok() && terms[b].result.is_ok()).then(|| fit.covariance[(a, b)])
     };
@@ -225,30 +139,34 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
         "events": round_count(fit.counts.events.filter(|_| shows_events)),
         "terms": objects,
         "covariance": covariance,
+        "model": model.with_knots(&fit.splines),
+        "columns": context.variables.iter().cloned().map(StoredColumn::from_variable).collect::<Vec<_>>(),
         "references": references.into_iter().map(|(column, level)| (column, json!(level))).collect::<Map<_, _>>(),
     });
+    let shown = fit.terms.iter().zip(&terms).filter(|(_, term)| term.result.is_ok());
     let biased: Vec<(&str, Bias)> =
-        terms.iter().filter_map(|term| Some((term.name, term.bias?))).collect();
-    let report = Report {
+        shown.filter_map(|(term, _)| Some((term.name.as_str(), term.bias?))).collect();
+    let mut report = Report {
         sections: vec![section],
         json: into_fields(json),
-        csv: to_csv(&CSV_COLUMNS, &objects),
-        figure: Some(figure),
+        csv: to_csv(&[&["term"], &CSV_FIELDS[..]].concat(), &objects),
+        figure,
         warnings: warnings(family, &terms, &fit, outcome),
         ..Report::default()
     };
+    stored_fit::splines::add_to_report(&mut report, &fit.splines, &context.agencies)?;
     Ok(report.with_cautions(bias::warnings(model, context, &biased)))
 }
 
-fn warnings(family: Family, terms: &[Term<'_>], fit: &Fit, outcome: &Outcome) -> Vec<String> {
+fn warnings(family: Family, terms: &[Estimate], fit: &Fit, outcome: &Outcome) -> Vec<String> {
     let counts = fit.counts;
     let noise = outcome.sums.first().map_or(0.0, |sum| sum.noise);
     let mut warnings = Vec::new();
-    let reasons: std::collections::BTreeSet<&str> =
-        terms.iter().filter_map(|term| term.result.err()).collect();
+    let reasons: std::collections::BTreeSet<&String> =
+        terms.iter().filter_map(|term| term.result.as_ref().err()).collect();
     for reason in reasons {
-        let names: Vec<&str> =
-            terms.iter().filter(|term| term.result == Err(reason)).map(|term| term.name).collect();
+        let withheld = terms.iter().filter(|term| term.result.as_ref().err() == Some(reason));
+        let names: Vec<&str> = withheld.map(|term| term.name.as_str()).collect();
         warnings.push(format!(
             "Withheld: {}. A term in this list is not reported because {reason}.",
             names.join(", ")

@@ -21,7 +21,7 @@ type Effect = Vec<usize>;
 pub(super) struct RightSide {
     pub inputs: Vec<Input>,
     /// The columns of the design matrix other than the intercept. Each column is the product of its [`Factor`]s, each
-    /// of which is a numeric input or the indicator of one level of a categorical input.
+    /// of which is a numeric input, a spline's column or the indicator of one level of a categorical input.
     pub terms: Vec<Vec<Factor>>,
     pub intercept: bool,
     /// The exposure in the term `offset(log(exposure))`, if the formula has one.
@@ -234,7 +234,7 @@ impl Expansion<'_> {
             Node::Name(_) | Node::Call(..) => {
                 let input = self.register_input(last_term)?;
                 if self.summands.contains(&input) {
-                    let label = self.inputs[input].quantity.label();
+                    let label = self.inputs[input].label();
                     return Err(last_term.error(format!(
                         "{label} occurs twice, and would be collinear with itself"
                     )));
@@ -299,12 +299,20 @@ impl Expansion<'_> {
     fn register_input(&mut self, expression: &Expression) -> Result<usize> {
         let input = inputs::resolve_input(expression, self.schema, &mut self.cautions)?;
         let is_same_column = |known: &Input| {
-            known.quantity == input.quantity && known.levels.is_empty() == input.levels.is_empty()
+            known.quantity == input.quantity
+                && known.levels.is_empty() == input.levels.is_empty()
+                && known.spline.is_some() == input.spline.is_some()
         };
         let Some(index) = self.inputs.iter().position(is_same_column) else {
             self.inputs.push(input);
             return Ok(self.inputs.len() - 1);
         };
+        if self.inputs[index].spline != input.spline {
+            let known = self.inputs[index].call();
+            return Err(expression.error(format!(
+                "the formula already has {known}; use the same spline everywhere"
+            )));
+        }
         if self.inputs[index] != input && !matches!(expression.node, Node::Name(_)) {
             let bare_column = Expression {
                 position: expression.position,
@@ -348,7 +356,10 @@ fn encode_contrasts(
                 0 => vec![None],
                 count => (usize::from(has_margin)..count).map(Some).collect(),
             };
-            spans_constant &= levels.first() == Some(&Some(0));
+            let spline = inputs[input].spline.as_ref();
+            let levels =
+                spline.map_or(levels, |spline| (0..spline.column_count()).map(Some).collect());
+            spans_constant &= spline.is_none() && levels.first() == Some(&Some(0));
             check_count(terms.len() + products.len() * levels.len(), inputs)?;
             let extend = |level: Option<usize>| {
                 products.iter().map(move |product: &Vec<Factor>| {

@@ -79,6 +79,8 @@ pub enum Command {
     /// a model from a simulation, the table's format defaults to that of the simulation's tables.
     #[command(after_help = PREDICT_EXAMPLES)]
     Predict(WithTraining<prediction::Options>),
+    #[allow(missing_docs, reason = "a doc comment would replace the help of the arguments' type")]
+    Contrast(Box<tributary_analysis_client::ContrastArgs>),
     /// Regenerate report.html from summary.json and rounds.jsonl.
     Report {
         /// Results folder.

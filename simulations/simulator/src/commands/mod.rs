@@ -71,6 +71,7 @@ fn run_top_level(command: Command) -> Result<()> {
         Command::Demo(args) => demo::run(&args),
         Command::CheckConfig { scenario } => print_plan(Scenario::load(&scenario)?, &scenario),
         Command::Predict(args) => predict::run(&args),
+        Command::Contrast(args) => args.run(),
         Command::Convert(options) => Ok(tributary_convert::run(&options)?),
         Command::Report { out } => {
             report::write(&out)?;

@@ -9,8 +9,8 @@ use tributary_analysis_rounds::subgroups::{GroupSums, Overlap, Subgroups};
 use super::heterogeneity::Estimates;
 use crate::descriptive::display::{format_count, into_fields};
 use crate::descriptive::groups::{GroupName, group_names};
+use crate::estimates::format_number;
 use crate::plot::ForestRow;
-use crate::regression::report::format_number;
 use crate::{Outcome, Report};
 
 /// One subgroup with the report of its regression, or the reason why it has no fit.

@@ -10,6 +10,7 @@ use tributary_render::{Section, Table};
 use super::group::{Group, fit_groups, remarks, terms_of};
 use super::heterogeneity::Test;
 use crate::descriptive::display::into_fields;
+use crate::estimates::format_p_value;
 use crate::plot::{Forest, ForestRow, forest};
 use crate::{Outcome, Report};
 
@@ -142,10 +143,6 @@ fn heterogeneity_section(tests: &[Test]) -> Section {
     Section::new("Heterogeneity")
         .with_subject("Heterogeneity between the subgroups")
         .table(table.rows(rows))
-}
-
-fn format_p_value(value: f64) -> String {
-    if value < 0.001 { "< 0.001".to_owned() } else { format!("{value:.3}") }
 }
 
 fn with_group<'a>(
