@@ -8,7 +8,7 @@
 
 from ._command import FederationError
 from .base import Federation
-from .descriptive import Survival, Table1
+from .descriptive import Rates, Survival, Table1
 from .files import LocalFederation, local
 from .jobs import Job
 from .regression import Regression
@@ -27,6 +27,7 @@ __all__ = [
     "LocalFederation",
     "Measurement",
     "Plan",
+    "Rates",
     "Regression",
     "RemoteFederation",
     "Result",

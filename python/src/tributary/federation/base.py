@@ -19,7 +19,7 @@ from . import _command
 from ._catalogue import Entry, columns_frame, datasets_frame
 from ._evaluation import comparison_frame, finished_models, model_name
 from ._tables import answer_frame, require_pandas
-from .descriptive import Survival, Table1
+from .descriptive import Rates, Survival, Table1
 from .jobs import Job, jobs_frame
 from .regression import Regression
 from .results import Plan, Result
@@ -52,6 +52,7 @@ RESULTS: dict[str, type[Result]] = {
     "regression": Regression,
     "subgroups": Subgroups,
     "survival": Survival,
+    "rates": Rates,
     "table1": Table1,
     "synthesize": Measurement,
 }
@@ -212,6 +213,36 @@ class Federation(ABC):
         return self._analyse("survival", [formula, table], epsilon, plan, options)
 
     @overload
+    def rates(
+        self, formula: str, table: str, *, plan: Literal[False] = False, **options: Any
+    ) -> Rates: ...
+    @overload
+    def rates(
+        self, formula: str, table: str, *, plan: Literal[True], **options: Any
+    ) -> Plan: ...
+    def rates(
+        self,
+        formula: str,
+        table: str,
+        *,
+        per: int | None = None,
+        unit: str | None = None,
+        time_in: str | None = None,
+        epsilon: Epsilon = DEFAULT,
+        where: str | None = None,
+        plan: bool = False,
+        **options: Any,
+    ) -> Any:
+        """Estimates rates per person-time, as in ``rates("Surv(start, stop, died) ~ arm", "visits")``.
+
+        A rate is the number of events in ``per`` (by default 1,000) of ``unit`` (by default ``"years"``). ``time_in`` is
+        the unit of the formula's time, such as ``"days"``, if the dataset cards do not state it. Other arguments are as
+        for ``regress``.
+        """
+        options = {**options, "per": per, "unit": unit, "time_in": time_in, "where": where}
+        return self._analyse("rates", [formula, table], epsilon, plan, options)
+
+    @overload
     def table1(
         self,
         table: str,
@@ -236,6 +267,7 @@ class Federation(ABC):
         *,
         by: Names | None = None,
         categorical: Names | None = None,
+        median: Names | None = None,
         clip: Mapping[str, tuple[float, float]] | None = None,
         epsilon: Epsilon = DEFAULT,
         where: str | None = None,
@@ -244,13 +276,14 @@ class Federation(ABC):
     ) -> Any:
         """Describes ``columns`` for each group of ``by``, with standardised differences.
 
-        ``categorical`` names numeric columns to treat as categories, and ``clip`` gives columns narrower bounds. Other
-        arguments are as for ``regress``.
+        ``categorical`` names numeric columns to treat as categories, ``median`` those that get a median and quartiles,
+        and ``clip`` gives columns narrower bounds. Other arguments are as for ``regress``.
         """
         names = {
             "columns": _listed(columns),
             "by": _listed(by),
             "categorical": _listed(categorical),
+            "median": _listed(median),
         }
         bounds = [
             f"{column}={low}:{high}" for column, (low, high) in (clip or {}).items()

@@ -1,4 +1,4 @@
-"""The results of ``survival`` and ``table1``. A value that is withheld as unreliable is NaN."""
+"""The results of ``survival``, ``rates`` and ``table1``. A value that is withheld as unreliable is NaN."""
 
 from __future__ import annotations
 
@@ -73,6 +73,19 @@ class Survival(Result):
         return [f"Log-rank test: {statistic}, p = {test['p_value']:.2g}."]
 
 
+class Rates(Result):
+    """Events per person-time by group."""
+
+    def summary(self) -> pandas.DataFrame:
+        """A row for each group: its ``events``, its person-``time``, and its ``rate`` with a 95 % interval."""
+        numbers = _numbers("events", "time", "rate", "std_error", "low", "high")
+        dtypes = {"group": TEXT, **numbers, "withheld": TEXT}
+        return frame(self.data["rates"], dtypes).set_index("group")
+
+    def _title(self) -> str:
+        return f"Rates {self.data['label']}: {self.data['formula']}"
+
+
 class Table1(Result):
     """The characteristics of a population by group."""
 
@@ -101,6 +114,23 @@ class Table1(Result):
             self.data["rows"],
             {"column": TEXT, "level": TEXT, "group": TEXT, **numbers, "withheld": TEXT},
         )
+
+    @property
+    def quartiles(self) -> pandas.DataFrame:
+        """A row for each column of ``median=`` and each group, with ``q1``, ``median`` and ``q3``.
+
+        The columns that end in ``_low`` and ``_high`` bound their 95 % intervals.
+        """
+        fields = {
+            name + suffix: (name, field)
+            for name in ("q1", "median", "q3")
+            for suffix, field in (("", "estimate"), ("_low", "low"), ("_high", "high"))
+        }
+        rows = (
+            {**row, **{key: (row[name] or {}).get(field) for key, (name, field) in fields.items()}}
+            for row in self.data.get("quartiles", [])
+        )
+        return frame(rows, {"column": TEXT, "group": TEXT, **_numbers(*fields), "withheld": TEXT})
 
     @property
     def differences(self) -> pandas.DataFrame:

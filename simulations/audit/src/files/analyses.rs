@@ -114,7 +114,7 @@ pub fn add_planted_analyses(
             ("rates", compile::<RatesArgs>(&["Surv(time, y) ~ g"], unit)?),
             (
                 "rates.weighted",
-                compile::<RatesArgs>(&["Surv(x, time, y) ~ 1", "--weight", "w"], unit)?,
+                compile::<RatesArgs>(&["Surv(visits, time, y) ~ 1", "--weight", "w"], unit)?,
             ),
             (
                 "survival.weighted",

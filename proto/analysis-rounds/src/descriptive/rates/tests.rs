@@ -189,30 +189,36 @@ fn a_group_without_events_has_the_score_interval_of_a_poisson_count() {
     assert_eq!(estimates.groups[1].interval, None);
 }
 
-/// Returns the lowest and the highest coverage of the three rates, and the mean width of their intervals relative to that
-/// of the sandwich without noise.
-fn simulate(design: &Design, units: u32, noise: f64, repeats: u32) -> [f64; 3] {
+/// Returns the lowest and the highest coverage of the three rates, the mean width of their intervals relative to that of
+/// the sandwich without noise, and the share of the intervals that are shown.
+fn simulate(design: &Design, units: u32, noise: f64, repeats: u32) -> [f64; 4] {
     let mut random = Random(2);
     let population = design.units(units * repeats, &mut random);
     let truth = [0, 1, 2].map(|group| direct_rate(&population, group));
-    let (mut covered, mut width) = ([0.0; 3], 0.0);
+    let (mut hits, mut width) = ([const { Vec::new() }; 3], 0.0);
     for sample in population.chunks(units as usize) {
         let rates = all_rates(design.estimate(sample, noise, &mut random));
-        for ((count, found), (rate, std_error)) in covered.iter_mut().zip(rates).zip(truth) {
-            let (low, high) = found.interval.unwrap();
-            *count += f64::from(low <= rate && rate <= high) / f64::from(repeats);
+        for ((hits, found), (rate, std_error)) in hits.iter_mut().zip(rates).zip(truth) {
+            let Some((low, high)) = found.interval else { continue };
+            hits.push(f64::from(low <= rate && rate <= high));
             width += (high - low) / (3.92 * std_error * f64::from(repeats).sqrt());
         }
     }
+    let shown = hits.iter().map(Vec::len).sum::<usize>() as f64;
+    let mut covered = hits.map(|hits| hits.iter().sum::<f64>() / hits.len() as f64);
     covered.sort_by(f64::total_cmp);
-    [covered[0], covered[2], width / f64::from(3 * repeats)]
+    [covered[0], covered[2], width / shown, shown / f64::from(3 * repeats)]
 }
 
 #[test]
 fn noisy_intervals_cover_the_rates() {
     for design in &DESIGNS {
-        let [lowest, _, width] = simulate(design, 1500, 1.0, 60);
-        assert!(lowest >= 0.86 && width < 2.5, "{}: {lowest}, {width}", design.name);
+        let [lowest, _, width, shown] = simulate(design, 1500, 1.0, 60);
+        assert!(
+            lowest >= 0.86 && width < 2.5 && shown == 1.0,
+            "{}: {lowest}, {width}",
+            design.name
+        );
     }
 }
 
@@ -221,12 +227,12 @@ fn noisy_intervals_cover_the_rates() {
 fn measure_the_coverage_of_rates() {
     for (units, noise) in [(500, 0.0), (5000, NOISE_AT_EPSILON_ONE), (5000, 1.0)] {
         for design in &DESIGNS {
-            let [lowest, highest, width] = simulate(design, units, noise, 500);
+            let [lowest, highest, width, shown] = simulate(design, units, noise, 500);
             println!(
-                "{units} units, noise {noise}, {}: covers {lowest:.3} to {highest:.3}, width {width:.2}",
+                "{units} units, noise {noise}, {}: covers {lowest:.3} to {highest:.3}, width {width:.2}, shown {shown:.3}",
                 design.name
             );
-            assert!(lowest >= 0.91);
+            assert!(lowest >= 0.91 && shown > 0.9);
         }
     }
 }
