@@ -18,10 +18,14 @@ from . import reference
 from .designs import FAMILIES, HALVES, Design, Trait
 from .outcomes import generate
 from .program import Program, arguments, write
-from .report import MAX_DISTANCE, Fit, judge, report_ordinary, report_traits, unwarned
-
-#: With fewer terms, intervals that cover 95 % would often miss the target by chance.
-MIN_TERMS_FOR_COVERAGE = 200
+from .report import (
+    MAX_DISTANCE,
+    Fit,
+    judge,
+    print_distant,
+    report_ordinary,
+    report_traits,
+)
 
 
 def parse_options() -> argparse.Namespace:
@@ -121,13 +125,7 @@ def main() -> int:
             if "refused" in result:
                 refusals += 1
                 print(f"{fit.label}: refused: {result['refused']}", flush=True)
-            distant = [
-                f"{term.name} {term.distance:+.1f}"
-                for term in unwarned([fit])
-                if abs(term.distance) > options.list
-            ]
-            if distant:
-                print(f"{fit.label}: {', '.join(distant)}", flush=True)
+            print_distant(fit, options.list)
         if baseline and not design.traits:
             for fit, result in zip(
                 fits[-len(options.epsilon) :],
@@ -135,7 +133,7 @@ def main() -> int:
                 strict=True,
             ):
                 pairs.append((fit, judge(design, fit.epsilon, result, exact)))
-    is_met = report_traits(fits, MIN_TERMS_FOR_COVERAGE)
+    is_met = report_traits(fits)
     if pairs:
         is_met &= report_ordinary(pairs)
     return 0 if is_met and not refusals else 1

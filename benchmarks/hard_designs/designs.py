@@ -18,6 +18,8 @@ FAMILIES = ("linear", "logistic", "poisson", "cox")
 #: The two halves share no random numbers. Constants are chosen on the first, and figures are published from the second.
 HALVES = ("tuning", "held-out")
 INTERCEPT = "(Intercept)"
+#: A category's cell with this number is written as an empty cell.
+MISSING = 99
 
 
 class Trait(Enum):
@@ -57,7 +59,10 @@ class Design:
     #: The card's bounds of each numeric column, and its number of levels of each category.
     bounds: dict[str, tuple[float, float]] = field(default_factory=dict)
     levels: dict[str, int] = field(default_factory=dict)
-    #: The right side of the formula.
+    #: The numeric columns that are written as dates. They hold days since 1970.
+    dates: list[str] = field(default_factory=list)
+    #: The formula's left side, unless it is the family's usual one, and its right side.
+    response: str | None = None
     inputs: list[str] = field(default_factory=list)
     #: The true values and the true coefficient of each term.
     terms: dict[str, Floats] = field(default_factory=dict)
@@ -120,15 +125,17 @@ def choose_traits(random: np.random.Generator, number: int) -> tuple[str, list[T
     return family, [first, *(others[index] for index in chosen)]
 
 
-def draw_rows(random: np.random.Generator, number: int) -> Design:
-    """Draws a design's traits, its size, and the person and site of each row."""
-    family, traits = choose_traits(random, number)
+def draw_rows(
+    random: np.random.Generator,
+    number: int,
+    family: str,
+    traits: list[Trait],
+    scale: float = 1.0,
+) -> Design:
+    """Draws a design's size, which is multiplied by `scale`, and the person and site of each row."""
     is_rare = Trait.RARE_EXPOSURE in traits or Trait.RARE_OUTCOME in traits
-    rows = int(
-        log_uniform(random, 10_000, 45_000)
-        if is_rare
-        else log_uniform(random, 4_000, 20_000)
-    )
+    low, high = (10_000, 45_000) if is_rare else (4_000, 20_000)
+    rows = int(scale * log_uniform(random, low, high))
     person = np.arange(rows)
     if Trait.REPEATED_PERSONS in traits:
         mean = random.choice([2, 4, 8])

@@ -11,6 +11,7 @@ from .designs import (
     Floats,
     Trait,
     add_inputs,
+    choose_traits,
     draw_rows,
     exceed_bounds,
     is_outlier,
@@ -21,17 +22,22 @@ from .designs import (
 def generate(half: str, number: int) -> Design:
     """Returns the design with this number, which is the same in every run."""
     random = np.random.default_rng([HALVES.index(half), number])
-    design = draw_rows(random, number)
+    design = draw_rows(random, number, *choose_traits(random, number))
     add_inputs(random, design)
+    draw_outcome(random, design)
+    if Trait.OUT_OF_BOUNDS in design.traits:
+        exceed_bounds(random, design)
+    return design
+
+
+def draw_outcome(random: np.random.Generator, design: Design) -> None:
+    """Draws the outcome from the terms that have been added."""
     {
         "linear": draw_linear,
         "logistic": draw_logistic,
         "poisson": draw_poisson,
         "cox": draw_cox,
     }[design.family](random, design)
-    if Trait.OUT_OF_BOUNDS in design.traits:
-        exceed_bounds(random, design)
-    return design
 
 
 def add_intercept(design: Design, value: float) -> Floats:

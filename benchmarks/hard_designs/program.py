@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
-from .designs import Design, Trait
+from .designs import MISSING, Design, Floats, Trait
 
 
 @dataclass(frozen=True)
@@ -48,17 +49,16 @@ class Program:
             return json.loads(cached.read_text())
         if not any(folder.iterdir()):
             write(design, folder)
-        command = [
-            str(self.simulate),
-            "regress",
-            "--data",
-            str(folder),
-            "--format",
-            "json",
-            *words,
-        ]
+        result = self.call(["regress", "--data", str(folder), *words])
+        if cached and "refused" not in result:
+            cached.parent.mkdir(parents=True, exist_ok=True)
+            cached.write_text(json.dumps(result))
+        return result
+
+    def call(self, words: list[str]) -> Any:
+        """Returns a command's JSON output. A refusal is an object with the key `refused`."""
         done = subprocess.run(
-            command,
+            [str(self.simulate), *words, "--format", "json"],
             capture_output=True,
             text=True,
             stdin=subprocess.DEVNULL,
@@ -66,35 +66,37 @@ class Program:
         )
         if done.returncode != 0:
             return {"refused": " ".join(done.stderr.split())}
-        if cached:
-            cached.parent.mkdir(parents=True, exist_ok=True)
-            cached.write_text(done.stdout)
         return json.loads(done.stdout)
 
 
-def arguments(design: Design, epsilon: str) -> list[str]:
-    """The arguments of `regress`. They leave every default as it is."""
-    words = ["--epsilon", epsilon, "--family", design.family]
-    words += (
-        []
-        if epsilon == "none"
-        else ["--seed", str(1000 * design.number + round(10 * float(epsilon)))]
+def privacy_options(design: Design, epsilon: str, repeat: int = 0) -> list[str]:
+    """The epsilon, the privacy unit and a seed, which `repeat` changes."""
+    words = ["--epsilon", epsilon]
+    if epsilon != "none":
+        seed = 10**7 * repeat + 1000 * design.number + round(10 * float(epsilon))
+        words += ["--seed", str(seed)]
+    return words + (
+        ["--person", "person"] if Trait.REPEATED_PERSONS in design.traits else []
     )
+
+
+def arguments(design: Design, epsilon: str, repeat: int = 0) -> list[str]:
+    """The arguments of `regress`. They leave every default as it is."""
+    words = [*privacy_options(design, epsilon, repeat), "--family", design.family]
     words += ["--exposure", "time"] if design.family == "poisson" else []
-    words += ["--person", "person"] if Trait.REPEATED_PERSONS in design.traits else []
-    return [
-        *words,
-        f"{'Surv(time, y)' if design.family == 'cox' else 'y'} ~ {' + '.join(design.inputs)}",
-        "t",
-    ]
+    response = design.response or ("Surv(time, y)" if design.family == "cox" else "y")
+    return [*words, f"{response} ~ {' + '.join(design.inputs)}", "t"]
 
 
 def write(design: Design, folder: Path) -> None:
     """Writes the card and each site's table."""
-    card = [
-        f"[columns.{name}]\nnumber = {{ min = {low}, max = {high} }}\n"
-        for name, (low, high) in design.bounds.items()
-    ]
+    card = []
+    for name, bounds in design.bounds.items():
+        kind = "date" if name in design.dates else "number"
+        low, high = map(
+            json.dumps, as_dates(np.array(bounds)) if name in design.dates else bounds
+        )
+        card.append(f"[columns.{name}]\n{kind} = {{ min = {low}, max = {high} }}\n")
     for name, count in design.levels.items():
         card.append(
             f"[columns.{name}]\ncategory = {{ values = {json.dumps([f'v{level}' for level in range(count)])} }}\n"
@@ -107,13 +109,26 @@ def write(design: Design, folder: Path) -> None:
             {"person": design.person} if Trait.REPEATED_PERSONS in design.traits else {}
         ),
     }
-    line = (
-        ",".join("v%d" if name in design.levels else "%.10g" for name in columns) + "\n"
+    formats = {
+        **dict.fromkeys(design.levels, "v%d"),
+        **dict.fromkeys(design.dates, "%s"),
+    }
+    line = ",".join(formats.get(name, "%.10g") for name in columns) + "\n"
+    table = np.column_stack(
+        [
+            as_dates(design.cells[name]) if name in design.dates else cells
+            for name, cells in columns.items()
+        ]
     )
-    table = np.column_stack(list(columns.values()))
     for site in np.unique(design.site):
         rows = table[design.site == site]
         (folder / f"site{site}").mkdir(exist_ok=True)
+        text = line * len(rows) % tuple(rows.ravel().tolist())
         (folder / f"site{site}" / "t.csv").write_text(
-            ",".join(columns) + "\n" + line * len(rows) % tuple(rows.ravel().tolist())
+            ",".join(columns) + "\n" + text.replace(f"v{MISSING}", "")
         )
+
+
+def as_dates(days: Floats) -> NDArray[np.object_]:
+    """Converts days since 1970 to ISO dates."""
+    return days.astype(np.int64).astype("datetime64[D]").astype(str).astype(object)

@@ -49,8 +49,13 @@ def glm_derivatives(design: Design, terms: Floats) -> Derivatives:
 
 
 def cox_derivatives(design: Design, terms: Floats) -> Derivatives:
-    """The partial likelihood, with Efron's method for ties."""
-    times, at = np.unique(design.cells["time"], return_inverse=True)
+    """The partial likelihood, with Efron's method for ties. The columns `start` and `stratum` are optional."""
+    # Strata become periods of time that do not overlap, which each row enters at its stratum's start.
+    shift = design.cells.get("stratum", np.zeros(len(design))) * (
+        design.cells["time"].max() + 2
+    )
+    times, at = np.unique(design.cells["time"] + shift, return_inverse=True)
+    first = np.searchsorted(times, design.cells.get("start", -1) + shift, side="right")
     event, terms = design.cells["y"], terms - terms.mean(axis=0)
     ties = np.bincount(at, event).astype(int)
     # Each event's time, and the share of the events tied with it that have left the risk set.
@@ -59,6 +64,7 @@ def cox_derivatives(design: Design, terms: Floats) -> Derivatives:
 
     def at_risk(values: Floats) -> Floats:
         later = np.cumsum(np.bincount(at, values)[::-1])[::-1]
+        later -= np.cumsum(np.bincount(first, values, len(times) + 1)[::-1])[::-1][1:]
         return np.asarray(later[when] - gone * np.bincount(at, values * event)[when])
 
     def derivatives(coefficients: Floats) -> tuple[Floats, Floats]:
@@ -68,7 +74,8 @@ def cox_derivatives(design: Design, terms: Floats) -> Derivatives:
         hazard, missed = (
             np.bincount(when, share / total, len(times)) for share in (1.0, gone)
         )
-        expected = risk * (np.cumsum(hazard)[at] - event * missed[at])
+        cumulative = np.concatenate([[0], np.cumsum(hazard)])
+        expected = risk * (cumulative[at + 1] - cumulative[first] - event * missed[at])
         return terms.T @ (event - expected), (
             terms.T * expected
         ) @ terms - means.T @ means

@@ -9,6 +9,8 @@ from typing import Any
 from .designs import FAMILIES, Design, Trait
 
 MIN_COVERAGE, MAX_DISTANCE = 0.92, 4.0
+#: With fewer terms, intervals that cover 95 % would often miss the target by chance.
+MIN_TERMS_FOR_COVERAGE = 200
 MAX_WIDTH_RATIO, MAX_TERMS_LOST, MAX_BIAS_WARNINGS = 1.1, 0.05, 0.05
 #: Warnings with these words excuse no miss. They say nothing against the terms that are shown, or need local files.
 NO_EXCUSES = (
@@ -91,19 +93,35 @@ def unwarned(fits: list[Fit]) -> list[Term]:
     return [term for fit in fits for term in fit.shown if not term.has_warning]
 
 
+def print_distant(fit: Fit, limit: float, prefix: str = "") -> None:
+    """Prints the terms without a warning that are further than `limit` from the fit without noise."""
+    distant = [
+        f"{term.name} {term.distance:+.1f}"
+        for term in unwarned([fit])
+        if abs(term.distance) > limit
+    ]
+    if distant:
+        print(f"{prefix}{fit.label}: {', '.join(distant)}", flush=True)
+
+
 def share_shown(fits: list[Fit]) -> float:
     """The share of all terms that is shown, with or without a warning."""
     return sum(len(fit.shown) for fit in fits) / sum(fit.term_count for fit in fits)
 
 
-def report_traits(fits: list[Fit], min_terms: int) -> bool:
-    """Prints the table of traits. Returns whether its targets are met; coverage counts only from `min_terms` terms on."""
+def report_traits(fits: list[Fit]) -> bool:
+    """Prints the table of traits. Returns whether its targets are met."""
     groups = {
         trait.value: [fit for fit in fits if trait in fit.traits] for trait in Trait
     }
     groups["several traits"] = [fit for fit in fits if len(fit.traits) > 1]
     groups["ordinary"] = [fit for fit in fits if not fit.traits]
-    groups |= {
+    return report_groups(groups, fits)
+
+
+def report_groups(groups: dict[str, list[Fit]], fits: list[Fit]) -> bool:
+    """Prints a row for each group, and then rows for all `fits`. Returns whether the targets are met."""
+    groups = groups | {
         f"all {family}": [fit for fit in fits if fit.family == family]
         for family in FAMILIES
     }
@@ -143,7 +161,7 @@ def report_traits(fits: list[Fit], min_terms: int) -> bool:
             )
             cells[-2:] = f"{coverage:.1%}", f"{distance:.1f}"
             is_met &= distance <= MAX_DISTANCE and (
-                coverage >= MIN_COVERAGE or len(terms) < min_terms
+                coverage >= MIN_COVERAGE or len(terms) < MIN_TERMS_FOR_COVERAGE
             )
         print("|", " | ".join(cells).replace("%", " %"), "|")
     print(

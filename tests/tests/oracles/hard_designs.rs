@@ -12,12 +12,22 @@ const SAMPLE: [&str; 7] = ["12", "16", "17", "25", "31", "54", "56"];
 
 #[test]
 fn no_term_of_a_hard_design_is_far_from_the_exact_fit_without_a_warning() {
+    run_benchmark("benchmarks.hard_designs", &SAMPLE);
+}
+
+#[test]
+#[ignore = "slow: it runs two designs of each feature"]
+fn no_feature_of_a_study_is_far_from_the_exact_result_without_a_warning() {
+    run_benchmark("benchmarks.hard_designs.features", &["0", "3"]);
+}
+
+fn run_benchmark(module: &str, designs: &[&str]) {
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let Some(python) = python::interpreter_with("numpy", "results.txt", temporary) else { return };
     let simulate = binaries::path(Program::Simulate);
     let mut command = Command::new(python);
     command.current_dir(tributary_tests::root()).env("OMP_NUM_THREADS", "1");
-    command.args(["-B", "-m", "benchmarks.hard_designs"]).args(simulate.parent());
-    let outcome = call(command.args(["--epsilon", "4", "--only"]).args(SAMPLE));
+    command.args(["-B", "-m", module]).args(simulate.parent());
+    let outcome = call(command.args(["--epsilon", "4", "--only"]).args(designs));
     assert_eq!(outcome.code, Some(0), "{}{}", outcome.stdout, outcome.stderr);
 }
