@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, Any
 from ._messages import SimulatedPrivacyWarning, TributaryWarning
 from ._program import SimulationError
 from .export import ExportError, Network, export, group_norm, load, write_job
-from .federation import Federation, FederationError, connect, local
+from .federation import Federation, FederationError, connect, load_fit, local
 from .fitting import Fitted, fit
 from .model import Model, load_model
 from .results import Run
@@ -59,6 +59,7 @@ __all__ = [
     "fit",
     "group_norm",
     "load",
+    "load_fit",
     "load_model",
     "local",
     "simulate",

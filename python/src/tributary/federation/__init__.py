@@ -8,10 +8,11 @@
 
 from ._command import FederationError
 from .base import Federation
+from .contrasts import Curve
 from .descriptive import Rates, Survival, Table1
 from .files import LocalFederation, local
 from .jobs import Job
-from .regression import Regression
+from .regression import Regression, load_fit
 from .remote import RemoteFederation, connect
 from .results import Figure, Plan, Result
 from .studies import Study
@@ -20,6 +21,7 @@ from .synthetic import Measurement, Synthetic
 from .trained import TrainedModel
 
 __all__ = [
+    "Curve",
     "Federation",
     "FederationError",
     "Figure",
@@ -38,5 +40,6 @@ __all__ = [
     "Table1",
     "TrainedModel",
     "connect",
+    "load_fit",
     "local",
 ]

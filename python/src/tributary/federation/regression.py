@@ -2,24 +2,31 @@
 
 from __future__ import annotations
 
+import json
+from collections.abc import Mapping, Sequence
+from pathlib import Path
 from statistics import NormalDist
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from .._scenario import AnyPath
+from . import contrasts as stored
 from ._tables import TEXT, frame
+from .contrasts import INTERVAL_COLUMNS, Curve
+from .contrasts import RATIO_COLUMNS as RATIO_COLUMNS
 from .results import Result
 
 if TYPE_CHECKING:
     import pandas
 
-LINEAR_COLUMNS = ("estimate", "std_error", "low", "high", "p_value")
-RATIO_COLUMNS = ("ratio", "ratio_low", "ratio_high")
+LINEAR_COLUMNS = (*INTERVAL_COLUMNS, "p_value")
 
 
 class Regression(Result):
     """A fitted regression.
 
     Standard errors account for sampling error and privacy noise. If a term cannot be estimated reliably, it is
-    withheld: all of its values are NaN.
+    withheld: all of its values are NaN. ``contrast``, ``wald_test`` and ``curve`` spend no privacy budget, and also work
+    on a fit that ``save("fit.json")`` has stored and ``tributary.load_fit`` has read.
     """
 
     def summary(self) -> pandas.DataFrame:
@@ -83,6 +90,60 @@ class Regression(Result):
             rows, index=terms, columns=terms.rename(None), dtype="float64"
         )
 
+    @property
+    def knots(self) -> dict[str, list[float]]:
+        """All knots of each spline, including its boundary knots, by its name, such as ``"ns(age)"``."""
+        return {spline["term"]: spline["knots"] for spline in self.data.get("splines", [])}
+
+    def contrast(self, *contrasts: str, at: Mapping[str, Any] | None = None) -> pandas.DataFrame:
+        """A row for each contrast, with the columns of ``summary``.
+
+        Args:
+            contrasts: Comparisons such as ``"age=70 vs age=50"``, or combinations of terms such as ``"10*age"``.
+            at: The values of columns that interact with those that are compared, such as ``{"sex": "female"}``.
+        """
+        if not contrasts:
+            raise TypeError('give at least one contrast, such as "age=70 vs age=50"')
+        return stored.contrasts_frame(stored.compute(self.data, contrasts, at, {}))
+
+    def wald_test(
+        self, *terms: str, contrasts: Sequence[str] = (), at: Mapping[str, Any] | None = None
+    ) -> pandas.DataFrame:
+        """A row for each joint test: the chi-square statistic, its degrees of freedom, and the p-value.
+
+        Without arguments, each column, interaction and spline of the model is tested.
+
+        Args:
+            terms: What each test sets to 0: all terms of a column (``"stage"``), an interaction (``"age:sex"``), a
+                spline's nonlinearity (``"nonlinear(age)"``), or several of these (``"stage + sex"``).
+            contrasts: Contrasts that one more test sets to 0 together.
+            at: As for ``contrast``.
+        """
+        listed = [contrasts] if isinstance(contrasts, str) else contrasts
+        options = {"test": terms, "joint": bool(listed)}
+        return stored.tests_frame(stored.compute(self.data, listed, at, options))
+
+    def curve(
+        self,
+        column: str,
+        *,
+        reference: float | None = None,
+        limits: tuple[float, float] | None = None,
+        at: Mapping[str, Any] | None = None,
+    ) -> Curve:
+        """The effect of a numeric column along its values. ``summary()`` has its points, and ``figure`` its plot.
+
+        Args:
+            column: The column's name.
+            reference: The value with which all others are compared; for a spline, by default about the median.
+            limits: The first and the last value; for a spline, by default about the 1st and the 99th percentile.
+            at: The values of interacting columns, by default their reference levels.
+        """
+        first, last = limits or (None, None)
+        options = {"curve": column, "reference": reference, "from": first, "to": last}
+        source = {key: self.data.get(key) for key in ("epsilon", "delta", "job")}
+        return Curve({**stored.compute(self.data, (), at, options), **source})
+
     def _title(self) -> str:
         return f"{self.data['family'].capitalize()} regression: {self.data['formula']}"
 
@@ -100,4 +161,19 @@ class Regression(Result):
             sentences.append(f"Ratios are {self.data['ratio_name']}s")
         if references:
             sentences.append(f"Reference levels: {', '.join(references)}")
-        return [" ".join(f"{sentence}." for sentence in sentences if sentence)]
+        splines = map(stored.describe_spline, self.data.get("splines", []))
+        return [" ".join(f"{sentence}." for sentence in sentences if sentence), *splines]
+
+
+def load_fit(path: AnyPath) -> Regression:
+    """Reads a regression from the file that ``fit.save("fit.json")`` or ``tributary regress --format json`` wrote."""
+    file = Path(path).expanduser()
+    try:
+        data = json.loads(file.read_bytes())
+    except ValueError:
+        data = None
+    if isinstance(data, dict) and data.get("analysis") == "subgroups" and "groups" in data:
+        raise ValueError(f'{file.name} has a fit for each subgroup: save one of them, as in result.groups["female"]')
+    if not isinstance(data, dict) or "covariance" not in data:
+        raise ValueError(f'{file.name} is not a fitted regression: write one with fit.save("fit.json")')
+    return Regression(data)
