@@ -142,7 +142,7 @@ impl<'a> Columns<'a> {
             let name = self.all[column].name();
             ensure!(
                 setting.has(column),
-                "the result depends on {name}, because the model has an interaction with it; add --at \"{name}=VALUE\""
+                "the result depends on {name}, because the model has an interaction with it; give its value with --at"
             );
             self.predictor.factor(*factor, &setting.0, setting.0[column] as usize).with_context(|| {
                 format!(
