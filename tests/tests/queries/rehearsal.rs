@@ -35,11 +35,13 @@ ward.category = { values = ["heart", "lung"] }
 "#;
 
 /// The analyses of a researcher's script, without the table's name.
-const SCRIPT: [&[&str]; 4] = [
+const SCRIPT: [&[&str]; 6] = [
     &["regress", "Surv(days, status) ~ SEX + C(stage)"],
     &["regress", "relapse ~ age + payer", "--family", "logistic"],
     &["survival", "Surv(days, status) ~ sex"],
     &["table1", "--by", "sex", "--columns", "age,stage,payer"],
+    &["table1", "--columns", "age,days", "--median", "age,days"],
+    &["rates", "Surv(days, status) ~ sex"],
 ];
 
 /// Registers the dataset `stays` at every node, and puts copies of its tables and cards into the folder `stays`. The
@@ -112,7 +114,7 @@ pub(super) fn a_script_for_synthetic_tables_runs_unchanged(federation: &Federati
         ])
         .ok();
     assert!(!fs::read_to_string(data.join("north/stays.csv")).unwrap().contains(",=self"));
-    let [cox, logistic, curves, table] = SCRIPT.map(|step| {
+    let [cox, logistic, curves, table, ..] = SCRIPT.map(|step| {
         let words = [step, &["stays", "--format", "json"]].concat();
         let (rehearsed, real) =
             (parse(run_locally(&words, &data)), parse(federation.aggregator.call(&words)));
@@ -180,6 +182,8 @@ fn outline(result: &Value) -> Vec<Value> {
         names("terms", &["term"]),
         names("curves", &["group"]),
         result["curves"][0]["points"][0]["time"].clone(),
+        names("rates", &["group"]),
+        names("quartiles", &["group", "column"]),
         names("rows", &["group", "column", "level"]),
     ]
 }
