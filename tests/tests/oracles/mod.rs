@@ -6,4 +6,5 @@ mod noise_targets;
 pub(crate) mod notebook;
 pub(crate) mod recompute_statement;
 mod release;
+mod splines;
 mod xgboost;
