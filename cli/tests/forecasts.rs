@@ -61,8 +61,16 @@ fn simulated_and_real_forecasts_are_equal() {
         std::fs::write(agency_dir.join("flights.csv"), &table).unwrap();
         let (sql, data) = (SQL.to_owned(), folder.path().to_owned());
         let files = FileSettings::default();
-        let request =
-            QueryRequest { sql, data, files, noise: 20.0, epsilon: None, person: None, seed: None };
+        let request = QueryRequest {
+            sql,
+            derive: Vec::new(),
+            data,
+            files,
+            noise: 20.0,
+            epsilon: None,
+            person: None,
+            seed: None,
+        };
         if agencies < 3 {
             assert!(request.plan().is_err());
             continue;

@@ -26,6 +26,7 @@ mod synthetic;
 pub use descriptive::rates::RatesArgs;
 pub use descriptive::survival::SurvivalArgs;
 pub use descriptive::table1::Table1Args;
+pub use expression::sql::SqlQuery;
 pub use options::{Epsilon, Options, OutputFormat};
 pub use outcome::{Forecast, Outcome, Report};
 pub use output::AnalysisOutput;

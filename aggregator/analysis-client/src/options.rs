@@ -22,6 +22,15 @@ pub struct Options {
     /// Use only the rows that meet this SQL condition, such as "age >= 18 AND sex = 'female'".
     #[arg(long = "where", value_name = "CONDITION")]
     pub condition: Option<String>,
+    /// Define a variable that is computed from each row and used like a column, such as "bmi = weight / height^2", "days
+    /// = earliest(death, last_seen) - entry" or "band = cut(age, c(-Inf, 40, 60, Inf))". Repeat the option for several
+    /// variables, which may use each other.
+    #[arg(long, value_name = "NAME = EXPRESSION")]
+    pub derive: Vec<String>,
+    /// Weight the rows by overlap weights from a propensity model. FILE has the JSON of a logistic regression of the
+    /// treatment. With table1 this gives the balance table, by default of the model's covariates by treatment.
+    #[arg(long, value_name = "FILE")]
+    pub overlap: Option<PathBuf>,
     /// The column with the person identifier. The person then becomes the privacy unit, and standard errors are
     /// clustered by person [default: the `person` of the dataset cards].
     #[arg(long, value_name = "COLUMN")]

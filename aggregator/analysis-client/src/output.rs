@@ -58,7 +58,7 @@ impl AnalysisOutput {
         let noise = plan.map_or(0.0, |plan| plan.main().noise_in_units(agencies.len()));
         let rows = schema.agencies.iter().map(|(_, rows)| rows).sum();
         let forecast = Forecast { analysis: analysis.clone(), context, noise, rows };
-        let mut report = analysis_request.request.forecast(schema, &forecast)?;
+        let mut report = analysis_request.request.forecast(schema, &forecast)?.with_derived(query);
         let cost = plan.map(Cost::from_plan).transpose()?.flatten();
         // `cost` is displayed as a percentage of the reference budget.
         let cost_line = match cost {

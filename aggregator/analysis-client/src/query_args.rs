@@ -22,6 +22,11 @@ pub struct QueryArgs {
     /// --person, of one person). With twice the multiplier, a query uses a quarter as much of the privacy budget.
     #[arg(long, value_name = "Z", default_value_t = DEFAULT_QUERY_NOISE)]
     pub noise: f64,
+    /// Define a variable that is computed from each row and used like a column, such as "bmi = weight / height^2", "days
+    /// = earliest(death, last_seen) - entry" or "band = cut(age, c(-Inf, 40, 60, Inf))". Repeat the option for several
+    /// variables, which may use each other.
+    #[arg(long, value_name = "NAME = EXPRESSION")]
+    pub derive: Vec<String>,
     /// The column that identifies a person, for agencies that require person-level privacy. If left out, it is the
     /// column that their dataset cards name.
     #[arg(long, value_name = "COLUMN")]

@@ -1,16 +1,16 @@
 //! Compiles an analysis request and its `--where` condition into the typed query that agencies receive.
 
 use anyhow::{Context as _, bail, ensure};
+use tributary_analysis_rounds::derived::{OVERLAP_WEIGHT, Overlap};
 use tributary_drafting::columns::Columns;
-use tributary_job::query::{
-    Column, MAX_VALUES, Methods, Person, QuerySpec, Selection, TimePart, TimeUnit,
-};
+use tributary_job::catalogue::{ColumnCard, NumberCard};
+use tributary_job::query::{Column, MAX_VALUES, Methods, Person, QuerySpec, Selection};
 use tributary_sql::{ParsedQuery, Refusal};
 
-use crate::{ColumnInfo, ColumnKind, Options, Request, Schema};
-
-/// Maximum number of distinct values that [`ColumnKind::Number`] lists, unless the request needs long lists.
-const MAX_LISTED_NUMBERS: usize = 100;
+use crate::expression::cards::query_column;
+use crate::expression::derivations::{Derivations, MAX_LISTED_NUMBERS};
+use crate::stored_fit::propensity::Propensity;
+use crate::{ColumnInfo, Options, Request, Schema};
 
 /// A placeholder noise multiplier. The caller calibrates it to the requested epsilon once the job's plan is known.
 const UNCALIBRATED_NOISE: f64 = 20.0;
@@ -24,13 +24,25 @@ pub struct AnalysisQuery<'a> {
     condition: Option<ParsedQuery>,
     /// The columns that the request names, or `None` if it takes all usable columns.
     named_columns: Option<Vec<String>>,
+    derivations: Derivations,
+    /// The derived variables that a request for all columns takes too.
+    further_columns: Vec<String>,
+    weighting: Option<Weighting>,
+}
+
+/// The overlap weights of a request.
+struct Weighting {
+    overlap: Overlap,
+    /// The request with these weights.
+    request: Box<dyn Request>,
+    notes: Vec<String>,
 }
 
 impl<'a> AnalysisQuery<'a> {
     /// Parses the request's formula and the condition.
     ///
     /// # Errors
-    /// Fails if the formula or the condition is malformed.
+    /// Fails if the formula, the condition, a derived variable or the propensity model is malformed.
     pub fn new(request: &'a dyn Request, options: &'a Options) -> anyhow::Result<Self> {
         options.check()?;
         ensure!(
@@ -40,7 +52,31 @@ impl<'a> AnalysisQuery<'a> {
         );
         let condition = options.condition.as_deref().map(ParsedQuery::from_condition);
         let condition = condition.transpose().map_err(locate_in_condition).context("--where")?;
-        Ok(Self { request, options, condition, named_columns: request.columns()? })
+        ensure!(
+            options.derive.is_empty() || request.accepts_derived_variables(),
+            "this command uses only stored columns: leave out --derive, and give it to the analysis instead"
+        );
+        let mut derivations = Derivations::parse(request.dataset(), &options.derive)?;
+        let (mut named_columns, mut weighting) = (request.columns()?, None);
+        let defined = derivations.names();
+        if let Some(path) = &options.overlap {
+            let Propensity { overlap, variables, notes } = Propensity::read(path)?;
+            derivations.adopt(variables)?;
+            let request = request.weighted_by(&overlap)?;
+            named_columns = request.columns()?;
+            named_columns.iter_mut().for_each(|names| names.retain(|name| name != OVERLAP_WEIGHT));
+            weighting = Some(Weighting { overlap, request, notes });
+        }
+        let further_columns = if named_columns.is_none() { defined } else { Vec::new() };
+        Ok(Self {
+            request,
+            options,
+            condition,
+            named_columns,
+            derivations,
+            further_columns,
+            weighting,
+        })
     }
 
     /// Whether the request takes all usable columns, in addition to [`Self::named_columns`].
@@ -51,7 +87,9 @@ impl<'a> AnalysisQuery<'a> {
     /// Whether a column is a variable of the analysis, rather than one that only the condition reads.
     pub fn analyses(&self, column: &str) -> bool {
         let is_named = |name: &String| name.to_lowercase() == column.to_lowercase();
-        self.named_columns.as_ref().is_none_or(|names| names.iter().any(is_named))
+        let is_tested =
+            self.condition.iter().any(|condition| condition.columns().iter().any(is_named));
+        !is_tested || self.named_columns.as_ref().is_none_or(|names| names.iter().any(is_named))
     }
 
     /// Returns the maximum number of distinct numbers that the analysis can use as levels.
@@ -59,10 +97,21 @@ impl<'a> AnalysisQuery<'a> {
         if self.request.needs_long_lists() { MAX_VALUES } else { MAX_LISTED_NUMBERS }
     }
 
-    /// Returns the columns that the request and the condition name, each once.
+    /// Returns the stored columns behind [`Self::named_columns`]. `is_stored` tells whether the table has a column.
+    ///
+    /// # Errors
+    /// If a derived variable has the name of a column, or depends on itself.
+    pub fn stored_columns(&self, is_stored: &dyn Fn(&str) -> bool) -> anyhow::Result<Vec<String>> {
+        let names = [self.named_columns(), self.further_columns.clone()].concat();
+        self.derivations.stored_columns(&names, is_stored)
+    }
+
+    /// Returns the columns and derived variables that the request, the condition and the propensity model name, each
+    /// once.
     pub fn named_columns(&self) -> Vec<String> {
         let mut names = self.named_columns.clone().unwrap_or_default();
-        for name in self.condition.iter().flat_map(ParsedQuery::columns) {
+        let covariates = self.weighting.iter().flat_map(|weighting| weighting.overlap.columns());
+        for name in self.condition.iter().flat_map(ParsedQuery::columns).chain(covariates) {
             if !names.iter().any(|known| known.to_lowercase() == name.to_lowercase()) {
                 names.push(name);
             }
@@ -83,6 +132,7 @@ impl<'a> AnalysisQuery<'a> {
         columns: &Columns,
         agencies: Vec<(String, u64)>,
     ) -> anyhow::Result<(Schema, Vec<String>)> {
+        let columns = &self.with_derived(columns)?;
         let person = self.options.person.as_deref().or(columns.person());
         let is_person =
             |name: &str| person.is_some_and(|person| person.to_lowercase() == name.to_lowercase());
@@ -171,7 +221,17 @@ impl<'a> AnalysisQuery<'a> {
         columns: &Columns,
         schema: &Schema,
     ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
-        let analysis = self.request.compile(schema)?;
+        let (stored, columns) = (columns, &self.with_derived(columns)?);
+        let mut schema = schema.clone();
+        if self.weighting.is_some() {
+            schema.columns.retain(|column| !column.name.eq_ignore_ascii_case(OVERLAP_WEIGHT));
+            let number = Some(NumberCard { min: 0.0, max: 1.0, ..NumberCard::default() });
+            let card = ColumnCard { number, ..ColumnCard::default() };
+            schema.columns.extend(ColumnInfo::from_card(OVERLAP_WEIGHT, &card, false, 0));
+        }
+        let schema = &schema;
+        let request = self.weighting.as_ref().map_or(self.request, |weighting| &*weighting.request);
+        let analysis = request.compile(schema)?;
         let compiled_condition = self.condition.as_ref().map(|condition| {
             condition
                 .compile_with_remarks(&columns.sql_schema(), &tributary_sql::Options::default())
@@ -181,8 +241,17 @@ impl<'a> AnalysisQuery<'a> {
         let (mut query_columns, filter, complete_lists) = count_query
             .map(|query| (query.columns, query.filter, query.complete_lists))
             .unwrap_or_default();
+        let mut used = Vec::new();
+        for name in self.weighting.iter().flat_map(|weighting| weighting.overlap.columns()) {
+            let column =
+                self.derivations.find_input(&name, columns).context("the propensity model")?;
+            used.push((name, query_column(&column)));
+        }
         for name in analysis.method().columns() {
             let column = query_column(schema.column(&name)?);
+            used.push((name, column));
+        }
+        for (name, column) in used {
             if let Some(known) =
                 query_columns.insert(name.clone(), column.clone()).filter(|known| *known != column)
             {
@@ -200,10 +269,22 @@ impl<'a> AnalysisQuery<'a> {
             analysis: Some(analysis),
             methods: schema.methods,
             complete_lists: Default::default(),
+            derived: Default::default(),
         }
         .with_complete_lists(complete_lists);
+        let (mut query, mut remarks) =
+            (self.derivations.attach(query, stored)?, remarks.unwrap_or_default());
+        if let Some(Weighting { overlap, notes, .. }) = &self.weighting {
+            query.derived.overlap = Some(Box::new(overlap.clone()));
+            remarks.extend_from_slice(notes);
+        }
         query.validate()?;
-        Ok((query, remarks.unwrap_or_default()))
+        Ok((query, remarks))
+    }
+
+    /// Returns the stored columns with the derived variables that the analysis uses.
+    fn with_derived(&self, columns: &Columns) -> anyhow::Result<Columns> {
+        self.derivations.extend(columns, &self.named_columns(), &self.further_columns)
     }
 }
 
@@ -232,17 +313,4 @@ fn check_compatible_definitions(
 /// That SQL has one extra line before the condition.
 fn locate_in_condition(refusal: Refusal) -> Refusal {
     Refusal { line: refusal.line.saturating_sub(1), ..refusal }
-}
-
-fn query_column(column: &ColumnInfo) -> Column {
-    match &column.kind {
-        ColumnKind::Number { min, max, .. } => Column::Number { min: *min, max: *max },
-        ColumnKind::Date { min, max } => Column::Time {
-            column: column.name.clone(),
-            part: TimePart::Unit(TimeUnit::Day),
-            min: *min,
-            max: *max,
-        },
-        ColumnKind::Category { values } => Column::Text { values: values.clone() },
-    }
 }

@@ -1,15 +1,53 @@
 //! What every report says besides its estimates: what became of the rows, and which event a stored analysis assumes.
 
+use serde_json::json;
 use tributary_analysis_rounds::Analysis;
 use tributary_analysis_rounds::account::{NOT_ACCOUNTED, unchecked_sampling};
+use tributary_analysis_rounds::derived::{Definition, Derived};
 use tributary_analysis_rounds::regression::{Family, Transformation};
 use tributary_analysis_rounds::subgroups::Subgroups;
 use tributary_drafting::columns::Columns;
 use tributary_drafting::event::{FormulaEvent, Model};
-use tributary_job::query::MAX_VALUES;
+use tributary_job::query::{Column, MAX_VALUES, QuerySpec};
 use tributary_value::terminal::printable;
 
 use crate::{ColumnInfo, ColumnKind, Outcome, Report};
+
+/// What the intervals of an analysis with overlap weights do and do not include.
+const OVERLAP_NOTE: &str = "The result describes the overlap population: those who could plausibly have had either \
+    treatment. Its intervals include sampling error with the weights taken as fixed, and any noise of this analysis. They \
+    include neither the estimation of the propensity model, which usually makes them somewhat too wide, nor bias from \
+    noise in that model or from confounders that it omits; check the balance table.";
+
+impl Report {
+    /// Adds the query's derived variables with their bounds or levels, and says what overlap weights mean.
+    #[must_use]
+    pub fn with_derived(mut self, query: &QuerySpec) -> Self {
+        let Derived { variables, overlap, .. } = &query.derived;
+        let describe = |Definition { name, expression }: &Definition| {
+            let bounds = match query.columns.get(name) {
+                Some(Column::Number { min, max }) => format!(" (bounds {min} to {max})"),
+                _ => String::new(),
+            };
+            let is_inline = name == expression.text();
+            let definition =
+                if is_inline { name.clone() } else { format!("{name} = {}", expression.text()) };
+            printable(&(definition + &bounds))
+        };
+        if !variables.is_empty() {
+            let definitions: Vec<String> = variables.iter().map(describe).collect();
+            self.notes.push(format!("Derived from each row: {}.", definitions.join("; ")));
+            self.json.insert("derived".to_owned(), json!(variables));
+        }
+        if let Some(formula) = overlap.as_ref().map(|overlap| printable(&overlap.model.formula())) {
+            self.notes.push(format!(
+                "Rows have overlap weights from the propensity model {formula}. {OVERLAP_NOTE}"
+            ));
+            self.json.insert("propensity_model".to_owned(), json!(formula));
+        }
+        self
+    }
+}
 
 impl Outcome {
     /// Adds the row account and its warnings to a report of this outcome, unless the report has them already.

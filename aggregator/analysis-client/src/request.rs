@@ -1,6 +1,7 @@
 //! The interface between a command such as `regress` and the code that runs it on local files or at agencies.
 
 use tributary_analysis_rounds::Analysis;
+use tributary_analysis_rounds::derived::{OVERLAP_WEIGHT, Overlap};
 
 use crate::{Forecast, Outcome, Report, Schema};
 
@@ -22,6 +23,20 @@ pub trait Request: Sync {
     /// # Errors
     /// If the options do not fit the schema. All such errors must be reported here, before any privacy budget is spent.
     fn compile(&self, schema: &Schema) -> anyhow::Result<Analysis>;
+
+    /// Returns the same request with overlap weights, which are the column
+    /// [`OVERLAP_WEIGHT`].
+    ///
+    /// # Errors
+    /// If the request cannot be weighted, or has weights already.
+    fn weighted_by(&self, _overlap: &Overlap) -> anyhow::Result<Box<dyn Request>> {
+        anyhow::bail!("this command cannot use weights: leave out --overlap")
+    }
+
+    /// Whether `--derive` can add columns.
+    fn accepts_derived_variables(&self) -> bool {
+        true
+    }
 
     /// Whether the schema must keep lists of more than 100 numeric codes, which are otherwise reduced to their bounds.
     fn needs_long_lists(&self) -> bool {
@@ -67,4 +82,10 @@ pub trait Request: Sync {
     /// Fails if no estimate exists, for example because of complete separation in a logistic regression, or if a file
     /// cannot be written.
     fn finish(&self, schema: &Schema, outcome: &Outcome) -> anyhow::Result<Report>;
+}
+
+/// Returns the weight column of a request with overlap weights, given the value of its `--weight`.
+pub(crate) fn overlap_weight(weight: Option<&str>) -> anyhow::Result<Option<String>> {
+    anyhow::ensure!(weight.is_none(), "give either --weight or --overlap, not both");
+    Ok(Some(OVERLAP_WEIGHT.to_owned()))
 }

@@ -156,6 +156,7 @@ impl<'a> Builder<'a> {
             analysis: None,
             methods: self.options.methods,
             complete_lists: Default::default(),
+            derived: Default::default(),
         }
         .with_complete_lists(self.columns.complete_lists)
     }

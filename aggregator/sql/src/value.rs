@@ -195,7 +195,7 @@ pub(crate) fn unsupported_message(expr: &Expr) -> String {
             "subqueries are not supported: run two separate queries"
         }
         Expr::Case { .. } => {
-            "CASE is not supported: count or sum with a condition, as in COUNT(*) FILTER (WHERE x > 5)"
+            "CASE is not supported: count or sum with a condition, as in COUNT(*) FILTER (WHERE x > 5), or define a column with --derive and ifelse"
         }
         Expr::Cast { .. } | Expr::Convert { .. } => {
             "type conversions are not needed: columns are already numbers, dates, text or booleans, and 1 / 2 is 0.5"
@@ -350,8 +350,8 @@ fn factors(expr: &Expr, scope: &Scope) -> Option<(ColumnRef, ColumnRef)> {
 fn non_column_argument(name: &str, expr: &Expr) -> Refusal {
     let problem = match expr {
         Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Function(_) => format!(
-            "{name} takes a plain column: apply arithmetic to the aggregate's result, as in {name}(x) * 2, or ask the \
-             agencies to derive the column in their mappings"
+            "{name} takes a plain column: apply arithmetic to the aggregate's result, as in {name}(x) * 2, or name the \
+             expression with --derive \"NAME = EXPRESSION\""
         ),
         other => unsupported_message(other),
     };

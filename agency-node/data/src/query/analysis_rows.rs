@@ -16,6 +16,8 @@ pub(super) struct Variable<'a> {
     /// Its index among the query's columns.
     pub(super) position: usize,
     pub(super) column: &'a Column,
+    /// The change under which a cell counts that is neither missing nor a value.
+    pub(super) invalid: Change,
 }
 
 /// Encodes rows, and numbers their statuses.
@@ -58,11 +60,14 @@ impl<'a> RowEncoder<'a> {
         let Self { variables, check, condition_checks, findings, numbers, statuses } = self;
         values.clear();
         findings.clear();
-        for (variable, Variable { position, column, .. }) in variables.iter().enumerate() {
+        for (variable, Variable { position, column, invalid, .. }) in variables.iter().enumerate() {
             let mut changed = |change, value| {
                 findings.push(Finding { fate: Fate::Changed(change), variable });
                 value
             };
+            if cells.is_clamped_by_expression(*position) {
+                changed(Change::Clamped, f64::NAN);
+            }
             values.push(match (value_at(cells.values(), *position), column.bounds()) {
                 (CellValue::Number(number), Some((min, max))) if number < min || number > max => {
                     changed(Change::Clamped, number.max(min).min(max))
@@ -71,7 +76,7 @@ impl<'a> RowEncoder<'a> {
                 (CellValue::Listed(index), _) => index as f64,
                 // A category that the column does not list gets the index after the last listed one.
                 (CellValue::Other, _) => changed(Change::Unlisted, column.values().len() as f64),
-                _ if cells.is_unparsable(*position) => changed(Change::Unparsable, f64::NAN),
+                _ if cells.is_unparsable(*position) => changed(*invalid, f64::NAN),
                 _ => f64::NAN,
             });
         }
@@ -80,7 +85,7 @@ impl<'a> RowEncoder<'a> {
         if let Some(mut omission) = findings.iter().copied().find(is_omission) {
             let has =
                 |change| findings.contains(&Finding { fate: Fate::Changed(change), ..omission });
-            if has(Change::Unparsable) {
+            if has(Change::Unparsable) || has(Change::Undefined) {
                 omission.fate = Fate::LeftOut(Omission::Invalid);
             }
             findings.clear();

@@ -41,7 +41,12 @@ pub fn read_analysis_table(
         .ok_or_else(|| DataError::Malformed("the query is not an analysis".to_owned()))?;
     let variables = context.variables.iter().filter_map(|analyses::Variable { name, .. }| {
         let (position, column) = (column_index(name, spec), spec.columns.get(name)?);
-        Some(Variable { name: name.clone(), position, column })
+        Some(Variable {
+            name: name.clone(),
+            position,
+            column,
+            invalid: spec.change_of_invalid_cell(name),
+        })
     });
     let width = context.variables.len();
     let mut encoder = RowEncoder::new(
@@ -51,7 +56,7 @@ pub fn read_analysis_table(
     );
     let person_position = super::select_columns(table, spec)?;
     let (mut cells, filter) =
-        (CellDecoder::new(spec, table.zone()), Condition::from_filter(spec.filter.as_ref(), spec));
+        (CellDecoder::new(spec, table.zone())?, Condition::from_filter(spec.filter.as_ref(), spec));
     let (mut units, mut counts) =
         (analyses::Table::new(0, width), Counts::new(spec, ACCOUNT_STEPS));
     let mut persons =

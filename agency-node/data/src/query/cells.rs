@@ -6,7 +6,9 @@ use tributary_job::query::{Column, QuerySpec, TimePart};
 use tributary_value::matching::{ValueIndex, is_missing};
 
 use super::account::CellChecks;
+use super::derived::DerivedCells;
 use super::is_clamped;
+use crate::error::DataError;
 use crate::report::NOTABLE_FRACTION;
 use crate::source::batch::MAX_BATCH_ROWS;
 use crate::source::{Cell, Number, Row, Zone};
@@ -35,9 +37,12 @@ pub(super) enum CellValue {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Counts(u64);
 
-/// Interprets rows whose cells are in the order of the query's columns.
+/// Interprets rows whose cells are in the order of the query's stored columns, and computes its derived columns.
 pub(super) struct CellDecoder {
     columns: Vec<Cast>,
+    /// The position of each column's cell in a row, or `None` for a derived column.
+    positions: Vec<Option<usize>>,
+    derived: Option<DerivedCells>,
     pub(super) checks: Vec<CellChecks>,
     /// The cells of the last row, and their counter increments.
     values: Vec<CellValue>,
@@ -80,7 +85,7 @@ struct Texts {
 
 impl CellDecoder {
     /// Creates the decoder for a query. Timestamps with a UTC offset are converted to `zone`.
-    pub(super) fn new(spec: &QuerySpec, zone: Zone) -> Self {
+    pub(super) fn new(spec: &QuerySpec, zone: Zone) -> Result<Self, DataError> {
         let numbers =
             |min: &f64, max: &f64| Numbers { min: *min, max: *max, count: 0, out_of_bounds: 0 };
         let cast = |column: &Column| match column {
@@ -96,7 +101,24 @@ impl CellDecoder {
         };
         let columns = spec.columns.values().map(cast).collect();
         let (checks, values, counts) = (CellChecks::for_query(spec), Vec::new(), Vec::new());
-        Self { columns, checks, values, counts, bad_numbers: 0, zone, scratch: Vec::new() }
+        let mut stored = 0..;
+        let positions = spec
+            .columns
+            .keys()
+            .map(|name| if spec.is_derived(name) { None } else { stored.next() });
+        let (positions, derived, scratch) =
+            (positions.collect(), DerivedCells::new(spec)?, Vec::new());
+        Ok(Self {
+            columns,
+            positions,
+            derived,
+            checks,
+            values,
+            counts,
+            bad_numbers: 0,
+            zone,
+            scratch,
+        })
     }
 
     /// Number of columns.
@@ -109,10 +131,21 @@ impl CellDecoder {
         self.values.clear();
         self.counts.clear();
         for at in 0..self.columns.len() {
-            let (value, counts) = self.cell(at, row, at);
+            let (value, counts) = match self.positions.get(at).copied().flatten() {
+                Some(position) => self.cell(at, row, position),
+                None => (CellValue::Missing, Counts::NONE),
+            };
             self.values.push(value);
             self.counts.push(counts);
             self.add_counts(at, counts);
+        }
+        if let Some(derived) = &mut self.derived {
+            derived.compute(&mut self.values, |at| {
+                self.counts.get(at).is_some_and(|counts| counts.has_bad())
+            });
+            for (at, counts) in self.counts.iter_mut().enumerate() {
+                *counts = counts.plus(Counts(Counts::BAD.0 * u64::from(derived.is_undefined(at))));
+            }
         }
         &self.values
     }
@@ -122,16 +155,22 @@ impl CellDecoder {
         &self.values
     }
 
-    /// Whether a cell of that row is an invalid number or date.
+    /// Whether a cell of that row is an invalid number or date, or an undefined value of a derived column.
     pub(super) fn is_unparsable(&self, column: usize) -> bool {
         self.counts.get(column).is_some_and(|counts| counts.has_bad())
     }
 
+    /// Whether the expression of a derived column clamped a number in that row.
+    pub(super) fn is_clamped_by_expression(&self, column: usize) -> bool {
+        self.derived.as_ref().is_some_and(|derived| derived.is_clamped(column))
+    }
+
     /// Returns the changes that an SQL query makes to that row.
     pub(super) fn changes(&self) -> u64 {
-        let cells = self.checks.iter().zip(&self.values).zip(&self.counts);
-        cells.fold(0, |all, ((checks, value), counts)| {
-            all | checks.changes(*value, counts.has_bad())
+        let cells = self.checks.iter().zip(&self.values).zip(&self.counts).enumerate();
+        cells.fold(0, |all, (at, ((checks, value), counts))| {
+            let clamped = checks.out_of_bounds * u64::from(self.is_clamped_by_expression(at));
+            all | checks.changes(*value, counts.has_bad()) | clamped
         })
     }
 

@@ -15,6 +15,7 @@ mod analysis_tests;
 mod batches;
 mod cells;
 mod condition;
+mod derived;
 mod person_index;
 mod persons;
 pub mod pushdown;
@@ -108,13 +109,13 @@ pub fn compute_sums<R: RngCore + CryptoRng + ?Sized>(
     scan(table, spec, grid, &mut rng)
 }
 
-/// Selects the query's columns followed by the person identifier, and returns the identifier's position among the
+/// Selects the query's stored columns followed by the person identifier, and returns the identifier's position among the
 /// selected columns.
 fn select_columns(table: &mut dyn Table, spec: &QuerySpec) -> Result<usize, DataError> {
-    let sources = spec.columns.iter().map(|(name, column)| column.source(name).to_owned());
+    let sources = spec.stored_columns().map(|(name, column)| column.source(name).to_owned());
     let person = spec.person.iter().map(|person| person.column.clone());
     table.select(&sources.chain(person).collect::<Vec<_>>())?;
-    Ok(spec.columns.len())
+    Ok(spec.stored_columns().count())
 }
 
 /// The scan loop. It is not generic, because a generic function would be compiled in the caller's crate, and the
@@ -126,13 +127,18 @@ fn scan(
     rng: &mut dyn CryptoRng,
 ) -> Result<QuerySums, DataError> {
     let person_column = select_columns(table, spec)?;
-    let mut cells = CellDecoder::new(spec, table.zone());
+    let mut cells = CellDecoder::new(spec, table.zone())?;
     let mut sums = Sums::new(spec, grid)
         .ok_or_else(|| DataError::Malformed("the query has nothing to sum".to_owned()))?;
     let persons = spec.person.as_ref();
     let mut persons = persons.map(|person| Persons::new(person, spec, &sums, rng));
-    // A table that does not support batches yields none here, and is read by the row loop below.
-    let mut read = batches::scan_batches(table, &mut cells, (&mut sums, persons.as_mut()), rng)?;
+    // A table that does not support batches yields none here, and is read by the row loop below. So is every table of
+    // a query with derived columns, because a batch interprets each column on its own.
+    let mut read = if spec.derived.is_empty() {
+        batches::scan_batches(table, &mut cells, (&mut sums, persons.as_mut()), rng)?
+    } else {
+        RowsRead::default()
+    };
     let (mut row, mut scratch) = (Row::default(), Vec::new());
     let (mut row_matches, mut found) = (Vec::new(), Vec::new());
     while table.next(&mut row)? {
@@ -178,6 +184,8 @@ fn scan(
 
 #[cfg(test)]
 mod batch_tests;
+#[cfg(test)]
+mod derived_tests;
 #[cfg(test)]
 mod sampling_tests;
 #[cfg(test)]

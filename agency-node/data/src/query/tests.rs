@@ -42,6 +42,7 @@ pub(super) fn query_with_tables(tables: Vec<Tally>) -> QuerySpec {
         analysis: None,
         methods: Default::default(),
         complete_lists: Default::default(),
+        derived: Default::default(),
         columns,
         filter,
         groups,
@@ -106,7 +107,7 @@ fn cell_decoding_is_independent_of_earlier_rows() {
     text.set_text(0, b"NaN");
     let (bad, text) = ((&bad, CellValue::Other), (&text, CellValue::Missing));
     for order in [[bad, text], [text, bad]] {
-        let mut cells = CellDecoder::new(&spec, Zone::default());
+        let mut cells = CellDecoder::new(&spec, Zone::default()).unwrap();
         for (row, expected) in order {
             assert_eq!(cells.read(row)[0], expected, "{order:?}");
         }

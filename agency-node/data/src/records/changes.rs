@@ -55,7 +55,8 @@ pub(super) fn numeric_job_columns(spec: &DataSpec) -> Vec<String> {
 
 /// Returns the columns that a query reads as numbers or dates.
 pub(super) fn numeric_query_columns(spec: &QuerySpec) -> Vec<String> {
-    let numbers = spec.columns.iter().filter(|(_, column)| !matches!(column, Column::Text { .. }));
+    let numbers =
+        spec.stored_columns().filter(|(_, column)| !matches!(column, Column::Text { .. }));
     numbers.map(|(name, column)| column.source(name).to_owned()).collect()
 }
 

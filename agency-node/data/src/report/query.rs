@@ -17,10 +17,10 @@ impl Report {
     /// # Errors
     /// [`DataError`] if the file cannot be read or lacks a column; an invalid cell is never an error.
     pub fn from_query(table: &mut dyn Table, spec: &QuerySpec) -> Result<Self, DataError> {
-        let columns: Vec<FeatureSpec> = spec.columns.iter().filter_map(as_feature).collect();
+        let columns: Vec<FeatureSpec> = spec.stored_columns().filter_map(as_feature).collect();
         let mut date_reports = date_columns(spec);
         let names =
-            spec.columns.iter().filter(|(_, column)| !is_time(column)).map(|(name, _)| name);
+            spec.stored_columns().filter(|(_, column)| !is_time(column)).map(|(name, _)| name);
         let date_column_names = date_reports.iter().map(|column| &column.column);
         let person = spec.person.iter().map(|person| &person.column);
         let wanted: Vec<String> = names.chain(date_column_names).chain(person).cloned().collect();
@@ -74,7 +74,7 @@ fn as_feature((name, column): (&String, &Column)) -> Option<FeatureSpec> {
 
 /// Creates one report per source date column, however many of its parts (such as month or hour) the query uses.
 fn date_columns(spec: &QuerySpec) -> Vec<ColumnReport> {
-    let columns = spec.columns.iter().filter(|(_, column)| is_time(column));
+    let columns = spec.stored_columns().filter(|(_, column)| is_time(column));
     let names: BTreeSet<&str> = columns.map(|(name, column)| column.source(name)).collect();
     let report = |name: &str| ColumnReport { column: name.to_owned(), ..ColumnReport::default() };
     names.into_iter().map(report).collect()
@@ -130,6 +130,7 @@ mod tests {
             analysis: None,
             methods: Default::default(),
             complete_lists: Default::default(),
+            derived: Default::default(),
         }
     }
 

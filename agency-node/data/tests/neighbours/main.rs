@@ -74,6 +74,7 @@ fn query() -> QuerySpec {
         analysis: None,
         methods: Default::default(),
         complete_lists: Default::default(),
+        derived: Default::default(),
     }
 }
 

@@ -210,6 +210,7 @@ fn query() -> QuerySpec {
         analysis: None,
         methods: Default::default(),
         complete_lists: Default::default(),
+        derived: Default::default(),
     }
 }
 

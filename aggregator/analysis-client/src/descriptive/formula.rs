@@ -5,6 +5,7 @@ use tributary_analysis_rounds::regression::Quantity;
 
 use crate::Schema;
 use crate::descriptive::groups::check_distinct;
+use crate::expression::inline::quote_expressions;
 use crate::expression::quantity::resolve_quantity;
 use crate::expression::syntax::parse_expression;
 
@@ -50,7 +51,7 @@ impl Term {
 
 impl Formula {
     pub(super) fn parse(text: &str) -> Result<Self> {
-        let formula = parse_parts(text).map_err(|problem| {
+        let formula = parse_parts(&quote_expressions(text)?).map_err(|problem| {
             anyhow!("cannot read the formula {text:?}: {problem}. Write \"Surv(time, event) ~ group\", or \
                 \"Surv(time, event) ~ 1\" for all records together")
         })?;
@@ -142,8 +143,10 @@ fn unquote(text: &str, quote: char) -> Option<&str> {
 fn column_name(text: &str) -> Result<String, String> {
     let is_plain =
         text.chars().all(|letter| letter.is_alphanumeric() || matches!(letter, '_' | '.'));
-    match unquote(text, '`') {
-        Some(name) => Ok(name.to_owned()),
+    let quoted = text.strip_prefix('`').and_then(|text| text.strip_suffix('`'));
+    // A doubled backquote is a part of the name.
+    match quoted.filter(|name| !name.replace("``", "").contains('`')) {
+        Some(name) => Ok(name.replace("``", "`")),
         None if text.is_empty() => Err("a column's name is missing".to_owned()),
         None if is_plain => Ok(text.to_owned()),
         None => Err(format!(

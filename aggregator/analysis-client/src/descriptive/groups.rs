@@ -1,6 +1,7 @@
 //! Compiles grouping and weight columns, and names the groups of a result.
 
 use anyhow::{Result, bail, ensure};
+use tributary_analysis_rounds::derived::OVERLAP_WEIGHT;
 use tributary_analysis_rounds::descriptive::{Factor, MAX_GROUPS};
 use tributary_analysis_rounds::regression::Quantity;
 use tributary_analysis_rounds::{Context, VariableKind};
@@ -35,11 +36,11 @@ pub(super) fn compile_factor(schema: &Schema, name: &str) -> Result<(Factor, usi
             (0..=(max - min) as u32).map(|step| min + f64::from(step)).collect()
         }
         ColumnKind::Date { .. } => bail!(
-            "{name} holds dates, which cannot be used as categories; have a mapping turn it into a year or a period"
+            "{name} holds dates, which cannot be used as categories; turn it into a year or a period with --derive"
         ),
         _ => bail!(
-            "{name} has too many values to be used as categories; choose a column with few values, or bin it in the \
-             agencies' mappings"
+            "{name} has too many values to be used as categories; choose a column with few values, or divide it \
+             into bands, as in --derive \"band = cut({name}, c(-Inf, 10, 20, Inf))\""
         ),
     };
     let levels = numbers.len();
@@ -158,7 +159,8 @@ pub(super) fn describe_persons(context: &Context) -> Option<String> {
 
 /// Returns the report's note that its statistics are weighted.
 pub(super) fn describe_weight(weight: Option<&str>) -> Option<String> {
-    weight.map(|name| {
+    // Overlap weights have a note of their own.
+    weight.filter(|name| *name != OVERLAP_WEIGHT).map(|name| {
         format!("All statistics are weighted by {name}. Intervals account for the weights, but not for the survey's strata or clusters.")
     })
 }

@@ -55,6 +55,24 @@ impl Totals {
             unaccounted: left_out.filter(|_| outcome.row_account.is_none()),
         })
     }
+
+    /// Decodes the cells without weights, if the sum has them.
+    pub(super) fn decode_unweighted(
+        encoding: &Encoding,
+        outcome: &Outcome,
+    ) -> Result<Option<Self>> {
+        let Some(scale) = encoding.unweighted_scale else { return Ok(None) };
+        let PublishedSum { values, noise } = average_rounds(&outcome.sums, encoding.shape())?;
+        let block = values.iter().skip(2 * encoding.block_length).take(encoding.block_length);
+        let cells =
+            block.map(|value| Cell { sum: value / scale, squared_weight_sum: value / scale });
+        Ok(Some(Self {
+            cells: cells.collect(),
+            noise: noise / scale,
+            left_out: None,
+            unaccounted: None,
+        }))
+    }
 }
 
 /// Returns the mean of the rounds' sums, which has less noise than one of them.

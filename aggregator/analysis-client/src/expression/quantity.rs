@@ -50,7 +50,7 @@ pub(crate) fn resolve_quantity(expression: &Expression, schema: &Schema) -> Resu
     };
     let unsupported = || {
         expression.error(
-            "arithmetic must combine one column with constants; write a:b for a product of columns",
+            "this cannot be computed here; name the expression with --derive, or write a:b for a product of columns",
         )
     };
     match &expression.node {
@@ -65,7 +65,8 @@ pub(crate) fn resolve_quantity(expression: &Expression, schema: &Schema) -> Resu
                 "log10" => &[Transformation::Log10],
                 "sqrt" => &[Transformation::Sqrt],
                 _ => {
-                    let known = "I, log, log1p, log2, log10 and sqrt; C, factor, relevel, ns, rcs and offset can be applied \
+                    let known = "I, log, log1p, log2, log10, sqrt and those of derived variables, such as cut, ifelse, \
+                        recode and addNA; C, factor, relevel, ns, rcs and offset can be applied \
                         only to a whole predictor";
                     return Err(expression.error(format!(
                         "{function}() cannot be used here; the functions are {known}"

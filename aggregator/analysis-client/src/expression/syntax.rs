@@ -1,7 +1,8 @@
 //! Parses a formula into a syntax tree, with R's operators and their precedence.
 
-use anyhow::{Error, Result, anyhow, ensure};
+use anyhow::{Error, Result, anyhow, bail, ensure};
 
+use super::inline::{self, Inline};
 use crate::Schema;
 
 /// Maximum number of tokens. Together with `MAX_NESTING`, it bounds the recursion depth over a syntax tree.
@@ -98,9 +99,18 @@ impl Expression {
     }
 }
 
-/// Returns the left and the right side of a formula.
+/// Returns the left and the right side of a formula. A derived variable in it is a column that is named after its
+/// expression.
 pub(crate) fn parse(formula: &str) -> Result<(Expression, Expression)> {
-    let tokens = tokenise(formula)?;
+    let expressions = inline::find(formula)?;
+    let tokens = tokenise_around(formula, &expressions)?;
+    // R's `.` would leave out the columns of the outcome's expression, but not those of a term's.
+    let has_dot = tokens.iter().any(|(_, token)| matches!(token, Token::Operand(Node::Dot)));
+    if let Some(Inline { name, .. }) = expressions.first().filter(|_| has_dot) {
+        bail!(
+            "a formula with {name} cannot have `.`; list its terms, or name the expression with --derive"
+        );
+    }
     ensure!(
         tokens.iter().any(|(_, token)| matches!(token, Token::Symbol("~"))),
         "the formula has no ~; write the outcome to its left and the terms to its right, as in \"y ~ age + sex\""
@@ -125,7 +135,8 @@ pub(crate) fn replace_token(
     position: usize,
     replace: impl FnOnce(&str) -> String,
 ) -> String {
-    let tokens = tokenise(formula).unwrap_or_default();
+    let tokens =
+        tokenise_around(formula, &inline::find(formula).unwrap_or_default()).unwrap_or_default();
     let next = tokens.iter().map(|(start, _)| *start).find(|start| *start > position);
     let offset = |position: usize| {
         formula
@@ -140,6 +151,11 @@ pub(crate) fn replace_token(
 
 /// Splits a formula into tokens, each with its 1-based character position.
 fn tokenise(formula: &str) -> Result<Vec<(usize, Token)>> {
+    tokenise_around(formula, &[])
+}
+
+/// Like [`tokenise`], with one name for each of the `expressions`.
+fn tokenise_around(formula: &str, expressions: &[Inline]) -> Result<Vec<(usize, Token)>> {
     let (mut tokens, mut rest) = (Vec::new(), formula.trim_start());
     while let Some(first) = rest.chars().next() {
         ensure!(
@@ -147,9 +163,11 @@ fn tokenise(formula: &str) -> Result<Vec<(usize, Token)>> {
             "the formula is too long: it has more than {MAX_TOKENS} names and operators"
         );
         let position = formula[..formula.len() - rest.len()].chars().count() + 1;
-        let (token, length) = if let Some(symbol) =
-            SYMBOLS.into_iter().find(|symbol| rest.starts_with(symbol))
-        {
+        let expression =
+            expressions.iter().find(|found| found.range.start == formula.len() - rest.len());
+        let (token, length) = if let Some(Inline { range, name }) = expression {
+            (Token::Operand(Node::Name(name.clone())), range.len())
+        } else if let Some(symbol) = SYMBOLS.into_iter().find(|symbol| rest.starts_with(symbol)) {
             (Token::Symbol(if symbol == "**" { "^" } else { symbol }), symbol.len())
         } else if matches!(first, '`' | '"' | '\'') {
             let (text, _) = rest[1..]

@@ -13,12 +13,14 @@ mod tests;
 
 use anyhow::{Result, bail, ensure};
 use tributary_analysis_rounds::Analysis;
+use tributary_analysis_rounds::derived::Overlap;
 use tributary_analysis_rounds::regression::{Quantity, Regression, Response};
 use tributary_drafting::event::Model;
 
 pub(crate) use self::report::report;
 use crate::expression::quantity::resolve_quantity;
 use crate::expression::syntax::{self, Expression, Node};
+use crate::request::overlap_weight;
 use crate::{Forecast, Outcome, Report, Request, Schema};
 
 /// The options of `tributary regress`.
@@ -199,6 +201,10 @@ impl Request for RegressArgs {
         let model = self.resolve(schema, &mut Vec::new())?;
         preflight::check(&model, schema)?;
         self.subgroups.compile(model, schema)
+    }
+
+    fn weighted_by(&self, _overlap: &Overlap) -> Result<Box<dyn Request>> {
+        Ok(Box::new(Self { weight: overlap_weight(self.weight.as_deref())?, ..self.clone() }))
     }
 
     fn forecast(&self, schema: &Schema, forecast: &Forecast) -> Result<Report> {

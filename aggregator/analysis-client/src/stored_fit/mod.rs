@@ -9,6 +9,7 @@ mod comparison;
 mod contrast;
 mod curve;
 mod hypothesis;
+pub(crate) mod propensity;
 pub(crate) mod splines;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tributary_analysis_rounds::derived::Definition;
 use tributary_analysis_rounds::regression::{Predictor, Regression};
 use tributary_analysis_rounds::{Context, Methods, Variable, VariableKind};
 
@@ -40,6 +42,9 @@ pub(crate) struct StoredFit {
     pub model: Option<Regression>,
     #[serde(default)]
     pub columns: Vec<StoredColumn>,
+    /// The derived variables among the columns, and those that they use.
+    #[serde(default)]
+    derived: Vec<Definition>,
     #[serde(default)]
     splines: Vec<StoredSpline>,
     #[serde(default)]

@@ -124,6 +124,10 @@ impl Request for SynthesizeArgs {
     }
 
     /// Keeps complete value lists, so that synthetic rows contain only codes that the dataset cards list.
+    fn accepts_derived_variables(&self) -> bool {
+        false
+    }
+
     fn needs_long_lists(&self) -> bool {
         true
     }

@@ -1,6 +1,6 @@
 //! The subject of a [`PreparedQuery`](super::PreparedQuery): an SQL query or a statistical analysis.
 
-use tributary_analysis_client::{AnalysisQuery, Schema};
+use tributary_analysis_client::{AnalysisQuery, Schema, SqlQuery};
 use tributary_drafting::columns::Columns;
 use tributary_job::Version;
 use tributary_job::catalogue::DatasetCard;
@@ -51,13 +51,33 @@ impl Subject for ParsedQuery {
     }
 }
 
+impl Subject for SqlQuery {
+    fn table(&self) -> &str {
+        self.parsed.table()
+    }
+
+    /// A name may be that of a column or an expression, so both readings are listed.
+    fn columns(&self) -> Vec<String> {
+        [self.parsed.columns(), self.stored_columns(&|_| false).unwrap_or_default()].concat()
+    }
+
+    fn compile(
+        &self,
+        columns: &Columns,
+        _: &[(&Entry, &DatasetCard)],
+        options: &Options,
+    ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
+        Self::compile(self, columns, options)
+    }
+}
+
 impl Subject for AnalysisQuery<'_> {
     fn table(&self) -> &str {
         self.request.dataset()
     }
 
     fn columns(&self) -> Vec<String> {
-        self.named_columns()
+        [self.named_columns(), self.stored_columns(&|_| false).unwrap_or_default()].concat()
     }
 
     /// Ignores the SQL options, because an analysis has its own options.

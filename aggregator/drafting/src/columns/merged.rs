@@ -167,6 +167,11 @@ impl MergedColumn {
         }
     }
 
+    /// Creates a derived variable, which every agency that has its sources can compute.
+    pub(super) fn from_expression(name: &str, card: ColumnCard, is_proposed: bool) -> Self {
+        Self { is_proposed, ..Self::from_proposal(name, card, Vec::new()) }
+    }
+
     pub(super) fn mark_proposed(&mut self) {
         self.is_proposed = true;
         // Sorted lists stay sorted, so that the reference level does not depend on which agency has which rows.

@@ -63,6 +63,11 @@ impl Columns {
         ));
     }
 
+    /// Adds a derived variable. `is_proposed` says whether its description follows from proposed ones.
+    pub fn add_derived(&mut self, name: &str, card: ColumnCard, is_proposed: bool) {
+        self.merged.push(MergedColumn::from_expression(name, card, is_proposed));
+    }
+
     /// Marks the columns whose descriptions were read from the rows, so that they are not public. They follow
     /// the other columns in the order of `names`.
     pub fn mark_proposed(&mut self, names: &[String]) {

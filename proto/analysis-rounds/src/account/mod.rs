@@ -129,11 +129,14 @@ pub enum Change {
     /// Its person identifier is so frequent that it may be a placeholder. Only exact accounts have this entry: see
     /// [`rows_of_placeholders`].
     Placeholder,
-    /// It met a condition on a number outside the bounds, which may be a code for "unknown". The number was not clamped.
+    /// A condition or a derived variable used a number outside the bounds, which may be a code for "unknown". The
+    /// number was not clamped.
     OutOfBounds,
     /// Its table has outgrown the declared number of rows, so the agency's sums were capped. The count is the largest
     /// amount that was cut from one sum, and its rows are also counted in other entries.
     Capped,
+    /// A derived variable has no value, as after a division by zero, and was treated as missing.
+    Undefined,
 }
 
 impl Omission {

@@ -164,7 +164,7 @@ impl Omission {
                  has another unit. Correct the cells, widen the bounds, or declare the value as missing in the dataset card."
             ),
             Self::FilterUnparsable => format!(
-                "which treats a value of {column} that cannot be parsed as missing. Such rows may belong in the \
+                "which treats a value of {column} that cannot be parsed or computed as missing. Such rows may belong in the \
                  result. Correct the cells, or declare their text as coded or missing in the dataset card."
             ),
             Self::Unreadable => "the lines are malformed. Repair the file.".to_owned(),
@@ -204,6 +204,7 @@ impl Change {
             Self::Placeholder => "too frequent",
             Self::OutOfBounds => "out of bounds, not clamped",
             Self::Capped => "sums capped",
+            Self::Undefined => "undefined",
         }
     }
 
@@ -243,8 +244,12 @@ impl Change {
                 rows, then repeat the request."
                 .to_owned(),
             Self::OutOfBounds => format!(
-                "{column} is outside its bounds. The condition tested the original value. If that is a code for \
+                "{column} is outside its bounds. A condition or a derived variable used the original value. If that is a code for \
                  \"unknown\", declare it as missing in the dataset card; otherwise widen the bounds."
+            ),
+            Self::Undefined => format!(
+                "{column} is undefined and was treated as missing. Its expression may divide by zero, have a value \
+                 outside the breaks of cut, or read a cell that cannot be parsed."
             ),
             Self::Skipped | Self::Clipped => return None,
         })

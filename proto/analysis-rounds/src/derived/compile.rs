@@ -46,6 +46,8 @@ pub(super) struct Compiler<'a> {
     pub program: Program,
     /// The domain of each step.
     pub domains: Vec<Domain>,
+    /// The unit of each step that is a time between dates.
+    units: Vec<Option<&'static str>>,
     column_type: &'a dyn Fn(&str) -> Result<Type, String>,
     inputs: Vec<Operand>,
     variables: Vec<Operand>,
@@ -56,8 +58,8 @@ pub(super) struct Compiler<'a> {
 
 impl<'a> Compiler<'a> {
     pub fn new(column_type: &'a dyn Fn(&str) -> Result<Type, String>) -> Self {
-        let (program, domains, inputs, variables, columns) = Default::default();
-        Self { program, domains, column_type, inputs, variables, columns, work: 0 }
+        let (program, domains, units, inputs, variables, columns) = Default::default();
+        Self { program, domains, units, column_type, inputs, variables, columns, work: 0 }
     }
 
     /// Compiles a variable, and adds it to the outputs.
@@ -65,14 +67,14 @@ impl<'a> Compiler<'a> {
         if self.program.output(name).is_some() {
             return Err("there are two variables of this name".to_owned());
         }
+        self.columns =
+            syntax.columns.iter().map(|name| self.column(name)).collect::<Compiled<_>>()?;
+        let result = self.node(&syntax.root)?;
         if syntax.columns.is_empty() {
             return Err(
                 "the expression reads no column; write column names without quotes".to_owned()
             );
         }
-        self.columns =
-            syntax.columns.iter().map(|name| self.column(name)).collect::<Compiled<_>>()?;
-        let result = self.node(&syntax.root)?;
         let domain = self.domains[result.step].clone();
         let kind = match &result.kind {
             Kind::Number => Type::Number(domain),
@@ -81,7 +83,8 @@ impl<'a> Compiler<'a> {
             Kind::Category(levels) => Type::Category(levels.clone()),
             Kind::Text(_) | Kind::Missing => return Err("the expression is constant".to_owned()),
         };
-        self.program.outputs.push(Output { name: name.to_owned(), position: result.step, kind });
+        let (position, unit) = (result.step, self.units[result.step]);
+        self.program.outputs.push(Output { name: name.to_owned(), position, kind, unit });
         self.variables.push(Operand { name: Some(name.to_owned()), ..result });
         Ok(())
     }
@@ -161,8 +164,27 @@ impl<'a> Compiler<'a> {
         let entries = if let Step::Lookup(_, table) = &step { table.len() } else { 0 };
         self.spend(1 + entries / LEVELS_PER_STEP)?;
         self.domains.push(Domain::of_step(&step, &self.domains));
+        self.units.push(self.find_unit(&step).filter(|_| kind == Kind::Number));
         self.program.steps.push(step);
         Ok(Operand { step: self.domains.len() - 1, kind, name: None })
+    }
+
+    /// Returns the unit that a step takes from its operands.
+    fn find_unit(&self, step: &Step) -> Option<&'static str> {
+        use Arithmetic::{Add, Divide, Max, Min, Subtract};
+        let is_year =
+            |step: usize| 365.0 <= self.domains[step].min && self.domains[step].max <= 365.25;
+        match *step {
+            Step::Binary(Binary::Years, ..) => Some("years"),
+            Step::Binary(Binary::Arithmetic(Divide), days, year) => {
+                (self.units[days] == Some("days") && is_year(year)).then_some("years")
+            }
+            Step::Binary(Binary::Arithmetic(Add | Subtract | Min | Max), first, second)
+            | Step::Select { then: first, otherwise: second, .. }
+            | Step::Coalesce(first, second) => self.units[first].or(self.units[second]),
+            Step::Clamp { value, .. } => self.units[value],
+            _ => None,
+        }
     }
 
     pub fn spend(&mut self, work: usize) -> Compiled<()> {
@@ -224,7 +246,13 @@ impl<'a> Compiler<'a> {
             (_, Add, Kind::Date) => (left.into_number()?, right, Kind::Date),
             _ => (left.into_number()?, right.into_number()?, Kind::Number),
         };
-        self.push(Step::Binary(Binary::Arithmetic(function), left.step, right.step), kind)
+        let is_time_between = left.kind == Kind::Date && right.kind == Kind::Date;
+        let result =
+            self.push(Step::Binary(Binary::Arithmetic(function), left.step, right.step), kind)?;
+        if is_time_between {
+            self.units[result.step] = Some("days");
+        }
+        Ok(result)
     }
 
     /// Compares with an operand that may be a constant, which must then be one of a category's levels.

@@ -31,6 +31,8 @@ pub struct Output {
     pub position: usize,
     /// Its type.
     pub kind: Type,
+    /// `days` or `years`, if the variable is a time between dates.
+    pub unit: Option<&'static str>,
 }
 
 /// A fixed sequence of steps that computes all derived variables of a row.

@@ -164,6 +164,18 @@ fn bounds_follow_from_those_of_the_columns() {
 }
 
 #[test]
+fn a_time_between_dates_has_a_unit() {
+    let texts = [
+        "pmin(death - entry + 1, 90)",
+        "(death - entry) / 365.25",
+        "(death - entry) / 7",
+        "entry + (death - entry)",
+    ];
+    let units = texts.map(|text| compile(text).unwrap().outputs[0].unit);
+    assert_eq!(units, [Some("days"), Some("years"), None, None]);
+}
+
+#[test]
 fn no_value_of_a_random_expression_leaves_its_bounds() {
     let mut state = 1_u64;
     let mut random = move |count: usize| {

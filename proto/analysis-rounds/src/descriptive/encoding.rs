@@ -16,6 +16,10 @@ use crate::{AnalysisError, Context, Contribution, RoundProgram, Shape, Unit};
 /// weights), which only confidence intervals need.
 const SQUARES_SHARE: f64 = 0.15;
 
+/// The share of the squared norm that is allotted to the third block (no weights), if there is one. Overlap weights are
+/// typically near 0.35, so the first and the third block then have about the same relative noise.
+const UNWEIGHTED_SHARE: f64 = 0.15;
+
 /// Sums without noise are multiplied by this, so that rounding them for secure aggregation loses less precision.
 const EXACT_SCALE: f64 = 256.0;
 
@@ -31,6 +35,8 @@ pub struct Encoding {
     pub scale: f64,
     /// Scale of the second block, which holds `squares_scale * weight^2 * amount`. `None` without a weight column.
     pub squares_scale: Option<f64>,
+    /// Scale of the third block, which holds `unweighted_scale * amount`. Only a balance table has it.
+    pub unweighted_scale: Option<f64>,
     /// The number of rounds, each of which has all cells.
     pub rounds: u32,
     weight_position: Option<usize>,
@@ -54,8 +60,14 @@ impl Encoding {
         context: &Context,
     ) -> Result<Self, AnalysisError> {
         let scale = if context.is_exact { EXACT_SCALE } else { 1.0 / squared_norm.sqrt() };
-        let mut encoding =
-            Self { block_length, scale, squares_scale: None, rounds: 1, weight_position: None };
+        let mut encoding = Self {
+            block_length,
+            scale,
+            squares_scale: None,
+            unweighted_scale: None,
+            rounds: 1,
+            weight_position: None,
+        };
         if let Some(name) = weight {
             let (position, max) = find_number(context, name)?;
             if !(1e-100..=1e100).contains(&max) {
@@ -76,9 +88,35 @@ impl Encoding {
         Ok(encoding)
     }
 
+    /// Adds the block without weights to an encoding that has weights. `squared_norm` is as for [`Self::new`].
+    ///
+    /// The first two blocks keep `1 - UNWEIGHTED_SHARE` of their squared norm, which was at most 1, and the third has at
+    /// most `UNWEIGHTED_SHARE`. The total is therefore still at most 1.
+    pub(super) fn with_unweighted(
+        self,
+        squared_norm: f64,
+        context: &Context,
+    ) -> Result<Self, AnalysisError> {
+        if self.weight_position.is_none() || !context.methods.is_14() {
+            let problem = "a balance table needs weights, and release 0.5.0 at the aggregator and all agencies";
+            return Err(AnalysisError(problem.to_owned()));
+        }
+        let kept = (1.0 - UNWEIGHTED_SHARE).sqrt();
+        let unweighted =
+            if context.is_exact { EXACT_SCALE } else { (UNWEIGHTED_SHARE / squared_norm).sqrt() };
+        Ok(Self {
+            scale: kept * self.scale,
+            squares_scale: self.squares_scale.map(|scale| kept * scale),
+            unweighted_scale: Some(unweighted),
+            ..self
+        })
+    }
+
     /// Returns the analysis's number of rounds and the length of its vector.
     pub fn shape(&self) -> Shape {
-        let blocks = if self.squares_scale.is_some() { 2 } else { 1 };
+        let blocks = 1
+            + usize::from(self.squares_scale.is_some())
+            + usize::from(self.unweighted_scale.is_some());
         Shape { rounds: self.rounds, length: blocks * self.block_length + 1 }
     }
 
@@ -112,6 +150,9 @@ impl<C: RecordCells> RoundProgram for Program<C> {
                 out.add(index, encoding.scale * share * amount);
                 if let Some(scale) = encoding.squares_scale {
                     out.add(encoding.block_length + index, scale * share * weight * amount);
+                }
+                if let Some(scale) = encoding.unweighted_scale {
+                    out.add(2 * encoding.block_length + index, scale * amount / records as f64);
                 }
             });
         }

@@ -35,6 +35,9 @@ pub struct Summary {
     /// The numeric characteristics that also get a median and quartiles. With any, the table takes several rounds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quartiles: Vec<Quartiles>,
+    /// Whether the sums are also released without the weights, for a balance table. It needs manifest version 14.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unweighted: bool,
 }
 
 /// One summarised column.
@@ -161,6 +164,9 @@ impl Summary {
             histograms.push(column);
         }
         let mut encoding = Encoding::new(length, squared_norm, self.weight.as_deref(), context)?;
+        if self.unweighted {
+            encoding = encoding.with_unweighted(squared_norm, context)?;
+        }
         if !histograms.is_empty() {
             encoding.rounds = quartiles::rounds(context);
         }
@@ -265,6 +271,9 @@ impl Method for Summary {
             );
         }
         sentences.extend(describe_units(self.weight.as_deref(), context));
+        if self.unweighted {
+            sentences.push("Each sum is also released without weights.".to_owned());
+        }
         sentences
     }
 }

@@ -45,6 +45,7 @@ fn summary() -> Summary {
     let time = Characteristic::Number { column: "time".into(), min: 0.0, max: 40.0 };
     let characteristics = vec![time, Characteristic::Category(factor("event", &[0.0, 1.0]))];
     Summary {
+        unweighted: false,
         groups: vec![factor("arm", &[])],
         characteristics,
         weight: None,

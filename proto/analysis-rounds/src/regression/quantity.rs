@@ -91,6 +91,8 @@ impl Quantity {
                 Transformation::AtLeast(value) => infix(1, 0, format!(" >= {value}")),
                 Transformation::Equals(value) => infix(1, 0, format!(" == {value}")),
                 Transformation::Differs(value) => infix(1, 0, format!(" != {value}")),
+                // A derived condition such as `I(a > b)` already says when it is 1.
+                Transformation::Is(value) if value == "true" && text.starts_with("I(") => continue,
                 Transformation::Is(value) => infix(1, 0, format!(" == {value:?}")),
                 Transformation::IsNot(value) => infix(1, 0, format!(" != {value:?}")),
             };

@@ -38,21 +38,38 @@ impl QuerySpec {
     pub fn column_checks(&self) -> Vec<ColumnCheck> {
         use Change::{Clamped, OutOfBounds, Skipped, Unlisted, Unparsable};
         let mut checks: Vec<ColumnCheck> = Vec::new();
+        let inputs = self.find_ancestors(self.columns.keys().map(String::as_str));
+        let tested_inputs = self.find_ancestors(self.conditions().flat_map(Filter::columns));
+        let covariates =
+            self.derived.overlap.as_ref().map(|overlap| overlap.columns()).unwrap_or_default();
         for change in [Clamped, Unlisted, Unparsable, OutOfBounds, Skipped] {
             for (column, (name, kind)) in self.columns.iter().enumerate() {
                 let fault = if change == Clamped { OutOfBounds } else { change };
-                let is_tested = self.conditions().any(|test| self.may_misread(test, name, fault));
+                // A derived variable uses a number outside the bounds as it is, and an unlisted value as "other".
+                let is_among = |inputs: &BTreeSet<String>| {
+                    fault == if kind.bounds().is_some() { OutOfBounds } else { Unlisted }
+                        && inputs.contains(&name.to_lowercase())
+                };
+                let is_input = is_among(&inputs);
+                let is_tested = is_among(&tested_inputs)
+                    || self.conditions().any(|test| self.may_misread(test, name, fault));
                 let tables = self.tables.iter().map(|tally| {
                     // A row that fails one aggregate's condition is still used if another aggregate has no condition.
-                    self.may_change(tally, name, change) || (is_tested && fault != OutOfBounds)
+                    self.may_change(tally, name, change)
+                        || (is_tested && fault != OutOfBounds)
+                        || (is_input && change != Clamped && !self.may_change(tally, name, Clamped))
                 });
                 let tables: Vec<bool> = tables.collect();
                 let is_in_analysis = self.analysis.as_ref().is_some_and(|analysis| {
                     // An analysis clamps only its own columns.
-                    let clamps = analysis.method().columns().contains(name);
-                    is_tested && (fault != OutOfBounds || clamps == (change == Clamped))
+                    let clamps =
+                        analysis.method().columns().contains(name) || covariates.contains(name);
+                    (is_tested || is_input)
+                        && (fault != OutOfBounds || clamps == (change == Clamped))
                 });
-                let item = |name: &str| Item::new(Fate::Changed(change), Some(name));
+                let reported =
+                    if change == Unparsable { self.change_of_invalid_cell(name) } else { change };
+                let item = |name: &str| Item::new(Fate::Changed(reported), Some(name));
                 // Two parts of one date are unparsable or missing together, but have their own bounds.
                 let is_repeated = checks.iter().any(|check| check.item == item(kind.source(name)));
                 let is_about_cell = matches!(change, Unparsable | Skipped);
@@ -70,6 +87,11 @@ impl QuerySpec {
         }
         checks.truncate(MAX_CHECKS);
         checks
+    }
+
+    /// Returns the change under which a column's cell is counted if it is neither missing nor a value.
+    pub fn change_of_invalid_cell(&self, name: &str) -> Change {
+        if self.is_derived(name) { Change::Undefined } else { Change::Unparsable }
     }
 
     /// Returns the counts that follow the sums. There are none before version 14.
@@ -101,7 +123,11 @@ impl QuerySpec {
                 Fate::Changed(Change::Unlisted),
             ];
             if self.columns.get(&name).and_then(Column::bounds).is_some() {
-                fates.extend([Change::Clamped, Change::Unparsable].map(Fate::Changed));
+                fates.extend(
+                    [Change::Clamped, self.change_of_invalid_cell(&name)].map(Fate::Changed),
+                );
+            } else if self.is_derived(&name) {
+                fates.extend([Change::Clamped, Change::Undefined].map(Fate::Changed));
             }
             items.extend(fates.into_iter().map(|fate| Item::new(fate, Some(&name))));
         }
@@ -211,7 +237,7 @@ impl QuerySpec {
             Change::Unlisted => keys.any(|key| !matches!(key, Key::Bands { .. })),
             Change::Unparsable => {
                 let mut counted = tally.moments.iter().flat_map(|moments| &moments.columns);
-                self.columns.get(name).and_then(Column::bounds).is_some()
+                (self.columns.get(name).and_then(Column::bounds).is_some() || self.is_derived(name))
                     && (keys.next().is_some() || counted.any(|column| column == name))
             }
             Change::Skipped => is_summed || tally.bands.iter().any(|key| key.column() == name),
@@ -242,6 +268,11 @@ impl QuerySpec {
                 column == name && self.complete_lists.contains(name)
             }
             (Filter::Compare { column, .. }, Change::OutOfBounds) => column == name,
+            (Filter::In { column, .. } | Filter::Missing { column }, Change::Unparsable)
+                if column == name && self.is_derived(name) =>
+            {
+                true
+            }
             (Filter::Compare { column, .. } | Filter::Missing { column }, Change::Unparsable) => {
                 number_source(name).is_some() && number_source(name) == number_source(column)
             }

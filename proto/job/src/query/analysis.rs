@@ -30,24 +30,31 @@ impl QuerySpec {
     /// settings), or `None` for an SQL query.
     pub fn analysis_at(&self, agencies: &[String]) -> Option<(&Analysis, Context)> {
         let analysis = self.analysis.as_ref()?;
-        let variable = |name: String| {
-            let kind = match self.columns.get(&name)? {
-                Column::Number { min, max } | Column::Time { min, max, .. } => {
-                    VariableKind::Number { min: *min, max: *max }
-                }
-                Column::Text { values } => VariableKind::Category { values: values.clone() },
-            };
-            Some(Variable { name, kind })
-        };
         let context = Context {
             // `validate` refuses a column that is not in `self.columns`, so `filter_map` drops nothing.
-            variables: analysis.method().columns().into_iter().filter_map(variable).collect(),
+            variables: analysis
+                .method()
+                .columns()
+                .into_iter()
+                .filter_map(|name| self.variable(name))
+                .collect(),
             agencies: agencies.to_vec(),
             records_per_person: self.person.as_ref().map(|person| person.records),
             is_exact: self.is_exact_analysis(),
             methods: self.methods,
         };
         Some((analysis, context))
+    }
+
+    /// Returns a column as an analysis sees it.
+    pub(super) fn variable(&self, name: String) -> Option<Variable> {
+        let kind = match self.columns.get(&name)? {
+            Column::Number { min, max } | Column::Time { min, max, .. } => {
+                VariableKind::Number { min: *min, max: *max }
+            }
+            Column::Text { values } => VariableKind::Category { values: values.clone() },
+        };
+        Some(Variable { name, kind })
     }
 
     /// Checks the analysis for these agencies and returns its number of rounds and of sums per round, including the
@@ -102,6 +109,7 @@ impl QuerySpec {
         if analysis.method().singles_out_agencies() {
             lines.push("The result has an estimate for each agency, beside its name.".to_owned());
         }
+        lines.extend(self.describe_derived());
         lines.extend(self.describe_account());
         let vectors = match shape.rounds {
             1 => format!("The node sends one masked vector of {} sums", shape.length),

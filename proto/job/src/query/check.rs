@@ -62,6 +62,9 @@ impl QuerySpec {
         for (name, column) in &self.columns {
             errors.check(column.validate(name));
         }
+        if errors.is_empty() {
+            errors.check(self.check_derived());
+        }
         errors.require(
             self.complete_lists
                 .iter()
@@ -306,7 +309,7 @@ fn is_number(field: &str, column: &str, columns: &Columns) -> Result<bool, SpecE
     }
 }
 
-fn check_name(field: &str, name: &str) -> Result<(), SpecError> {
+pub(super) fn check_name(field: &str, name: &str) -> Result<(), SpecError> {
     check_line(field, name, MAX_TEXT_BYTES)?;
     let fits = !name.is_empty() && name.trim() == name && name.len() <= MAX_TEXT_BYTES;
     require(fits, field, "a name must have 1 to 256 bytes and no leading or trailing whitespace")

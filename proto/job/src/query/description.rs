@@ -63,6 +63,7 @@ impl QuerySpec {
             ),
             None => "one row".to_owned(),
         };
+        lines.extend(self.describe_derived());
         lines.extend(self.describe_account());
         lines.push(format!(
             "The node sends one masked vector of {} sums. Only the total over all agencies is unmasked, with noise of {} times \

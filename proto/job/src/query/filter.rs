@@ -128,6 +128,18 @@ impl Filter {
         }
     }
 
+    /// Returns the column of each test in the condition.
+    pub(super) fn columns(&self) -> Vec<&str> {
+        match self {
+            Self::Compare { column, .. } | Self::In { column, .. } | Self::Missing { column } => {
+                vec![column]
+            }
+            Self::All(_) | Self::Any(_) | Self::Not(_) => {
+                self.parts().iter().flat_map(Self::columns).collect()
+            }
+        }
+    }
+
     /// Returns the number of subconditions at all depths, plus one for this condition.
     pub(super) fn size(&self) -> usize {
         1 + self.parts().iter().map(Self::size).sum::<usize>()

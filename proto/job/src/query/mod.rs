@@ -13,6 +13,7 @@ mod analysis;
 mod answer;
 mod capping;
 mod check;
+mod derived;
 mod description;
 mod draws;
 mod filter;
@@ -29,6 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tributary_analysis_rounds::Analysis;
+use tributary_analysis_rounds::derived::Derived;
 
 pub use account::ColumnCheck;
 pub use answer::{Accuracy, Answer, AnswerValue, Figure, Having, Order, Output, Selection};
@@ -75,6 +77,9 @@ pub struct QuerySpec {
     /// row account counts their unlisted values.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub complete_lists: BTreeSet<String>,
+    /// The columns that a node computes from other columns of the same row. They need the methods of version 14.
+    #[serde(default, skip_serializing_if = "crate::serde_defaults::is_default")]
+    pub derived: Derived,
 }
 
 /// The type and public domain of a column.
@@ -122,7 +127,7 @@ pub struct Person {
 impl QuerySpec {
     /// Returns the distinct dataset columns behind `columns`. The person identifier in `person` is not added to them.
     pub fn sources(&self) -> BTreeSet<&str> {
-        self.columns.iter().map(|(name, column)| column.source(name)).collect()
+        self.stored_columns().map(|(name, column)| column.source(name)).collect()
     }
 
     /// Whether the answer has a weighted sum or mean, which needs manifest version 13.

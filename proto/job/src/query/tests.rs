@@ -39,6 +39,7 @@ pub(crate) fn spec() -> QuerySpec {
         analysis: None,
         methods: Default::default(),
         complete_lists: Default::default(),
+        derived: Default::default(),
     }
 }
 

@@ -187,6 +187,7 @@ fn query_columns(query: &QuerySpec) -> Vec<ColumnRead<'_>> {
         analysis: _,
         methods: _,
         complete_lists: _,
+        derived: _,
     } = query;
     let person = person.iter().map(|Person { column, records: _ }| ColumnRead::person(column));
     query.sources().into_iter().map(ColumnRead::one).chain(person).collect()

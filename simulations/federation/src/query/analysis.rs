@@ -87,7 +87,8 @@ impl LocalFiles {
         notes: &mut Vec<String>,
     ) -> Result<Described, SimulationError> {
         let person = question.options.person.clone().or_else(|| tables.person());
-        let columns = needed_columns(question, person.as_ref(), tables, notes)?;
+        let named = question.stored_columns(&tables.column_test()).map_err(with_causes)?;
+        let columns = needed_columns(question, named.clone(), person.as_ref(), tables, notes)?;
         tables.check(columns.iter().chain(&person))?;
         let purpose = |name: &str| {
             if question.analyses(name) {
@@ -106,7 +107,7 @@ impl LocalFiles {
             sql: question.options.condition.as_deref().unwrap_or_default(),
             unused_levels: if drops_levels { UnusedLevels::Drop } else { UnusedLevels::Keep },
         })?;
-        tables.exclude_misfits(&mut described, &question.named_columns())?;
+        tables.exclude_misfits(&mut described, &named)?;
         Ok(described)
     }
 
@@ -169,6 +170,7 @@ impl LocalFiles {
             question.request.finish(&schema, &outcome).inspect_err(|_| notes.extend(row_warnings));
         let report =
             outcome.account_for_rows(report.map_err(with_causes)?).with_cautions(disagreements);
+        let report = report.with_derived(&query);
         let cost =
             plan.as_ref().map(Cost::from_plan).transpose().map_err(accounting_error)?.flatten();
         let report = if cost.is_some() { report.simulated() } else { report };
@@ -244,10 +246,11 @@ impl LocalFiles {
     }
 }
 
-/// Returns the columns to scan: those that the request names and, if the request is for all columns, those that every
+/// Returns the columns to scan: the `columns` that the request needs and, if the request is for all columns, those that every
 /// agency's table has.
 fn needed_columns(
     question: &AnalysisQuery<'_>,
+    mut columns: Vec<String>,
     person: Option<&String>,
     tables: &Tables,
     notes: &mut Vec<String>,
@@ -256,7 +259,6 @@ fn needed_columns(
     let contains = |names: &[String], name: &str| {
         names.iter().any(|header_name| column_key(header_name) == column_key(name))
     };
-    let mut columns = question.named_columns();
     // The columns of a file without a header, such as JSON lines, are not known in advance.
     let Some(first) = headers.first().filter(|_| headers.iter().all(|names| !names.is_empty()))
     else {
@@ -305,6 +307,6 @@ fn add_to<T: std::ops::AddAssign>(total: &mut [T], values: Vec<T>) {
 }
 
 /// Converts an error to a settings error whose message includes the chain of causes.
-fn with_causes(error: impl std::fmt::Display) -> SimulationError {
+pub(super) fn with_causes(error: impl std::fmt::Display) -> SimulationError {
     SimulationError::Settings(format!("{error:#}"))
 }

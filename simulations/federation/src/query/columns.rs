@@ -86,6 +86,13 @@ impl Tables {
         self.merge(&self.person_codebooks()).person().map(str::to_owned)
     }
 
+    /// Returns a test of whether some table's header has a column.
+    pub(super) fn column_test(&self) -> impl Fn(&str) -> bool + use<> {
+        let names = self.agencies.iter().flat_map(AgencyTable::names);
+        let keys: BTreeSet<String> = names.map(|name| column_key(&name)).collect();
+        move |name| keys.contains(&column_key(name))
+    }
+
     /// Whether a card describes every column of each table, as the cards of a synthetic folder do.
     pub(super) fn are_fully_described(&self) -> bool {
         self.agencies.iter().all(|table| {

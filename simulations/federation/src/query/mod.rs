@@ -17,14 +17,16 @@ mod table;
 
 use std::path::PathBuf;
 
+use tributary_analysis_client::SqlQuery;
 use tributary_dp::{DpError, Release, SecretRng};
 use tributary_job::Version;
 use tributary_job::account::RowAccount;
 use tributary_job::query::{Accuracy, Answer, Grid, Key, Person, QuerySpec};
 use tributary_profile::{DistinctLimits, Purpose};
-use tributary_sql::{Cost, Forecast, Kind, Options, ParsedQuery, Refusal, SIMULATION_NOTE, show};
+use tributary_sql::{Cost, Forecast, Kind, Options, Refusal, SIMULATION_NOTE, show};
 
 pub use self::analysis::LocalFiles;
+use self::analysis::with_causes;
 pub use self::card::{WrittenCard, write_card};
 use self::columns::{ColumnRequest, Described, UnusedLevels};
 use self::files::{Tables, map_agencies};
@@ -42,6 +44,8 @@ const EXACT_VALUE_LIMITS: DistinctLimits = DistinctLimits { numbers: 1 << 20, te
 pub struct QueryRequest {
     /// The SQL text.
     pub sql: String,
+    /// The definitions of derived variables, each as `NAME = EXPRESSION`.
+    pub derive: Vec<String>,
     /// Folder with one subfolder per agency.
     pub data: PathBuf,
     /// Format settings that cannot be detected from the files.
@@ -162,11 +166,11 @@ impl QueryRequest {
             ));
         }
         self.files.check()?;
-        let parsed = ParsedQuery::parse(&self.sql).map_err(|e| settings_error(e.to_string()))?;
-        let mut tables = Tables::find(&self.data, parsed.table(), &self.files)?;
+        let query = SqlQuery::parse(&self.sql, &self.derive).map_err(with_causes)?;
+        let mut tables = Tables::find(&self.data, query.parsed.table(), &self.files)?;
         let mut notes = tables.notes();
         let person = self.privacy_unit(&tables, &mut notes);
-        let columns = parsed.columns();
+        let columns = query.stored_columns(&tables.column_test()).map_err(with_causes)?;
         tables.check(columns.iter().chain(person.as_ref().map(|person| &person.column)))?;
         let exact = self.noise == 0.0;
         let mut described = Described::default();
@@ -187,15 +191,20 @@ impl QueryRequest {
         notes.extend(
             empty_columns.map(|(name, _)| format!("no agency has a value in column {name}")),
         );
-        let compile_error =
-            |refusal: Refusal| settings_error(explain_refusal(&refusal, &tables, &described));
+        let compile = |options: &Options| {
+            query.compile(&described.columns, options).map_err(|error| {
+                match error.downcast_ref::<Refusal>() {
+                    Some(refusal) => settings_error(explain_refusal(refusal, &tables, &described)),
+                    None => with_causes(error),
+                }
+            })
+        };
         let warnings_for = |spec: &QuerySpec| {
             described.warnings().chain(described.columns.warnings(spec)).collect()
         };
         let mut options = Options { noise_multiplier: self.noise, person, ..Options::default() };
         if !exact {
-            let (mut spec, remarks) =
-                parsed.compile_with_remarks(&schema, &options).map_err(compile_error)?;
+            let (mut spec, remarks) = compile(&options)?;
             notes.extend(remarks);
             if let Some(epsilon) = self.epsilon {
                 spec.validate().map_err(|e| settings_error(e.to_string()))?;
@@ -212,11 +221,10 @@ impl QueryRequest {
         // default limit on the number of values.
         let finest = Options { max_values: EXACT_VALUE_LIMITS.numbers, ..options.clone() };
         let fits = |spec: &QuerySpec| spec.layout().is_some();
-        let (mut spec, remarks) =
-            parsed.compile_with_remarks(&schema, &finest).map_err(compile_error)?;
+        let (mut spec, remarks) = compile(&finest)?;
         notes.extend(remarks);
         if !fits(&spec) {
-            spec = parsed.compile(&schema, &options).map_err(compile_error)?;
+            spec = compile(&options)?.0;
         }
         if !fits(&spec) {
             let problem = "too many groups for one answer: use fewer columns or wider bands";

@@ -133,7 +133,7 @@ pub(super) fn omission_notes(
     if counts.iter().all(|counts| counts.sums.bad_numbers == 0) {
         return notes;
     }
-    let typed_columns = spec.columns.iter().filter_map(|(name, column)| match column {
+    let typed_columns = spec.stored_columns().filter_map(|(name, column)| match column {
         Column::Number { .. } => Some((name, false)),
         Column::Time { column, .. } => Some((column, true)),
         Column::Text { .. } => None,

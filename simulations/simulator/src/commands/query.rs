@@ -12,6 +12,7 @@ pub fn run(sql: &str, args: &QueryArgs, files: &LocalFiles) -> Result<()> {
     let records = args.records_per_person;
     let request = QueryRequest {
         sql: sql.to_owned(),
+        derive: args.derive.clone(),
         data: files
             .data
             .clone()

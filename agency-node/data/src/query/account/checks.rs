@@ -9,7 +9,7 @@ use crate::query::cells::CellValue;
 /// The checks of one column. Each field has the bits of its checks, or is 0 if the query does not make that change.
 #[derive(Clone, Default)]
 pub(in crate::query) struct CellChecks {
-    out_of_bounds: u64,
+    pub(in crate::query) out_of_bounds: u64,
     unlisted: u64,
     unparsable: u64,
     skipped: u64,

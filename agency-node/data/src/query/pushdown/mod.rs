@@ -6,7 +6,7 @@
 //! down to use an index therefore only has to keep every row that may match.
 //!
 //! If the privacy unit is a person, rows are sampled at the node, so the database sends individual rows with the
-//! required columns.
+//! required columns. It does the same for a query with derived variables, which only the node computes.
 //!
 //! This module is independent of SQL and of the database connection.
 
@@ -69,7 +69,7 @@ pub fn compute_sums_in_database<R: RngCore + CryptoRng + ?Sized>(
     let classes = classes::column_classes(&reader, spec);
     let mut totals = Totals::new(spec, grid, classes::summed_columns(&reader, &classes))?;
     let person = spec.person.as_ref().map(|person| person.column.as_str());
-    if person.is_some() || totals.products.len() > MAX_PRODUCTS {
+    if person.is_some() || !spec.derived.is_empty() || totals.products.len() > MAX_PRODUCTS {
         database.begin(&selection, &ResultShape::Rows(reader.selected.clone()))?;
         let names = columns.into_iter().map(|(name, _)| name).collect();
         let rows = Box::new(ResultRows { database, names });

@@ -32,7 +32,8 @@ pub(super) struct Reader<'a> {
 
 /// The source of a query column.
 pub(super) struct Source {
-    /// The indices of the database columns from which the query column is derived.
+    /// The indices of the database columns from which the query column is derived. A derived variable has none,
+    /// so no condition on it is pushed down.
     pub(super) inputs: Vec<usize>,
     /// Set if the query column is a single database column whose values the mapping does not transform, and whose type
     /// is the one that the query expects.
@@ -70,7 +71,7 @@ impl<'a> Reader<'a> {
             mapping,
         );
         let mut table = table.with_person_column(person);
-        let requested = spec.columns.iter().map(|(name, column)| column.source(name));
+        let requested = spec.stored_columns().map(|(name, column)| column.source(name));
         table.select(&requested.chain(person).map(str::to_owned).collect::<Vec<_>>())?;
         let names = Names::new(columns.iter().map(|(name, _)| name.as_bytes()));
         let positions = |inputs: &[String]| -> Result<Vec<usize>, DataError> {
@@ -78,6 +79,10 @@ impl<'a> Reader<'a> {
         };
         let mut sources = Vec::new();
         for (name, column) in &spec.columns {
+            if spec.is_derived(name) {
+                sources.push(Source { inputs: Vec::new(), typed: None });
+                continue;
+            }
             let inputs = positions(&mapping.inputs(column.source(name)))?;
             let codes = mapping.codes_if_unchanged(column.source(name));
             let typed = inputs.first().zip(codes).and_then(|(position, codes)| {
@@ -87,7 +92,7 @@ impl<'a> Reader<'a> {
         }
         let (selected, zone) = (pending_row.borrow().selected.clone(), table.zone());
         let (filter_columns, cells) =
-            (positions(mapping.filter_columns())?, CellDecoder::new(spec, zone.clone()));
+            (positions(mapping.filter_columns())?, CellDecoder::new(spec, zone.clone())?);
         let row = Row::default();
         Ok(Self { selected, sources, filter_columns, zone, pending_row, table, cells, row })
     }

@@ -82,7 +82,7 @@ fn describe_query_columns(query: &QuerySpec) -> Vec<String> {
     };
     let person =
         query.person.iter().map(|person| format!("{} (the person identifier)", person.column));
-    query.columns.iter().map(column).chain(person).collect()
+    query.stored_columns().map(column).chain(person).collect()
 }
 
 fn describe_training_columns(spec: &JobSpec) -> Vec<String> {

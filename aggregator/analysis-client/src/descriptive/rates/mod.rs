@@ -7,6 +7,7 @@ mod unit;
 
 use anyhow::{Result, bail, ensure};
 use tributary_analysis_rounds::Analysis;
+use tributary_analysis_rounds::derived::Overlap;
 use tributary_analysis_rounds::descriptive::Rates;
 use tributary_analysis_rounds::regression::Quantity;
 
@@ -14,6 +15,7 @@ use self::unit::{RateUnit, UnitArgs};
 use super::event::{compile_event, warn_about_event};
 use super::formula::Formula;
 use super::groups::{check_weight, compile_groups};
+use crate::request::overlap_weight;
 use crate::{ColumnKind, Forecast, Outcome, Report, Request, Schema};
 
 /// The options of `tributary rates`.
@@ -60,6 +62,10 @@ impl Request for RatesArgs {
         };
         self.unit.resolve(&rates, schema)?;
         Ok(Analysis::Rates(rates))
+    }
+
+    fn weighted_by(&self, _overlap: &Overlap) -> Result<Box<dyn Request>> {
+        Ok(Box::new(Self { weight: overlap_weight(self.weight.as_deref())?, ..self.clone() }))
     }
 
     fn forecast(&self, schema: &Schema, forecast: &Forecast) -> Result<Report> {

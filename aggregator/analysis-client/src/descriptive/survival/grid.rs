@@ -67,7 +67,7 @@ impl GridArgs {
             &schema.column(&quantity.column)?.kind
         else {
             bail!(
-                "{time} does not hold numbers; Surv needs the duration from the start of observation, which a mapping can compute"
+                "{time} does not hold numbers; Surv needs the duration from the start of observation, such as exit - entry"
             )
         };
         ensure!(

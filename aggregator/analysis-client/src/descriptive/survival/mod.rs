@@ -9,6 +9,7 @@ mod resolution;
 
 use anyhow::{Result, bail, ensure};
 use tributary_analysis_rounds::Analysis;
+use tributary_analysis_rounds::derived::Overlap;
 use tributary_analysis_rounds::descriptive::Survival;
 
 use self::grid::GridArgs;
@@ -16,6 +17,7 @@ pub(crate) use self::report::report;
 use super::event::{compile_event, warn_about_event};
 use super::formula::Formula;
 use super::groups::{check_weight, compile_groups};
+use crate::request::overlap_weight;
 use crate::{Forecast, Outcome, Report, Request, Schema};
 
 /// The options of `tributary survival`.
@@ -70,6 +72,10 @@ impl Request for SurvivalArgs {
             intervals,
             weight: self.weight.as_ref().map(|name| schema.spelling(name)),
         }))
+    }
+
+    fn weighted_by(&self, _overlap: &Overlap) -> Result<Box<dyn Request>> {
+        Ok(Box::new(Self { weight: overlap_weight(self.weight.as_deref())?, ..self.clone() }))
     }
 
     fn forecast(&self, schema: &Schema, forecast: &Forecast) -> Result<Report> {

@@ -1,5 +1,6 @@
 //! `tributary table1`: the characteristics of a study population by group, with standardised differences.
 
+mod balance;
 mod difference;
 mod estimate;
 mod forecast;
@@ -9,11 +10,13 @@ mod table;
 
 use anyhow::{Result, bail, ensure};
 use tributary_analysis_rounds::Analysis;
+use tributary_analysis_rounds::derived::Overlap;
 use tributary_analysis_rounds::descriptive::{Characteristic, Quartiles, Summary};
 use tributary_analysis_rounds::regression::Quantity;
 
 pub(crate) use self::report::report;
 use super::groups::{check_distinct, check_weight, compile_factor, compile_groups};
+use crate::request::overlap_weight;
 use crate::{ColumnInfo, ColumnKind, Forecast, Outcome, Report, Request, Schema};
 
 /// The options of `tributary table1`.
@@ -43,6 +46,9 @@ pub struct Table1Args {
     /// A column of survey weights.
     #[arg(long, value_name = "COLUMN")]
     weight: Option<String>,
+    /// Whether the table also has the standardised differences without the weights.
+    #[arg(skip)]
+    is_balance: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -74,6 +80,7 @@ impl Table1Args {
             self.clip.iter().map(|clip| Clip { column: schema.spelling(&clip.column), ..*clip });
         Self {
             table: self.table.clone(),
+            is_balance: self.is_balance,
             columns: respell(&self.columns),
             by: respell(&self.by),
             categorical: respell(&self.categorical),
@@ -107,7 +114,13 @@ impl Table1Args {
         check_distinct(&self.median, "--median")?;
         let quartiles = self.median.iter().map(|name| self.quartiles(schema, name, &names));
         let quartiles = quartiles.collect::<Result<_>>()?;
-        Ok(Summary { groups, characteristics, weight: self.weight.clone(), quartiles })
+        Ok(Summary {
+            groups,
+            characteristics,
+            weight: self.weight.clone(),
+            quartiles,
+            unweighted: self.is_balance,
+        })
     }
 
     fn quartiles(
@@ -157,7 +170,7 @@ impl Table1Args {
                 Ok(Characteristic::Number { column: name.clone(), min: low, max: high })
             }
             ColumnKind::Date { .. } => bail!(
-                "{name} holds dates; leave it out, or have a mapping turn it into a year or an age"
+                "{name} holds dates; leave it out, or turn it into a year or an age with --derive"
             ),
             _ => {
                 ensure!(
@@ -184,6 +197,27 @@ impl Request for Table1Args {
 
     fn compile(&self, schema: &Schema) -> Result<Analysis> {
         self.respell(schema).summary(schema).map(Analysis::Summary)
+    }
+
+    /// Without --by and --columns, the table compares the model's covariates between the treatments.
+    fn weighted_by(&self, overlap: &Overlap) -> Result<Box<dyn Request>> {
+        let mut table = Self {
+            weight: overlap_weight(self.weight.as_deref())?,
+            is_balance: true,
+            ..self.clone()
+        };
+        let treatment = &overlap.treatment().column;
+        if table.by.is_empty() {
+            table.by.push(treatment.clone());
+        }
+        if table.columns.is_empty() {
+            let is_covariate = |name: &String| name != treatment && !table.by.contains(name);
+            table.columns = overlap.columns().into_iter().filter(is_covariate).collect();
+            let categories = overlap.model.inputs.iter().filter(|input| !input.levels.is_empty());
+            let categories = categories.filter(|input| input.quantity.operations.is_empty());
+            table.categorical.extend(categories.map(|input| input.quantity.column.clone()));
+        }
+        Ok(Box::new(table))
     }
 
     fn forecast(&self, schema: &Schema, forecast: &Forecast) -> Result<Report> {

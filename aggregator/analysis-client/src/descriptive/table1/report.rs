@@ -81,7 +81,7 @@ pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
         "differences": differences.collect::<Vec<_>>(), "table": rows, "markdown": markdown, "left_out": totals.left_out,
         "quartiles": quartiles::to_json(&statistics),
     });
-    Ok(Report {
+    let mut report = Report {
         sections,
         json: into_fields(json),
         csv: rows,
@@ -89,7 +89,9 @@ pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
         warnings: warnings(withheld, &totals),
         notes: describe_persons(&outcome.context).into_iter().collect(),
         ..Report::default()
-    })
+    };
+    super::balance::add_to(&mut report, summary, outcome, &statistics)?;
+    Ok(report)
 }
 
 fn pair_count(statistics: &Table1Statistics) -> usize {
@@ -98,7 +100,7 @@ fn pair_count(statistics: &Table1Statistics) -> usize {
 
 /// Returns the pairwise standardised differences to list, each with its characteristic, reference group and compared
 /// group.
-fn listed_differences(
+pub(super) fn listed_differences(
     statistics: &Table1Statistics,
 ) -> Vec<(&CharacteristicBlock, &Group, &Group, Difference)> {
     // `statistics.groups` also has the "Overall" column, which is not compared.
@@ -231,7 +233,7 @@ fn format_entry(entry: &Entry, group: &Group, decimals: usize) -> String {
     }
 }
 
-fn format_difference(difference: Difference) -> String {
+pub(super) fn format_difference(difference: Difference) -> String {
     difference.map_or(WITHHELD.to_owned(), |values| format_interval(values, 3))
 }
 

@@ -47,7 +47,7 @@ pub struct RemoteAnalysis<R: Args> {
     again: bool,
     /// Show the result of an earlier analysis, or wait for it. JOB is the identifier that was printed when the analysis
     /// was submitted.
-    #[arg(long, value_name = "JOB", conflicts_with_all = ["epsilon", "condition", "person", "plan", "study", "project", "again", "agencies", "without"], help_heading = AGENCIES_HEADING)]
+    #[arg(long, value_name = "JOB", conflicts_with_all = ["epsilon", "condition", "derive", "overlap", "person", "plan", "study", "project", "again", "agencies", "without"], help_heading = AGENCIES_HEADING)]
     job: Option<String>,
     #[command(flatten, next_help_heading = AGENCIES_HEADING)]
     wait: Wait,
@@ -186,6 +186,9 @@ pub(super) fn finish(
     })?;
     let mut report =
         outcome.account_for_rows(report).with_cautions(verified_answer.warnings(catalogue));
+    if let Some(query) = &verified_answer.spec().query {
+        report = report.with_derived(query);
+    }
     let is_new = omitted.is_some();
     let coverage = verified_answer.coverage(omitted.unwrap_or_default(), catalogue);
     let agency_count = is_new.then(|| coverage.total());

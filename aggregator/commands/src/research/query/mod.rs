@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use anyhow::anyhow;
 use tributary_analysis_client::{
-    AnswerFormat, Epsilon, LocalQuestion, OutputFormat, QueryArgs, answer_as_markdown,
+    AnswerFormat, Epsilon, LocalQuestion, OutputFormat, QueryArgs, SqlQuery, answer_as_markdown,
 };
 use tributary_arguments::Wait;
 use tributary_control_plane::catalogue::Entry;
@@ -23,7 +23,7 @@ use tributary_control_plane::query::{
 };
 use tributary_job::query::Person;
 use tributary_sql::report::{self, Report};
-use tributary_sql::{ParsedQuery, show};
+use tributary_sql::show;
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
 
@@ -71,7 +71,7 @@ pub struct Query {
     /// Show or wait for the answer of an earlier query. JOB is the identifier that was printed when that query was
     /// submitted.
     #[arg(long, value_name = "JOB",
-        conflicts_with_all = ["sql", "epsilon", "noise", "within", "person", "records_per_person", "study", "project", "plan", "again", "agencies", "without"], help_heading = AGENCIES_HEADING)]
+        conflicts_with_all = ["sql", "derive", "epsilon", "noise", "within", "person", "records_per_person", "study", "project", "plan", "again", "agencies", "without"], help_heading = AGENCIES_HEADING)]
     job: Option<String>,
     #[command(flatten, next_help_heading = AGENCIES_HEADING)]
     wait: Wait,
@@ -97,8 +97,9 @@ impl Query {
             );
         }
         let noise = self.noise()?;
-        let parsed_query = ParsedQuery::parse(self.sql.as_deref().unwrap_or_default())?;
-        let entries = find_current_entries(&mut client, parsed_query.table()).await?;
+        let parsed_query =
+            SqlQuery::parse(self.sql.as_deref().unwrap_or_default(), &self.options.derive)?;
+        let entries = find_current_entries(&mut client, parsed_query.parsed.table()).await?;
         let request = self.request(&parsed_query, noise, &entries)?;
         let prepared_query =
             driver::prepare_query(&mut ask::Backend::new(&mut client), &request, &entries).await?;
@@ -148,7 +149,7 @@ impl Query {
     /// Combines the query with the options. `entries` are the table's catalogue entries.
     fn request<'a>(
         &'a self,
-        parsed_query: &'a ParsedQuery,
+        parsed_query: &'a SqlQuery,
         noise: Noise,
         entries: &[Entry],
     ) -> anyhow::Result<QueryRequest<'a>> {
@@ -157,8 +158,10 @@ impl Query {
         if records > 1 && person.is_none() {
             let problem =
                 "--records-per-person needs --person, because the cards name no person column";
-            person =
-                Some(person_column(parsed_query.table(), entries).ok_or_else(|| anyhow!(problem))?);
+            person = Some(
+                person_column(parsed_query.parsed.table(), entries)
+                    .ok_or_else(|| anyhow!(problem))?,
+            );
         }
         let person = person.map(|column| Person { column, records });
         let (study, project) = (self.study.as_deref(), self.project.as_deref());

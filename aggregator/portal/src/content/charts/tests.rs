@@ -59,6 +59,7 @@ fn count_query(groups: Vec<Key>) -> (QuerySpec, Answer) {
         analysis: None,
         methods: Default::default(),
         complete_lists: Default::default(),
+        derived: Default::default(),
     };
     (query, answer)
 }

@@ -76,6 +76,7 @@ impl Design {
     fn summary(&self) -> Summary {
         let (min, max) = self.bounds;
         Summary {
+            unweighted: false,
             groups: vec![Factor::new("group", vec![0.0, 1.0])],
             characteristics: vec![Characteristic::Number { column: "x".into(), min, max }],
             weight: self.is_weighted.then(|| "weight".into()),

@@ -283,6 +283,7 @@ pub fn row_count_query(
         analysis: None,
         methods: Default::default(),
         complete_lists: Default::default(),
+        derived: Default::default(),
         columns,
         filter,
         groups,

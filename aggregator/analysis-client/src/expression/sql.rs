@@ -1,0 +1,50 @@
+//! An SQL query with the derived variables that it may use as columns.
+
+use anyhow::Result;
+use tributary_drafting::columns::Columns;
+use tributary_job::query::QuerySpec;
+use tributary_sql::{Options, ParsedQuery};
+
+use super::derivations::Derivations;
+
+/// A parsed query with its `--derive` options.
+#[derive(Debug, Clone)]
+pub struct SqlQuery {
+    /// The SQL.
+    pub parsed: ParsedQuery,
+    derivations: Derivations,
+}
+
+impl SqlQuery {
+    /// Parses the SQL and the definitions of derived variables.
+    ///
+    /// # Errors
+    /// If one of them is malformed.
+    pub fn parse(sql: &str, derive: &[String]) -> Result<Self> {
+        let parsed = ParsedQuery::parse(sql)?;
+        Ok(Self { derivations: Derivations::parse(parsed.table(), derive)?, parsed })
+    }
+
+    /// Returns the stored columns that the query reads. `is_stored` tells whether the table has a column.
+    ///
+    /// # Errors
+    /// If a variable has the name of a column, or depends on itself.
+    pub fn stored_columns(&self, is_stored: &dyn Fn(&str) -> bool) -> Result<Vec<String>> {
+        self.derivations.stored_columns(&self.parsed.columns(), is_stored)
+    }
+
+    /// Returns the compiled query, and remarks to show with its answer.
+    ///
+    /// # Errors
+    /// If a variable or the SQL does not fit the columns. In the second case the error is a
+    /// [`Refusal`](tributary_sql::Refusal).
+    pub fn compile(
+        &self,
+        columns: &Columns,
+        options: &Options,
+    ) -> Result<(QuerySpec, Vec<String>)> {
+        let extended = self.derivations.extend(columns, &self.parsed.columns(), &[])?;
+        let (query, remarks) = self.parsed.compile_with_remarks(&extended.sql_schema(), options)?;
+        Ok((self.derivations.attach(query, columns)?, remarks))
+    }
+}

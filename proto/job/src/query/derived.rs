@@ -1,0 +1,247 @@
+//! The derived variables of a query: which stored columns they read, their validation, and their description for a data
+//! steward.
+//!
+//! [`QuerySpec::columns`] lists every stored column that a variable reads, so access checks see them all. It also lists
+//! the variables that the query itself uses.
+
+use std::collections::BTreeSet;
+
+use tributary_analysis_rounds::derived::{
+    Definition, Domain, OVERLAP_WEIGHT, OverlapReader, Program, Type, is_same_name,
+};
+use tributary_analysis_rounds::{AnalysisError, Context};
+use tributary_value::terminal::printable;
+
+use super::check::{MAX_VALUES, check_name};
+use super::{Column, QuerySpec, TimePart, TimeUnit};
+use crate::validation::{SpecError, check_line, require};
+
+const FIELD: &str = "derived";
+
+/// Maximum length of an expression in characters, which the parser limits too.
+const MAX_EXPRESSION_CHARS: usize = 4000;
+
+impl QuerySpec {
+    /// Whether the node computes the query column `name` from other columns.
+    pub fn is_derived(&self, name: &str) -> bool {
+        self.columns.get(name).is_some_and(|column| self.derived.computes(column.source(name)))
+    }
+
+    /// Returns the query columns that the node reads from the dataset.
+    pub fn stored_columns(&self) -> impl Iterator<Item = (&String, &Column)> + Clone {
+        self.columns.iter().filter(|(name, column)| !self.derived.computes(column.source(name)))
+    }
+
+    /// Returns the query column for a stored column that an expression names.
+    pub fn find_input(&self, name: &str) -> Option<(&String, &Column)> {
+        let mut whole = self.stored_columns().filter(|(own, column)| column.source(own) == *own);
+        let exact = whole.clone().find(|(own, _)| *own == name);
+        exact.or_else(|| whole.find(|(own, _)| is_same_name(own, name)))
+    }
+
+    /// Compiles the derived variables against the query's columns.
+    ///
+    /// # Errors
+    /// If an expression does not suit its columns, or names one that the query does not list.
+    pub fn compile_derived(&self) -> Result<Program, SpecError> {
+        let column_type = |name: &str| match self.find_input(name) {
+            Some((name, Column::Number { min, max })) => {
+                Ok(Type::Number(match self.derived.codes.get(name) {
+                    Some(codes) => Domain::from_values(codes.iter().copied()),
+                    None => Domain::from_bounds(*min, *max, false),
+                }))
+            }
+            Some((_, Column::Text { values })) => Ok(Type::Category(values.clone())),
+            Some((_, column @ Column::Time { min, max, .. })) => {
+                let units =
+                    column.units_per_day().ok_or("a date must be read in days or seconds")?;
+                Ok(Type::Date(Domain::from_bounds(
+                    (min / units).floor(),
+                    (max / units).floor(),
+                    true,
+                )))
+            }
+            None => Err(format!("it reads {name:?}, which `columns` does not list")),
+        };
+        Program::compile(&self.derived.variables, &column_type).map_err(to_spec_error)
+    }
+
+    /// Resolves the propensity model, if there is one, against the query's columns.
+    ///
+    /// # Errors
+    /// If the model is malformed, or reads a column that the query does not list.
+    pub fn overlap_reader(&self) -> Result<Option<OverlapReader>, SpecError> {
+        let Some(overlap) = &self.derived.overlap else { return Ok(None) };
+        let names = overlap.columns().into_iter().filter(|name| name != OVERLAP_WEIGHT);
+        let context = Context {
+            // The model refuses a column that is not among the variables.
+            variables: names.filter_map(|name| self.variable(name)).collect(),
+            agencies: Vec::new(),
+            records_per_person: None,
+            is_exact: self.is_exact_analysis(),
+            methods: self.methods,
+        };
+        overlap.reader(&context).map(Some).map_err(to_spec_error)
+    }
+
+    /// Returns, in lower case, the names of everything from which these query columns are computed.
+    pub(super) fn find_ancestors<'a>(
+        &self,
+        names: impl Iterator<Item = &'a str>,
+    ) -> BTreeSet<String> {
+        let sources =
+            names.filter_map(|name| Some(self.columns.get(name)?.source(name).to_lowercase()));
+        let (roots, mut ancestors): (BTreeSet<String>, BTreeSet<String>) =
+            (sources.collect(), BTreeSet::new());
+        if let Some(overlap) =
+            self.derived.overlap.as_ref().filter(|_| roots.contains(OVERLAP_WEIGHT))
+        {
+            ancestors.extend(overlap.columns().iter().map(|name| name.to_lowercase()));
+        }
+        for Definition { name, expression } in self.derived.variables.iter().rev() {
+            if roots.contains(&name.to_lowercase()) || ancestors.contains(&name.to_lowercase()) {
+                ancestors.extend(expression.columns().iter().map(|name| name.to_lowercase()));
+            }
+        }
+        ancestors
+    }
+
+    /// Validates the derived variables. The query's columns must be valid.
+    pub(super) fn check_derived(&self) -> Result<(), SpecError> {
+        let derived = &self.derived;
+        if crate::serde_defaults::is_default(derived) {
+            return Ok(());
+        }
+        let problem = "derived variables and overlap weights need release 0.5.0 at the aggregator and all agencies; \
+            leave out the agencies that have not upgraded";
+        require(self.methods.is_14(), FIELD, problem)?;
+        let is_listed = |name: &String| self.columns.contains_key(name);
+        let are_valid =
+            derived.codes.iter().all(|(name, codes)| is_listed(name) && codes.len() <= MAX_VALUES);
+        require(
+            are_valid,
+            FIELD,
+            "may list at most 1,000 codes, and only for the query's columns",
+        )?;
+        let program = self.compile_derived()?;
+        for Definition { name, expression } in &derived.variables {
+            check_name(FIELD, name)?;
+            check_line(FIELD, expression.text(), MAX_EXPRESSION_CHARS)?;
+            // Otherwise a data steward could mistake the variable for a stored column, or the reverse.
+            let stored = self.stored_columns().map(|(own, column)| column.source(own));
+            let mut taken = stored.chain(self.person.iter().map(|person| person.column.as_str()));
+            let is_weight = derived.overlap.is_some() && is_same_name(name, OVERLAP_WEIGHT);
+            let is_free = !is_weight && !taken.any(|other| is_same_name(other, name));
+            require(
+                is_free,
+                FIELD,
+                format!("{name:?} is the name of a column; choose another name"),
+            )?;
+        }
+        for (name, column) in self.columns.iter().filter(|(name, _)| self.is_derived(name)) {
+            let fits =
+                match (program.output(column.source(name)).map(|output| &output.kind), column) {
+                    (None, weight) => *weight == Column::Number { min: 0.0, max: 1.0 },
+                    (Some(Type::Number(_)), Column::Number { .. })
+                    | (Some(Type::Date(_)), Column::Time { .. })
+                    | (Some(Type::Category(_)), _) => true,
+                    (Some(Type::Number(_) | Type::Date(_)), _) => false,
+                };
+            require(fits, FIELD, format!("{name:?} has another type than `columns` gives it"))?;
+        }
+        let problem = "a propensity model is allowed only in an analysis that uses its weights";
+        let is_used = self.analysis.is_some() && self.columns.contains_key(OVERLAP_WEIGHT);
+        require(derived.overlap.is_none() || is_used, FIELD, problem)?;
+        self.overlap_reader().map(drop)
+    }
+
+    /// Says how each variable is computed.
+    pub(super) fn describe_derived(&self) -> Vec<String> {
+        // A variable that a formula writes out is named after its expression.
+        let variables = self.derived.variables.iter().map(|Definition { name, expression }| {
+            if name == expression.text() {
+                format!("The node computes {name} from each row.")
+            } else {
+                format!("The node computes {name:?} from each row, as {}.", expression.text())
+            }
+        });
+        let weights = self.derived.overlap.iter().map(|overlap| {
+            format!(
+                "The node computes {OVERLAP_WEIGHT}, a number between 0 and 1, from each row: it is the probability of \
+                 the treatment that the row did not get, according to the logistic model {}, whose coefficients the \
+                 researcher supplies.",
+                overlap.model.formula()
+            )
+        });
+        variables.chain(weights).map(|line| printable(&line)).collect()
+    }
+}
+
+impl Column {
+    /// Returns how many of a date column's units make a day, if it is read in days or in seconds.
+    pub fn units_per_day(&self) -> Option<f64> {
+        match self {
+            Self::Time { part: TimePart::Unit(TimeUnit::Day), .. } => Some(1.0),
+            Self::Time { part: TimePart::Unit(TimeUnit::Second), .. } => Some(86_400.0),
+            _ => None,
+        }
+    }
+}
+
+fn to_spec_error(error: AnalysisError) -> SpecError {
+    SpecError::new(FIELD, printable(&error.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::spec;
+    use super::super::{Methods, Person};
+    use super::*;
+    use crate::Wording;
+
+    /// Returns a query that sums `x`, which it derives from `a` and `b`.
+    fn deriving(expression: &str) -> QuerySpec {
+        let mut spec = QuerySpec { methods: Methods::Version14, ..spec() };
+        spec.columns.retain(|name, _| name == "x");
+        spec.columns.extend(
+            ["a", "b"].map(|name| (name.to_owned(), Column::Number { min: 1.0, max: 2.0 })),
+        );
+        let expression = expression.to_owned().try_into().unwrap();
+        spec.derived.variables.push(Definition { name: "x".to_owned(), expression });
+        spec
+    }
+
+    #[test]
+    fn stewards_and_access_checks_see_the_expression_and_its_columns() {
+        let derived = deriving("a / B");
+        derived.validate().unwrap();
+        assert_eq!(Vec::from_iter(derived.sources()), ["a", "b"]);
+        let lines = derived.describe_query(Wording::Standard);
+        assert!(
+            lines.contains(&"The node computes \"x\" from each row, as a / B.".to_owned()),
+            "{lines:?}"
+        );
+        let json = serde_json::to_string(&derived).unwrap();
+        assert_eq!(serde_json::from_str::<QuerySpec>(&json).unwrap(), derived);
+        assert!(serde_json::from_str::<QuerySpec>(&json.replace("a / B", "a /")).is_err());
+        assert!(!serde_json::to_string(&spec()).unwrap().contains("derived"));
+    }
+
+    #[test]
+    fn a_variable_cannot_read_an_unlisted_column_or_take_the_name_of_another() {
+        let person = Some(Person { column: "X".into(), records: 1 });
+        let mut mistyped = deriving("a + b");
+        mistyped.columns.insert("x".into(), Column::Text { values: Vec::new() });
+        for (spec, expected) in [
+            (deriving("a + secret"), "`columns` does not list"),
+            (deriving("x + 1"), "`columns` does not list"),
+            (deriving("a +\n b"), "on one line"),
+            (QuerySpec { person, ..deriving("a") }, "is the name of a column"),
+            (deriving("a").without_account(), "need release 0.5.0"),
+            (mistyped, "another type"),
+        ] {
+            let error = spec.validate().unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}
