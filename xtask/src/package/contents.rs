@@ -51,7 +51,10 @@ pub const ALL: &[Package] = &[
             "operations/upgrade.md",
             "reference/data",
             "reference/node",
-            "reference/operations",
+            "reference/operations/audit-logs.md",
+            "reference/operations/monitoring.md",
+            "reference/operations/notifications.md",
+            "reference/operations/services.md",
         ],
         examples: &[
             "deploy/config/node.toml",
@@ -82,7 +85,10 @@ pub const ALL: &[Package] = &[
             "operations/notifications.md",
             "operations/upgrade.md",
             "reference/aggregator",
-            "reference/operations",
+            "reference/operations/audit-logs.md",
+            "reference/operations/monitoring.md",
+            "reference/operations/notifications.md",
+            "reference/operations/services.md",
         ],
         examples: &[
             "deploy/config/aggregator.toml",
