@@ -64,7 +64,8 @@ def print_privacy(summary: Mapping[str, Any]) -> None:
     if epsilon is None:
         Display().say("Privacy: none, so the model is as sensitive as the table.")
     else:
-        Display().say(f"Privacy: epsilon {epsilon:.2f} in a real federation. Simulated noise protects nobody.")
+        exception = ", except for the bounds and values read from the table" if summary.get("not_covered") else ""
+        Display().say(f"Privacy: epsilon {epsilon:.2f} at real agencies{exception}. A simulation protects nobody.")
 
 
 def seed_settings(seed: Any) -> dict[str, int]:

@@ -264,7 +264,7 @@ def fit(
     decisions = [{**each, "option": each["option"] and as_argument(each["option"])} for each in decisions]
     _show(decisions)
     shown = display(progress)
-    shown.quiet, shown.warnings = not progress, []
+    shown.quiet, shown.warnings, shown.shows_defaults = not progress, [], False
     cluster = more.pop("cluster", None)
     try:
         run = run_scenario(folder / GIVEN / "scenario.toml", folder, more, shown, cluster)
@@ -288,13 +288,18 @@ def _misuse(problem: str) -> str:
 
 
 def _show(decisions: Sequence[Mapping[str, Any]]) -> None:
-    """Prints decisions, and issues as warnings those that may make the model wrong."""
+    """Prints decisions, and issues as warnings those that may make the model wrong.
+
+    The decision about privacy is left to the line that follows the training.
+    """
     printed: Counter[str] = Counter()
     hidden = 0
     for decision in decisions:
         text = decision["text"] + (f" [{decision['option']}]" if decision["option"] else "")
         if decision["warning"]:
             warn([text])
+        elif decision["topic"] == "privacy":
+            continue
         elif decision["topic"] == "left_out" or printed[decision["topic"]] < MAX_NOTES_PER_TOPIC:
             printed[decision["topic"]] += 1
             Display().say(text)

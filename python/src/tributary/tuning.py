@@ -180,7 +180,7 @@ def tune(
         text = decision["text"] + (f" [{as_argument(decision['option'])}]" if decision["option"] else "")
         if decision["warning"]:
             warn([text])
-        else:
+        elif decision["topic"] != "privacy":
             Display().say(text)
     shown = display(progress)
     # Warnings about truncated texts or too much noise matter before a long run, so they are printed immediately.

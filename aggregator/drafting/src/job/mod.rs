@@ -136,17 +136,18 @@ impl DraftedJob {
     #[must_use]
     pub fn decisions(&self) -> Vec<Decision> {
         let (left_out, bounds_warning) = match &self.task {
-            Task::Prediction(draft) => (
-                &draft.left_out,
-                draft.settings.epsilon.and(draft.bounds_from.warning_with_remedy()),
-            ),
-            Task::Classifier(draft) => (
-                &draft.left_out,
-                draft.settings.epsilon.and(draft.bounds_from.warning_with_remedy()),
-            ),
+            Task::Prediction(draft) => {
+                (&draft.left_out, draft.settings.epsilon.and(draft.bounds_from.warning()))
+            }
+            Task::Classifier(draft) => {
+                (&draft.left_out, draft.settings.epsilon.and(draft.bounds_from.warning()))
+            }
             Task::Tuning(draft) => (&draft.left_out, None),
         };
-        let privacy = bounds_warning.map(|text| Decision::about_job(Topic::Privacy, &text));
+        // The report, the model card and `job submit` give the whole warning.
+        let text = "Bounds and category values come from the table, so they are not covered by epsilon \
+            and can reveal single persons.";
+        let privacy = bounds_warning.map(|_| Decision::about_job(Topic::Privacy, text));
         let left_out = left_out.iter().map(LeftOut::decision);
         self.notes.iter().cloned().chain(left_out).chain(privacy).collect()
     }
