@@ -7,6 +7,7 @@ import pathlib
 import time
 
 from axe_playwright_python.sync_playwright import Axe
+from page_rules import command_line_problems, first_screen_problems
 from playwright.sync_api import Browser, Locator, Page, Route
 
 WIDE, NARROW = {"width": 1100, "height": 900}, {"width": 360, "height": 740}
@@ -41,8 +42,10 @@ class Inspector:
         # It has to see what is wrong with this page, which comes from here and asks nobody for anything.
         chart = "<div class=fit><svg><text x=-9 y=20>a</text><text x=-9 y=20>b</text></svg></div>"
         bad = f"<title>Bad</title><script></script><input>{chart}<pre>" + "a" * 99
+        bad += "</pre><main><h1>Bad</h1>Set max_delta with --force." + "<br>" * 60 + "<p id=unusual>Late</p></main>"
         found = " ".join(self.problems(site + "/bad", bad))
-        assert all(word in found for word in ["script", "label", "pixels wide", "outside", "on another"]), found
+        expected = ["script", "label", "pixels wide", "outside its", "on another", "--force", "max_delta", "first screen"]
+        assert all(word in found for word in expected), found
 
     def look(self, page: Page) -> None:
         """Notes what is wrong with a page that was not seen before."""
@@ -70,9 +73,11 @@ class Inspector:
 
     def problems(self, address: str, html: str) -> list[str]:
         self.html = html
-        self.page.set_viewport_size(WIDE)
         self.page.goto(address.split("#")[0])
-        found = []
+        found = first_screen_problems(self.page) + command_line_problems(self.page)
+        self.page.set_viewport_size(WIDE)
+        # axe skips what is folded.
+        self.page.evaluate("document.querySelectorAll('details').forEach(part => part.open = true)")
         if self.page.evaluate("document.scripts.length"):
             found.append("it has a script")
         # In the dark nothing but colours is another.
@@ -114,6 +119,10 @@ class Person:
     def press(self, button: str) -> None:
         self.page.get_by_role("button", name=button).first.click()
         self.inspector.look(self.page)
+
+    def unfold(self, *summaries: str) -> None:
+        for summary in summaries:
+            self.page.locator("summary").get_by_text(summary, exact=True).first.click()
 
     def fill(self, fields: dict[str, str]) -> None:
         for label, text in fields.items():

@@ -111,7 +111,7 @@ class Walk:
             if title == "Weather and delays":
                 self.steward.reads(SCRIPT)
             else:
-                self.picture("desk-request", self.steward, self.steward.part("What may be computed"))
+                self.picture("desk-request", self.steward, self.steward.page.locator(".review"))
             self.steward.press("Approve")
             self.steward.reads("Approved")
         self.ada.follow("Studies")
@@ -181,10 +181,13 @@ class Walk:
     def reads_a_model(self) -> None:
         """A model with where it comes from, and its release, which whoever gets it can verify."""
         self.ada.go(f"/jobs/{self.job}")
-        self.ada.waits_for("all rounds are certified")
+        self.ada.waits_for("Training is finished")
+        self.ada.reads("against 0.500 by chance", "Download the model")
         self.ada.follow("View model")
-        self.ada.reads("Data lineage", "no commercial use (from b6)", "auc")
-        self.picture("portal-model", self.ada)
+        self.ada.reads("AUC", "against 0.500 by chance", "for a constant prediction", "tributary.load_model(")
+        self.picture("portal-model", self.ada, self.ada.part("Using the model"))
+        self.ada.unfold("Data lineage", "All downloads, and the signed release")
+        self.ada.reads("no commercial use (from b6)")
         with tempfile.TemporaryDirectory() as folder:
             release = self.ada.download("Signed release", pathlib.Path(folder))
             with tarfile.open(release) as archive:
@@ -210,13 +213,14 @@ class Walk:
         operator.page.get_by_role("row").filter(has_text=job).get_by_role("link").click()
         operator.waits_for("at the current pace")
         assert 0 <= float(operator.page.get_by_role("progressbar").get_attribute("value") or 0) < 1
+        operator.unfold("Privacy cost")
         operator.reads("This page reloads every 10 seconds", "charged to each agency's privacy budget")
         operator.follow("View model")
         operator.reads("This model cannot be exported")
         operator.follow("View job")
         operator.press("Cancel this job")
         operator.press("Cancel the job")
-        operator.waits_for("cancelled, round")
+        operator.waits_for("The job has ended: cancelled")
 
     def joins_a_project(self) -> None:
         """A project waits at the desk until its steward decides, and only its member finds its page."""

@@ -165,7 +165,9 @@ def request(*arguments):
 
 
 def walk(browser, inspector):
-    Steward(browser, inspector, "3").reads("no verified email address", "desk.stewards")
+    stranger = Steward(browser, inspector, "3")
+    stranger.unfold("For operators and the command line")
+    stranger.reads("no verified email address", "desk.stewards")
     job = request("job", "submit", SCENE["job"])
     jane, impostor = Steward(browser, inspector, "1"), Steward(browser, inspector, "2")
     own, foreign = jane.create_passkey(), impostor.create_passkey()
@@ -188,6 +190,7 @@ def walk(browser, inspector):
     impostor.reads("not that of the registered passkey")
 
     jane.go(f"/requests/{job}")
+    jane.unfold("Requester", "Data used")
     jane.reads(
         SCRIPT,
         "Office of Statistics",
@@ -198,6 +201,7 @@ def walk(browser, inspector):
     jane.follow("unlock the checks")
     jane.use_passkey("Unlock with your passkey", "The checks are unlocked")
     jane.follow("Continue")
+    jane.unfold("Data used")
     jane.reads("current rows")
     jane.press("Approve")
     jane.page.wait_for_load_state()
@@ -221,6 +225,7 @@ def walk(browser, inspector):
     jane.press("Approve")
     jane.use_passkey("Sign with your passkey", "Approved")
     jane.follow("Back to the request")
+    jane.unfold("Add a message to the researcher")
     jane.reads("This text LEAVES the agency")
     jane.fill({"Message to the researcher": SCRIPT})
     jane.press("Revoke")

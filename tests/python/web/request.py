@@ -26,6 +26,8 @@ def requests_approves_and_answers(scene: Scene) -> None:
     ada.go("/catalogue/b6/flights")
     ada.press("Request access")
     ada.fill({"Title": "Busy airports", "Purpose": "Count the departures of each airport."})
+    for name in ["origin", "hour", *AGENCIES]:
+        ada.page.get_by_role("checkbox", name=name, exact=True).check()
     ada.press("Send to the agencies")
     ada.follow("View agency decisions")
     ada.reads("waiting for the agency's data steward")
@@ -36,6 +38,8 @@ def requests_approves_and_answers(scene: Scene) -> None:
         steward.follow("Requests")
         steward.waits_for(title)
         steward.follow(f"study: {title}")
+        steward.reads("researcher/ada", "hour, origin" if title == "Busy airports" else "on the dataset's card")
+        steward.reads("times in 100", "No record leaves", "5 of 5 checks")
         steward.press("Approve")
         steward.reads("Approved")
     ada.waits_for("approved until")

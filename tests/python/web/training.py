@@ -92,9 +92,10 @@ def trains_from_the_form(scene: Scene) -> None:
     ]
     assert len(readings) >= 4, curve.inner_text()
     print("AUC by evaluation:", readings)
-    ada.follow("see the model and download it")
+    ada.follow("see the model's card")
+    ada.unfold("All downloads, and the signed release")
     with tempfile.TemporaryDirectory() as folder:
-        model_file = ada.download("model.safetensors", pathlib.Path(folder))
+        model_file = ada.download("Download the model", pathlib.Path(folder))
         model, auc = model_file.read_bytes(), exact_auc(scene, model_file)
         card = ada.download("model-card.json", pathlib.Path(folder)).read_text()
         markdown = ada.download("model-card.md", pathlib.Path(folder)).read_text()

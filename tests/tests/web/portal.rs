@@ -33,6 +33,12 @@ fn results_of_analyses_can_be_read_in_a_browser() {
     walk_through_showcase("web/analyses.py");
 }
 
+#[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
+fn every_kind_of_request_fits_the_first_screen_of_the_desk() {
+    walk_through_showcase("web/review.py");
+}
+
 /// Runs a script, named by its path below `tests/python`, against a federation of five agencies with the flights data.
 pub fn walk_through_showcase(script: &str) {
     let Some(browser_driver) = walk::prepare() else { return };

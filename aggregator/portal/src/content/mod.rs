@@ -2,6 +2,7 @@
 
 pub(crate) mod answers;
 pub(crate) mod charts;
+pub(crate) mod headline;
 pub(crate) mod job_log_cache;
 pub(crate) mod job_metrics;
 pub(crate) mod operations;

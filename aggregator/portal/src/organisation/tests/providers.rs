@@ -186,3 +186,14 @@ async fn a_logout_token_of_the_provider_ends_the_sessions_of_its_subject() {
     assert_eq!(fixture.get("/jobs", &ada.session()).await.status(), 401);
     assert_eq!(fixture.get("/jobs", &bob.session()).await.status(), 200);
 }
+
+#[tokio::test]
+async fn a_sign_in_after_an_idle_timeout_prompts_for_login() {
+    let fixture = SignInFixture::start("").await;
+    let session = fixture.sign_in("", json!({})).await.session();
+    assert!(!fixture.get("/sign-in", &session).await.0.contains("prompt"));
+    let secret = session.split_once('=').unwrap().1;
+    let hash = tributary_daemon::sign_in::Secret::new(secret).hash("session");
+    fixture.store.move_session_end(&hash, 0).await.unwrap();
+    fixture.get("/sign-in", &session).await.assert_contains("&prompt=login");
+}
