@@ -16,7 +16,8 @@ stopifnot(
   identical(again$terms, fit$terms),
   length(curves$curves$points) == 2,
   grepl("<svg", paste(readLines("survival.svg"), collapse = "")),
-  nrow(read.csv("table1.csv")) > 2,
+  rates$low[rates$group == "male"] > rates$high[rates$group == "female"],
+  "age, median (Q1 to Q3)" %in% read.csv("table1.csv")[[1]],
   status$state == "done",
   predictions[[1]][2] > predictions[[1]][1]
 )

@@ -15,6 +15,8 @@ fn guide_commands_produce_survival_curves_table_1_and_weighted_estimates() {
     for (title, expected) in [
         ("Survival curves", &["EXPECTED PRECISION", "arm=treated", "on 1 df, p < 0.001"][..]),
         ("Table 1", &["age, mean (SD)", "stage, n (%)", "SMD (95 % CI)"]),
+        ("Rates", &["rate per 1,000 person-years", "arm=treated"]),
+        ("Medians", &["bmi, median (Q1 to Q3)", "Q3 (95 % CI)"]),
         ("Weights and persons", &["weighted by weight", "Surv(days, died) ~ 1"]),
     ] {
         let output = chapter(&output, title);
