@@ -1,7 +1,12 @@
-"""Runs the notebook ``federation.ipynb`` in a Jupyter kernel, against real daemons."""
+"""Runs the study notebook ``federation.ipynb`` in a Jupyter kernel: on synthetic tables, and against real daemons.
 
-import csv
+``TRIBUTARY_PAPER`` names a folder that receives a copy of the notebook's results.
+"""
+
 import json
+import math
+import os
+import shutil
 import tempfile
 import unittest
 from pathlib import Path
@@ -13,34 +18,60 @@ from nbclient import NotebookClient
 
 NOTEBOOK = Path(__file__).resolve().parents[3] / "python/notebooks/federation.ipynb"
 
+#: A last cell, which checks that a script finds the same names in the rehearsal and in the real results.
+COMPARISON = """
+for name in ("rates", "curves", "adjusted", "subgroups"):
+    assert list(rehearsed[name].summary().index) == list(results[name].summary().index), name
+    assert rehearsed[name].job is None and len(results[name].covered) == 5 and results[name].job, name
+keys = ["column", "group"]
+assert rehearsed["table1"].quartiles[keys].equals(results["table1"].quartiles[keys])
+assert list(rehearsed["flow"].columns) == list(results["flow"].columns)
+"""
+
 
 class Notebook(unittest.TestCase):
     def test_it_is_stored_without_outputs(self):
         for cell in json.loads(NOTEBOOK.read_text(encoding="utf-8"))["cells"]:
             self.assertFalse(cell.get("outputs") or cell.get("execution_count"))
 
-    def test_it_publishes_a_table_and_a_figure(self):
+    def test_it_reproduces_the_study(self):
         with tempfile.TemporaryDirectory() as folder:
             with steward.deciding_once():
                 shown = execute(folder)
             paper = Path(folder, "paper")
-            with (paper / "odds-ratios.csv").open() as file:
-                terms = {row["term"]: row for row in csv.DictReader(file)}
-            # The odds rise by about 4 % per year of age.
-            self.assertAlmostEqual(float(terms["age"]["ratio"]), 1.04, delta=0.015)
-            self.assertIn("female", (paper / "table1.md").read_text())
-            for name in ("odds-ratios.svg", "survival.svg"):
-                self.assertTrue(
-                    ElementTree.parse(paper / name).getroot().tag.endswith("svg")
-                )
-        self.assertIn("data:image/svg+xml", shown["regression"]["text/html"])
+            if copy := os.environ.get("TRIBUTARY_PAPER"):
+                shutil.copytree(paper, copy, dirs_exist_ok=True)
+            self.check_estimates({file.stem: json.loads(file.read_text()) for file in paper.glob("*.json")})
+            self.assertIn("age, median (Q1 to Q3)", (paper / "table1.md").read_text())
+            for name in ("curves.svg", "adjusted.svg", "subgroups.svg"):
+                self.assertTrue(ElementTree.parse(paper / name).getroot().tag.endswith("svg"))
+        self.assertIn("data:image/svg+xml", shown["adjusted"]["text/html"])
         self.assertIn("<table", shown["table1"]["text/html"])
+        budget = steward.call("node", "budget", "show", "--json", "--data-dir", os.environ["TEST_STEWARD_NODE"])
+        spent = json.loads(budget)["nafld"]["spent"]
+        print(f"The study cost epsilon {spent:.2f}.")
+        self.assertTrue(3 < spent <= 4, spent)
+
+    def check_estimates(self, results):
+        """Compares with R's estimates on the pooled rows. The noise has no seed, so the margins are wide."""
+        medians = {(row["column"], row["group"]): row["median"] for row in results["table1"]["quartiles"]}
+        self.assertAlmostEqual(medians["age", "control"]["estimate"], 53, delta=2)
+        self.assertAlmostEqual(medians["bmi", "NAFLD"]["estimate"], 33, delta=3)
+        overall = results["rates"]["rates"][-1]
+        self.assertAlmostEqual(overall["rate"], 11.78, delta=2)
+        at_ten_years = next(point for point in results["curves"]["curves"][0]["points"] if point["time"] == 10)
+        self.assertAlmostEqual(at_ten_years["survival"], 0.897, delta=0.02)
+        for fit, ratio in ((results["adjusted"], 1.454), (results["subgroups"]["groups"][3], 1.065)):
+            term = fit["terms"][0]
+            self.assertEqual(term["term"], "nafld=yes")
+            self.assertAlmostEqual(term["estimate"], math.log(ratio), delta=5 * term["std_error"])
 
 
 def execute(folder):
     """Runs the notebook with ``folder`` as its working directory, and returns each cell's last output."""
     notebook = nbformat.read(NOTEBOOK, 4)
     nbformat.validate(notebook)
+    notebook["cells"].append(nbformat.v4.new_code_cell(COMPARISON))
     NotebookClient(
         notebook, timeout=300, resources={"metadata": {"path": folder}}
     ).execute()
