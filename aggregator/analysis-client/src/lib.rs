@@ -22,6 +22,7 @@ mod remarks;
 mod request;
 mod stored_fit;
 mod synthetic;
+mod unsupported;
 
 pub use descriptive::rates::RatesArgs;
 pub use descriptive::survival::SurvivalArgs;

@@ -148,7 +148,10 @@ impl<'a> AnalysisQuery<'a> {
                 _ if self.takes_all_columns() && !column.is_available_everywhere() => {
                     inconsistent.push(column.name());
                 }
-                Some(info) => usable.push(info),
+                Some(mut info) => {
+                    info.is_derived = column.is_derived();
+                    usable.push(info);
+                }
                 None => unusable.push(column.name()),
             }
         }

@@ -51,6 +51,7 @@ impl Term {
 
 impl Formula {
     pub(super) fn parse(text: &str) -> Result<Self> {
+        crate::unsupported::check_formula(text)?;
         let formula = parse_parts(&quote_expressions(text)?).map_err(|problem| {
             anyhow!("cannot read the formula {text:?}: {problem}. Write \"Surv(time, event) ~ group\", or \
                 \"Surv(time, event) ~ 1\" for all records together")

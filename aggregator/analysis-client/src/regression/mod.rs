@@ -1,6 +1,7 @@
 //! `tributary regress`: compiles a formula into a regression model, and reports its estimates.
 
 mod bias;
+mod cox;
 mod forecast;
 mod inputs;
 mod preflight;
@@ -14,19 +15,21 @@ mod tests;
 use anyhow::{Result, bail, ensure};
 use tributary_analysis_rounds::Analysis;
 use tributary_analysis_rounds::derived::Overlap;
-use tributary_analysis_rounds::regression::{Quantity, Regression, Response};
+use tributary_analysis_rounds::regression::{CoxOptions, Quantity, Regression, Response};
 use tributary_drafting::event::Model;
 
 pub(crate) use self::report::report;
 use crate::expression::quantity::resolve_quantity;
-use crate::expression::syntax::{self, Expression, Node};
+use crate::expression::syntax::{self, Expression};
 use crate::request::overlap_weight;
+use crate::unsupported::{self, Unsupported};
 use crate::{Forecast, Outcome, Report, Request, Schema};
 
 /// The options of `tributary regress`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct RegressArgs {
-    /// The model in R's notation, such as "rich ~ age + sex + age:sex" or "Surv(time, event) ~ C(stage, ref=2)".
+    /// The model in R's notation, such as "rich ~ age + sex + age:sex" or "Surv(time, event) ~ C(stage, ref=2)". A Cox
+    /// model may have entry times and strata: "Surv(start, stop, event) ~ age + strata(site)".
     #[arg(value_name = "FORMULA")]
     formula: String,
     /// The dataset's name in the catalogue or, for local files, the TABLE in DATADIR/AGENCY/TABLE.csv.
@@ -48,6 +51,17 @@ pub struct RegressArgs {
     agency_effects: bool,
     #[command(flatten)]
     subgroups: subgroups::SubgroupArgs,
+    #[command(flatten)]
+    cox: cox::CoxArgs,
+    /// Multiple imputation, which is refused as unsupported.
+    #[arg(long, hide = true, aliases = ["imputations", "mice"], num_args = 0..=1, default_missing_value = "")]
+    impute: Option<String>,
+    /// Random effects, which are refused as unsupported.
+    #[arg(long, hide = true, aliases = ["random-effects", "frailty"], num_args = 0..=1, default_missing_value = "")]
+    random: Option<String>,
+    /// Competing risks, which are refused as unsupported.
+    #[arg(long, hide = true, aliases = ["competing", "finegray"], num_args = 0..=1, default_missing_value = "")]
+    competing_risks: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -62,6 +76,12 @@ enum FamilyOption {
     Poisson,
     /// Hazard ratios, for Surv(time, event).
     Cox,
+    /// A mixed model, which is refused as unsupported.
+    #[value(hide = true, aliases = ["lmer", "glmer", "coxme", "frailty"])]
+    Mixed,
+    /// Competing risks, which are refused as unsupported.
+    #[value(hide = true, aliases = ["finegray", "crr", "cuminc", "competing-risks"])]
+    FineGray,
 }
 
 /// A parsed formula whose left side suits its family.
@@ -69,26 +89,36 @@ struct Formula {
     family: FamilyOption,
     outcome: Expression,
     time: Option<Expression>,
+    entry: Option<Expression>,
+    strata: Vec<Expression>,
+    /// The right side without its strata.
     right_side: Expression,
 }
 
 impl RegressArgs {
+    fn refuse_unsupported(&self) -> Result<()> {
+        let requests = [
+            (self.impute.is_some(), "--impute", Unsupported::Imputation),
+            (self.random.is_some(), "--random", Unsupported::MixedModel),
+            (self.competing_risks.is_some(), "--competing-risks", Unsupported::CompetingRisks),
+            (self.family == Some(FamilyOption::Mixed), "--family", Unsupported::MixedModel),
+            (self.family == Some(FamilyOption::FineGray), "--family", Unsupported::CompetingRisks),
+        ];
+        match requests.into_iter().find(|(is_requested, ..)| *is_requested) {
+            Some((_, option, method)) => Err(method.refuse(option)),
+            None => unsupported::check_formula(&self.formula),
+        }
+    }
+
     fn parse_formula(&self) -> Result<Formula> {
+        self.refuse_unsupported()?;
         let (left, right) = syntax::parse(&self.formula)?;
-        let (outcome, time) = match &left.node {
-            Node::Call(function, arguments) if function == "Surv" => match arguments.as_slice() {
-                [(first, time), (second, event)]
-                    if matches!(
-                        (first.as_deref(), second.as_deref()),
-                        (None | Some("time"), None | Some("event"))
-                    ) =>
-                {
-                    (event.clone(), Some(time.clone()))
-                }
-                _ => return Err(left.error("expected Surv(time, event)")),
-            },
-            _ => (left, None),
+        let (outcome, time, entry) = match cox::Surv::parse(&left)? {
+            Some(cox::Surv { entry, time, event }) => (event, Some(time), entry),
+            None => (left, None, None),
         };
+        let mut strata = Vec::new();
+        let right_side = cox::take_strata(right, &mut strata)?;
         let family = self.family.unwrap_or(if time.is_some() {
             FamilyOption::Cox
         } else {
@@ -102,19 +132,20 @@ impl RegressArgs {
             time.is_none() || family == FamilyOption::Cox,
             "Surv(time, event) needs --family cox"
         );
-        Ok(Formula { family, outcome, time, right_side: right })
+        Ok(Formula { family, outcome, time, entry, strata, right_side })
     }
 
     /// Resolves the formula against the schema. `cautions` receives the warnings about its meaning.
     fn resolve(&self, schema: &Schema, cautions: &mut Vec<String>) -> Result<Regression> {
         let mut formula = self.parse_formula()?;
-        for side in formula.time.iter_mut().chain([&mut formula.outcome, &mut formula.right_side]) {
+        let optional = formula.time.iter_mut().chain(&mut formula.entry).chain(&mut formula.strata);
+        for side in optional.chain([&mut formula.outcome, &mut formula.right_side]) {
             side.respell_columns(schema);
         }
         let model = match formula.family {
-            FamilyOption::Linear | FamilyOption::Poisson => Model::Mean,
             FamilyOption::Logistic => Model::Logistic,
             FamilyOption::Cox => Model::Cox,
+            _ => Model::Mean,
         };
         let rewrite = |literal: &str| {
             syntax::replace_token(&self.formula, formula.outcome.column_position(), |column| {
@@ -147,11 +178,21 @@ impl RegressArgs {
             exposure.is_none() || formula.family == FamilyOption::Poisson,
             "an exposure or offset needs --family poisson"
         );
+        let entry =
+            formula.entry.as_ref().map(|entry| resolve_quantity(entry, schema)).transpose()?;
+        let cox = CoxOptions {
+            rejects_negative_times: entry.is_none()
+                && time.as_ref().is_some_and(|time| cox::may_be_negative_duration(time, schema)),
+            entry,
+            strata: cox::resolve_strata(&formula.strata, schema, cautions)?,
+            agency_strata: self.cox.agency_strata,
+            ph_test: self.cox.ph_test,
+        };
         let response = match (formula.family, time) {
             (_, Some(time)) => Response::Cox { time, event: outcome },
             (FamilyOption::Poisson, None) => Response::Poisson { outcome, exposure },
             (FamilyOption::Logistic, None) => Response::Logistic { outcome },
-            (FamilyOption::Linear | FamilyOption::Cox, None) => Response::Linear { outcome },
+            (_, None) => Response::Linear { outcome },
         };
         Ok(Regression {
             response,
@@ -160,6 +201,7 @@ impl RegressArgs {
             intercept: right.intercept,
             weight: self.weight.as_ref().map(|name| schema.spelling(name)),
             agency_effects: self.agency_effects,
+            cox,
         })
     }
 
@@ -172,12 +214,13 @@ impl RegressArgs {
         cautions
     }
 
-    /// Returns the outcome, time, exposure, weight and grouping columns, which `.` in a formula excludes.
+    /// Returns the outcome, time, exposure, weight, stratifying and grouping columns, which `.` in a formula excludes.
     fn reserved_columns(&self, formula: &Formula) -> Vec<String> {
         let mut names: Vec<String> = self.exposure.iter().chain(&self.weight).cloned().collect();
         names.extend(self.subgroups.constant_columns());
         names.dedup();
-        for side in formula.time.iter().chain([&formula.outcome]) {
+        let optional = formula.time.iter().chain(&formula.entry).chain(&formula.strata);
+        for side in optional.chain([&formula.outcome]) {
             side.collect_columns(&mut names);
         }
         names
@@ -199,6 +242,7 @@ impl Request for RegressArgs {
 
     fn compile(&self, schema: &Schema) -> Result<Analysis> {
         let model = self.resolve(schema, &mut Vec::new())?;
+        cox::check_terms(&model)?;
         preflight::check(&model, schema)?;
         self.subgroups.compile(model, schema)
     }
@@ -213,7 +257,9 @@ impl Request for RegressArgs {
             Analysis::Subgroups(groups) => subgroups::forecast(groups, forecast),
             _ => forecast::report(model, forecast),
         };
-        Ok(report?.with_cautions(self.cautions(model, schema)))
+        let mut report = report?;
+        cox::add_to_forecast(&mut report, model, forecast);
+        Ok(report.with_cautions(self.cautions(model, schema)))
     }
 
     fn finish(&self, schema: &Schema, outcome: &Outcome) -> Result<Report> {

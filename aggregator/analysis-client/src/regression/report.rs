@@ -8,7 +8,7 @@ use tributary_analysis_rounds::regression::{
 };
 use tributary_render::{Section, Table};
 
-use super::bias;
+use super::{bias, cox};
 use crate::descriptive::display::{format_count, into_fields};
 use crate::estimates::{CSV_FIELDS, Estimate, to_csv};
 use crate::plot::{Forest, ForestRow, forest};
@@ -78,14 +78,17 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
         if persons.is_some() { ", clustered by person" } else { "" },
         if context.is_exact { "" } else { "; they cover sampling error and noise" }
     );
-    // With noise, events are counted as a share of each person's rows, which does not give their number.
-    let averages_rows = !context.is_exact && context.records_per_person > Some(1);
+    // With noise, events are counted as a share of each person's rows, which does not give their number. A stratified
+    // model counts them in a round of its own.
+    let averages_rows =
+        !context.is_exact && context.records_per_person > Some(1) && !model.cox.is_stratified();
     let shows_events = family == Family::Cox && !averages_rows;
     let facts = [
         ("records used", count(fit.counts.records)),
         ("persons", count(persons)),
         ("rows of a person", bias::describe_row_limit(context).unwrap_or_default()),
         ("events", count(fit.counts.events.filter(|_| shows_events))),
+        ("strata", if fit.strata.len() > 1 { fit.strata.len().to_string() } else { String::new() }),
         (
             "reference",
             references
@@ -154,6 +157,9 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
         warnings: warnings(family, &terms, &fit, outcome),
         ..Report::default()
     };
+    if family == Family::Cox {
+        cox::add_to_report(&mut report, model, &fit, context);
+    }
     stored_fit::splines::add_to_report(&mut report, &fit.splines, &context.agencies)?;
     Ok(report.with_cautions(bias::warnings(model, context, &biased)))
 }
@@ -180,7 +186,17 @@ fn warnings(family: Family, terms: &[Estimate], fit: &Fit, outcome: &Outcome) ->
                 .to_owned(),
         );
     }
-    if fit.has_coarse_times {
+    if fit.has_coarse_times && !fit.strata.is_empty() {
+        let remedy = if outcome.context.is_exact {
+            "Use fewer strata or terms."
+        } else {
+            "The intervals were widened by an estimate of that bias. Use a larger epsilon, or remove terms that follow \
+             the time scale closely, such as the age at entry where age is the time."
+        };
+        warnings.push(format!(
+            "The hazard ratios may be biased, because the rows at risk change much within a bin of time. {remedy}"
+        ));
+    } else if fit.has_coarse_times {
         let remedy = if outcome.context.methods.is_14() {
             "Unless these times are tied, use a larger epsilon, or bounds of the time column that are closer to its values."
         } else {

@@ -26,6 +26,7 @@ fn schema() -> Schema {
             kind: wards,
             card: ColumnCard::default(),
             is_proposed: true,
+            is_derived: false,
         },
         column("age", "number = { min = 0, max = 120 }"),
         // 2020-01-01 is day 18,262.

@@ -26,6 +26,7 @@ pub struct MergedColumn {
     is_proposed: bool,
     /// Whether one description was proposed for all agencies, which therefore all fit it.
     is_shared_proposal: bool,
+    is_derived: bool,
 }
 
 /// One agency's description of a column.
@@ -93,6 +94,12 @@ impl MergedColumn {
         self.is_proposed
     }
 
+    /// Whether the column is a derived variable.
+    #[must_use]
+    pub fn is_derived(&self) -> bool {
+        self.is_derived
+    }
+
     /// Returns the description as it was written, if only one agency has one.
     #[must_use]
     pub fn only_card(&self) -> Option<&ColumnCard> {
@@ -138,6 +145,7 @@ impl MergedColumn {
             absent_at,
             is_proposed: false,
             is_shared_proposal: false,
+            is_derived: false,
         };
         if !column.descriptions.is_empty() {
             let cards: Vec<&ColumnCard> = column.fitting().map(|own| &own.card).collect();
@@ -164,12 +172,13 @@ impl MergedColumn {
             absent_at: Vec::new(),
             is_proposed: true,
             is_shared_proposal: true,
+            is_derived: false,
         }
     }
 
     /// Creates a derived variable, which every agency that has its sources can compute.
     pub(super) fn from_expression(name: &str, card: ColumnCard, is_proposed: bool) -> Self {
-        Self { is_proposed, ..Self::from_proposal(name, card, Vec::new()) }
+        Self { is_proposed, is_derived: true, ..Self::from_proposal(name, card, Vec::new()) }
     }
 
     pub(super) fn mark_proposed(&mut self) {

@@ -42,6 +42,8 @@ pub struct ColumnInfo {
     pub card: ColumnCard,
     /// Whether the description was proposed from the rows of local files, so that it is not public.
     pub is_proposed: bool,
+    /// Whether it is a derived variable, whose bounds follow from its expression and may be far too wide.
+    pub is_derived: bool,
 }
 
 /// The type and public range of a column.
@@ -134,7 +136,13 @@ impl ColumnInfo {
                 values: values.filter(|values| (1..=MAX_VALUES).contains(&values.len()))?,
             },
         };
-        Some(Self { name: name.to_owned(), kind, card: card.clone(), is_proposed })
+        Some(Self {
+            name: name.to_owned(),
+            kind,
+            card: card.clone(),
+            is_proposed,
+            is_derived: false,
+        })
     }
 
     /// Returns the listed values of a numeric column in the card's order, which begins with the reference level.

@@ -84,7 +84,7 @@ impl FormulaEvent {
         }
         let Some(pair) = pair else {
             return find_constant_event(kind)
-                .map_or_else(|| Err(refuse_many_values(column, &formula)), known);
+                .map_or_else(|| Err(refuse_many_values(column, model, &formula)), known);
         };
         let purpose = match model {
             Model::Mean | Model::Logistic => Purpose::Probability,
@@ -170,7 +170,11 @@ fn refuse_stated_event(name: &str, event: &str) -> String {
 
 /// Words the refusal of an outcome that does not have two values. Its example compares the column with a value that
 /// the column can have.
-fn refuse_many_values(column: &ColumnInfo, formula: &dyn Fn(&str) -> String) -> String {
+fn refuse_many_values(
+    column: &ColumnInfo,
+    model: Model,
+    formula: &dyn Fn(&str) -> String,
+) -> String {
     let values: Vec<String> = match &column.kind {
         ColumnKind::Category { values } => values.clone(),
         ColumnKind::Number { values: Some(values), .. } => {
@@ -186,10 +190,12 @@ fn refuse_many_values(column: &ColumnInfo, formula: &dyn Fn(&str) -> String) -> 
     };
     let example = values.iter().find(|value| names_event(value)).or(values.last());
     let shown = values.get(..MAX_SHOWN_VALUES).unwrap_or(&values);
+    let is_timed = matches!(model, Model::Cox | Model::Curves);
+    let limit = if is_timed { ". Competing risks are not supported" } else { "" };
     let omitted = if shown.len() < values.len() { " and others" } else { "" };
     format!(
         "name the event: {} must have two values, but it has {}{omitted}. Write a comparison, as in {}, which counts \
-         every other value as no event",
+         every other value as no event{limit}",
         column.name,
         shown.join(", "),
         formula(example.map_or("", String::as_str))

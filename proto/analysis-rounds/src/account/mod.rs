@@ -98,6 +98,8 @@ pub enum Omission {
     Unlisted,
     /// A value cannot be used, such as 0 under a logarithm.
     Invalid,
+    /// Its follow-up does not begin before it ends.
+    EntryAfterExit,
     /// It was not in the random sample of its person's rows.
     PersonLimit,
     /// The table has more rows than the privacy plan covers.

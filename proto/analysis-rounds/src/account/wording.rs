@@ -145,6 +145,7 @@ impl Omission {
             Self::NoPerson | Self::Missing => "missing",
             Self::Unlisted => "not listed",
             Self::Invalid => "invalid",
+            Self::EntryAfterExit => "not after entry",
             Self::PersonLimit => "limit per person",
             Self::RowLimit => "limit per table",
             Self::Unexplained => "unexplained",
@@ -178,6 +179,10 @@ impl Omission {
             ),
             Self::Invalid => format!(
                 "{column} has a value that cannot be used here. Check the column's coding and the formula."
+            ),
+            Self::EntryAfterExit => format!(
+                "the exit in {column} is not after the entry, which leaves no time at risk. Check the order and the \
+                 units of the two times. To keep events on the day of entry, add half a day to the exit."
             ),
             Self::PersonLimit => {
                 "each person's rows were sampled at random. Persons with many rows count for \

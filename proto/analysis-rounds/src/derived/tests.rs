@@ -286,6 +286,7 @@ fn a_row_is_weighted_by_the_probability_of_the_other_treatment() {
         intercept: true,
         weight: None,
         agency_effects: false,
+        cox: crate::regression::CoxOptions::default(),
     };
     let overlap = Overlap { model, coefficients: vec![-1.0, 1.0 + libm::log(3.0)] };
     let variable = |name| Variable { name, kind: VariableKind::Number { min: 0.0, max: 1.0 } };

@@ -1,6 +1,7 @@
 //! The design matrix of a model: checks the model against the job's `Context` (its columns and agencies, and whether
 //! the job adds noise), and encodes one row at a time.
 
+use super::cox::CoxDesign;
 use super::quantity::Quantity;
 use super::reader::Reader;
 use super::spec::{Factor, Family, Regression};
@@ -33,6 +34,7 @@ pub(super) struct Design {
     /// The exposure of a Poisson model, or the follow-up time of a Cox model.
     pub duration: Option<Reader>,
     pub weight: Option<Reader>,
+    pub cox: CoxDesign,
     /// Whether an intercept or a baseline hazard absorbs the terms' means.
     pub has_baseline: bool,
     pub records_per_person: Option<u32>,
@@ -45,6 +47,9 @@ pub(super) struct Observation {
     pub outcome: f64,
     pub duration: f64,
     pub weight: f64,
+    /// The time after which the row is at risk, which is minus infinity in a model without entry times.
+    pub entry: f64,
+    pub stratum: usize,
 }
 
 /// The coordinates in which a model is fitted: term `j` is `(value - centres[j]) * factors[j]`.
@@ -106,6 +111,8 @@ impl Design {
         }
         let number = |quantity: &Quantity| Reader::new(quantity, &[], context);
         let (outcome, duration) = model.response.quantities();
+        let mut duration = duration.map(number).transpose()?;
+        let cox = CoxDesign::new(model, context, duration.as_mut())?;
         let mut design = Self {
             family,
             inputs,
@@ -113,7 +120,8 @@ impl Design {
             terms,
             names,
             outcome: number(outcome)?,
-            duration: duration.map(number).transpose()?,
+            duration,
+            cox,
             weight: model
                 .weight
                 .as_deref()
@@ -159,12 +167,22 @@ impl Design {
         };
         let outcome = self.outcome.read(row, agency)?;
         let (duration, weight) = (optional(&self.duration)?, optional(&self.weight)?);
+        let (entry, stratum) =
+            (self.cox.read_entry(row, agency)?, self.cox.read_stratum(row, agency)?);
         let is_valid = match self.family {
             Family::Poisson => outcome >= 0.0 && duration > 0.0,
-            Family::Cox => outcome == 0.0 || outcome == 1.0,
+            Family::Cox => {
+                (outcome == 0.0 || outcome == 1.0) && self.cox.is_in_order(entry, duration)
+            }
             Family::Linear | Family::Logistic => true,
         };
-        (is_valid && weight > 0.0).then_some(Observation { outcome, duration, weight })
+        (is_valid && weight > 0.0).then_some(Observation {
+            outcome,
+            duration,
+            weight,
+            entry,
+            stratum,
+        })
     }
 
     /// Computes a row's standardised terms from its `inputs`, and writes them to `terms`.

@@ -2,7 +2,7 @@
 
 use super::design::Design;
 use super::spline::FittedSpline;
-use crate::linear_algebra::Matrix;
+use crate::linear_algebra::{Matrix, dot};
 
 /// Estimates with their covariance, which includes both sampling error and privacy noise.
 #[derive(Debug, Clone, PartialEq)]
@@ -16,10 +16,47 @@ pub struct Fit {
     /// Whether the clip norm was raised considerably, which widens the confidence intervals, to
     /// allow for outliers that the noise may hide.
     pub has_long_tail: bool,
-    /// Whether the bins of follow-up time of a noisy Cox model are so coarse that they may bias a coefficient.
+    /// Whether the bins of follow-up time of a Cox model are so coarse that they may bias a coefficient.
     pub has_coarse_times: bool,
     /// The knots of each spline.
     pub splines: Vec<FittedSpline>,
+    /// The strata of a stratified Cox model, in the order of [`CoxOptions::stratum_names`](super::CoxOptions::stratum_names).
+    pub strata: Vec<Stratum>,
+    /// The test of proportional hazards, if the model asks for it.
+    pub ph_test: Option<ScoreTest>,
+}
+
+/// The size of one stratum of a Cox model.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Stratum {
+    /// The number of usable rows; `None` if the sums are noisy.
+    pub records: Option<f64>,
+    /// The number of events. With noise, they are weighted by the sampling weights, scaled to a mean of 1.
+    pub events: f64,
+    /// The weight of the stratum's events in the fit. It is below 1 where they are few in relation to the noise.
+    pub weight: f64,
+}
+
+/// The score for adding each term's product with a function of time to a Cox model, and its covariance if the hazards are
+/// proportional. The terms' scales, and the basis of a spline's columns, are arbitrary.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ScoreTest {
+    pub(super) score: Vec<f64>,
+    pub(super) covariance: Matrix,
+    /// Whether the covariance comes from the units' scores, and not from the model's information.
+    pub is_robust: bool,
+}
+
+impl ScoreTest {
+    /// Returns the statistic of the terms with these indices, which has a chi-square distribution with one degree of
+    /// freedom for each. Returns `None` if their scores have no variance, as when all events are at one time.
+    pub fn statistic(&self, terms: &[usize]) -> Option<f64> {
+        let score = terms.iter().map(|term| self.score.get(*term).copied());
+        let score: Vec<f64> = score.collect::<Option<_>>()?;
+        let covariance = Matrix::from_fn(terms.len(), |a, b| self.covariance[(terms[a], terms[b])]);
+        let whitened = covariance.cholesky(1e-10).ok()?.invert_lower().apply(&score);
+        Some(dot(&whitened, &whitened)).filter(|value| value.is_finite() && !terms.is_empty())
+    }
 }
 
 /// One coefficient, on the scale of the linear predictor.
@@ -110,6 +147,8 @@ impl Fit {
             has_long_tail: false,
             has_coarse_times: false,
             splines: Vec::new(),
+            strata: Vec::new(),
+            ph_test: None,
         }
     }
 }

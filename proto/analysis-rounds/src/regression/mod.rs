@@ -5,6 +5,7 @@
 //! needs other state.
 
 mod baseline;
+mod cox;
 mod design;
 mod exact;
 mod extremes;
@@ -23,13 +24,14 @@ pub(crate) mod tests;
 mod time_grid;
 mod triangle;
 
+pub use cox::MAX_STRATA;
 use design::{Design, Standardisation};
 pub use design::{INTERCEPT, MAX_EXACT_TERMS, MAX_INTERACTION_ORDER, MAX_NOISY_TERMS};
-pub use fit::{Bias, Counts, Estimate, Fit, Precision, Withheld};
+pub use fit::{Bias, Counts, Estimate, Fit, Precision, ScoreTest, Stratum, Withheld};
 pub use predictor::Predictor;
 pub use quantity::{Quantity, Transformation};
 pub(crate) use reader::Reader;
-pub use spec::{Factor, Family, Input, Regression, Response};
+pub use spec::{CoxOptions, Factor, Family, Input, Regression, Response};
 pub use spline::{Basis, FittedSpline, MAX_KNOTS, Spline, shortest_decimal};
 
 use crate::account::RowCheck;
@@ -149,7 +151,8 @@ impl Method for Regression {
         let quantities = duration
             .into_iter()
             .chain([outcome])
-            .chain(self.inputs.iter().map(|input| &input.quantity));
+            .chain(self.inputs.iter().map(|input| &input.quantity))
+            .chain(self.cox.quantities());
         let mut seen = std::collections::BTreeSet::new();
         let names = quantities.map(|quantity| &quantity.column).chain(&self.weight);
         names.filter(|name| seen.insert(*name)).cloned().collect()
@@ -195,7 +198,7 @@ impl Method for Regression {
     }
 
     fn describe(&self, context: &Context) -> Vec<String> {
-        let is_cox = self.response.family() == Family::Cox;
+        let is_plain_cox = self.response.family() == Family::Cox && !self.cox.is_stratified();
         let mut sentences = vec![
             format!(
                 "The researcher fits the model {} and gets one coefficient for each term, with its standard error.",
@@ -213,7 +216,7 @@ impl Method for Regression {
             "One round counts the records by how strongly they influence the model, to limit that influence.",
         );
         add(
-            is_cox && !context.is_exact && !context.methods.is_14(),
+            is_plain_cox && !context.is_exact && !context.methods.is_14(),
             "One round counts events and censored records in 60 intervals of time.",
         );
         add(
@@ -225,11 +228,11 @@ impl Method for Regression {
             "The first round counts persons by their number of rows, in seven classes.",
         );
         add(
-            is_cox && !context.is_exact && context.methods.is_14(),
+            is_plain_cox && !context.is_exact && context.methods.is_14(),
             "Two rounds count events and censored records, and sum their times, in up to 128 intervals of time.",
         );
         add(
-            is_cox && context.is_exact,
+            is_plain_cox && context.is_exact,
             "Counts and sums of the terms are also released for up to 1,801 short intervals of time. Where an interval has \
              a single record, they show that record's time and its values in the model's columns.",
         );
@@ -241,6 +244,7 @@ impl Method for Regression {
             self.agency_effects,
             "Each agency has a term of its own, which shows its number of records, its column means and how its outcomes differ from the others'.",
         );
+        sentences.extend(self.cox.describe(context));
         sentences.extend(self.describe_splines(context));
         sentences.extend(
             self.weight
@@ -257,6 +261,6 @@ impl Method for Regression {
     }
 
     fn singles_out_agencies(&self) -> bool {
-        self.agency_effects
+        self.agency_effects || self.cox.agency_strata
     }
 }

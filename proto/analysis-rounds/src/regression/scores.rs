@@ -5,7 +5,7 @@
 //! `W`, a unit's score is `g = Σ w r W u` and its information is `Σ w v (W u)(W u)'`, both summed over its rows before
 //! any clipping. Its meat, the middle factor of the sandwich covariance, is `g g'`. A unit is a record or a person.
 
-use super::baseline::Baseline;
+use super::baseline::{Baseline, Centring};
 use super::design::{Design, Observation, Standardisation};
 use super::extremes::Extremes;
 use super::leverage::{ExtremeTerm, LeverageLimit};
@@ -28,6 +28,9 @@ pub(super) const NORM_BINS: usize = 21;
 
 /// A unit's squared Pearson residual is clipped to this multiple of the current dispersion.
 pub(super) const DISPERSION_CLIP: f64 = 9.0;
+
+/// The logarithm of a row's relative hazard in a noisy Cox model is capped at this, to prevent overflow.
+pub(super) const MAX_LOG_RISK: f64 = 30.0;
 
 /// Returns the length of a round's vector for `size` parameters.
 pub(super) fn length(size: usize) -> usize {
@@ -89,6 +92,8 @@ pub(super) struct Scorer {
     point: Point,
     whitening: LowerTriangle,
     baseline: Option<Baseline>,
+    /// The risk sets of a stratified Cox model, which has an intercept instead of a `baseline`.
+    centring: Option<Centring>,
     /// `exp` of each baseline parameter.
     hazards: Vec<f64>,
     /// The last rows and columns of `W`, transposed: row `k` is the whitened indicator of interval `k`.
@@ -122,6 +127,7 @@ impl Scorer {
             point: point.clone(),
             whitening: LowerTriangle::new(&point.whitening),
             baseline: baseline.cloned(),
+            centring: None,
             whitened_intervals: Matrix::from_fn(hazards.len(), |k, row| {
                 point.whitening[(count + row, count + k)]
             }),
@@ -133,6 +139,11 @@ impl Scorer {
     /// Gives less weight to the rows that exceed the limit.
     pub fn with_leverage_limit(self, leverage_limit: Option<LeverageLimit>) -> Self {
         Self { leverage_limit, ..self }
+    }
+
+    /// Centres the rows' terms on the risk sets of a stratified Cox model.
+    pub fn with_centring(self, centring: Centring) -> Self {
+        Self { centring: Some(centring), ..self }
     }
 
     fn size(&self) -> usize {
@@ -178,6 +189,11 @@ impl Scorer {
             let predictor = dot(terms, &self.point.parameters) + self.point.offset;
             let weight = observation.weight * self.point.weight_factor;
             self.whitening.apply(terms, whitened);
+            let centring = self.centring.as_ref().map(|centring| {
+                let span = centring.axis.span(observation);
+                centring.centre_at_entry(span, whitened);
+                (centring, span)
+            });
             let (mut row_factor, mut information_factor) = (1.0, 1.0);
             if let Some(limit) = &self.leverage_limit {
                 limit.track_extreme(whitened, &mut totals.extreme);
@@ -197,7 +213,7 @@ impl Scorer {
                 };
                 let cumulative_hazard =
                     (0..=last).map(expected).sum::<f64>().max(f64::MIN_POSITIVE);
-                let risk = weight * libm::exp(predictor.min(30.0));
+                let risk = weight * libm::exp(predictor.min(MAX_LOG_RISK));
                 let mean = &mut terms[term_count..];
                 (0..=last).for_each(|k| {
                     add_scaled(
@@ -224,6 +240,16 @@ impl Scorer {
                 add_scaled(&mut score[term_count..], weight * observation.outcome, scratch);
                 mean.fill(0.0);
                 (weight * observation.outcome - risk * cumulative_hazard, risk * cumulative_hazard)
+            } else if let Some((centring, span)) = centring {
+                // The information is that of the mean centred terms, plus that of their trend over the row's time.
+                let (event, trend) = (weight * observation.outcome, &mut *terms);
+                let exposure = centring.centre_on_exposure(span, event, whitened, score, trend);
+                let expected = weight * libm::exp(predictor.min(MAX_LOG_RISK)) * exposure.hazard;
+                triangle::add_outer(information, factor * expected, trend);
+                totals.trace += information_factor * expected * dot(trend, trend);
+                totals.limited_rows += u64::from(!centring.uses(span.stratum));
+                // A unit without exposure has a Pearson residual of 0, and not 0 / 0.
+                (event * exposure.event_weight - expected, expected.max(1e-100))
             } else {
                 let (mean, variance) =
                     mean_and_variance(self.design.family, predictor, observation);

@@ -23,6 +23,27 @@ pub struct Regression {
     pub weight: Option<String>,
     /// Whether every agency but the first in the job's list gets an indicator term.
     pub agency_effects: bool,
+    /// What a Cox model has beyond a time, an event and terms.
+    #[serde(default, skip_serializing_if = "CoxOptions::is_unused")]
+    pub cox: CoxOptions,
+}
+
+/// The options of a Cox model. Each needs manifest version 14.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct CoxOptions {
+    /// The time after which a row is at risk. Rows whose entry is not before their exit are left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub entry: Option<Quantity>,
+    /// Categorical variables. Each combination of their levels has a baseline hazard of its own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub strata: Vec<Input>,
+    /// Whether the agency is a further stratifying variable.
+    pub agency_strata: bool,
+    /// Whether further rounds test that the hazards are proportional.
+    pub ph_test: bool,
+    /// Whether the time is the length of follow-up, so that a negative value means an entry after the exit.
+    pub rejects_negative_times: bool,
 }
 
 /// A model's family and outcome columns.
@@ -175,10 +196,14 @@ impl Regression {
         let mut left = outcome.label();
         let is_cox = self.response.family() == Family::Cox;
         match second.map(Quantity::label) {
-            Some(time) if is_cox => left = format!("Surv({time}, {left})"),
+            Some(time) if is_cox => {
+                let entry = self.cox.entry.as_ref().map(|entry| entry.label() + ", ");
+                left = format!("Surv({}{time}, {left})", entry.unwrap_or_default());
+            }
             Some(exposure) => parts.push(format!("offset(log({exposure}))")),
             None => {}
         }
+        parts.extend(self.cox.strata.iter().map(|input| format!("strata({})", input.label())));
         let suffix = if self.intercept || is_cox { "" } else { " - 1" };
         format!("{left} ~ {}{suffix}", parts.join(" + "))
     }

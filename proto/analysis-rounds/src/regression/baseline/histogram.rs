@@ -106,6 +106,11 @@ pub(super) fn decode(grid: &TimeGrid, sum: &PublishedSum) -> Vec<Counts> {
 /// skewed times and wide bounds.
 pub(super) fn first_grid(design: &Design) -> TimeGrid {
     let (low, high) = design.duration.as_ref().map_or((0.0, 1.0), |time| time.range);
+    octave_grid(low, high)
+}
+
+/// Returns the bins of [`first_grid`] for these bounds.
+pub(super) fn octave_grid(low: f64, high: f64) -> TimeGrid {
     let origin = if high - low >= 1.0 { low.floor() } else { low };
     let top = libm::frexp(high - origin).1;
     let mut edges = vec![origin];

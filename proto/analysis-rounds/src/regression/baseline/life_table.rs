@@ -11,17 +11,21 @@ const MAX_PROBABILITY: f64 = 0.86;
 /// Builds the baseline from the histogram `sum` on `grid`.
 pub(super) fn baseline(grid: TimeGrid, sum: &PublishedSum) -> Baseline {
     let (counts, noise) = (histogram::decode(&grid, sum), histogram::count_noise(sum));
-    let estimate = |index: usize| {
-        estimate_bin(&counts[index], tied_share(&grid, &counts, index, noise), noise)
-    };
-    let mut bins: Vec<Bin> = (0..counts.len()).map(estimate).collect();
+    let mut bins = estimate_bins(&grid, &counts, noise);
     intervals::assign(&mut bins, &counts, noise);
     let error = binning_error(&bins, &counts, noise);
     Baseline::from_bins(grid, bins, error)
 }
 
+/// Estimates each bin's hazard and ties. `noise` is the standard deviation of the noise in a count.
+pub(super) fn estimate_bins(grid: &TimeGrid, counts: &[Counts], noise: f64) -> Vec<Bin> {
+    let estimate =
+        |index: usize| estimate_bin(&counts[index], tied_share(grid, counts, index, noise), noise);
+    (0..counts.len()).map(estimate).collect()
+}
+
 /// Estimates the bias from treating a narrow cluster of events as tied, although it may hide an order.
-fn binning_error(bins: &[Bin], counts: &[Counts], noise: f64) -> BinningError {
+pub(super) fn binning_error(bins: &[Bin], counts: &[Counts], noise: f64) -> BinningError {
     let total: f64 = bins.iter().map(|bin| bin.events).sum();
     let mut error = BinningError::default();
     for (bin, counts) in bins.iter().zip(counts) {

@@ -7,13 +7,20 @@
 //! An error of `H` biases a coefficient only to the extent that the records at risk change within an interval. The
 //! histogram's bins therefore follow the events (`histogram`), and the intervals end where many records leave
 //! (`intervals`). Jobs before manifest version 14 use one histogram on a grid that depends only on the bounds (`fixed`).
+//!
+//! A model with strata or entry times has no such parameters. Its rounds use `axis` and `centring` instead.
 
+mod axis;
+mod centring;
 mod fixed;
 mod histogram;
 mod intervals;
 mod life_table;
 #[cfg(test)]
 mod tests;
+
+pub(super) use axis::{BinEvents, MAX_FIRST_BINS, Span, TimeAxis};
+pub(super) use centring::{Centring, Step};
 
 use super::design::{Design, Observation};
 use super::fit::Fit;

@@ -9,14 +9,22 @@ use crate::regression::spec::Family;
 /// A term is collinear if the terms before it explain all but this share of its variance.
 const COLLINEAR_TOLERANCE: f64 = 2e-13;
 
+/// Like [`COLLINEAR_TOLERANCE`], within risk sets, whose sums are differences and so have larger rounding errors.
+const RISK_SET_TOLERANCE: f64 = 1e-11;
+
 /// Checks that there are enough rows, and that the outcome and every term vary.
 pub(super) fn check_moments(design: &Design, scaling: &Scaling) -> Result<(), AnalysisError> {
     let (term_count, counts) = (design.terms.len(), scaling.counts);
     if counts.units <= design.result_names().len() as f64 {
         let unit = if design.records_per_person.is_some() { "persons" } else { "rows" };
+        let order = if design.cox.entry.is_some() {
+            ", or because they do not enter before their exit"
+        } else {
+            ""
+        };
         return Err(AnalysisError(format!(
             "the model has {} coefficients but only {} usable {unit}; {} rows were left out for a missing or invalid \
-             value. Check the filter, or use fewer columns",
+             value{order}. Check the filter, or use fewer columns",
             design.result_names().len(),
             counts.units,
             counts.left_out
@@ -56,6 +64,25 @@ pub(super) fn check_moments(design: &Design, scaling: &Scaling) -> Result<(), An
         )));
     }
     Ok(())
+}
+
+/// Checks that the terms of a stratified Cox model vary among the rows that are at risk together. `information` is in
+/// standardised coordinates.
+pub(super) fn check_risk_sets(
+    design: &Design,
+    information: &Matrix,
+    events: f64,
+) -> Result<(), AnalysisError> {
+    let is_constant = |term: &usize| information[(*term, *term)] <= RISK_SET_TOLERANCE * events;
+    let constant: Vec<usize> = (0..design.terms.len()).filter(is_constant).collect();
+    if constant.is_empty() {
+        return check_rank(design, information, Some(RISK_SET_TOLERANCE));
+    }
+    Err(AnalysisError(format!(
+        "{}: the same in all rows of a stratum that are at risk at one time, so the baseline hazards absorb the \
+         effect; remove it from the formula",
+        format_term_names(design, &constant)
+    )))
 }
 
 /// Checks the rank of an information matrix in standardised coordinates, whose last parameter may be the intercept.

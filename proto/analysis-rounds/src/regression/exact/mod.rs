@@ -4,12 +4,16 @@
 //! from the records.
 
 mod diagnosis;
+mod refinement;
 mod risk_sets;
 mod scaling;
+mod timeline;
+mod trend;
 
 pub(super) use diagnosis::check_rank;
-use risk_sets::{RiskRound, RiskSet};
+use risk_sets::{Evaluation, RiskRound, RiskSet};
 use scaling::{MAX_SCALING_ROUNDS, Scaling, max_time_bins};
+use trend::Trend;
 
 use super::design::{Design, Standardisation};
 use super::fit::Fit;
@@ -24,6 +28,11 @@ use crate::{AnalysisError, PublishedSum, RoundProgram, Shape};
 const MAX_LINEAR_STEPS: usize = 4;
 /// Maximum number of Newton rounds for the other model families.
 const MAX_STEPS: usize = 30;
+/// Replaces [`MAX_STEPS`] for a stratified Cox model, whose vectors are long even in the rounds that compute nothing.
+const MAX_STRATIFIED_STEPS: usize = 18;
+
+/// The result of a stratified Cox model warns if its bins of time may bias a coefficient by this many standard errors.
+const MAX_BINNING_BIAS: f64 = 0.25;
 
 /// The iteration ends when the squared length of a step, in standard errors, is below this.
 const TOLERANCE: f64 = 1e-8;
@@ -31,14 +40,6 @@ const TOLERANCE: f64 = 1e-8;
 /// A step changes the coefficient of an indicator by at most this much, since the Newton step for a rare level can
 /// overshoot greatly.
 const MAX_INDICATOR_STEP: f64 = 4.0;
-
-/// Sums at one point, in whitened coordinates.
-#[derive(Debug, Clone)]
-struct Evaluation {
-    score: Vec<f64>,
-    information: Matrix,
-    loss: f64,
-}
 
 /// The best point so far, and the Newton step from it.
 #[derive(Debug, Clone)]
@@ -72,10 +73,12 @@ struct Iteration {
     has_converged: bool,
 }
 
-/// The phases of a fit: measuring the terms' means and variances, Newton's method, and the result.
+/// The phases of a fit: measuring the terms' means and variances, Newton's method, a Cox model's test of
+/// proportional hazards, and the result.
 enum Stage {
     Scaling(Box<Scaling>),
     Newton(Box<Iteration>),
+    Trend(Box<Trend>, Fit),
     Done(Result<Fit, AnalysisError>),
 }
 
@@ -86,19 +89,30 @@ pub(super) fn shape(design: &Design) -> Shape {
     } else {
         0
     };
-    let steps = if design.family == Family::Linear { MAX_LINEAR_STEPS } else { MAX_STEPS };
+    let steps = match design.family {
+        Family::Linear => MAX_LINEAR_STEPS,
+        _ if design.cox.is_stratified => MAX_STRATIFIED_STEPS,
+        _ => MAX_STEPS,
+    };
+    let test = if design.cox.ph_test { trend::ROUNDS } else { 0 };
     // One more round after the Newton rounds sums the outer products of the scores, for the covariance.
     Shape {
-        rounds: (MAX_SCALING_ROUNDS + steps + 1) as u32,
+        rounds: (MAX_SCALING_ROUNDS + steps + 1 + test) as u32,
         length: (scores::length(size) + bins).max(Scaling::length(design)),
     }
 }
 
 /// Returns the round that follows the `earlier` sums, or `None` if the fit has finished or failed.
 pub(super) fn round(design: &Design, earlier: &[PublishedSum]) -> Option<Box<dyn RoundProgram>> {
+    // Only a round after the end of the fit has no sums at all. Replaying a stratified model for each would be slow.
+    let is_empty = |sum: &PublishedSum| sum.values.iter().all(|value| *value == 0.0);
+    if design.cox.is_stratified && earlier.last().is_some_and(is_empty) {
+        return None;
+    }
     match replay(design, earlier) {
         Stage::Scaling(scaling) => Some(scaling),
         Stage::Newton(iteration) => Some(iteration.program(design)),
+        Stage::Trend(trend, _) => Some(trend.program(design)),
         Stage::Done(_) => None,
     }
 }
@@ -106,6 +120,7 @@ pub(super) fn round(design: &Design, earlier: &[PublishedSum]) -> Option<Box<dyn
 pub(super) fn fit(design: &Design, sums: &[PublishedSum]) -> Result<Fit, AnalysisError> {
     match replay(design, sums) {
         Stage::Done(result) => result,
+        Stage::Trend(_, fit) => Ok(fit),
         Stage::Newton(iteration) => Err(iteration.failure(design)),
         Stage::Scaling(_) => Err(diagnosis::no_convergence(design, &[])),
     }
@@ -126,8 +141,15 @@ fn replay(design: &Design, sums: &[PublishedSum]) -> Stage {
                 }
             }
             Stage::Newton(iteration) if iteration.has_converged => {
-                Stage::Done(iteration.finish(design, &sum.values))
+                match (iteration.finish(design, &sum.values), iteration.into_trend(design)) {
+                    (Ok(fit), Some(trend)) => Stage::Trend(Box::new(trend), fit),
+                    (result, _) => Stage::Done(result),
+                }
             }
+            Stage::Trend(mut trend, fit) => match trend.advance(design, &sum.values) {
+                None => Stage::Trend(trend, fit),
+                ph_test => Stage::Done(Ok(Fit { ph_test, ..fit })),
+            },
             Stage::Newton(mut iteration) => match iteration.advance(design, &sum.values) {
                 Ok(()) => Stage::Newton(iteration),
                 Err(error) => Stage::Done(Err(error)),
@@ -177,11 +199,7 @@ impl Iteration {
             spread * spread + point.offset * point.offset * variance * variance
         });
         Self {
-            risk_sets: scaling
-                .times
-                .as_ref()
-                .map(|(_, histogram)| RiskSet::from_histogram(histogram))
-                .unwrap_or_default(),
+            risk_sets: scaling.timeline.as_ref().map(RiskSet::from_timeline).unwrap_or_default(),
             scaling,
             point,
             accepted: None,
@@ -207,11 +225,11 @@ impl Iteration {
         // The traces of all privacy units' information matrices add up to about the number of rows times the number of
         // parameters. One unit's trace may reach 1,000 times that total before it counts as an overflow.
         let max_trace = 1000.0 * self.records() * self.point.parameters.len() as f64;
-        if let Some(times) = &self.scaling.times {
+        if let Some(timeline) = &self.scaling.timeline {
             return Box::new(RiskRound::new(
                 design,
                 &self.point,
-                times,
+                timeline,
                 &self.risk_sets,
                 kind,
                 max_trace,
@@ -264,6 +282,10 @@ impl Iteration {
         }
         self.steps += 1;
         let information = &evaluation.information;
+        if self.steps == 1 && design.cox.is_stratified {
+            let standardised = self.point.whitening.invert_lower().sandwich(information);
+            diagnosis::check_risk_sets(design, &standardised, records * self.variance)?;
+        }
         if self.steps == 2 {
             // Check the rank at the second step. By then whitening has magnified the direction with the least
             // information, so rounding error cannot hide a rank deficiency.
@@ -369,11 +391,22 @@ impl Iteration {
         let bread = to_original_units.times(&best.point.whitening.transpose()).times(&inverse);
         let mut parameters = best.point.parameters.clone();
         add_scaled(&mut parameters, 1.0, &best.step);
-        Ok(Fit::new(
-            design,
-            &to_original_units.apply(&parameters),
-            &bread.sandwich(&meat),
-            self.scaling.counts,
-        ))
+        let (values, covariance) = (to_original_units.apply(&parameters), bread.sandwich(&meat));
+        let mut fit = Fit::new(design, &values, &covariance, self.scaling.counts);
+        if let Some(timeline) = self.scaling.timeline.as_ref().filter(|_| design.cox.is_stratified)
+        {
+            let shrinkage = timeline.shrinkage();
+            fit.has_coarse_times = (0..size).any(|term| {
+                shrinkage * values[term].abs() > MAX_BINNING_BIAS * covariance[(term, term)].sqrt()
+            });
+            fit.strata = timeline.stratum_counts();
+        }
+        Ok(fit)
+    }
+
+    /// Starts the test of proportional hazards of a finished fit, if the model asks for it.
+    fn into_trend(self, design: &Design) -> Option<Trend> {
+        let best = self.accepted.filter(|_| design.cox.ph_test)?;
+        Some(Trend::new(self.scaling.timeline?, best.point, best.risk_sets, best.evaluation))
     }
 }

@@ -1,16 +1,16 @@
 //! Cox's partial likelihood with Efron's method for ties, on a fine grid of times.
 //!
 //! A record adds its risk `w exp(η)` (weight `w`, linear predictor `η`), and the product of this risk and its whitened
-//! terms `z`, to the last bin in which it is at risk. A bin's risk set is the sum over that bin and all later bins. The
+//! terms `z`, to the last bin in which it is at risk. A bin's risk set is the sum over that bin and all later bins of
+//! its stratum, so a record with an entry time subtracts the same from the bin before its first. The
 //! information also needs each record's cumulative hazard, which depends on the sums that the current round has yet to
 //! produce; the round therefore uses the cumulative hazard predicted from the previous round's sums, which becomes
 //! exact on convergence.
 
-use super::Evaluation;
+use super::timeline::{Span, Timeline};
 use crate::linear_algebra::{Matrix, add_scaled, dot};
 use crate::regression::design::{Design, Observation};
 use crate::regression::scores::{self, MatrixKind, Point};
-use crate::regression::time_grid::{TimeBin, TimeGrid};
 use crate::regression::triangle::{self, LowerTriangle};
 use crate::{Contribution, RoundProgram, Unit};
 
@@ -23,9 +23,19 @@ pub(super) fn values_per_bin(size: usize) -> usize {
     2 * (size + 1) + 1
 }
 
+/// Sums at one point, in whitened coordinates.
+#[derive(Debug, Clone)]
+pub(super) struct Evaluation {
+    pub score: Vec<f64>,
+    pub information: Matrix,
+    pub loss: f64,
+}
+
 /// The records that are at risk of one bin's events.
 #[derive(Debug, Clone, Default)]
 pub(super) struct RiskSet {
+    /// Whether the bin is the first of its stratum.
+    is_first: bool,
     event_count: f64,
     event_weight: f64,
     /// The total risk. `event_risk` is the part of it that belongs to the bin's events.
@@ -38,22 +48,22 @@ pub(super) struct RiskSet {
 
 impl RiskSet {
     /// Returns the risk sets of the unweighted model without terms.
-    pub fn from_histogram(histogram: &[TimeBin]) -> Vec<Self> {
-        let mut risk = 0.0;
-        let sets = histogram.iter().rev().map(|bin| {
-            let events = bin.events.round();
-            risk += events + bin.censored;
-            Self {
-                event_count: events,
-                event_weight: events,
-                risk,
-                event_risk: events,
-                ..Self::default()
-            }
+    pub fn from_timeline(timeline: &Timeline) -> Vec<Self> {
+        let bins = timeline.strata().flat_map(|bins| bins.iter().enumerate());
+        let sets = bins.map(|(index, bin)| Self {
+            is_first: index == 0,
+            event_count: bin.events,
+            event_weight: bin.events,
+            risk: bin.at_risk,
+            event_risk: bin.events,
+            ..Self::default()
         });
-        let mut sets: Vec<Self> = sets.collect();
-        sets.reverse();
-        sets
+        sets.collect()
+    }
+
+    /// Returns the risk set with the weights of its events multiplied by `factor`.
+    pub fn weighted(&self, factor: f64) -> Self {
+        Self { event_weight: factor * self.event_weight, ..self.clone() }
     }
 
     /// Predicts the risks after the parameters move by `length * step` in whitened coordinates, to first order.
@@ -100,6 +110,7 @@ pub(super) fn evaluate(
         add_scaled(&mut terms, 1.0, &events[1..]);
         let (event_weight, event_terms) = (events[size + 1], events[1..=size].to_vec());
         sets.push(RiskSet {
+            is_first: set.is_first,
             event_count: set.event_count,
             event_weight,
             risk,
@@ -107,6 +118,10 @@ pub(super) fn evaluate(
             terms: terms.clone(),
             event_terms,
         });
+        if set.is_first {
+            risk = 0.0;
+            terms.fill(0.0);
+        }
     }
     sets.reverse();
     let (score, second_moments) = values[scores::SCORE..].split_at(size);
@@ -161,9 +176,9 @@ pub(super) struct RiskRound {
     design: Design,
     point: Point,
     whitening: LowerTriangle,
-    grid: TimeGrid,
-    /// For each bin, the earliest position within it at which a censored record counts as at risk of the bin's events.
-    at_risk_from: Vec<f64>,
+    timeline: Timeline,
+    /// For each bin, a factor for the weights of its events; empty if there are none.
+    event_factors: Vec<f64>,
     /// For each bin, the exposure of its censored records and that of its events.
     exposures: Vec<[Exposure; 2]>,
     /// For each bin, the mean terms of the risk sets of its events.
@@ -178,7 +193,7 @@ impl RiskRound {
     pub fn new(
         design: &Design,
         point: &Point,
-        times: &(TimeGrid, Vec<TimeBin>),
+        timeline: &Timeline,
         sets: &[RiskSet],
         kind: MatrixKind,
         max_trace: f64,
@@ -187,6 +202,9 @@ impl RiskRound {
         let mut cumulative = Exposure { hazard: 0.0, mean_terms: vec![0.0; size] };
         let (mut exposures, mut event_means) = (Vec::new(), Vec::new());
         for set in sets {
+            if set.is_first {
+                cumulative = Exposure { hazard: 0.0, mean_terms: vec![0.0; size] };
+            }
             // Each array holds an increment of the cumulative hazard, the factor on `set.terms`, and the factor on
             // `set.event_terms`.
             let (mut censored_coefficients, mut event_coefficients, mut mean) =
@@ -220,8 +238,8 @@ impl RiskRound {
             design: design.clone(),
             point: point.clone(),
             whitening: LowerTriangle::new(&point.whitening),
-            grid: times.0.clone(),
-            at_risk_from: times.1.iter().map(|bin| bin.at_risk_from).collect(),
+            timeline: timeline.clone(),
+            event_factors: Vec::new(),
             exposures,
             event_means,
             kind,
@@ -229,59 +247,113 @@ impl RiskRound {
         }
     }
 
-    /// Returns the last bin in which a record is at risk, with its exposure until then.
-    fn locate(&self, observation: Observation) -> Option<(usize, &Exposure)> {
-        let (bin, position) = self.grid.locate(observation.duration);
-        let is_event = observation.outcome == 1.0;
-        let bin =
-            bin.checked_sub(usize::from(!is_event && position < *self.at_risk_from.get(bin)?))?;
-        Some((bin, &self.exposures.get(bin)?[usize::from(is_event)]))
+    /// Multiplies the weights of each bin's events. The round's risk sets must have been [`RiskSet::weighted`] alike.
+    pub fn with_event_factors(self, event_factors: Vec<f64>) -> Self {
+        Self { event_factors, ..self }
     }
+
+    pub fn scratch_length(&self) -> usize {
+        self.design.inputs.len() + self.point.parameters.len()
+    }
+
+    /// Returns a usable record that is at risk in some bin, and writes its whitened terms to `whitened`.
+    #[inline]
+    fn read(
+        &self,
+        row: &[f64],
+        agency: usize,
+        scratch: &mut [f64],
+        whitened: &mut [f64],
+    ) -> Option<Record<'_>> {
+        let (inputs, terms) = scratch.split_at_mut(self.design.inputs.len());
+        let observation = self.design.read(row, agency, inputs)?;
+        let Observation { outcome, weight, .. } = observation;
+        let span = self.timeline.span(observation)?;
+        let until_exit = &self.exposures.get(span.last)?[usize::from(outcome == 1.0)];
+        let until_entry = span.before.and_then(|bin| self.exposures.get(bin)?.first());
+        self.design.encode(inputs, &self.point.standardisation, terms);
+        self.whitening.apply(terms, whitened);
+        let (predictor, weight) =
+            (dot(terms, &self.point.parameters), weight * self.point.weight_factor);
+        Some(Record {
+            span,
+            has_event: outcome == 1.0,
+            event: weight * outcome * self.event_factors.get(span.last).unwrap_or(&1.0),
+            predictor,
+            // The predictor is capped so that the risk cannot overflow.
+            risk: weight * libm::exp(predictor.min(200.0)),
+            hazard: until_exit.hazard - until_entry.map_or(0.0, |exposure| exposure.hazard),
+            until_exit,
+            until_entry,
+        })
+    }
+
+    /// Adds the score residuals of a unit's records to `score`.
+    pub fn add_residuals(&self, unit: Unit<'_>, scratch: &mut [f64], score: &mut [f64]) {
+        let mut whitened = [0.0; crate::regression::MAX_EXACT_TERMS];
+        let whitened = &mut whitened[..score.len()];
+        for row in unit.rows() {
+            let Some(record) = self.read(row, unit.agency, scratch, whitened) else { continue };
+            let Record { span, event, risk, hazard, until_exit, until_entry, .. } = record;
+            add_scaled(score, event - risk * hazard, whitened);
+            add_scaled(score, -event, &self.event_means[span.last]);
+            add_scaled(score, risk, &until_exit.mean_terms);
+            if let Some(until_entry) = until_entry {
+                add_scaled(score, -risk, &until_entry.mean_terms);
+            }
+        }
+    }
+}
+
+/// A usable record at the round's point.
+struct Record<'a> {
+    span: Span,
+    has_event: bool,
+    /// The record's weight if its event occurred, and 0 if it is censored.
+    event: f64,
+    predictor: f64,
+    risk: f64,
+    /// The cumulative baseline hazard between its entry and its exit.
+    hazard: f64,
+    until_exit: &'a Exposure,
+    until_entry: Option<&'a Exposure>,
 }
 
 impl RoundProgram for RiskRound {
     fn contribute(&self, unit: Unit<'_>, out: &mut Contribution) {
-        let (design, size) = (&self.design, self.point.parameters.len());
+        let size = self.point.parameters.len();
         let dense_length = scores::length(size);
-        let mut whitened_buffer = [0.0; crate::regression::MAX_EXACT_TERMS];
+        if self.kind == MatrixKind::Meat {
+            let (values, scratch) = out.dense(dense_length, self.scratch_length());
+            let (score, matrix) = values[scores::SCORE..].split_at_mut(size);
+            self.add_residuals(unit, scratch, score);
+            return triangle::add_outer(matrix, 1.0, score);
+        }
+        let mut whitened = [0.0; crate::regression::MAX_EXACT_TERMS];
+        let whitened = &mut whitened[..size];
         for row in unit.rows() {
-            let (values, scratch) = out.dense(dense_length, design.inputs.len() + size);
-            let (inputs, terms) = scratch.split_at_mut(design.inputs.len());
-            let Some(observation) = design.read(row, unit.agency, inputs) else { continue };
-            let Some((bin, exposure)) = self.locate(observation) else { continue };
-            let whitened = &mut whitened_buffer[..size];
-            design.encode(inputs, &self.point.standardisation, terms);
-            self.whitening.apply(terms, whitened);
-            let predictor = dot(terms, &self.point.parameters);
-            let weight = observation.weight * self.point.weight_factor;
-            // The predictor is capped so that the risk cannot overflow. `event` is the record's weight if its event
-            // occurred, and 0 if it is censored.
-            let (risk, event) =
-                (weight * libm::exp(predictor.min(200.0)), weight * observation.outcome);
+            let (values, scratch) = out.dense(dense_length, self.scratch_length());
+            let Some(record) = self.read(row, unit.agency, scratch, whitened) else { continue };
+            let Record { span, has_event, event, predictor, risk, hazard, .. } = record;
             let (header, rest) = values.split_at_mut(scores::SCORE);
             let (score, matrix) = rest.split_at_mut(size);
-            if self.kind == MatrixKind::Meat {
-                add_scaled(score, event - risk * exposure.hazard, whitened);
-                add_scaled(score, -event, &self.event_means[bin]);
-                add_scaled(score, risk, &exposure.mean_terms);
-            } else if risk.max(risk * exposure.hazard * dot(whitened, whitened)) > self.max_trace {
+            if risk.max(risk * hazard * dot(whitened, whitened)) > self.max_trace {
                 header[scores::OVERFLOW] = 1.0;
-            } else {
-                header[scores::LOSS] -= event * predictor;
-                add_scaled(score, event, whitened);
-                triangle::add_outer(matrix, risk * exposure.hazard, whitened);
-                let start = dense_length + bin * values_per_bin(size);
-                let block = start + usize::from(event > 0.0) * (size + 1);
+                continue;
+            }
+            header[scores::LOSS] -= event * predictor;
+            add_scaled(score, event, whitened);
+            triangle::add_outer(matrix, risk * hazard, whitened);
+            let start = |bin: usize| dense_length + bin * values_per_bin(size);
+            let exit = start(span.last) + usize::from(has_event) * (size + 1);
+            let entry = span.before.map(|bin| (start(bin), -risk));
+            for (block, risk) in std::iter::once((exit, risk)).chain(entry) {
                 out.add(block, risk);
                 (block + 1..)
                     .zip(whitened.iter())
                     .for_each(|(index, value)| out.add(index, risk * value));
-                out.add(start + 2 * (size + 1), event);
             }
-        }
-        if self.kind == MatrixKind::Meat {
-            let (score, matrix) = out.dense(dense_length, 0).0[scores::SCORE..].split_at_mut(size);
-            triangle::add_outer(matrix, 1.0, score);
+            out.add(start(span.last) + 2 * (size + 1), event);
         }
     }
 }

@@ -4,11 +4,13 @@
 //! Sums have a fixed resolution, and public bounds may be far wider than the data. Each round therefore standardises
 //! with the previous round's estimates, until every variance clearly exceeds the rounding error.
 
+use super::risk_sets;
+use super::timeline::{self, Timeline};
 use crate::regression::design::{Design, Standardisation};
 use crate::regression::fit::Counts;
 use crate::regression::reader::Reader;
 use crate::regression::spec::Family;
-use crate::regression::time_grid::{TimeBin, TimeGrid, VALUES_PER_BIN};
+use crate::regression::time_grid::{TimeGrid, VALUES_PER_BIN};
 use crate::{Contribution, RoundProgram, Unit};
 
 /// Maximum number of scaling rounds. While a column's scale is far too wide, each round divides that scale by about
@@ -26,7 +28,7 @@ const HEADER: usize = 3;
 const OTHER_COLUMNS: usize = 3;
 
 /// The running estimates of each column's centre and scale. A column is resolved once its variance clearly exceeds the
-/// rounding error. `times` holds a Cox model's time grid and histogram.
+/// rounding error.
 #[derive(Debug, Clone)]
 pub(super) struct Scaling {
     design: Design,
@@ -35,7 +37,10 @@ pub(super) struct Scaling {
     is_resolved: Vec<bool>,
     rounds: usize,
     pub counts: Counts,
-    pub times: Option<(TimeGrid, Vec<TimeBin>)>,
+    /// The time grid of a Cox model without strata or entry times, while it is being refined.
+    grid: Option<TimeGrid>,
+    /// The bins of time of a Cox model. A model with a `grid` has them after the last scaling round.
+    pub timeline: Option<Timeline>,
 }
 
 impl Scaling {
@@ -56,15 +61,21 @@ impl Scaling {
             rounds: 0,
             counts: Counts::default(),
             // The initial grid has 512 bins, with 8 bins per doubling of the time.
-            times: (design.family == Family::Cox)
-                .then(|| (TimeGrid::geometric(design, 512, 8), Vec::new())),
+            grid: (design.family == Family::Cox && !design.cox.is_stratified)
+                .then(|| TimeGrid::geometric(design, 512, 8)),
+            timeline: design.cox.is_stratified.then(|| Timeline::new(design)),
         }
     }
 
     /// Returns the length of a scaling round's vector.
     pub fn length(design: &Design) -> usize {
-        let histogram =
-            if design.family == Family::Cox { VALUES_PER_BIN * max_time_bins(design) } else { 0 };
+        let histogram = match design.family {
+            _ if design.cox.is_stratified => {
+                timeline::histogram_length(design, max_time_bins(design))
+            }
+            Family::Cox => VALUES_PER_BIN * max_time_bins(design),
+            _ => 0,
+        };
         histogram_start(design) + histogram
     }
 
@@ -100,15 +111,25 @@ impl Scaling {
             .iter()
             .zip(is_needed)
             .all(|(resolved, needed)| *resolved || !needed);
-        // A Cox model takes at least three rounds, so that its time grid is refined twice.
+        // A Cox model takes at least three rounds, so that its time grid is refined twice. A stratified one takes all: it
+        // starts from coarser grids, and its last round counts the rows at risk on the grids of the round before.
         let is_final = self.rounds == MAX_SCALING_ROUNDS
             || (others_are_resolved
                 && !self.is_resolved[..count].contains(&false)
-                && (self.times.is_none() || self.rounds >= 3));
-        if let Some((grid, histogram)) = &mut self.times {
-            *histogram = grid.decode(&values[histogram_start(&self.design)..], 0.0);
-            if !is_final {
-                *grid = grid.refine(histogram, target_bins(&self.design));
+                && !self.design.cox.is_stratified
+                && (self.grid.is_none() || self.rounds >= 3));
+        let histogram = &values[histogram_start(&self.design)..];
+        if let Some(grid) = &mut self.grid {
+            let histogram = grid.decode(histogram, 0.0);
+            if is_final {
+                self.timeline = Some(Timeline::from_histogram(grid, &histogram));
+            } else {
+                *grid = grid.refine(&histogram, target_bins(&self.design));
+            }
+        } else if let Some(timeline) = &mut self.timeline {
+            timeline.decode(histogram);
+            if self.rounds + 1 < MAX_SCALING_ROUNDS {
+                timeline.refine(max_time_bins(&self.design));
             }
         }
         is_final
@@ -129,9 +150,13 @@ fn target_bins(design: &Design) -> usize {
     (20_000 / (design.terms.len() + 2)).clamp(200, 600)
 }
 
-/// Returns the maximum number of bins that the grid of times can have.
+/// Returns the maximum number of bins that the grids of times can have together.
 pub(super) fn max_time_bins(design: &Design) -> usize {
-    3 * target_bins(design) + 1
+    if design.cox.is_stratified {
+        timeline::max_bins(design, risk_sets::values_per_bin(design.terms.len()))
+    } else {
+        3 * target_bins(design) + 1
+    }
 }
 
 fn histogram_start(design: &Design) -> usize {
@@ -168,8 +193,10 @@ impl RoundProgram for Scaling {
                 *sum += value;
                 *squares += value * value;
             }
-            if let Some((grid, _)) = &self.times {
+            if let Some(grid) = &self.grid {
                 grid.count(observation, 1.0, start, out);
+            } else if let Some(timeline) = &self.timeline {
+                timeline.count(observation, start, out);
             }
         }
     }

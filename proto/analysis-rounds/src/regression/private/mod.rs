@@ -10,6 +10,7 @@ mod outliers;
 mod person_rows;
 mod remote_values;
 mod sandwich;
+mod stratified;
 mod tail;
 
 use moments::{Layout, MomentRound, Moments};
@@ -18,7 +19,7 @@ use newton::{Newton, Shares};
 use super::baseline::{self, Baseline, TimeRound};
 use super::design::Design;
 use super::extremes;
-use super::fit::{Bias, Counts, Fit, Precision};
+use super::fit::{Bias, Fit, Precision};
 use super::scores::{self, MatrixKind, NormRound, ScoreRound, Scorer};
 use super::spec::Family;
 use crate::linear_algebra::Matrix;
@@ -61,7 +62,13 @@ fn schedule(design: &Design) -> Vec<Phase> {
         phases.extend(vec![Phase::Times; baseline::histogram_rounds(design)]);
     }
     phases.extend(vec![Phase::Approach; APPROACH_ROUNDS]);
-    phases.push(Phase::Norms);
+    phases.extend(final_phases());
+    phases
+}
+
+/// Returns the phases that follow the approach.
+fn final_phases() -> Vec<Phase> {
+    let mut phases = vec![Phase::Norms];
     phases.extend(vec![Phase::Pooled(MatrixKind::Information); INFORMATION_ROUNDS]);
     phases.extend(vec![Phase::Pooled(MatrixKind::Meat); MEAT_ROUNDS]);
     phases
@@ -84,6 +91,9 @@ fn shares(phase: Phase, newton: &Newton) -> Shares {
 
 /// Returns the number of rounds and the largest vector length that any round needs.
 pub(super) fn shape(design: &Design) -> Shape {
+    if design.cox.is_stratified {
+        return stratified::shape(design);
+    }
     let (baseline, histogram) = match design.family {
         Family::Cox => (baseline::MAX_INTERVALS, baseline::histogram_length(design)),
         _ => (usize::from(design.has_baseline), scores::NORM_BINS),
@@ -95,12 +105,68 @@ pub(super) fn shape(design: &Design) -> Shape {
     Shape { rounds: schedule(design).len() as u32, length }
 }
 
+/// Newton's method, with the rounds that it has pooled so far.
+struct Progress {
+    newton: Newton,
+    pooled: Vec<newton::Measurement>,
+    extra_steps: usize,
+}
+
+impl Progress {
+    fn new(newton: Newton) -> Self {
+        Self { newton, pooled: Vec::new(), extra_steps: 0 }
+    }
+
+    /// Returns the computation of a round of Newton's method.
+    fn round(&self, scorer: Scorer, phase: Phase) -> Box<dyn RoundProgram> {
+        let newton = &self.newton;
+        if matches!(phase, Phase::Norms) {
+            return Box::new(NormRound::new(scorer, newton.clip_norm));
+        }
+        let (shares, is_pooled) = (shares(phase, newton), matches!(phase, Phase::Pooled(_)));
+        Box::new(ScoreRound {
+            scorer: scorer.with_leverage_limit(newton.leverage_limit(is_pooled)),
+            kind: shares.kind,
+            factors: newton.factors(shares),
+            bounds: newton.bounds(is_pooled),
+        })
+    }
+
+    /// Processes the sum of one round.
+    fn advance(&mut self, design: &Design, phase: Phase, sum: &PublishedSum) {
+        let Self { newton, pooled, extra_steps } = self;
+        let shares = shares(phase, newton);
+        match phase {
+            Phase::Moments | Phase::Times => {}
+            Phase::Approach => {
+                if design.methods.is_14() {
+                    newton.note_extremes(&sum.values, sum.noise);
+                }
+                newton.step(shares, &sum.values, sum.noise, 1.0);
+                newton.whiten();
+            }
+            Phase::Norms => newton.raise_clip_norm(&sum.values, sum.noise),
+            Phase::Pooled(_) => {
+                let measurement =
+                    newton.step(shares, &sum.values, sum.noise, pooled.len() as f64 + 1.0);
+                if pooled.is_empty()
+                    && *extra_steps < MAX_EXTRA_STEPS
+                    && newton.has_moved_far(&measurement)
+                {
+                    *extra_steps += 1;
+                } else {
+                    pooled.push(measurement);
+                }
+            }
+        }
+    }
+}
+
 /// The state derived from the published sums once Newton's method has started.
 struct State {
     moments: Moments,
     baseline: Option<Baseline>,
-    newton: Newton,
-    pooled: Vec<newton::Measurement>,
+    progress: Progress,
 }
 
 /// Reconstructs the state from the sums published so far. Returns `None` before the first Newton round.
@@ -110,42 +176,24 @@ fn replay(design: &Design, sums: &[PublishedSum]) -> Option<State> {
     let mut baseline =
         if design.family == Family::Cox { Some(Baseline::new(design, &sums[1..])?) } else { None };
     let events = baseline.as_ref().map_or(&[][..], |baseline| &baseline.events);
-    let mut newton = Newton::start(design, &moments, events, first.noise);
-    let (mut pooled, mut extra_steps) = (Vec::new(), 0);
+    let mut progress = Progress::new(Newton::start(design, &moments, events, first.noise));
     for (phase, sum) in schedule(design).into_iter().zip(sums) {
-        let shares = shares(phase, &newton);
-        match phase {
-            Phase::Moments | Phase::Times => {}
-            Phase::Approach => {
-                if design.methods.is_14() {
-                    newton.note_extremes(&sum.values, sum.noise);
-                }
-                newton.step(shares, &sum.values, sum.noise, 1.0);
-                newton.whiten();
-                if let Some(baseline) = baseline.as_mut().filter(|_| design.methods.is_14()) {
-                    baseline.allow_for_selection(&newton.point.parameters, &newton.information);
-                }
-            }
-            Phase::Norms => newton.raise_clip_norm(&sum.values, sum.noise),
-            Phase::Pooled(_) => {
-                let measurement =
-                    newton.step(shares, &sum.values, sum.noise, pooled.len() as f64 + 1.0);
-                if pooled.is_empty()
-                    && extra_steps < MAX_EXTRA_STEPS
-                    && newton.has_moved_far(&measurement)
-                {
-                    extra_steps += 1;
-                } else {
-                    pooled.push(measurement);
-                }
-            }
+        progress.advance(design, phase, sum);
+        if let (Phase::Approach, Some(baseline)) = (phase, &mut baseline)
+            && design.methods.is_14()
+        {
+            let Newton { point, information, .. } = &progress.newton;
+            baseline.allow_for_selection(&point.parameters, information);
         }
     }
-    Some(State { moments, baseline, newton, pooled })
+    Some(State { moments, baseline, progress })
 }
 
 /// Returns the computation of the round that follows the `earlier` sums, or `None` after the last round.
 pub(super) fn round(design: Design, earlier: &[PublishedSum]) -> Option<Box<dyn RoundProgram>> {
+    if design.cox.is_stratified {
+        return stratified::round(design, earlier);
+    }
     let phase = *schedule(&design).get(earlier.len())?;
     match phase {
         Phase::Moments => {
@@ -158,35 +206,25 @@ pub(super) fn round(design: Design, earlier: &[PublishedSum]) -> Option<Box<dyn 
         }
         Phase::Approach | Phase::Norms | Phase::Pooled(_) => {}
     }
-    let State { baseline, newton, .. } = replay(&design, earlier)?;
-    let scorer = Scorer::new(&design, &newton.point, baseline.as_ref());
-    if matches!(phase, Phase::Norms) {
-        return Some(Box::new(NormRound::new(scorer, newton.clip_norm)));
-    }
-    let (shares, is_pooled) = (shares(phase, &newton), matches!(phase, Phase::Pooled(_)));
-    Some(Box::new(ScoreRound {
-        scorer: scorer.with_leverage_limit(newton.leverage_limit(is_pooled)),
-        kind: shares.kind,
-        factors: newton.factors(shares),
-        bounds: newton.bounds(is_pooled),
-    }))
+    let State { baseline, progress, .. } = replay(&design, earlier)?;
+    Some(progress.round(Scorer::new(&design, &progress.newton.point, baseline.as_ref()), phase))
 }
 
 /// Computes the result from the sums of all rounds.
 pub(super) fn fit(design: &Design, sums: &[PublishedSum]) -> Option<Fit> {
-    let State { moments, baseline, newton, pooled } = replay(design, sums)?;
+    if design.cox.is_stratified {
+        return stratified::fit(design, sums);
+    }
+    let State { moments, baseline, progress } = replay(design, sums)?;
+    let Progress { newton, pooled, .. } = progress;
     // In a logistic model, the rarer of the two outcomes counts as the event.
     let event_share = match design.family {
         Family::Logistic => Some(moments.outcome_mean.min(1.0 - moments.outcome_mean)),
         Family::Cox => Some(moments.outcome_mean),
         Family::Linear | Family::Poisson => None,
     };
-    let counts = Counts {
-        units: moments.units,
-        records: design.records_per_person.is_none().then_some(moments.units),
-        left_out: moments.unusable_units,
-        events: event_share.map(|share| share * moments.units * moments.rows_per_unit),
-    };
+    let events = event_share.map(|share| share * moments.units * moments.rows_per_unit);
+    let counts = moments.counts(design, events);
     let mut fit = sandwich::estimate(design, &newton, &pooled, counts);
     if !design.methods.is_14() {
         let estimates = fit.terms.iter_mut().skip(usize::from(design.has_intercept()));

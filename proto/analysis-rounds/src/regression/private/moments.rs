@@ -4,6 +4,7 @@
 use super::person_rows::{self, PersonRows};
 use crate::linear_algebra::Matrix;
 use crate::regression::design::{Design, Standardisation};
+use crate::regression::fit::Counts;
 use crate::regression::reader::Reader;
 use crate::regression::spec::{Factor, Family};
 use crate::{Contribution, RoundProgram, Unit};
@@ -241,6 +242,12 @@ impl Moments {
             rows_per_unit: rows.mean,
             row_inequality: rows.inequality,
         }
+    }
+
+    /// Returns the counts of a result with this number of `events`.
+    pub fn counts(&self, design: &Design, events: Option<f64>) -> Counts {
+        let records = design.records_per_person.is_none().then_some(self.units);
+        Counts { units: self.units, records, left_out: self.unusable_units, events }
     }
 
     /// Returns the moments that are assumed when a regression's precision is estimated before it runs: every numeric

@@ -108,6 +108,8 @@ pub(super) struct Newton {
     pub point: Point,
     family: Family,
     methods: Methods,
+    /// Whether the baseline has a parameter for each interval of time. A stratified Cox model has an intercept instead.
+    has_intervals: bool,
     /// Whether the scores may vary more than the model predicts: with overdispersion, weights or clusters.
     pub is_dispersed: bool,
     /// The estimated number of privacy units.
@@ -145,7 +147,7 @@ pub(super) struct Newton {
     pub has_long_tail: bool,
     /// The information's share of the squared sensitivity of a pooled round. The score gets the rest.
     pub information_share: f64,
-    trace_clip: f64,
+    pub trace_clip: f64,
 }
 
 impl Newton {
@@ -207,6 +209,7 @@ impl Newton {
             },
             family: design.family,
             methods: design.methods,
+            has_intervals: design.family == Family::Cox && !design.cox.is_stratified,
             is_dispersed: matches!(design.family, Family::Linear | Family::Poisson)
                 || design.weight.is_some()
                 || design.records_per_person.is_some(),
@@ -354,8 +357,7 @@ impl Newton {
         let factor = |distance: &Option<f64>| distance.map_or(0.0, |_| self.deviation_factor());
         self.methods.is_14().then(|| LeverageLimit {
             max_leverage: self.max_leverage(is_pooled),
-            baseline_squared_norm: f64::from(self.family == Family::Cox) * intervals as f64
-                / self.variance,
+            baseline_squared_norm: f64::from(self.has_intervals) * intervals as f64 / self.variance,
             applies_to_information: is_pooled,
             deviation_factors: self.extreme_distances.iter().map(factor).collect(),
         })

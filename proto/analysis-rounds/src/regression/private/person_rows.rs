@@ -48,6 +48,16 @@ pub(super) fn decode(values: &[f64], noise: f64, limit: f64) -> PersonRows {
     }
 }
 
+/// Like [`decode`], and also returns the number of persons. It uses only the first run of visible knots, since noise alone
+/// can make a distant knot visible, which would then dominate the mean.
+pub(super) fn decode_total(values: &[f64], noise: f64, limit: f64) -> (f64, PersonRows) {
+    let is_visible = |value: &f64| *value > MIN_DEVIATIONS * noise;
+    let first = values.iter().position(is_visible).unwrap_or(0);
+    let length = 1 + values[first + 1..].iter().take_while(|value| is_visible(value)).count();
+    let persons = values[first..][..length].iter().sum::<f64>() / SQUARED_NORM.sqrt();
+    (persons, decode(&values[..first + length], noise, limit))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -27,6 +27,24 @@ const MAX_FINAL_STEP: f64 = 0.5;
 /// A term is reported as biased if the allowances for outliers and remote values exceed this share of its variance.
 const MAX_OUTLIER_SHARE: f64 = 0.5;
 
+/// The mean whitened information of the pooled rounds, its inverse, and the standard deviation of its noise.
+pub(super) struct PooledInformation {
+    pub matrix: Matrix,
+    pub inverse: Matrix,
+    pub noise: f64,
+}
+
+impl PooledInformation {
+    pub fn new(pooled: &[Measurement], size: usize) -> Self {
+        let (matrix, noise) = pool_matrices(pooled, MatrixKind::Information, size);
+        // The eigenvalue of a direction with almost no Fisher information is raised to this floor. The floor must be low
+        // enough that the terms in that direction are still withheld.
+        let floor = (noise * (size as f64 / 2.0).sqrt().min(3.0)).max(1e-9);
+        let matrix = matrix.map_eigenvalues(|value| value.max(floor));
+        Self { inverse: matrix.map_eigenvalues(|value| 1.0 / value.max(floor)), matrix, noise }
+    }
+}
+
 /// Computes the coefficients and their covariance, and marks the terms whose estimates must be withheld.
 pub(super) fn estimate(
     design: &Design,
@@ -35,13 +53,9 @@ pub(super) fn estimate(
     counts: Counts,
 ) -> Fit {
     let size = newton.point.parameters.len();
-    let (information, information_noise) = pool_matrices(pooled, MatrixKind::Information, size);
+    let PooledInformation { matrix: information, inverse, noise: information_noise } =
+        PooledInformation::new(pooled, size);
     let (meat, meat_noise) = pool_matrices(pooled, MatrixKind::Meat, size);
-    // The eigenvalue of a direction with almost no Fisher information is raised to this floor. The floor must be low
-    // enough that the terms in that direction are still withheld.
-    let floor = (information_noise * (size as f64 / 2.0).sqrt().min(3.0)).max(1e-9);
-    let information = information.map_eigenvalues(|value| value.max(floor));
-    let inverse = information.map_eigenvalues(|value| 1.0 / value.max(floor));
     let to_original_units = design.to_original_units(&newton.point.standardisation, size);
     let unwhiten = to_original_units.times(&newton.point.whitening.transpose());
     let solve = |rounds: &[Measurement]| {

@@ -45,7 +45,15 @@ pub(crate) fn model(family: Family, columns: &[&str]) -> Regression {
         })
         .collect();
     let terms = (0..columns.len()).map(|input| vec![Factor { input, level: None }]).collect();
-    Regression { response, inputs, terms, intercept: true, weight: None, agency_effects: false }
+    Regression {
+        response,
+        inputs,
+        terms,
+        intercept: true,
+        weight: None,
+        agency_effects: false,
+        cox: CoxOptions::default(),
+    }
 }
 
 pub(super) fn context(is_exact: bool, records_per_person: Option<u32>) -> Context {
