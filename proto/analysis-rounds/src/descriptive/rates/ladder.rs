@@ -40,7 +40,7 @@ impl Ladder {
 
     /// Returns the rungs to sum, given each group's rungs and the standard deviation of their noise: those up to the
     /// highest occupied one, and one more for a tail that is too thin to stand out. The `required` lowest rungs count
-    /// as occupied.
+    /// as occupied. If none is occupied, the rungs are all those that a single row can reach.
     pub(super) fn used_rungs(self, groups: &[&[f64]], noise: f64, required: usize) -> Range<usize> {
         let stands_out = |rung: usize, Thresholds { pooled, single }: Thresholds| {
             let sums = || groups.iter().filter_map(|rungs| rungs.get(rung));
@@ -50,7 +50,7 @@ impl Ladder {
         let highest = (0..=self.top()).rfind(|rung| stands_out(*rung, OCCUPIED));
         let mut end = highest.map_or(0, |rung| rung + 1).max(required);
         if end == 0 {
-            return 0..0;
+            return 0..self.below + 1;
         }
         while stands_out(end, ADJACENT) {
             end += 1;

@@ -250,6 +250,15 @@ fn a_person_who_is_too_rare_to_stand_out_is_beyond_the_stated_limit() {
 }
 
 #[test]
+fn time_that_is_lost_in_the_noise_has_no_interval_and_is_not_taken_for_zero() {
+    let mut random = Random(5);
+    let units = PLAIN.units(3, &mut random);
+    for rate in all_rates(PLAIN.estimate(&units, NOISE_AT_EPSILON_ONE, &mut random)) {
+        assert!(rate.interval.is_none() && rate.time.noise > 100.0, "{rate:?}");
+    }
+}
+
+#[test]
 fn no_unit_exceeds_the_norm_of_one() {
     let design = Design { has_persons: true, is_weighted: true, ..PLAIN };
     let context = design.context(false);
