@@ -14,8 +14,6 @@ from ._messages import with_arguments
 
 #: Seconds between two drawings of a bar, and between two lines.
 DRAWN, LINE = 0.1, 10.0
-#: The words that identify the note about derived hyperparameters.
-DEFAULTS_NOTE = "(chosen by default"
 FORMAT = "{percentage:3.0f}%|{bar}| {n_fmt}/{total_fmt} [{elapsed}<{remaining}{postfix}]"
 
 
@@ -50,15 +48,11 @@ class Display:
         self.warnings: Optional[list[str]] = None
         #: Whether notes are left out.
         self.quiet = False
-        #: Whether the note that lists the derived hyperparameters is shown. The report has them too.
-        self.shows_defaults = True
 
     def hear(self, line: str) -> None:
         """Collects, drops or prints a line of the program."""
         if self.warnings is not None and line.startswith("warning: "):
             self.warnings.append(line.removeprefix("warning: "))
-        elif not self.shows_defaults and DEFAULTS_NOTE in line:
-            return
         elif not (self.quiet and line.startswith("note: ")):
             self.say(with_arguments(line))
 

@@ -264,7 +264,7 @@ def fit(
     decisions = [{**each, "option": each["option"] and as_argument(each["option"])} for each in decisions]
     _show(decisions)
     shown = display(progress)
-    shown.quiet, shown.warnings, shown.shows_defaults = not progress, [], False
+    shown.quiet, shown.warnings = not progress, []
     cluster = more.pop("cluster", None)
     try:
         run = run_scenario(folder / GIVEN / "scenario.toml", folder, more, shown, cluster)
