@@ -2,6 +2,7 @@
 
 mod bias;
 mod splines;
+mod stratified;
 
 use super::*;
 use crate::distributions::Z_95;
@@ -20,7 +21,7 @@ impl Random {
         ((self.0 >> 12) as f64 + 0.5) / (1_u64 << 52) as f64
     }
 
-    fn normal(&mut self) -> f64 {
+    pub fn normal(&mut self) -> f64 {
         (-2.0 * libm::log(self.uniform())).sqrt()
             * libm::cos(std::f64::consts::TAU * self.uniform())
     }
