@@ -17,6 +17,7 @@ from .. import _settings
 from .._scenario import AnyPath, temporary_folder
 from . import _command
 from ._catalogue import Entry, columns_frame, datasets_frame
+from ._derived import parse_definitions, propensity_file
 from ._evaluation import comparison_frame, finished_models, model_name
 from ._tables import answer_frame, require_pandas
 from .descriptive import Rates, Survival, Table1
@@ -65,6 +66,10 @@ class Federation(ABC):
     ``--records-per-person 3``, and ``again=True`` is ``--again``. All methods that submit a job take ``study`` and
     ``project``, and choose agencies with ``agencies=[...]`` or ``without=[...]``. With ``plan=True`` they return a
     ``Plan`` and spend no privacy budget. Failures raise ``FederationError``.
+
+    Queries and analyses take ``derive``, which defines variables that are used like columns, as in
+    ``derive={"days": "left - entered", "band": "cut(age, c(-Inf, 40, 60, Inf))"}``. Analyses take ``overlap``, a logistic
+    ``Regression`` of the treatment or its JSON file, and then weight the rows by overlap weights.
     """
 
     def __init__(self, progress: bool) -> None:
@@ -72,13 +77,19 @@ class Federation(ABC):
         #: Whether progress bars and the commands' notes are shown. Warnings always are.
         self.progress = progress
         self._scope: dict[str, Any] = {}
+        self._variables: dict[str, str] = {}
 
     def using(
-        self, study: Study | str | None = None, *, project: str | None = None
+        self,
+        study: Study | str | None = None,
+        *,
+        project: str | None = None,
+        derive: Mapping[str, str] | None = None,
     ) -> Self:
-        """Returns a copy of this object whose calls use the given study or project by default."""
+        """Returns a copy of this object whose calls use the given study, project and derived variables by default."""
         scoped = copy.copy(self)
         scoped._scope = self._scoped({"study": study, "project": project})
+        scoped._variables = {**self._variables, **parse_definitions(derive)}
         return scoped
 
     def catalogue(
@@ -124,7 +135,7 @@ class Federation(ABC):
         ``again`` (rerun the query instead of returning a stored answer).
         """
         options = {**options, "epsilon": _epsilon(epsilon), "plan": plan, "format": "report"}
-        data = self._ask("query", options, [sql])
+        data = self._ask("query", self._with_variables(options), [sql])
         return Plan(data) if plan else answer_frame(data)
 
     @overload
@@ -505,6 +516,11 @@ class Federation(ABC):
             given["study"] = given["study"].hash
         return {**self._scope, **given}
 
+    def _with_variables(self, options: Mapping[str, Any]) -> dict[str, Any]:
+        """The options with the derived variables of the call and of ``using``, as the command takes them."""
+        variables = {**self._variables, **parse_definitions(options.get("derive"))}
+        return {**options, "derive": [f"{name} = {text}" for name, text in variables.items()]}
+
     def _ask(
         self, command: str, options: Mapping[str, Any], arguments: Sequence[str]
     ) -> Any:
@@ -520,11 +536,9 @@ class Federation(ABC):
         plan: bool,
         options: Mapping[str, Any],
     ) -> Any:
-        data = self._ask(
-            command,
-            {**options, "epsilon": _epsilon(epsilon), "plan": plan, "format": "json"},
-            arguments,
-        )
+        options = {**options, "epsilon": _epsilon(epsilon), "plan": plan, "format": "json"}
+        with propensity_file(options.get("overlap")) as overlap:
+            data = self._ask(command, {**self._with_variables(options), "overlap": overlap}, arguments)
         return Plan(data) if plan else RESULTS[data["analysis"]](data)
 
     def _synthetic(

@@ -141,6 +141,15 @@ class Table1(Result):
             {**names, **_numbers("smd", "low", "high"), "withheld": TEXT},
         )
 
+    @property
+    def balance(self) -> pandas.DataFrame:
+        """With ``overlap=``, each column's standardised difference ``smd_unweighted`` beside the weighted ``smd``."""
+        if "balance" not in self.data:
+            raise AttributeError("this table has no weights to compare: pass overlap= to table1")
+        names = {"column": TEXT, "group": TEXT, "reference": TEXT}
+        numbers = _numbers("smd_unweighted", "low_unweighted", "high_unweighted", "smd", "low", "high")
+        return frame(self.data["balance"], {**names, **numbers})
+
     def save(self, path: AnyPath) -> Path:
         """Writes the table as ``.csv``, ``.html``, ``.md`` or ``.json``, by the file's extension."""
         file = Path(path).expanduser()

@@ -119,6 +119,27 @@ fn indexed_mode_uses_indexes_and_text_constants_of_a_query_never_reach_sql() {
 }
 
 #[test]
+fn derived_columns_are_computed_at_the_node_from_the_selected_rows() {
+    let Some(server) = Server::start() else { return };
+    server.sql(None, &format!("{STAYS}; CREATE INDEX age ON stays (age); ANALYZE stays"));
+    let local_snapshot = server.records_with(None, QUERY, "", "").snapshot().unwrap();
+    let above =
+        |column: &str, to| Filter::Compare { column: column.into(), is: Comparison::Greater, to };
+    let mut spec = cost_query(Some(Filter::All(vec![above("age", 989.5), above("both", 0.5)])));
+    spec.columns.insert("both".into(), Column::Number { min: 0.0, max: 1.0 });
+    let variables = [
+        serde_json::json!({ "name": "both", "expression": "as.numeric(age > 994 & !is.na(cost))" }),
+    ];
+    spec.derived = serde_json::from_value(serde_json::json!({ "variables": variables })).unwrap();
+    for (mode, received) in [(SUMS, 10_000), (INDEXED, 100)] {
+        let outcome =
+            checked_sums(&server.records_with(None, QUERY, "", mode), &local_snapshot, &spec);
+        let rows = outcome.sums.sums[0] / Grid::finest(10_000).steps() as i64;
+        assert_eq!((outcome.received, rows), (Some(received), 50), "{mode}");
+    }
+}
+
+#[test]
 fn coarse_grid_keeps_counts_exact_and_rounds_sums_to_a_neighbour() {
     let Some(server) = Server::start() else { return };
     server.sql(None, STAYS);
