@@ -42,6 +42,43 @@ fn estimates_and_errors(result: &str) -> Vec<(f64, f64)> {
     result["terms"].as_array().unwrap().iter().map(estimate_and_error).collect()
 }
 
+/// Checks that nodes compute derived variables and overlap weights as a simulation on local files does.
+fn derived_variables_and_overlap_weights_run_at_the_nodes(federation: &Federation) {
+    let (data, fit) = (federation.root().join("local"), federation.root().join("propensity.json"));
+    let local = |arguments: &[&str]| {
+        let mut command = Command::new(binaries::path(Program::Simulate));
+        call(command.args(arguments).args(["--epsilon", "none", "--json", "--data"]).arg(&data))
+            .ok()
+    };
+    let treated = "--derive=treated = x1 > 0 | kind == 'red'";
+    std::fs::write(
+        &fit,
+        local(&[
+            "regress",
+            "treated ~ I(kind %in% 'blue') + I(abs(x1))",
+            "toy",
+            treated,
+            "--family=logistic",
+        ]),
+    )
+    .unwrap();
+    let table = ["table1", "toy", "--columns=x1", "--overlap", fit.to_str().unwrap()];
+    let exact: Value = serde_json::from_str(&local(&table)).unwrap();
+    let noisy = federation.aggregator.call(&[&table[..], &["--json"]].concat()).ok();
+    expect_words("table1", &noisy, &["overlap population", "treated = x1 > 0"]);
+    let noisy: Value = serde_json::from_str(&noisy).unwrap();
+    for sizes in ["groups", "groups_unweighted"] {
+        let size = |result: &Value| result[sizes][0]["n"].as_f64().unwrap();
+        assert!((size(&noisy) - size(&exact)).abs() < 400.0, "{noisy} against {exact}");
+    }
+    let query = ["query", "SELECT COUNT(*) FROM toy WHERE treated", treated, "--plan"];
+    expect_words(
+        "query",
+        &federation.aggregator.call(&query).ok(),
+        &["computes \"treated\" from each row"],
+    );
+}
+
 #[test]
 fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     let mut federation = Federation::enrolled(&AGENCIES);
@@ -121,6 +158,7 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
         assert!((estimate - truth).abs() < 6.0 * error, "{noisy:?} against {exact:?}");
     }
 
+    derived_variables_and_overlap_weights_run_at_the_nodes(&federation);
     rehearsal::local_files_with_the_cards_give_the_same_plans(&federation);
     rehearsal::a_script_for_synthetic_tables_runs_unchanged(&federation);
 }

@@ -108,7 +108,7 @@ pub async fn render_answer(
         load_answer(visitor, job, entries).await?;
     let (figures, files) = match &verified.content {
         AnswerContent::Table(answer) => rendering::answer(&verified, answer),
-        AnswerContent::Analysis(outcome) => analysis::result(verified, outcome),
+        AnswerContent::Analysis(outcome) => analysis::result(&verified, outcome),
     };
     let cost = cost.map(|cost| format!(" Cost to each agency: {cost}.")).unwrap_or_default();
     let (agencies, attempts) = (verified.describe_agencies(None), verified.failed_attempts() + 1);
