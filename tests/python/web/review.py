@@ -46,6 +46,9 @@ def submitted(scene: Scene, arguments: list[str]) -> Iterator[None]:
 
 
 def reads_and_denies(scene: Scene) -> None:
+    # The showcase approves small queries automatically.
+    policy = pathlib.Path(scene.description["policy"])
+    policy.write_text(policy.read_text().replace("\nmax_epsilon = 2.0", "\nmax_epsilon = 0.001"))
     steward = Person(scene.browser, scene.inspector, scene.description["desk"], "Open the desk")
     for arguments, expected in REQUESTS:
         with submitted(scene, arguments):

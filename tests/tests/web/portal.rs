@@ -5,6 +5,7 @@
 
 use serde_json::json;
 use tributary_launcher::command::log_tail;
+use tributary_launcher::showcase::UNDECIDED_AGENCY;
 use tributary_launcher::{Showcase, processes_mentioning};
 use tributary_tests::binaries::{self, Program};
 
@@ -53,7 +54,9 @@ pub fn walk_through_showcase(script: &str) {
     let folder = tempfile::tempdir().unwrap();
     let federation_dir = folder.path().join("federation");
     let showcase = Showcase::launch(&binaries::folder(), &data, &federation_dir).unwrap();
+    let desk_node = showcase.federation.nodes.iter().find(|node| node.agency() == UNDECIDED_AGENCY);
     let description = json!({
+        "policy": desk_node.unwrap().dir().join("policy.toml"),
         "aggregator": [binaries::path(Program::Aggregator), showcase.federation.aggregator.dir()],
         "simulate": binaries::path(Program::Simulate),
         "data": data,

@@ -137,11 +137,10 @@ fn usage(card: &ModelCard) -> Markup {
         return html! { p { "The file lacks the personalised layers, so only an agency's node has a complete model." } };
     }
     if card.model.tokens {
-        let command =
-            html! { pre.line { code { "tributary model generate FOLDER --question \"...\"" } } };
+        let command = html! { pre.line { code { "tributary model generate model.safetensors --question \"...\"" } } };
         return html! {
             p { "A language model runs from the command line, as the end of this page shows." }
-            (for_operators(&html! { p { "To ask the model in a folder with the downloaded file:" } (command) }))
+            (for_operators(&html! { p { "To ask the downloaded model:" } (command) }))
         };
     }
     html! {

@@ -39,6 +39,7 @@ impl Summary<'_> {
     ) -> Markup {
         // What is unusual comes first and takes room, so less of the rest is shown.
         let room = if findings.has_unusual() { MAX_SHOWN_CHARS * 3 / 4 } else { MAX_SHOWN_CHARS };
+        let unused = room.saturating_sub(self.purpose.chars().count());
         html! {
             (standing(self.status))
             div.review {
@@ -49,7 +50,7 @@ impl Summary<'_> {
                         dl {
                             dt { "Who" } dd { (self.who()) }
                             dt { "Why" } dd { (clipped(&self.purpose, room)) (note(&self.declarations)) }
-                            dt { "Computes" } dd { (clipped(&self.computation, room)) }
+                            dt { "Computes" } dd { (clipped(&self.computation, room + unused)) }
                             dt { "Columns" } dd { (clipped(&self.columns, room * 3 / 4)) }
                             dt { "Budget" } dd { (self.budget) }
                             dt { "Risk" } dd { (self.risk.sentence) (note(&self.risk.basis)) }
