@@ -15,6 +15,8 @@ fn guide_commands_fit_a_model_of_every_regression_family() {
         ("Plan and save a fit", &["without noise", "| sex=male"][..]),
         ("Model families", &["age:sex=male", "rate ratio", "hazard ratio", "stage=1"]),
         ("Persons, weights and agencies", &["clustered by person", "agency=west"]),
+        ("Derived variables", &["cut(age, c(-Inf, 60, 75, Inf))=(60,75]", "Derived from each row"]),
+        ("Overlap weights", &["SMD without weights", "overlap population", "arm=treated"]),
         ("Subgroups", &["Heterogeneity between the subgroups", "Subgroup stage=3"]),
         ("Fit without noise", &["\"records\": 20000", "\"covariance\""]),
     ] {

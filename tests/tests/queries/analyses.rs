@@ -69,7 +69,7 @@ fn derived_variables_and_overlap_weights_run_at_the_nodes(federation: &Federatio
     let noisy: Value = serde_json::from_str(&noisy).unwrap();
     for sizes in ["groups", "groups_unweighted"] {
         let size = |result: &Value| result[sizes][0]["n"].as_f64().unwrap();
-        assert!((size(&noisy) - size(&exact)).abs() < 400.0, "{noisy} against {exact}");
+        assert!((size(&noisy) - size(&exact)).abs() < 250.0, "{noisy} against {exact}");
     }
     let query = ["query", "SELECT COUNT(*) FROM toy WHERE treated", treated, "--plan"];
     expect_words(
