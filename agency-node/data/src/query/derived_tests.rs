@@ -103,8 +103,7 @@ fn sql_groups_and_filters_by_derived_columns_with_persons_as_the_unit() {
         let (spec, grid) = (parse(spec.clone()), Grid::finest(1 << 40));
         let counted =
             compute_sums(&mut table(), &spec, grid, &mut ChaCha20Rng::seed_from_u64(1)).unwrap();
-        let rows: Vec<i64> =
-            counted.sums[..4].iter().map(|sum| sum / grid.steps() as i64).collect();
+        let rows: Vec<i64> = counted.sums[..4].iter().map(|sum| sum / grid.steps()).collect();
         assert_eq!(rows, [1, 1, 0, 1]);
         let summary = counted.account.summary();
         assert!(

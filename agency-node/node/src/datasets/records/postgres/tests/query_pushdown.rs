@@ -134,7 +134,7 @@ fn derived_columns_are_computed_at_the_node_from_the_selected_rows() {
     for (mode, received) in [(SUMS, 10_000), (INDEXED, 100)] {
         let outcome =
             checked_sums(&server.records_with(None, QUERY, "", mode), &local_snapshot, &spec);
-        let rows = outcome.sums.sums[0] / Grid::finest(10_000).steps() as i64;
+        let rows = outcome.sums.sums[0] / Grid::finest(10_000).steps();
         assert_eq!((outcome.received, rows), (Some(received), 50), "{mode}");
     }
 }
