@@ -13,6 +13,8 @@ stopifnot(
   identical(wards$groups$group, c("01", "02", "X1")),
   wards$groups$terms[[3]]$low[2] > 0,
   wards$heterogeneity$degrees_of_freedom[2] == 2,
+  isTRUE(all.equal(decade$contrasts$estimate, 10 * fit$terms$estimate[2])),
+  decade$tests$degrees_of_freedom == 2,
   identical(again$terms, fit$terms),
   length(curves$curves$points) == 2,
   grepl("<svg", paste(readLines("survival.svg"), collapse = "")),

@@ -17,6 +17,7 @@ fn guide_commands_fit_a_model_of_every_regression_family() {
         ("Persons, weights and agencies", &["clustered by person", "agency=west"]),
         ("Derived variables", &["cut(age, c(-Inf, 60, 75, Inf))=(60,75]", "Derived from each row"]),
         ("Overlap weights", &["SMD without weights", "overlap population", "arm=treated"]),
+        ("Splines, contrasts and joint tests", &["nonlinear(bmi)", "relative to bmi=25"]),
         ("Subgroups", &["Heterogeneity between the subgroups", "Subgroup stage=3"]),
         ("Fit without noise", &["\"records\": 20000", "\"covariance\""]),
     ] {

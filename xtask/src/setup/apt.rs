@@ -54,7 +54,12 @@ pub fn install_for_long_tests() {
 fn install_tools(root: &Path) {
     let tools = root.join("target").join("tools");
     install_from_conda(&tools, "helm", "--help", &["kubernetes-helm"]);
-    install_from_conda(&tools, "Rscript", "--version", &["r-base", "r-jsonlite"]);
+    install_from_conda(
+        &tools,
+        "Rscript",
+        "--version",
+        &["r-base", "r-jsonlite", "r-sandwich", "r-survival"],
+    );
     install_s3_server(root);
     if is_missing(&tools, "promtool", "--version") {
         let unpacked = unpack("promtool", &tools).or_else(|_| unpack("prometheus", &tools));

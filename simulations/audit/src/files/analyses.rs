@@ -104,6 +104,7 @@ pub fn add_planted_analyses(
             ("logistic", regress(&["y ~ x + g", "--family", "logistic", "--agency-effects"])?),
             ("poisson", regress(&["visits ~ x + g", "--family", "poisson", "--exposure", "time"])?),
             ("cox", regress(&["Surv(time, y) ~ x + g"])?),
+            ("splines", regress(&["y ~ ns(x, df=2) + rcs(time, 3)", "--family", "logistic"])?),
             ("subgroups", regress(&["y ~ x", "--family", "logistic", "--by", "g"])?),
             ("survival", compile::<SurvivalArgs>(&["Surv(time, y) ~ g"], unit)?),
             ("table1", compile::<Table1Args>(&["--by", "y", "--columns", "x,g"], unit)?),
