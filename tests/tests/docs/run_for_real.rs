@@ -256,7 +256,7 @@ fn five_differently_spelled_tables_give_the_true_count_after_eleven_commands() {
     }
     for terminal in &mut terminals {
         terminal.expect("the set-up is complete");
-        assert!(terminal.answers <= 10 && section.contains("at most ten prompts"));
+        assert!(terminal.answers <= 10 && guide.contains("at most ten prompts"));
         assert!(!fs::read_to_string(&terminal.log).unwrap().contains(PASSPHRASE));
     }
     // `doctor` is read-only, so poll it until the party is ready. Human operators would be slow enough not to need
@@ -284,5 +284,5 @@ fn five_differently_spelled_tables_give_the_true_count_after_eleven_commands() {
         assert!((count - 5000.0).abs() < 250.0, "{answer}");
     }
     assert_eq!(commands, 11);
-    assert!(section.contains("eleven commands"));
+    assert!(guide.contains("eleven commands"));
 }
