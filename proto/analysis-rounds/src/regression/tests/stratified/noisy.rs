@@ -132,18 +132,21 @@ struct Tally {
     /// For each term, the errors in standard errors of the estimates that were shown without a warning.
     z_scores: [Vec<f64>; 2],
     p_values: Vec<f64>,
+    /// The number of fits that warned about their bins of time.
+    coarse: u32,
 }
 
 fn repeat_fits(cohort: &Cohort, noise: f64, runs: u64) -> Tally {
     let (setup, mut tally) = (cohort.setup(false), Tally::default());
     for run in 0..runs {
-        let mut random = Random(7919 * run + noise as u64);
+        let mut random = Random((run << 32) + ((cohort.name.len() as u64) << 16) + noise as u64);
         let fit = setup.fit(&cohort.draw(15_000, &mut random), noise, &mut random).unwrap();
         for (term, estimate) in fit.terms.iter().enumerate() {
             let is_plain =
                 estimate.withheld.is_none() && estimate.bias.is_none() && !fit.has_coarse_times;
             tally.z_scores[term].extend(is_plain.then(|| z_score(&fit, term)));
         }
+        tally.coarse += u32::from(fit.has_coarse_times);
         if fit.terms.iter().all(|term| term.withheld.is_none()) {
             tally.p_values.push(p_value(&fit));
         }
