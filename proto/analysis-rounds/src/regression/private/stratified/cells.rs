@@ -3,7 +3,10 @@
 //! One round measures the rows at risk by stratum and bin, from which the cells are chosen. The next counts the events of
 //! each bin and each cell.
 
+use std::ops::RangeInclusive;
+
 use super::events::{Events, MAX_BINS};
+use super::margins::Margins;
 use crate::regression::baseline::{BinEvents, TimeAxis};
 use crate::regression::design::Design;
 use crate::regression::time_grid::{EVENT_FACTOR, POSITION_FACTOR, TimeGrid};
@@ -122,6 +125,27 @@ impl Cells {
     /// Returns the cell of each of a stratum's bins.
     pub fn of_stratum(&self, stratum: usize) -> &[usize] {
         &self.of_step[stratum * self.bin_count..][..self.bin_count]
+    }
+
+    /// Returns the cells of a stratum.
+    pub fn range(&self, stratum: usize) -> RangeInclusive<usize> {
+        let of_bin = self.of_stratum(stratum);
+        of_bin[0]..=of_bin[self.bin_count - 1]
+    }
+
+    pub fn stratum_count(&self) -> usize {
+        self.of_step.len() / self.bin_count
+    }
+
+    /// Returns, for each step, the sum of the effects of its bin and its cell.
+    pub fn combine(&self, effects: &Margins) -> Vec<f64> {
+        let steps = effects.bins.iter().cycle().zip(&self.of_step);
+        steps.map(|(effect, cell)| effect + effects.cells[*cell]).collect()
+    }
+
+    /// Sums a value of each step by bin and by cell.
+    pub fn margins(&self, values: &[f64]) -> Margins {
+        Margins { bins: self.sum_by_bin(values), cells: self.sum_by_cell(values) }
     }
 
     /// Sums a value of each step by bin.

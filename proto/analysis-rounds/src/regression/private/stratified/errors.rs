@@ -1,7 +1,7 @@
 //! What the errors of the hazards and of the risk sets' means add to the covariance of a noisy stratified Cox model.
 //!
 //! The score's error is the sum, over all time at risk, of the hazard's error times that of the mean. Their noise is
-//! independent, so it adds a known variance. Within a bin or cell both are taken to be constant, which causes a bias where
+//! independent, so it adds a variance, which is found by simulating that noise. Within a bin or cell both are taken to be constant, which causes a bias where
 //! both have a trend. That bias is estimated from the neighbours, and its square is added.
 
 use super::surface::{Effect, Surface};
@@ -28,6 +28,12 @@ const MAX_TREND_SHARE: f64 = 0.25;
 /// within strata.
 const MAX_NOISE_SHARE: f64 = 0.3;
 
+/// A term is also withheld if its variance within risk sets is below this fraction of that between them.
+const MIN_WITHIN_RATIO: f64 = 0.004;
+
+/// The noise is simulated this many times for the hazards and for the means, and every pair of these gives a product.
+const DRAWS: usize = 32;
+
 /// The errors of the whitened score, summed over all units.
 pub(super) struct ScoreErrors {
     /// The variance of each term's coordinate.
@@ -44,19 +50,10 @@ impl ScoreErrors {
         let (cells, point) = (&surface.cells, &newton.point);
         let (size, weighted) = (point.parameters.len(), surface.weighted_events());
         let by_bin = cells.sum_by_bin(&weighted);
-        let (mut variance, mut noise_information) = (0.0, 0.0);
-        let all =
-            cells.sum_by_bin(&surface.events).into_iter().chain(cells.sum_by_cell(&surface.events));
         let by_cell = cells.sum_by_cell(&weighted);
-        for ((all, weighted), noise) in
-            all.zip(by_bin.iter().chain(&by_cell)).zip(surface.noise.iter())
-        {
-            if all > 0.0 {
-                let product = weighted / all * noise.events * noise.mean;
-                variance += product * product;
-                noise_information += weighted * noise.mean * noise.mean;
-            }
-        }
+        let timed = weighted.iter().zip(time_factors.iter().cycle());
+        let timed: Vec<f64> = timed.map(|(events, factor)| events * factor).collect();
+        let (mut variance, noise_information) = simulate_noise(surface, &weighted, &timed);
 
         let (mut bias, mut trend_information) = (vec![0.0; size], Matrix::diagonal(size, 0.0));
         let used: Vec<usize> = (0..cells.bin_count).filter(|bin| by_bin[*bin] > 0.0).collect();
@@ -73,11 +70,9 @@ impl ScoreErrors {
             trend_information = trend_information.plus(factor, &square);
         }
 
-        let timed = weighted.iter().zip(time_factors.iter().cycle());
-        let timed =
-            cells.sum_by_cell(&timed.map(|(events, factor)| events * factor).collect::<Vec<_>>());
-        for of_bin in cells.of_step.chunks(cells.bin_count).filter(|_| cells.cell_share > 0.0) {
-            let own = of_bin[0]..=of_bin[cells.bin_count - 1];
+        let timed = cells.sum_by_cell(&timed);
+        for stratum in (0..cells.stratum_count()).filter(|_| cells.cell_share > 0.0) {
+            let own = cells.range(stratum);
             let used: Vec<usize> = own.filter(|cell| by_cell[*cell] > 0.0).collect();
             if let [only] = used[..] {
                 let unmeasured = UNMEASURED_BIAS * by_cell[only];
@@ -92,6 +87,31 @@ impl ScoreErrors {
         }
         Self { variance, bias, trend_information, noise_information }
     }
+}
+
+/// Returns the variance of the product of the two errors, summed over the steps with the weights `timed`, and the mean of
+/// the means' squared error, summed with the weights `events`. The draws are fixed, so a fit always has the same result.
+fn simulate_noise(surface: &Surface, events: &[f64], timed: &[f64]) -> (f64, f64) {
+    // The top bit of Knuth's linear congruential generator, as a sign.
+    let mut state = 1_u64;
+    let mut draw = || {
+        state =
+            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        if state >> 63 == 0 { 1.0 } else { -1.0 }
+    };
+    let times = |left: &[f64], right: &[f64]| -> Vec<f64> {
+        left.iter().zip(right).map(|(a, b)| a * b).collect()
+    };
+    let hazard = |_| times(&surface.simulate_error(|factors| factors.residual, &mut draw), timed);
+    let hazards: Vec<Vec<f64>> = (0..DRAWS).map(hazard).collect();
+    let (mut variance, mut information) = (0.0, 0.0);
+    for _ in 0..DRAWS {
+        let means = surface.simulate_error(|factors| factors.deviation, &mut draw);
+        information += dot(&times(&means, &means), events);
+        variance +=
+            hazards.iter().map(|hazards| dot(hazards, &means)).map(|sum| sum * sum).sum::<f64>();
+    }
+    (variance / (DRAWS * DRAWS) as f64, information / DRAWS as f64)
 }
 
 /// Returns each of at least two items with its neighbours, and the number of steps between these. The first and the last
@@ -155,7 +175,10 @@ pub(super) fn include(
         binning[index] /= newton.units * (1.0 - trend_share).max(0.1);
         lag[index] *= (squared_distance / 2.0 + noise_share).min(1.0);
         is_trend[index] = trend_share > MAX_TREND_SHARE;
-        if noise_share > MAX_NOISE_SHARE {
+        let within = newton.information[(index, index)] / newton.variance;
+        if noise_share > MAX_NOISE_SHARE
+            || within < MIN_WITHIN_RATIO * surface.variance_between(index)
+        {
             term.withheld = Some(Withheld::NoiseDominates);
         }
     }

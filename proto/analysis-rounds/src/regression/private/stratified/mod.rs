@@ -8,6 +8,7 @@
 mod cells;
 mod errors;
 mod events;
+mod margins;
 mod residuals;
 mod rows;
 mod solver;
@@ -46,9 +47,9 @@ enum Task {
 
 /// The risk sets depend on the coefficients, so their rounds alternate with the first Newton steps.
 fn schedule() -> Vec<Task> {
-    let (step, coarse) = (Task::Newton(Phase::Approach), Task::Residuals(Correction::Coarse));
-    let mut tasks = vec![coarse, step, coarse, step, step];
-    tasks.extend([Correction::Fine, Correction::Averaged].map(Task::Residuals));
+    let step = Task::Newton(Phase::Approach);
+    let [first, second, third, fourth] = Correction::ALL.map(Task::Residuals);
+    let mut tasks = vec![first, step, second, step, step, third, fourth];
     tasks.extend(final_phases().into_iter().map(Task::Newton));
     tasks
 }
@@ -141,8 +142,8 @@ impl State {
 
     fn strata(&self) -> Vec<Stratum> {
         let Surface { cells, cell_events, cell_weights, .. } = &self.surface;
-        let stratum = |of_bin: &[usize]| {
-            let own = || of_bin[0]..=of_bin[cells.bin_count - 1];
+        let stratum = |stratum: usize| {
+            let own = || cells.range(stratum);
             let positive = |cell: usize| cell_events[cell].max(f64::MIN_POSITIVE);
             let used: f64 = own().map(|cell| cell_weights[cell] * positive(cell)).sum();
             Stratum {
@@ -151,7 +152,7 @@ impl State {
                 weight: used / own().map(positive).sum::<f64>(),
             }
         };
-        cells.of_step.chunks(cells.bin_count).map(stratum).collect()
+        (0..cells.stratum_count()).map(stratum).collect()
     }
 }
 

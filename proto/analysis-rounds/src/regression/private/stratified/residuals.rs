@@ -8,8 +8,8 @@
 use std::f64::consts::FRAC_1_SQRT_2;
 
 use super::cells::{Cells, MAX_STRATUM_CELLS};
+use super::margins::Margins;
 use super::rows::RowReader;
-use super::solver::Margins;
 use crate::linear_algebra::dot;
 use crate::{Contribution, RoundProgram, Unit};
 

@@ -3,9 +3,12 @@
 //! Both are the sum of an effect of the step's bin, which all strata share, and an effect of its cell. The hazard is that
 //! of a row with the mean terms, so it changes little with the coefficients.
 
+use std::f64::consts::SQRT_2;
+
 use super::cells::{Cells, EventCounts};
+use super::margins::Margins;
 use super::residuals::{Factors, Scales, Sizes};
-use super::solver::{Margins, Solver};
+use super::solver::Solver;
 use crate::linear_algebra::{add_scaled, dot};
 use crate::regression::baseline::{Centring, Step, TimeAxis};
 use crate::regression::scores::Point;
@@ -42,13 +45,13 @@ pub(super) enum Correction {
     Averaged,
 }
 
-/// The standard deviations of the noise that remains in the estimates of a bin or cell.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Noise {
-    /// In its expected number of events.
-    pub events: f64,
-    /// In each of its mean whitened terms.
-    pub mean: f64,
+impl Correction {
+    /// The corrections of the four rounds.
+    pub const ALL: [Self; 4] = [Self::Coarse, Self::Coarse, Self::Fine, Self::Averaged];
+
+    fn gain(self) -> f64 {
+        if self == Self::Averaged { 0.5 } else { 1.0 }
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -57,7 +60,9 @@ pub(super) struct Surface {
     pub cells: Cells,
     pub scales: Scales,
     pub effects: Margins<Effect>,
-    pub noise: Margins<Noise>,
+    /// The standard deviation of a round's noise, and roughly that of each cell's mean whitened terms.
+    noise: f64,
+    pub mean_noise: Vec<f64>,
     /// The events that are expected in each step; 0 in a step that is left out.
     pub events: Vec<f64>,
     /// The noisy number of events of each cell, and the cell's weight in the score.
@@ -80,38 +85,37 @@ impl Surface {
         let [bin_noise, cell_noise] =
             [scales.bins, scales.cells].map(|factors| sizes.noise / factors.residual);
         let solver = Solver::new(&cells, &events, bin_noise, cell_noise);
-        let remaining_noise = |events: &[f64], divisors: &[f64], factors: Factors| {
-            // The last two rounds are averaged, and together they undo part of the ridge.
-            let noise = sizes.noise / std::f64::consts::SQRT_2;
-            let estimate = |(events, divisor): (&f64, &f64)| {
-                if *events > 0.0 && factors.residual > 0.0 {
-                    let mean = 2.0 * noise / (factors.deviation * (events + divisor));
-                    Noise { events: noise / factors.residual, mean }
-                } else {
-                    Noise { events: 0.0, mean: 0.0 }
-                }
-            };
-            events.iter().zip(divisors).map(estimate).collect()
-        };
-        let noise: Margins<Noise> = Margins {
-            bins: remaining_noise(&solver.events.bins, &solver.divisors.bins, scales.bins),
-            cells: remaining_noise(&solver.events.cells, &solver.divisors.cells, scales.cells),
-        };
+        // The last two rounds are averaged. Without sums by cell, a cell has no noise of its own.
+        let remaining =
+            |factor: f64| if factor > 0.0 { sizes.noise / (SQRT_2 * factor) } else { 0.0 };
+        let mean_noise = |divisor: &f64| remaining(scales.cells.deviation) / divisor;
+        let mean_noise: Vec<f64> = solver.divisors.cells.iter().map(mean_noise).collect();
         // A cell's weight is the share of sampling error in its variance. It depends on no row's terms, so it causes no
         // bias if the coefficients are the same in all strata. Each event adds `units / events` to a whitened variance.
-        let weight = |(events, noise): (&f64, &Noise)| {
-            let (sampling, product) =
-                (events * sizes.units / sizes.events, noise.events * noise.mean);
+        let weight = |(events, mean_noise): (&f64, &f64)| {
+            let sampling = events * sizes.units / sizes.events;
+            let product = remaining(scales.cells.residual) * mean_noise;
             let share = sampling / (sampling + product * product);
             if *events > 0.0 { (share / FULL_WEIGHT_SHARE).min(1.0) } else { 0.0 }
         };
-        let cell_weights = solver.events.cells.iter().zip(&noise.cells).map(weight).collect();
+        let cell_weights = solver.events.cells.iter().zip(&mean_noise).map(weight).collect();
         let effects = hazards.zip_with(&hazards, |hazard, _| Effect {
             log_hazard: libm::log(*hazard),
             mean: vec![0.0; sizes.term_count],
         });
-        let cell_events = counts.cells;
-        Self { axis, cells, scales, effects, noise, events, cell_events, cell_weights, solver }
+        let (noise, cell_events) = (sizes.noise, counts.cells);
+        Self {
+            axis,
+            cells,
+            scales,
+            effects,
+            noise,
+            mean_noise,
+            events,
+            cell_events,
+            cell_weights,
+            solver,
+        }
     }
 
     /// Returns the events of each step, times the weight of its cell.
@@ -140,7 +144,7 @@ impl Surface {
         let means: Vec<Vec<f64>> =
             (1..width).map(|column| deviations(column).iter().copied().collect()).collect();
         let root = point.whitening.invert_lower();
-        let gain = if correction == Correction::Averaged { 0.5 } else { 1.0 };
+        let gain = correction.gain();
         for (index, (effect, hazard)) in self.effects.iter_mut().zip(hazards.iter()).enumerate() {
             let whitened: Vec<f64> = means.iter().map(|term| term[index]).collect();
             let shift = &root.apply(&whitened)[..width - 1];
@@ -148,6 +152,38 @@ impl Surface {
             // Moving the mean must not change the hazard of any row.
             effect.log_hazard += gain * (hazard + dot(shift, &point.parameters));
         }
+    }
+
+    /// Returns the error in each step that the corrections leave, if their sums have the noise that `draw` simulates with a
+    /// variance of 1. `factor` selects the residuals or the deviations.
+    pub fn simulate_error(
+        &self,
+        factor: fn(Factors) -> f64,
+        draw: &mut impl FnMut() -> f64,
+    ) -> Vec<f64> {
+        let mut errors = vec![0.0; self.events.len()];
+        for correction in Correction::ALL {
+            let products: Vec<f64> = errors.iter().zip(&self.events).map(|(a, b)| -a * b).collect();
+            let mut sums = self.cells.margins(&products);
+            for (sums, factors) in
+                [(&mut sums.bins, self.scales.bins), (&mut sums.cells, self.scales.cells)]
+            {
+                let noise = if factor(factors) > 0.0 { self.noise / factor(factors) } else { 0.0 };
+                sums.iter_mut().for_each(|sum| *sum += noise * draw());
+            }
+            let effects = self.solver.solve(&self.cells, &self.events, &sums);
+            add_scaled(&mut errors, correction.gain(), &self.cells.combine(&effects));
+        }
+        errors
+    }
+
+    /// Returns the variance of a term's mean between the steps, in standardised coordinates.
+    pub fn variance_between(&self, term: usize) -> f64 {
+        let means = self.effects.zip_with(&self.effects, |effect, _| effect.mean[term]);
+        let (means, total) = (self.cells.combine(&means), self.events.iter().sum::<f64>());
+        let mean = dot(&means, &self.events) / total;
+        let squares: Vec<f64> = means.iter().map(|own| (own - mean) * (own - mean)).collect();
+        dot(&squares, &self.events) / total
     }
 
     /// Returns the table for a round at `point`. Unless it `is_weighted`, every step that is used has the weight 1.
@@ -173,20 +209,26 @@ impl Surface {
 }
 
 /// Returns the events of each step, and the factors of the bins and cells whose product is its hazard, such that the
-/// events add up to the counts (iterative proportional fitting).
+/// events add up to the counts (iterative proportional fitting). As in the solver, only the last sweep tells a stratum's
+/// cells apart.
 fn fit_margins(cells: &Cells, counts: &EventCounts) -> (Vec<f64>, Margins) {
     let mut events = cells.at_risk.clone();
     let mut hazards = Margins { bins: vec![1.0; cells.bin_count], cells: vec![1.0; cells.count] };
     // No count is 0, so that every hazard has a logarithm.
     let floor = 0.1 * counts.bin_noise;
-    for _ in 0..SWEEPS {
+    for sweep in 1..=SWEEPS {
         let ratio = |(count, sum): (f64, f64)| count.max(floor) / sum;
         let observed = counts.bins.iter().map(|bin| bin.count);
         let ratios: Vec<f64> = observed.zip(cells.sum_by_bin(&events)).map(ratio).collect();
         events.iter_mut().zip(ratios.iter().cycle()).for_each(|(events, ratio)| *events *= ratio);
         hazards.bins.iter_mut().zip(ratios).for_each(|(hazard, ratio)| *hazard *= ratio);
-        let observed = counts.cells.iter().copied();
-        let ratios: Vec<f64> = observed.zip(cells.sum_by_cell(&events)).map(ratio).collect();
+        let (sums, mut ratios) = (cells.sum_by_cell(&events), Vec::new());
+        for own in (0..cells.stratum_count()).map(|stratum| cells.range(stratum)) {
+            let pairs = || own.clone().map(|cell| (counts.cells[cell], sums[cell]));
+            let whole =
+                pairs().fold((0.0, 0.0), |total, pair| (total.0 + pair.0, total.1 + pair.1));
+            ratios.extend(pairs().map(|pair| ratio(if sweep == SWEEPS { pair } else { whole })));
+        }
         events.iter_mut().zip(&cells.of_step).for_each(|(events, cell)| *events *= ratios[*cell]);
         hazards.cells.iter_mut().zip(ratios).for_each(|(hazard, ratio)| *hazard *= ratio);
     }

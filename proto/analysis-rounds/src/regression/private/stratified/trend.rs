@@ -133,7 +133,7 @@ impl Trend<'_> {
         };
         let (totals, sums, squares) = (moment(|_| 1.0), moment(|g| g), moment(|g| g * g));
         let variance = |cell: usize| {
-            let error = UNMEASURED_TREND * surface.noise.cells[cell].mean;
+            let error = UNMEASURED_TREND * surface.mean_noise[cell];
             error * error * (totals[cell] * squares[cell] - sums[cell] * sums[cell])
         };
         (0..totals.len()).map(variance).sum()

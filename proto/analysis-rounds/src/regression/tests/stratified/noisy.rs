@@ -173,9 +173,10 @@ fn intervals_cover_and_the_test_keeps_its_size() {
         });
         let rejected = share(&tally.p_values, |p| p < 0.05);
         println!(
-            "{:23} noise {noise:4}: {}; rejected {rejected:.2}",
+            "{:23} noise {noise:4}: {}; {} coarse; rejected {rejected:.2}",
             cohort.name,
-            terms.join("; ")
+            terms.join("; "),
+            tally.coarse
         );
         z_scores.extend(tally.z_scores.concat());
         p_values.extend(tally.p_values);
