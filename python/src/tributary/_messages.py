@@ -11,7 +11,7 @@ from types import FrameType
 
 #: Arguments that take a list, and arguments that are switched on by ``True``.
 REPEATED = {"keep", "ignore", "category", "number", "missing"}
-FLAGS = {"keep_all", "from_cards", "again", "plan", "replace", "agency_effects", "no_comparisons", "conversations"}
+FLAGS = {"keep_all", "from_cards", "again", "plan", "replace", "agency_effects", "agency_strata", "ph_test", "no_comparisons", "conversations"}
 #: Options that Python expresses in another way than by an argument of their name.
 EQUIVALENTS = {"data": "tributary.local()", "model": "models=", "svg": "the result's figure", "set": "settings="}
 QUOTED = r'"(?:[^"\\\n]|\\.)*"'

@@ -126,6 +126,18 @@ class Local(unittest.TestCase):
                 pickle.loads(pickle.dumps(raised.exception)).code, raised.exception.code
             )
 
+    def test_a_cox_model_reports_its_events_strata_and_test(self):
+        formula = "Surv(days, back) ~ age + sex + strata(ward)"
+        fit = self.federation.regress(formula, "visits", epsilon=None, ph_test=True)
+        by_ward = self.rows.groupby("ward")["back"].sum()
+        self.assertEqual(fit.events, by_ward.sum())
+        self.assertEqual(list(fit.strata["events"]), list(by_ward))
+        self.assertEqual(list(fit.ph_test.index), ["age", "sex", "GLOBAL"])
+        self.assertEqual(list(fit.ph_test["degrees_of_freedom"]), [1, 1, 2])
+        self.assertIn("proportional hazards", repr(fit))
+        with self.assertRaisesRegex(tributary.TributaryError, "mixed model"):
+            self.federation.regress("days ~ age + (1 | ward)", "visits")
+
     def test_a_subgroup_has_the_fit_of_its_own_rows(self):
         model = {"formula": "days ~ age + sex", "table": "visits", "epsilon": None}
         wards = self.federation.regress(**model, by="ward", term="sex=male")

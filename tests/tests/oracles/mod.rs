@@ -1,5 +1,6 @@
 //! Compares the project's results and its Python package with third-party libraries, which serve as test oracles.
 
+mod cox;
 mod derived;
 mod fairness;
 mod hard_designs;

@@ -98,7 +98,7 @@ pub struct Policy {
     /// list `none`. A researcher who compares exact results can learn the values of single records.
     #[serde(default)]
     pub exact_analyses: bool,
-    /// Whether a regression may have a term for each agency. The result of such a regression names this agency and
+    /// Whether a regression may have a term or a stratum for each agency. The result of such a regression names this agency and
     /// shows its level of the outcome variable, adjusted for the other terms.
     #[serde(default)]
     pub agency_effects: bool,

@@ -7,7 +7,7 @@ use tributary_analysis_rounds::{Methods, PublishedSum, Sensitivity, Table, sum_u
 use super::*;
 use crate::descriptive::testing::{Random, Row, assert_close, parse, schema};
 
-fn compile(options: &[&str]) -> Result<Regression> {
+pub(super) fn compile(options: &[&str]) -> Result<Regression> {
     let request: RegressArgs = parse(options)?;
     request.columns()?;
     as_regression(&request.compile(&schema(true))?).cloned()

@@ -177,7 +177,7 @@ class Federation(ABC):
         """Fits a regression with standard errors.
 
         Args:
-            formula: As in R, such as ``"back ~ age + sex"`` or ``"Surv(days, died) ~ age"``.
+            formula: As in R, such as ``"back ~ age + sex"`` or ``"Surv(start, stop, died) ~ age + strata(site)"``.
             table: The dataset's name.
             family: ``"linear"``, ``"logistic"``, ``"poisson"`` or ``"cox"``.
             by: A column or an expression in each of whose subgroups the model is fitted, for the cost of one fit. The
@@ -185,7 +185,8 @@ class Federation(ABC):
             epsilon: The privacy cost to each agency; ``None`` for a result without noise.
             where: A condition in SQL that selects the rows.
             plan: Whether to return the privacy cost and the intervals' expected half-widths instead.
-            options: Those of ``tributary regress``, such as ``exposure``, ``weight``, ``person`` and ``agency_effects``.
+            options: Those of ``tributary regress``, such as ``exposure``, ``weight``, ``person``, ``agency_effects``,
+                and for Cox models ``agency_strata`` and ``ph_test``.
         """
         return self._analyse(
             "regress",

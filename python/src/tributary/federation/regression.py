@@ -64,6 +64,31 @@ class Regression(Result):
         records: float | None = self.data["records"]
         return records
 
+    @property
+    def events(self) -> int | None:
+        """The number of events of a Cox model, noisy unless ``epsilon=None``.
+
+        It is ``None`` for a noisy model of persons that has no strata, entry times or ``ph_test``.
+        """
+        events: int | None = self.data.get("events")
+        return events
+
+    @property
+    def strata(self) -> pandas.DataFrame:
+        """A row for each stratum of a Cox model: its records (NaN with noise), its events, and its weight in the fit."""
+        numbers = dict.fromkeys(("records", "events", "weight"), "float64")
+        rows = self.data.get("strata") or []
+        return frame(rows, {"stratum": TEXT, **numbers}).set_index("stratum")
+
+    @property
+    def ph_test(self) -> pandas.DataFrame:
+        """The test of proportional hazards of a fit with ``ph_test=True``: a row for each variable, and ``GLOBAL``."""
+        test = self.data.get("ph_test")
+        if not test:
+            raise AttributeError("the fit has no test of proportional hazards: fit a Cox model with ph_test=True")
+        dtypes = {"term": TEXT, "statistic": "float64", "degrees_of_freedom": "int64", "p_value": "float64"}
+        return frame([*test["terms"], test["global"]], dtypes).set_index("term")
+
     def conf_int(self, alpha: float = 0.05) -> pandas.DataFrame:
         """Confidence intervals at the level ``1 - alpha``, in the columns ``0`` and ``1``."""
         import pandas
@@ -150,7 +175,7 @@ class Regression(Result):
     def _remarks(self) -> list[str]:
         counts = [
             f"{self.data[unit]:,.0f} {unit}"
-            for unit in ("records", "persons")
+            for unit in ("records", "persons", "events")
             if self.data.get(unit) is not None
         ]
         references = [
@@ -161,6 +186,9 @@ class Regression(Result):
             sentences.append(f"Ratios are {self.data['ratio_name']}s")
         if references:
             sentences.append(f"Reference levels: {', '.join(references)}")
+        overall = (self.data.get("ph_test") or {}).get("global", {}).get("p_value")
+        if overall is not None:
+            sentences.append(f"The global test of proportional hazards has the p-value {overall:.2g}")
         splines = map(stored.describe_spline, self.data.get("splines", []))
         return [" ".join(f"{sentence}." for sentence in sentences if sentence), *splines]
 

@@ -104,6 +104,10 @@ pub fn add_planted_analyses(
             ("logistic", regress(&["y ~ x + g", "--family", "logistic", "--agency-effects"])?),
             ("poisson", regress(&["visits ~ x + g", "--family", "poisson", "--exposure", "time"])?),
             ("cox", regress(&["Surv(time, y) ~ x + g"])?),
+            (
+                "cox.stratified",
+                regress(&["Surv(visits, time, y) ~ x + strata(g)", "--ph-test", "--weight", "w"])?,
+            ),
             ("splines", regress(&["y ~ ns(x, df=2) + rcs(time, 3)", "--family", "logistic"])?),
             ("subgroups", regress(&["y ~ x", "--family", "logistic", "--by", "g"])?),
             ("survival", compile::<SurvivalArgs>(&["Surv(time, y) ~ g"], unit)?),

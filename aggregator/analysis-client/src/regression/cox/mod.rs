@@ -2,6 +2,8 @@
 
 mod formula;
 mod report;
+#[cfg(test)]
+mod tests;
 
 pub(super) use formula::{
     Surv, check_terms, may_be_negative_duration, resolve_strata, take_strata,
