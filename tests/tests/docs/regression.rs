@@ -14,6 +14,10 @@ fn guide_commands_fit_a_model_of_every_regression_family() {
     for (title, expected) in [
         ("Plan and save a fit", &["without noise", "| sex=male"][..]),
         ("Model families", &["age:sex=male", "rate ratio", "hazard ratio", "stage=1"]),
+        (
+            "Strata, delayed entry and proportional hazards",
+            &["GLOBAL", "strata(stage) + strata(sex)", "Surv(age, "],
+        ),
         ("Persons, weights and agencies", &["clustered by person", "agency=west"]),
         ("Derived variables", &["cut(age, c(-Inf, 60, 75, Inf))=(60,75]", "Derived from each row"]),
         ("Overlap weights", &["SMD without weights", "overlap population", "arm=treated"]),
