@@ -35,7 +35,6 @@ struct Weighting {
     overlap: Overlap,
     /// The request with these weights.
     request: Box<dyn Request>,
-    notes: Vec<String>,
 }
 
 impl<'a> AnalysisQuery<'a> {
@@ -60,12 +59,12 @@ impl<'a> AnalysisQuery<'a> {
         let (mut named_columns, mut weighting) = (request.columns()?, None);
         let defined = derivations.names();
         if let Some(path) = &options.overlap {
-            let Propensity { overlap, variables, notes } = Propensity::read(path)?;
+            let Propensity { overlap, variables } = Propensity::read(path)?;
             derivations.adopt(variables)?;
             let request = request.weighted_by(&overlap)?;
             named_columns = request.columns()?;
             named_columns.iter_mut().for_each(|names| names.retain(|name| name != OVERLAP_WEIGHT));
-            weighting = Some(Weighting { overlap, request, notes });
+            weighting = Some(Weighting { overlap, request });
         }
         let further_columns = if named_columns.is_none() { defined } else { Vec::new() };
         Ok(Self {
@@ -275,14 +274,11 @@ impl<'a> AnalysisQuery<'a> {
             derived: Default::default(),
         }
         .with_complete_lists(complete_lists);
-        let (mut query, mut remarks) =
-            (self.derivations.attach(query, stored)?, remarks.unwrap_or_default());
-        if let Some(Weighting { overlap, notes, .. }) = &self.weighting {
-            query.derived.overlap = Some(Box::new(overlap.clone()));
-            remarks.extend_from_slice(notes);
-        }
+        let mut query = self.derivations.attach(query, stored)?;
+        query.derived.overlap =
+            self.weighting.as_ref().map(|weighting| Box::new(weighting.overlap.clone()));
         query.validate()?;
-        Ok((query, remarks))
+        Ok((query, remarks.unwrap_or_default()))
     }
 
     /// Returns the stored columns with the derived variables that the analysis uses.

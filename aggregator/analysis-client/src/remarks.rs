@@ -11,6 +11,7 @@ use tributary_drafting::event::{FormulaEvent, Model};
 use tributary_job::query::{Column, MAX_VALUES, QuerySpec};
 use tributary_value::terminal::printable;
 
+use crate::stored_fit::propensity::warn_about_withheld_levels;
 use crate::{ColumnInfo, ColumnKind, Outcome, Report};
 
 /// What the intervals of an analysis with overlap weights do and do not include.
@@ -45,7 +46,9 @@ impl Report {
             ));
             self.json.insert("propensity_model".to_owned(), json!(formula));
         }
-        self
+        self.with_cautions(
+            overlap.as_deref().and_then(warn_about_withheld_levels).into_iter().collect(),
+        )
     }
 }
 

@@ -30,6 +30,12 @@ pub(super) fn find(formula: &str) -> Result<Vec<Inline>> {
     Search { formula, names_event_by_level: false, found: Vec::new() }.run()
 }
 
+/// Returns the expressions of one variable, such as a subgroup's.
+pub(super) fn find_in_variable(text: &str) -> Result<Vec<Inline>> {
+    let mut search = Search { formula: text, names_event_by_level: false, found: Vec::new() };
+    search.search_value(text, 0).map(|()| search.found)
+}
+
 /// Returns the formula of survival curves or rates with each expression as a name in backquotes.
 pub(crate) fn quote_expressions(formula: &str) -> Result<String> {
     let mut text = formula.to_owned();

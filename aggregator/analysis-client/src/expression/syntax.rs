@@ -129,6 +129,14 @@ pub(crate) fn parse_expression(text: &str) -> Result<Expression> {
     parser.expect_end().map(|()| expression)
 }
 
+/// Like [`parse_expression`], but a derived variable becomes a column that is named after its expression.
+pub(crate) fn parse_variable(text: &str) -> Result<Expression> {
+    let tokens = tokenise_around(text, &inline::find_in_variable(text)?)?;
+    let mut parser = Parser { tokens, next: 0 };
+    let expression = parser.expression(0, 0)?;
+    parser.expect_end().map(|()| expression)
+}
+
 /// Returns the formula with the token at a character position replaced.
 pub(crate) fn replace_token(
     formula: &str,

@@ -16,12 +16,13 @@ mod tests;
 mod text;
 mod wald;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tributary_analysis_rounds::derived::Definition;
+use tributary_analysis_rounds::derived::{Definition, find_ancestors};
 use tributary_analysis_rounds::regression::{Predictor, Regression};
 use tributary_analysis_rounds::{Context, Methods, Variable, VariableKind};
 
@@ -128,13 +129,32 @@ impl StoredFit {
             json.get("terms").is_some() && json.get("covariance").is_some(),
             "this is not a fitted regression; write one with `tributary regress --format json`, without --plan"
         );
-        let fit = Self::deserialize(json).context("the fit is damaged")?;
+        let mut fit = Self::deserialize(json).context("the fit is damaged")?;
+        fit.warnings.extend(fit.warn_about_related_columns());
         let size = fit.terms.len();
         ensure!(
             fit.covariance.len() == size && fit.covariance.iter().all(|row| row.len() == size),
             "the fit is damaged: its covariance does not match its terms"
         );
         Ok(fit)
+    }
+
+    /// Returns a warning for each derived term whose expression reads another column of the model. A contrast or a curve
+    /// changes only the columns that it names.
+    fn warn_about_related_columns(&self) -> Vec<String> {
+        let inputs = self.model.iter().flat_map(|model| &model.inputs);
+        let columns: BTreeSet<&String> = inputs.map(|input| &input.quantity.column).collect();
+        let warning = |derived: &&String| {
+            let roots = BTreeSet::from([derived.to_lowercase()]);
+            let ancestors = find_ancestors(&self.derived, &roots);
+            let source =
+                columns.iter().find(|column| ancestors.contains(&column.to_lowercase()))?;
+            Some(format!(
+                "{derived} is derived from {source}, but a contrast or a curve of one holds the other fixed. Give both a \
+                 value on each side of `vs`."
+            ))
+        };
+        columns.iter().filter_map(warning).collect()
     }
 
     /// Returns the model.

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use tributary_analysis_rounds::derived::{Definition, Overlap};
 use tributary_analysis_rounds::regression::Factor;
+use tributary_value::terminal::printable;
 
 use super::StoredFit;
 
@@ -13,8 +14,6 @@ pub(crate) struct Propensity {
     pub overlap: Overlap,
     /// The derived variables with which it was fitted.
     pub variables: Vec<Definition>,
-    /// Remarks on how the weights differ from those of the fit.
-    pub notes: Vec<String>,
 }
 
 impl Propensity {
@@ -30,30 +29,39 @@ impl Propensity {
         let is_level = |factor: &Factor| {
             model.inputs.get(factor.input).is_some_and(|input| !input.levels.is_empty())
         };
-        let (mut rare_levels, mut others) = (Vec::new(), Vec::new());
-        for (term, factors) in fit.terms.iter().zip(fit.predictor()?.terms()) {
-            // A coefficient of 0 merges a level with its reference. For any other term it would shift all probabilities.
-            let is_indicator = !factors.is_empty() && factors.iter().all(is_level);
-            let withheld = if is_indicator { &mut rare_levels } else { &mut others };
-            withheld.extend(term.estimate.is_none().then_some(term.term.as_str()));
-        }
-        ensure!(
-            others.is_empty(),
-            "these coefficients were withheld: {}. Fit the model with fewer terms or a larger epsilon",
-            others.join(", ")
-        );
-        let note = (!rare_levels.is_empty()).then(|| {
-            format!(
-                "The propensity model withheld {}. The weights treat such rows like those of the reference level, and \
-                 do not balance them.",
-                rare_levels.join(", ")
-            )
+        let predictor = fit.predictor()?;
+        // A coefficient of 0 merges a level with its reference. For any other term it would shift all probabilities.
+        let needed = fit.terms.iter().zip(predictor.terms()).filter(|(term, factors)| {
+            term.estimate.is_none() && (factors.is_empty() || !factors.iter().all(is_level))
         });
+        let needed: Vec<&str> = needed.map(|(term, _)| term.term.as_str()).collect();
+        ensure!(
+            needed.is_empty(),
+            "these coefficients were withheld: {}. Fit the model with fewer terms or a larger epsilon",
+            needed.join(", ")
+        );
         let coefficients = fit.terms.iter().map(|term| term.estimate.unwrap_or(0.0)).collect();
-        Ok(Self {
-            overlap: Overlap { model, coefficients },
-            variables: fit.derived,
-            notes: note.into_iter().collect(),
-        })
+        Ok(Self { overlap: Overlap { model, coefficients }, variables: fit.derived })
     }
+}
+
+/// Returns a warning about the levels whose coefficients were withheld, and are therefore 0.
+pub(crate) fn warn_about_withheld_levels(
+    Overlap { model, coefficients }: &Overlap,
+) -> Option<String> {
+    let level = |factor: &Factor| {
+        let input = model.inputs.get(factor.input)?;
+        Some(format!("{}={}", input.label(), input.levels.get(factor.level?)?))
+    };
+    let terms = model.terms.iter().zip(coefficients.iter().skip(usize::from(model.intercept)));
+    let withheld = terms.filter(|(_, coefficient)| **coefficient == 0.0);
+    let names = withheld.filter_map(|(term, _)| term.iter().map(level).collect::<Option<Vec<_>>>());
+    let names: Vec<String> = names.map(|factors| printable(&factors.join(":"))).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "The propensity model has no coefficient for {}. The weights treat such rows like those of the reference \
+             level, and do not balance them.",
+            names.join(", ")
+        )
+    })
 }

@@ -19,7 +19,7 @@ mod step;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tributary_value::expression::{Dialect, Syntax};
@@ -105,6 +105,17 @@ impl PartialEq for Expression {
     fn eq(&self, other: &Self) -> bool {
         self.text == other.text
     }
+}
+
+/// Returns the names of everything from which the variables among `roots` are computed. All names are in lower case.
+pub fn find_ancestors(variables: &[Definition], roots: &BTreeSet<String>) -> BTreeSet<String> {
+    let mut ancestors = BTreeSet::new();
+    for Definition { name, expression } in variables.iter().rev() {
+        if roots.contains(&name.to_lowercase()) || ancestors.contains(&name.to_lowercase()) {
+            ancestors.extend(expression.columns().iter().map(|name| name.to_lowercase()));
+        }
+    }
+    ancestors
 }
 
 /// Whether two names differ at most in case. An expression may spell a column or a variable in either way.

@@ -87,7 +87,8 @@ fn no_unit_needs_clipping_and_the_largest_norm_is_one() {
     let weight = Some("weight".to_owned());
     let weighted =
         (Survival { weight: weight.clone(), ..survival() }, Summary { weight, ..summary() });
-    let methods: [&dyn Method; 4] = [&survival(), &summary(), &weighted.0, &weighted.1];
+    let balance = Summary { unweighted: true, ..weighted.1.clone() };
+    let methods: [&dyn Method; 5] = [&survival(), &summary(), &weighted.0, &weighted.1, &balance];
     let mut rows = Vec::new();
     for time in (0..=100).map(f64::from).chain([NAN]) {
         for event in [0.0, 0.5, 1.0, NAN] {

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use tributary_analysis_rounds::derived::{
-    Definition, Domain, OVERLAP_WEIGHT, OverlapReader, Program, Type, is_same_name,
+    Definition, Domain, OVERLAP_WEIGHT, OverlapReader, Program, Type, find_ancestors, is_same_name,
 };
 use tributary_analysis_rounds::{AnalysisError, Context};
 use tributary_value::terminal::printable;
@@ -91,19 +91,12 @@ impl QuerySpec {
     ) -> BTreeSet<String> {
         let sources =
             names.filter_map(|name| Some(self.columns.get(name)?.source(name).to_lowercase()));
-        let (roots, mut ancestors): (BTreeSet<String>, BTreeSet<String>) =
-            (sources.collect(), BTreeSet::new());
-        if let Some(overlap) =
-            self.derived.overlap.as_ref().filter(|_| roots.contains(OVERLAP_WEIGHT))
-        {
-            ancestors.extend(overlap.columns().iter().map(|name| name.to_lowercase()));
-        }
-        for Definition { name, expression } in self.derived.variables.iter().rev() {
-            if roots.contains(&name.to_lowercase()) || ancestors.contains(&name.to_lowercase()) {
-                ancestors.extend(expression.columns().iter().map(|name| name.to_lowercase()));
-            }
-        }
-        ancestors
+        let mut roots: BTreeSet<String> = sources.collect();
+        let overlap = self.derived.overlap.iter().filter(|_| roots.contains(OVERLAP_WEIGHT));
+        let covariates: Vec<String> =
+            overlap.flat_map(|overlap| overlap.columns()).map(|name| name.to_lowercase()).collect();
+        roots.extend(covariates.clone());
+        find_ancestors(&self.derived.variables, &roots).into_iter().chain(covariates).collect()
     }
 
     /// Validates the derived variables. The query's columns must be valid.

@@ -116,6 +116,17 @@ pub fn add_planted_analyses(
                 "table1.medians",
                 compile::<Table1Args>(&["--by", "y", "--columns", "x", "--median", "x"], unit)?,
             ),
+            (
+                "table1.derived",
+                compile::<Table1Args>(
+                    &[
+                        "--columns=r,b",
+                        "--derive=r = clamp(x / visits, -5, 5)",
+                        "--derive=b = addNA(cut(x * w, c(-9, 0, 500)))",
+                    ],
+                    unit,
+                )?,
+            ),
             ("rates", compile::<RatesArgs>(&["Surv(time, y) ~ g"], unit)?),
             (
                 "rates.weighted",

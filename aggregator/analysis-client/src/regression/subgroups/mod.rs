@@ -95,7 +95,7 @@ impl SubgroupArgs {
             ensure!(!text.is_empty(), "a column's name is missing");
             // A plain name needs no backquotes, even if it has blanks.
             if text.contains(['(', '`', '<', '>', '=']) {
-                syntax::parse_expression(text)
+                syntax::parse_variable(text)
             } else {
                 Ok(Expression { position: 1, node: Node::Name(text.to_owned()) })
             }
