@@ -135,7 +135,7 @@ class Local(unittest.TestCase):
         self.assertEqual(list(fit.ph_test.index), ["age", "sex", "GLOBAL"])
         self.assertEqual(list(fit.ph_test["degrees_of_freedom"]), [1, 1, 2])
         self.assertIn("proportional hazards", repr(fit))
-        with self.assertRaisesRegex(tributary.TributaryError, "mixed model"):
+        with self.assertRaisesRegex(tributary.FederationError, "mixed model"):
             self.federation.regress("days ~ age + (1 | ward)", "visits")
 
     def test_a_subgroup_has_the_fit_of_its_own_rows(self):
