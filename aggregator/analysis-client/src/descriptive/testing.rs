@@ -80,12 +80,20 @@ pub(crate) fn run(
     // The table belongs to agency 0 and has five columns.
     let mut table = Table::new(0, 5);
     rows.iter().for_each(|row| table.push_unit(row));
-    let length = analysis.method().shape(&context)?.length;
+    let shape = analysis.method().shape(&context)?;
     let sensitivity = if schema.is_exact { Sensitivity::Unbounded } else { Sensitivity::One };
-    let mut values =
-        sum_units(&*analysis.method().round(&context, &[]), &table, length, sensitivity);
-    values.iter_mut().for_each(|value| *value += noise * random.normal());
-    Ok(Outcome { analysis, context, sums: vec![PublishedSum { values, noise }], row_account: None })
+    let mut sums = Vec::new();
+    for _ in 0..shape.rounds {
+        let mut values = sum_units(
+            &*analysis.method().round(&context, &sums),
+            &table,
+            shape.length,
+            sensitivity,
+        );
+        values.iter_mut().for_each(|value| *value += noise * random.normal());
+        sums.push(PublishedSum { values, noise });
+    }
+    Ok(Outcome { analysis, context, sums, row_account: None })
 }
 
 /// A linear congruential generator, which makes the simulations repeatable.

@@ -52,7 +52,9 @@ impl Line {
             _ => None,
         };
         let shown = |value: Option<f64>| {
-            value.filter(|_| withheld.is_none()).map(|value| unit.convert_rate(value))
+            value
+                .filter(|_| withheld.is_none())
+                .map(|value| round_float_error(unit.convert_rate(value)))
         };
         Self {
             label: name.label,

@@ -29,11 +29,13 @@ impl QuartileLine {
         self.0.iter().flatten().flatten()
     }
 
-    /// Returns the decimal places that show three digits of the interquartile range, or fewer if no figure has more.
+    /// Returns the decimal places that show three digits of the interquartile range, or fewer if the others would be noise
+    /// or no figure has more.
     fn decimals(&self) -> usize {
         let Some([first, median, third]) = self.0.iter().flatten().next() else { return 0 };
         let range = third.estimate - first.estimate;
         let most = decimals_for(if range > 0.0 { range } else { median.estimate.abs() }, 3);
+        let most = if median.noise > 0.0 { most.min(decimals_for(median.noise, 1)) } else { most };
         let suffices = |decimals: &usize| {
             let mut values =
                 self.quantiles().flat_map(|found| [found.estimate, found.low, found.high]);
