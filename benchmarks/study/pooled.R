@@ -23,16 +23,16 @@ for (cohort in c("control", "NAFLD")) {
   add(paste("percent dead at 10 years,", cohort), 100 * (1 - curve$surv), 100 * (1 - curve$upper), 100 * (1 - curve$lower))
 }
 
-for (count in 0:3) {
-  rows <- periods[periods$comorbidities == count, ]
+for (burden in c("0 to 2", "3")) {
+  rows <- periods[(periods$comorbidities == 3) == (burden == "3"), ]
   for (status in c("no", "yes")) {
     group <- rows[rows$nafld == status, ]
     fit <- glm(died ~ offset(log((stop - start) / 365250)), poisson, group)
     variance <- sandwich::vcovCL(fit, cluster = group$id, type = "HC0", cadjust = FALSE)
-    add_ratio(paste0("rate, ", status, ", ", count), coef(fit)[[1]], variance[1, 1])
+    add_ratio(paste0("rate, ", status, ", ", burden), coef(fit)[[1]], variance[1, 1])
   }
   fit <- coxph(Surv(age + start / 365.25, age + stop / 365.25, died) ~ nafld + sex, rows, cluster = id)
-  add_ratio(paste("hazard ratio of NAFLD,", count), coef(fit)[[1]], vcov(fit)[1, 1])
+  add_ratio(paste("hazard ratio of NAFLD,", burden), coef(fit)[[1]], vcov(fit)[1, 1])
 }
 
 # This basis spans the same curves as rcs(age, c(40, 60, 80)).

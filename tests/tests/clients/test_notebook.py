@@ -61,7 +61,7 @@ class Notebook(unittest.TestCase):
         self.assertAlmostEqual(overall["rate"], 11.78, delta=2)
         at_ten_years = next(point for point in results["curves"]["curves"][0]["points"] if point["time"] == 10)
         self.assertAlmostEqual(at_ten_years["survival"], 0.897, delta=0.02)
-        for fit, ratio in ((results["adjusted"], 1.454), (results["subgroups"]["groups"][3], 1.065)):
+        for fit, ratio in ((results["adjusted"], 1.454), (results["subgroups"]["groups"][1], 1.065)):
             term = fit["terms"][0]
             self.assertEqual(term["term"], "nafld=yes")
             self.assertAlmostEqual(term["estimate"], math.log(ratio), delta=5 * term["std_error"])
