@@ -20,7 +20,7 @@ from .designs import MISSING, Design, Floats, Trait
 class Program:
     """The executable, and a folder for its results."""
 
-    simulate: Path
+    executable: Path
     cache: Path | None
 
     def regress(self, design: Design, epsilons: list[str]) -> list[Any]:
@@ -31,7 +31,7 @@ class Program:
             ]
 
     def _regress(self, design: Design, epsilon: str, folder: Path) -> Any:
-        words, status = arguments(design, epsilon), self.simulate.stat()
+        words, status = arguments(design, epsilon), self.executable.stat()
         identity = repr(
             (status.st_size, status.st_mtime_ns, words, design.bounds)
         ).encode()
@@ -58,7 +58,7 @@ class Program:
     def call(self, words: list[str]) -> Any:
         """Returns a command's JSON output. A refusal is an object with the key `refused`."""
         done = subprocess.run(
-            [str(self.simulate), *words, "--format", "json"],
+            [str(self.executable), *words, "--format", "json"],
             capture_output=True,
             text=True,
             stdin=subprocess.DEVNULL,

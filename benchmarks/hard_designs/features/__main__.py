@@ -2,7 +2,7 @@
 
     python -m benchmarks.hard_designs.features PROGRAMS [--half held-out] [--designs 32] [--trait splines strata]
 
-PROGRAMS is the folder of `simulate`. Needs numpy. The exit code is 1 if a target is missed or a command is refused.
+PROGRAMS is the folder of `tributary`. Needs numpy. The exit code is 1 if a target is missed or a command is refused.
 """
 
 from __future__ import annotations
@@ -95,7 +95,7 @@ def run_trial(feature: str, number: int, options: argparse.Namespace) -> Trial:
     position = list(FEATURES).index(feature)
     with tempfile.TemporaryDirectory() as temporary, np.errstate(all="ignore"):
         trial = Trial(
-            Program(options.programs.resolve() / "simulate", None),
+            Program(options.programs.resolve() / "tributary", None),
             np.random.default_rng([HALVES.index(options.half), number, 1 + position]),
             number,
             options.epsilon,

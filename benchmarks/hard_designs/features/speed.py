@@ -93,7 +93,7 @@ def children_time() -> float:
 def measure(name: str, model: Model, options: argparse.Namespace, folder: str) -> bool:
     """Prints a model's row, and returns whether it meets the targets."""
     program, by = (
-        Program(options.programs.resolve() / "simulate", None),
+        Program(options.programs.resolve() / "tributary", None),
         [model.by] if model.by else [],
     )
     start, script = children_time(), Path(folder, "peer.R")

@@ -110,7 +110,7 @@ def main() -> int:
     parser.add_argument("--repeats", type=int, default=16)
     parser.add_argument("--epsilon", default="1")
     options = parser.parse_args()
-    program, is_met = Program(options.programs.resolve() / "simulate", None), True
+    program, is_met = Program(options.programs.resolve() / "tributary", None), True
     print(
         "| model | intervals | width ÷ a separate fit's, geometric mean | largest | cost ÷ one fit's |"
     )
