@@ -7,8 +7,8 @@ import pathlib
 import time
 
 from axe_playwright_python.sync_playwright import Axe
-from page_rules import command_line_problems, first_screen_problems
 from playwright.sync_api import Browser, Locator, Page, Route
+from web.page_rules import command_line_problems, first_screen_problems
 
 WIDE, NARROW = {"width": 1100, "height": 900}, {"width": 360, "height": 740}
 # Seconds that something may take which follows by itself, on a busy machine.

@@ -16,7 +16,7 @@ DEMO_JOB = pathlib.Path(__file__).parents[3] / "simulations/scenarios/demo/porta
 REQUESTS: list[tuple[list[str], list[str]]] = [
     (
         ["query", "SELECT origin, AVG(humid) FROM flights WHERE hour > 6 GROUP BY origin"],
-        ["Query on flights", "hour is above 6", "hour, humid, origin", "at most 51 times in 100"],
+        ["Query on flights", "hour is above 6", "hour, humid, origin", "at most 52 times in 100"],
     ),
     (
         [

@@ -197,7 +197,7 @@ async fn only_the_datasets_steward_sees_facts_about_its_records_after_a_passkey_
         [
             preview.contains("the smallest or largest value in your records"),
             request.contains("current rows"),
-            request.contains("the table has 4 rows"),
+            request.contains("The table has 4 rows"),
             site.get("/datasets").await.contains("out of bounds"),
             site.get("/cards/d").await.contains("out of bounds"),
         ]

@@ -189,7 +189,7 @@ async fn a_logout_token_of_the_provider_ends_the_sessions_of_its_subject() {
 
 #[tokio::test]
 async fn a_sign_in_after_an_idle_timeout_prompts_for_login() {
-    let fixture = SignInFixture::start("").await;
+    let fixture = SignInFixture::start(WITH_SECRET).await;
     let session = fixture.sign_in("", json!({})).await.session();
     assert!(!fixture.get("/sign-in", &session).await.0.contains("prompt"));
     let secret = session.split_once('=').unwrap().1;

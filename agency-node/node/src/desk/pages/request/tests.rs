@@ -22,16 +22,17 @@ async fn first_screen(dir: &DataDir, hash: &str, expected: &[&str]) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_query_states_the_risk_of_its_own_noise_and_unit() {
-    // One release with noise multiplier z is guessed right with probability Phi(1 / (2 z)): 0.5497 and 0.8413.
+    // A query may take three attempts, so with noise multiplier z a guess is right with probability
+    // Phi(sqrt(3) / (2 z)): 0.5857 and 0.8068.
     let (_root, dir, job) = node_with_pending_job_from(queries::QUERY_JOB).await;
-    let expected = ["<h1>Query on d", "If a record is", "at most 55 times", "<dd>x, y</dd>"];
+    let expected = ["<h1>Query on d", "If a record is", "at most 59 times", "<dd>x, y</dd>"];
     assert!(!first_screen(&dir, &job, &expected).await.contains("protects little"));
     let of_persons = queries::QUERY_JOB.replace("\"record\"", "\"person\"").replace(
         "noise_multiplier = 4.0",
-        "noise_multiplier = 0.5\nperson = { column = \"id\", records = 1 }",
+        "noise_multiplier = 1.0\nperson = { column = \"id\", records = 1 }",
     );
     let (_root, dir, job) = node_with_pending_job_from(&of_persons).await;
-    first_screen(&dir, &job, &["If a person is", "at most 85 times", "protects little"]).await;
+    first_screen(&dir, &job, &["If a person is", "at most 81 times", "protects little"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

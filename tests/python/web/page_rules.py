@@ -8,7 +8,7 @@ import re
 from playwright.sync_api import Page, ViewportSize
 
 LAPTOP: ViewportSize = {"width": 1280, "height": 800}
-SETTINGS = pathlib.Path(__file__).parents[2] / "docs/reference/settings"
+SETTINGS = pathlib.Path(__file__).parents[3] / "docs/reference/settings"
 
 # The parts that a kind of page must show without scrolling, by a selector that identifies that kind.
 FIRST_SCREEN = {
