@@ -67,6 +67,10 @@ const VISIBLE_TAIL: f64 = 3.0;
 /// well above the typical norm, and the limit on leverage covers the rest.
 const EXTREMES_RIDGE: f64 = 0.4;
 
+/// Replaces [`EXTREMES_RIDGE`] for a spline's column. The column of a tail has most of its information in extreme values,
+/// so a stronger ridge would leave so little of it that the spline is withheld.
+const SPLINE_RIDGE: f64 = 0.08;
+
 /// The limit on leverage leaves room for residuals of this many standard deviations, and at least for one event.
 const RESIDUAL_DEVIATIONS: f64 = 2.0;
 
@@ -125,6 +129,8 @@ pub(super) struct Newton {
     cell_products: Matrix,
     /// The ridge of the terms' extreme values, in the units of `ridge`.
     extremes_ridge: Matrix,
+    /// For each term, the strength of that ridge in the whitening.
+    ridge_factors: Vec<f64>,
     term_count: usize,
     /// For each term with a numeric factor, its largest values that are frequent enough to be seen, as a distance in
     /// standardised coordinates given the terms before it; 0 if it has no extreme values.
@@ -220,6 +226,11 @@ impl Newton {
             ridge: pad(&terms.ridge),
             cell_products: pad(&terms.cell_products),
             extremes_ridge: Matrix::diagonal(size, 0.0),
+            ridge_factors: design
+                .terms
+                .iter()
+                .map(|term| if design.has_spline(term) { SPLINE_RIDGE } else { EXTREMES_RIDGE })
+                .collect(),
             term_count,
             extreme_distances: design
                 .terms
@@ -288,7 +299,7 @@ impl Newton {
             if excess > 0.0 {
                 let column = Matrix::from_fn(root.size(), |a, b| root[(a, term)] * root[(b, term)]);
                 self.extremes_ridge = self.extremes_ridge.plus(EXTREMES_RIDGE * excess, &column);
-                let factor = (1.0 + EXTREMES_RIDGE * strength * excess).sqrt();
+                let factor = (1.0 + self.ridge_factors[term] * strength * excess).sqrt();
                 (term..root.size()).for_each(|row| root[(row, term)] *= factor);
             }
         }

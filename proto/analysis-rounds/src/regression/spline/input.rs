@@ -69,15 +69,21 @@ fn checked_range(
 
 impl SplineInput {
     /// Places the knots for a distribution, and writes the readers of the columns into the design's `inputs`. Changes
-    /// nothing, and returns `None`, if the distribution gives no usable basis.
+    /// nothing, and returns `None`, if the distribution gives no usable basis. `noise` is that of its counts, or `None` if they
+    /// are exact.
     pub(super) fn place(
         &mut self,
         distribution: &Distribution,
-        is_exact: bool,
+        noise: Option<f64>,
         inputs: &mut [Reader],
     ) -> Option<()> {
-        let knots = knots::choose(&self.requested, distribution, self.range, is_exact)?;
-        let working = WorkingBasis::new(self.requested.basis, &knots.values, distribution)?;
+        let knots = knots::choose(&self.requested, distribution, self.range, noise.is_none())?;
+        let working = WorkingBasis::new(
+            self.requested.basis,
+            &knots.values,
+            distribution,
+            noise.unwrap_or(0.0),
+        )?;
         let readers = working.columns.into_iter().zip(working.means).map(|(column, mean)| {
             let range = column.range(self.range)?;
             self.variable.with_spline_column(column, range, mean)
@@ -139,7 +145,7 @@ impl Design {
             let (requested, combinations) = (requested.clone(), Matrix::diagonal(count, 1.0));
             let mut spline =
                 SplineInput { requested, variable, range, columns, fitted, combinations };
-            spline.place(&spline.assume_distribution(), false, &mut self.inputs).ok_or_else(|| {
+            spline.place(&spline.assume_distribution(), Some(0.0), &mut self.inputs).ok_or_else(|| {
                 AnalysisError(format!(
                     "{}: the knots are too close together; use fewer knots, or knots that are further apart",
                     input.label()
@@ -210,6 +216,11 @@ impl Design {
         };
         (working.len() == reported.len())
             .then(|| working.iter().zip(reported).map(weight).product())?
+    }
+
+    /// Whether one of a term's factors is a column of a spline.
+    pub(in crate::regression) fn has_spline(&self, term: &[Factor]) -> bool {
+        term.iter().any(|factor| self.spline_column(factor).is_some())
     }
 
     /// Returns the spline of which a factor is a column, and the column's number.

@@ -6,6 +6,10 @@ use super::spec::{Spline, are_distinct};
 /// The probabilities of [`FittedSpline::percentiles`](super::FittedSpline::percentiles).
 pub(super) const PERCENTILES: [f64; 3] = [0.01, 0.5, 0.99];
 
+/// An estimated boundary knot has at least this share of the records beyond it. The extremes are hidden by the noise, and
+/// a cubic piece that ends far out in a tail would rest on a few records with a very large influence.
+const MIN_OUTER_SHARE: f64 = 0.025;
+
 /// An estimated knot is rounded by at most this fraction of the distance to its nearest neighbour.
 const MAX_ROUNDING: f64 = 0.05;
 
@@ -32,14 +36,18 @@ pub(super) fn choose(
 ) -> Option<Knots> {
     let slots = spline.slots();
     if slots.len() == 2 || !spline.interior.is_empty() {
-        // At most the boundary knots are open. A bound replaces one that does not enclose the given knots.
+        // At most the boundary knots are open. One that does not enclose the given knots moves to the end of the records,
+        // and then to the bound.
         let mut values = quantiles(spline, distribution, range, is_exact);
         let last = values.len() - 1;
-        if !are_distinct(&values[..2], range) {
-            values[0] = range.0;
-        }
-        if !are_distinct(&values[last - 1..], range) {
-            values[last] = range.1;
+        let records = [distribution.quantile(0.0), distribution.quantile(1.0).min(range.1)];
+        for [low, high] in [records, [range.0, range.1]].into_iter().skip(usize::from(is_exact)) {
+            if !are_distinct(&values[..2], range) {
+                values[0] = low;
+            }
+            if !are_distinct(&values[last - 1..], range) {
+                values[last] = high;
+            }
         }
         return are_distinct(&values, range).then_some(Knots { values, have_moved: false });
     }
@@ -98,7 +106,9 @@ fn quantiles(
                 (below + position.fract() * (above - below), 1e-9 * (above - below));
             shortest_decimal(value - error, value + error)
         }
-        _ => distribution.value_at_rank(from + probability * count),
+        _ => distribution.value_at_rank(
+            from + probability.clamp(MIN_OUTER_SHARE, 1.0 - MIN_OUTER_SHARE) * count,
+        ),
     });
     let knots: Vec<f64> =
         open.zip(&slots).map(|(value, slot)| slot.unwrap_or(value.max(low).min(high))).collect();
@@ -118,7 +128,7 @@ fn quantiles(
 /// Limits the weight of the fullest bins, so that no bin holds two knots if enough bins have records.
 fn cap_ties(spline: &Spline, distribution: &Distribution) -> Distribution {
     let probabilities = spline.probabilities();
-    let share = MAX_BIN_WEIGHT * (probabilities[1] - probabilities[0]);
+    let share = MAX_BIN_WEIGHT * (probabilities[1] - probabilities[0].max(MIN_OUTER_SHARE));
     let capped = |cap: f64| distribution.counts().map(move |count| count.min(cap));
     let cap = (0..CAPPING_STEPS).fold(f64::MAX, |cap, _| share * capped(cap).sum::<f64>());
     Distribution::from_counts(distribution.edges.clone(), capped(cap))

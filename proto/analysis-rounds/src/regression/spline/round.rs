@@ -62,9 +62,10 @@ impl Design {
     pub(in crate::regression) fn place_knots(&mut self, sums: &[PublishedSum], is_exact: bool) {
         let histograms = replay(&self.splines, sums, is_exact);
         let measured: Vec<_> = histograms.into_iter().map(|state| state.distribution).collect();
+        let noise = sums.last().filter(|_| !is_exact).map(|sum| sum.noise);
         for (spline, distribution) in self.splines.iter_mut().zip(measured) {
             // Without a usable distribution the provisional knots stay. They are as valid as any, and the result shows them.
-            distribution.and_then(|found| spline.place(&found, is_exact, &mut self.inputs));
+            distribution.and_then(|found| spline.place(&found, noise, &mut self.inputs));
         }
     }
 }

@@ -9,8 +9,10 @@ use super::distribution::Distribution;
 use super::spec::Basis;
 use crate::linear_algebra::{Matrix, add_scaled};
 
-/// Each knot gets this share of the records, so that the columns are independent even where no records are.
-const KNOT_SHARE: f64 = 1e-7;
+/// Each knot gets a share of the records within these limits, so that the columns are independent even where the histogram
+/// shows no records. With noise, it gets as many as the noise can hide.
+const MIN_KNOT_SHARE: f64 = 1e-7;
+const MAX_KNOT_SHARE: f64 = 0.01;
 
 /// The positions within a bin that represent it: the nodes of two-point Gaussian quadrature.
 const BIN_POINTS: [f64; 2] = [0.211_324_865_405_187, 0.788_675_134_594_813];
@@ -25,8 +27,13 @@ pub(super) struct WorkingBasis {
 }
 
 impl WorkingBasis {
-    /// Returns `None` if the knots are too uneven to compute with.
-    pub fn new(basis: Basis, knots: &[f64], distribution: &Distribution) -> Option<Self> {
+    /// `noise` is that of the distribution's counts. Returns `None` if the knots are too uneven to compute with.
+    pub fn new(
+        basis: Basis,
+        knots: &[f64],
+        distribution: &Distribution,
+        noise: f64,
+    ) -> Option<Self> {
         let reported = basis.values(knots);
         let combine = |combinations: &Matrix| -> Vec<Cubic> {
             let column = |index: usize| {
@@ -40,7 +47,15 @@ impl WorkingBasis {
         };
         let [low, median, high] = super::knots::PERCENTILES.map(|at| distribution.quantile(at));
         let separated = separate_tails(&basis.functions(knots), high - median >= median - low);
-        let (means, covariance) = moments(&combine(&separated), knots, distribution);
+        let hidden = (noise / distribution.total()).clamp(MIN_KNOT_SHARE, MAX_KNOT_SHARE);
+        // The boundary knots of `ns` are often given far beyond all records.
+        let is_remote =
+            |index: usize| basis == Basis::Ns && (index == 0 || index + 1 == knots.len());
+        let share = |(index, knot): (usize, &f64)| {
+            (*knot, if is_remote(index) { MIN_KNOT_SHARE } else { hidden })
+        };
+        let (means, covariance) =
+            moments(&combine(&separated), distribution, knots.iter().enumerate().map(share));
         let whitening = covariance.cholesky(1e-14).ok()?.invert_lower();
         let combinations = whitening.times(&separated);
         Some(Self { columns: combine(&combinations), means: whitening.apply(&means), combinations })
@@ -72,14 +87,18 @@ fn separate_tails(functions: &[Cubic], has_upper_tail: bool) -> Matrix {
     Matrix::from_fn(size, |a, b| rows[a][b])
 }
 
-/// Returns the means and the covariance of `columns` under the distribution.
-fn moments(columns: &[Cubic], knots: &[f64], distribution: &Distribution) -> (Vec<f64>, Matrix) {
+/// Returns the means and the covariance of `columns` under the distribution and further points, each with its share.
+fn moments(
+    columns: &[Cubic],
+    distribution: &Distribution,
+    further: impl Iterator<Item = (f64, f64)>,
+) -> (Vec<f64>, Matrix) {
     let bins = distribution.edges.windows(2).zip(distribution.counts());
     let points = bins.filter(|(_, count)| *count > 0.0).flat_map(|(edges, count)| {
         let weight = count / distribution.total() / BIN_POINTS.len() as f64;
         BIN_POINTS.map(|share| (edges[0] + share * (edges[1] - edges[0]), weight))
     });
-    let points = points.chain(knots.iter().map(|knot| (*knot, KNOT_SHARE)));
+    let points = points.chain(further);
     let (rows, weights): (Vec<Vec<f64>>, Vec<f64>) = points
         .map(|(point, weight)| (columns.iter().map(|column| column.at(point)).collect(), weight))
         .unzip();

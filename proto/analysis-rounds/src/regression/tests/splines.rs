@@ -107,9 +107,42 @@ fn a_noisy_curve_agrees_with_the_exact_one_in_every_family() {
         for x in [-2.0, -1.0, 1.0, 2.0] {
             let [(found, error), (expected, exact_error)] =
                 [&noisy, &exact].map(|fit| change(&model, &context, fit, [0.0, x]));
-            assert!((found - expected).abs() < 3.0 * error, "{family:?} at {x}");
-            assert!((1.0..2.5).contains(&(error / exact_error)), "{family:?} at {x}");
+            assert!(
+                (found - expected).abs() < 3.0 * error,
+                "{family:?} at {x}: {found}, {expected}, {error}"
+            );
+            assert!(
+                (1.0..2.5).contains(&(error / exact_error)),
+                "{family:?} at {x}: {error}, {exact_error}"
+            );
         }
+    }
+}
+
+#[test]
+fn a_tail_with_few_events_and_a_long_tail_leave_a_usable_curve() {
+    let mut random = Random(11);
+    let age = |random: &mut Random| (random.normal() * 12.0 + 60.0).max(0.0);
+    let pay = |random: &mut Random| 30.0 * libm::exp(random.normal());
+    type Case = (Spline, f64, fn(&mut Random) -> f64, fn(f64) -> f64, [f64; 2]);
+    let cases: [Case; 2] = [
+        (open(Basis::Rcs, 5), 120.0, age, |age| (age - 60.0) / 12.0, [50.0, 70.0]),
+        (open(Basis::Ns, 4), 1e4, pay, |pay| 0.6 * libm::log(pay / 30.0), [10.0, 100.0]),
+    ];
+    for (spline, max, sample, effect, values) in cases {
+        let mut context = context(false, None);
+        context.variables[1].kind = VariableKind::Number { min: 0.0, max };
+        let row = |_| {
+            let x = sample(&mut random).min(max);
+            draw(Family::Logistic, x, effect(x), &mut random)
+        };
+        let rows: Vec<Row> = (0..10_000).map(row).collect();
+        let model = spline_model(Family::Logistic, "x", spline);
+        let fit = fit_noisily(&model, &context, &rows, &mut random);
+        assert!(fit.terms[1..].iter().all(|term| term.withheld.is_none()), "{:?}", fit.terms);
+        let (found, error) = change(&model, &context, &fit, values);
+        let truth = effect(values[1]) - effect(values[0]);
+        assert!(error < 0.3 && (found - truth).abs() < 3.0 * error, "{found}, {truth}, {error}");
     }
 }
 
