@@ -105,7 +105,7 @@ pub fn add_planted_analyses(
             ("poisson", regress(&["visits ~ x + g", "--family", "poisson", "--exposure", "time"])?),
             ("cox", regress(&["Surv(time, y) ~ x + g"])?),
             (
-                "cox.stratified",
+                "stratified",
                 regress(&["Surv(visits, time, y) ~ x + strata(g)", "--ph-test", "--weight", "w"])?,
             ),
             ("splines", regress(&["y ~ ns(x, df=2) + rcs(time, 3)", "--family", "logistic"])?),

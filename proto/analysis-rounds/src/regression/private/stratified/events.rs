@@ -152,13 +152,18 @@ fn offset_negative_counts(counts: &[f64]) -> Vec<f64> {
 /// into a power of two of pieces, so that whole numbers stay at the ends of bins.
 fn regroup(first: &TimeGrid, counts: &[f64], size: f64, noise: f64) -> (TimeGrid, Vec<f64>) {
     let (mut edges, mut events, mut pending) = (vec![first.edges[0]], Vec::new(), 0.0);
+    let mut remaining: f64 = counts.iter().sum();
     for (ends, count) in first.edges.windows(2).zip(counts) {
         let (width, pending_width) = (ends[1] - ends[0], ends[0] - edges[edges.len() - 1]);
         let is_denser = |count: f64, width: f64, other: f64, other_width: f64| {
             count > 3.0 * noise && count * other_width > MAX_DENSITY_RATIO * (other + noise) * width
         };
         let pieces = 1_u32 << (libm::log2(count / size).round() as u32).min(5);
-        let is_break = is_denser(*count, width, pending, pending_width)
+        // The last events must not share a bin with the empty time up to a wide bound.
+        let is_past_events = remaining < size && *count < noise && pending > 2.0 * noise;
+        remaining -= count;
+        let is_break = is_past_events
+            || is_denser(*count, width, pending, pending_width)
             || is_denser(pending, pending_width, *count, width)
             || (pending > 0.6 * size && *count > 0.7 * size);
         if is_break && pending_width > 0.0 {

@@ -108,7 +108,7 @@ pub(super) const AGE: Cohort =
 pub(super) const SPLIT: Cohort =
     Cohort { name: "split follow-up", strata: 4, person: switching, interval: 1.0, ..SITES };
 
-pub(super) const ALL: [Cohort; 11] = [
+pub(super) const ALL: [Cohort; 12] = [
     SITES,
     AGE,
     SPLIT,
@@ -116,6 +116,12 @@ pub(super) const ALL: [Cohort; 11] = [
     Cohort { name: "common events", person: |random| at_site(random, 1.5), ..SITES },
     Cohort { name: "weights", has_weights: true, ..SITES },
     Cohort { name: "whole years", has_whole_times: true, ..SITES },
+    Cohort {
+        name: "age within two sexes",
+        strata: 2,
+        person: |random| in_stratum(aged(random, 0.5), random.uniform().round()),
+        ..AGE
+    },
     Cohort { name: "whole ages", has_whole_times: true, ..AGE },
     Cohort { name: "age at entry as a term", person: |random| aged(random, 1.0), ..AGE },
     Cohort {

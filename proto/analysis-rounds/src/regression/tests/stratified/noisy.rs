@@ -155,7 +155,7 @@ fn repeat_fits(cohort: &Cohort, noise: f64, runs: u64) -> Tally {
 }
 
 #[test]
-#[ignore = "slow: fits each of 11 cohorts 40 times"]
+#[ignore = "slow: fits each of 12 cohorts 40 times"]
 fn intervals_cover_and_the_test_keeps_its_size() {
     let runs = std::env::var("TRIBUTARY_TEST_SEEDS").map_or(20, |runs| runs.parse().unwrap());
     let (mut z_scores, mut p_values) = (Vec::new(), Vec::new());
