@@ -35,13 +35,14 @@ ward.category = { values = ["heart", "lung"] }
 "#;
 
 /// The analyses of a researcher's script, without the table's name.
-const SCRIPT: [&[&str]; 6] = [
+const SCRIPT: [&[&str]; 7] = [
     &["regress", "Surv(days, status) ~ SEX + C(stage)"],
     &["regress", "relapse ~ age + payer", "--family", "logistic"],
     &["survival", "Surv(days, status) ~ sex"],
     &["table1", "--by", "sex", "--columns", "age,stage,payer"],
     &["table1", "--columns", "age,days", "--median", "age,days"],
     &["rates", "Surv(days, status) ~ sex"],
+    &["regress", "Surv(age, days, status) ~ sex + strata(payer)", "--ph-test"],
 ];
 
 /// Registers the dataset `stays` at every node, and puts copies of its tables and cards into the folder `stays`. The
@@ -114,7 +115,7 @@ pub(super) fn a_script_for_synthetic_tables_runs_unchanged(federation: &Federati
         ])
         .ok();
     assert!(!fs::read_to_string(data.join("north/stays.csv")).unwrap().contains(",=self"));
-    let [cox, logistic, curves, table, ..] = SCRIPT.map(|step| {
+    let [cox, logistic, curves, table, .., stratified] = SCRIPT.map(|step| {
         let words = [step, &["stays", "--format", "json"]].concat();
         let (rehearsed, real) =
             (parse(run_locally(&words, &data)), parse(federation.aggregator.call(&words)));
@@ -129,6 +130,10 @@ pub(super) fn a_script_for_synthetic_tables_runs_unchanged(federation: &Federati
     });
     assert_eq!(cox["formula"], r#"Surv(days, I(status == "Died")) ~ sex + stage"#);
     assert_eq!(cox["references"], serde_json::json!({ "sex": "male", "stage": "3" }));
+    assert_eq!(stratified["strata"][1]["stratum"], "payer==self");
+    expect_words("strata", &stratified["warnings"].to_string(), &["is not after the entry"]);
+    let by_agency = ["regress", "Surv(days, status) ~ sex", "stays", "--agency-strata"];
+    federation.aggregator.call(&by_agency).refused(&["agency_effects"]);
     assert_eq!(logistic["terms"][2]["term"], "payer==self");
     expect_words("regress", &logistic["warnings"].to_string(), &["I(relapse == 2) ~ age + payer"]);
     let job = logistic["job"].as_str().unwrap();

@@ -126,7 +126,14 @@ pub(in crate::regression) fn resolve_strata(
     for variable in strata {
         let node = Node::Call("C".to_owned(), vec![(None, variable.clone())]);
         let category = Expression { position: variable.position, node };
-        let input = inputs::resolve_input(&category, schema, cautions)?;
+        // A variable that is valid as a number, but not as a category, has too many values.
+        let is_number = inputs::resolve_input(variable, schema, &mut Vec::new()).is_ok();
+        let input = match inputs::resolve_input(&category, schema, cautions) {
+            Err(error) if is_number => {
+                bail!("{error}. For bands, write strata(cut(x, c(-Inf, 40, 60, Inf)))")
+            }
+            result => result?,
+        };
         if resolved.iter().any(|known| known.quantity == input.quantity) {
             return Err(variable.error(format!("{} occurs twice in strata()", input.label())));
         }

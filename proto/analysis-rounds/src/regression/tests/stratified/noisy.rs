@@ -54,6 +54,26 @@ fn little_noise_gives_nearly_the_exact_fit() {
 }
 
 #[test]
+fn a_small_table_in_which_everybody_has_the_event_gives_an_estimate() {
+    let mut random = Random(8);
+    let spell = |index: u32| {
+        let stop = (40.0 + 45.0 * random.uniform()).floor();
+        let (start, x) = ((stop * random.uniform()).floor(), random.normal());
+        let (z, stratum) = (f64::from(index % 2), f64::from(index / 2 % 2));
+        Spell { start, stop, event: 1.0, x, z, stratum, weight: 1.0 }
+    };
+    let spells: Vec<Spell> = (0..1500).map(spell).collect();
+    for _ in 0..3 {
+        let fit = Setup::new(2, false, false)
+            .fit(&table(spells.chunks(1)), NOISES[0], &mut random)
+            .unwrap();
+        let error = fit.covariance[(1, 1)].sqrt();
+        let is_shown = fit.terms[1].withheld.is_none();
+        assert!(is_shown && error < 0.2 && fit.terms[1].value.abs() < 3.0 * error, "{fit:?}");
+    }
+}
+
+#[test]
 fn the_test_finds_an_effect_that_reverses() {
     let mut random = Random(2);
     let rows = SPLIT.draw(5000, &mut random);
