@@ -8,6 +8,8 @@ import io
 import os
 import pickle
 import shutil
+import subprocess
+import sys
 import tempfile
 import unittest
 import warnings
@@ -64,6 +66,15 @@ class Fitting(unittest.TestCase):
             warnings.showwarning = lambda message, category, *_: print(f"{category.__name__}: {message}")
             exec(example, {})
         self.assertEqual(printed.getvalue(), expected)
+
+    def test_the_example_tables_overwrite_no_other_table(self):
+        command = [sys.executable, "-m", "tributary.example", self.folder]
+        for _ in range(2):
+            subprocess.run(command, check=True, capture_output=True)
+        (self.folder / "visits.csv").write_text("mine\n")
+        refused = subprocess.run(command, check=False, capture_output=True, text=True)
+        self.assertEqual((refused.returncode, (self.folder / "visits.csv").read_text()), (1, "mine\n"))
+        self.assertIn("visits.csv exists and is not the example table", refused.stderr)
 
     def test_a_data_frame_becomes_a_model_with_the_usual_methods(self):
         frame = loans()

@@ -125,6 +125,7 @@ fn the_commands_of_the_first_model_print_what_the_guide_shows() {
     for shown in [page("start/install.md").as_str(), commands, &page("train/tables.md")] {
         assert_shown_output(shown, &output);
     }
+    assert!(!output.contains(" records)\n"), "a routine run lists no single agencies: {output}");
 }
 
 #[test]

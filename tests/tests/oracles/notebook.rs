@@ -19,14 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
 fn python_runs_simulations_and_sweeps() {
-    let scripts = [
-        "test_run.py",
-        "test_sweep.py",
-        "test_predictions.py",
-        "test_fitting.py",
-        "test_example.py",
-        "test_messages.py",
-    ];
+    let scripts = ["test_run.py", "test_sweep.py", "test_predictions.py", "test_fitting.py"];
     run_python_tests(&scripts, ("pandas, matplotlib", "results.txt"));
 }
 

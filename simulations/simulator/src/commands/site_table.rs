@@ -8,7 +8,7 @@ use tributary_value::number::format_thousands;
 const MAX_LISTED: usize = 6;
 
 /// Returns the lines, or none if the agencies have no test rows of their own. Single agencies are listed only if the
-/// run has a warning.
+/// run has a warning about them.
 pub(super) fn lines(summary: &Summary) -> Vec<String> {
     let Some(sites) = &summary.sites else { return Vec::new() };
     let metric =
@@ -22,7 +22,7 @@ pub(super) fn lines(summary: &Summary) -> Vec<String> {
         metric(sites.shared),
         verdict.unwrap_or_default()
     )];
-    if summary.warnings.is_empty() {
+    if !summary.only_tells_sites_apart() && summary.miscalibrated_sites().is_empty() {
         return lines;
     }
     let mut listed: Vec<&Site> = sites.agencies.iter().collect();
