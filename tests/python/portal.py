@@ -182,7 +182,7 @@ class Walk:
         """A model with where it comes from, and its release, which whoever gets it can verify."""
         self.ada.go(f"/jobs/{self.job}")
         self.ada.waits_for("Training is finished")
-        self.ada.reads("against 0.500 by chance", "Download the model")
+        self.ada.reads("against 0.500 by chance", "Download the model", "no commercial use")
         self.ada.follow("View model")
         self.ada.reads("AUC", "against 0.500 by chance", "for a constant prediction", "tributary.load_model(")
         self.picture("portal-model", self.ada, self.ada.part("Using the model"))

@@ -45,7 +45,7 @@ def setting_names() -> set[str]:
 
 
 COMMAND_LINE = re.compile(
-    r"(?<![\w-])--[a-z][\w-]*|\b(?:tributary|simulate|agency-node) [a-z]+|\w+\.toml\b|\b(?:"
+    r"(?<![\w-])--[a-z][\w-]*|\b(?:tributary|simulate|agency-node) [a-z]+|\w+\.toml\b|\w+_\w+ = \d|\b(?:"
     + "|".join(map(re.escape, sorted(setting_names())))
     + r")\b"
 )

@@ -27,7 +27,12 @@ REQUESTS: list[tuple[list[str], list[str]]] = [
             "--by=origin",
             "--derive=murk = precip / (visib + 1)",
         ],
-        ["Analysis of flights", "murk", "spline", "humid, late, origin, precip, visib"],
+        [
+            "ns(humid, df=3)",
+            "as precip / (visib + 1)",
+            "separately for each value of origin",
+            "humid, late, origin, precip, visib",
+        ],
     ),
     (["rates", "Surv(distance, late) ~ origin", "flights"], ["distance, late, origin"]),
     (["job", "submit", str(DEMO_JOB)], ["delays", "Trains, in 20 rounds", "would name this agency"]),

@@ -29,11 +29,12 @@ const FIELD_LABELS: [(&str, &str); 11] = [
 pub const LARGEST_GROUP: &str =
     "Tick none for the largest group of connected agencies that have confirmed each other's keys.";
 
-/// Rewrites a message for a form, so that it names the form's fields instead of command-line options.
+/// Rewrites a message for a form, so that it names the form's fields instead of command-line options. A hint in
+/// square brackets stays as it is, because pages leave it out.
 pub fn with_field_labels(message: &str) -> String {
     let rename = |word: &str| {
-        let (opening, rest) = word.split_at(usize::from(word.starts_with(['(', '['])));
-        let option = rest.trim_end_matches([')', ']', ',', '.', ';', ':']);
+        let (opening, rest) = word.split_at(usize::from(word.starts_with('(')));
+        let option = rest.trim_end_matches([')', ',', '.', ';', ':']);
         match FIELD_LABELS.iter().find(|(known, _)| *known == option) {
             Some((_, label)) => format!("{opening}\"{label}\"{}", rest.split_at(option.len()).1),
             None => word.to_owned(),
@@ -118,7 +119,7 @@ mod tests {
     fn options_become_the_labels_of_fields() {
         assert_eq!(
             with_field_labels("Use --duration. [--positive no] (--person) --personal"),
-            "Use \"Duration\". [\"Positive value\" no] (\"Column with the person identifier\") --personal"
+            "Use \"Duration\". [--positive no] (\"Column with the person identifier\") --personal"
         );
     }
 }

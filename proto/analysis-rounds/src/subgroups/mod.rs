@@ -176,8 +176,9 @@ impl Method for Subgroups {
     fn describe(&self, context: &Context) -> Vec<String> {
         let mut sentences = self.model.describe(context);
         let Ok(layout) = self.layout(context) else { return sentences };
-        sentences.push(format!(
-            "The model is fitted separately{}, and all of these sums are released for each of the {} groups.",
+        // The groups come directly after the model, ahead of the method.
+        sentences.insert(sentences.len().min(1), format!(
+            "The model is fitted separately{}, and all sums are released for each of the {} groups.",
             describe_groups(&self.by),
             layout.groups.count
         ));

@@ -100,12 +100,7 @@ impl QuerySpec {
         let (analysis, context) = self.analysis_at(agencies)?;
         let shape = self.analysis_shape(agencies).ok().flatten()?;
         let mut lines = analysis.method().describe(&context);
-        lines.extend(self.filter.iter().map(|filter| {
-            format!(
-                "Only rows where {} are used.",
-                self.describe_condition(filter, crate::Wording::Standard)
-            )
-        }));
+        lines.extend(self.describe_filter());
         if analysis.method().singles_out_agencies() {
             lines.push("The result has an estimate for each agency, beside its name.".to_owned());
         }
@@ -134,5 +129,16 @@ impl QuerySpec {
             "{vectors}. Only the total over all agencies is unmasked, {protection}."
         ));
         Some(lines.iter().map(|line| printable(line)).collect())
+    }
+
+    /// Returns the lines of the description that say which rows an analysis uses and which variables are derived. A
+    /// summary puts them ahead of the method.
+    pub fn describe_inputs(&self) -> Vec<String> {
+        self.describe_filter().into_iter().chain(self.describe_derived()).collect()
+    }
+
+    fn describe_filter(&self) -> Option<String> {
+        let condition = self.describe_condition(self.filter.as_ref()?, crate::Wording::Standard);
+        Some(printable(&format!("Only rows where {condition} are used.")))
     }
 }

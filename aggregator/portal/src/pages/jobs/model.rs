@@ -51,7 +51,8 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
         Ok::<_, OperationError>((card, model_lineage, fairness_results))
     });
     let (model_card, model_lineage, fairness_results) = loaded.await??;
-    let model_card = split_export_error(model_card)?;
+    let model_card =
+        split_export_error(model_card)?.map(|card| with_origin(card, model_lineage.as_ref()));
     let lineage: Vec<Section> = model_lineage.iter().flat_map(Lineage::sections).collect();
     let main = html! {
         @match &model_card {
@@ -94,7 +95,6 @@ fn summary(visitor: &Visitor, id: &str, card: &ModelCard) -> Markup {
         ("from", join_truncated(&card.model.inputs, MAX_NAMED_INPUTS).unwrap_or_default()),
         ("intended use", card.intended_use.clone().unwrap_or_default()),
         ("limits", card.limits.clone().unwrap_or_default()),
-        ("terms of use", origin.map(|origin| origin.terms.describe()).unwrap_or_default()),
         ("markings", origin.map(|origin| origin.markings.join("; ")).unwrap_or_default()),
         ("privacy", epsilon.unwrap_or_default()),
     ];
@@ -108,7 +108,17 @@ fn summary(visitor: &Visitor, id: &str, card: &ModelCard) -> Markup {
 /// Returns a job's model card, if the visitor may see the job's results and its model can be exported.
 pub(super) async fn exportable_card(visitor: &Visitor, id: &str) -> Option<ModelCard> {
     let (job, store) = (authorise_results(visitor, id).await.ok()?, visitor.portal.store.clone());
-    run_throttled(async move { export::card(&store, &job).await }).await.ok()?.ok()
+    let loaded = run_throttled(async move {
+        let card = export::card(&store, &job).await.ok()?;
+        let lineage = tributary_control_plane::models::lineage::load_cached(&store, &job).await;
+        Some(with_origin(card, Some(&lineage.ok()?)))
+    });
+    loaded.await.ok()?
+}
+
+/// Adds the terms of use, markings and withdrawals of the model's datasets, which belong beside its download.
+fn with_origin(card: ModelCard, lineage: Option<&Lineage>) -> ModelCard {
+    lineage.into_iter().fold(card, ModelCard::with_lineage)
 }
 
 /// Downloads one of the model's files.

@@ -43,7 +43,7 @@ impl ModelResult<'_> {
                     div {
                         div.metrics { @for figure in &figures { (render_figure(figure)) } }
                         @if !figures.is_empty() {
-                            p.note { "Measured on the agencies' held-out records. Intervals cover sampling error and noise." }
+                            p.note { "Measured on the agencies' held-out records." }
                         } @else if self.awaits_evaluation {
                             p { "The model's quality appears here once it has been evaluated." }
                         } @else if has_result {
@@ -51,6 +51,8 @@ impl ModelResult<'_> {
                         }
                         @if let Some(card) = self.card.filter(|_| may_download) {
                             p { a.button href={ "/models/" (self.id) "/" (MODEL) } { "Download the model" } }
+                            @let terms = card.origin.iter().map(|origin| origin.terms.describe()).collect::<String>();
+                            @if !terms.is_empty() { p.note { "Terms of use: " (terms) "." } }
                             (usage(card))
                         }
                     }

@@ -7,7 +7,7 @@ use tributary_control_plane::query::format_agency_count;
 use tributary_control_plane::text::join_truncated;
 use tributary_job::spec::FeatureSpec;
 use tributary_render::operators::{operator_note, without_commands};
-use tributary_render::{facts, message};
+use tributary_render::{facts, for_operators, message};
 
 use super::{FILE, SUBMIT};
 use crate::content::training::{JobText, Review};
@@ -44,7 +44,7 @@ pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &s
         study: spec.study.clone().unwrap_or_default(),
     };
     let button = format!("Submit to {}", format_agency_count(spec.agencies.len()));
-    let notes = draft_notes.iter().chain(&preview.default_notes).chain(&preview.notes);
+    let notes = draft_notes.iter().chain(&preview.notes);
     html! {
         div id=(ANCHOR) {
             @if is_refused {
@@ -60,6 +60,8 @@ pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &s
                 (summary(review))
                 h3 { "Notes" }
                 ul { @for note in notes { (list_item(note)) } }
+                // These notes name the settings of the job file.
+                @for note in &preview.default_notes { (for_operators(&html! { p { (note) } })) }
                 @if let Some(id) = &review.duplicate {
                     p { "You have submitted this job already: " a href={ "/jobs/" (id) } { "view its status" } "." }
                 } @else if !is_refused {

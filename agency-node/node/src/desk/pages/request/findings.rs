@@ -154,6 +154,6 @@ pub(super) fn sentence(text: &str) -> String {
     let is_ordinary =
         ["a", "an", "no", "only", "research", "the", "this", "your"].contains(&first_word);
     let (initial, rest) = text.split_at(usize::from(is_ordinary));
-    let stop = if rest.ends_with(['.', '?']) { "" } else { "." };
+    let stop = if rest.ends_with(['.', '?', '"']) { "" } else { "." };
     format!("{}{rest}{stop}", initial.to_uppercase())
 }

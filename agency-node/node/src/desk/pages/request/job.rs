@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use axum::http::StatusCode;
 use maud::html;
 use tributary_job::Job;
+use tributary_job::query::QuerySpec;
 use tributary_job::spec::printable;
 use tributary_render::Section;
 use tributary_render::operators::operator_note;
@@ -88,7 +89,7 @@ pub(super) async fn page(
         requester: brief.requester.as_ref(),
         purpose: describe_purpose(&brief, study.as_ref()),
         declarations: study.iter().map(describe_study).collect(),
-        computation: describe_computation(&brief),
+        computation: describe_computation(&job, &brief),
         columns: list_columns(&job),
         budget: match &brief.budget {
             Some(budget) => briefs::describe_cost(&budget.shares, has_ended),
@@ -222,11 +223,15 @@ fn describe_study(study: &StudyBrief) -> String {
     format!("Part of the study \"{}\". {}", study.asks.title, describe_declarations(&study.asks))
 }
 
-fn describe_computation(brief: &JobBrief) -> String {
+fn describe_computation(job: &Job, brief: &JobBrief) -> String {
     let work = &brief.work;
     // The last line of a query's description says what leaves the node.
     if let Some((_, lines)) = brief.query_description.split_last() {
-        return lines.join(" ");
+        // The summary shows only the beginning, so the rows and variables come ahead of the method.
+        let inputs = job.spec().query.as_ref().map(QuerySpec::describe_inputs).unwrap_or_default();
+        let mut lines: Vec<(usize, &String)> = lines.iter().enumerate().collect();
+        lines.sort_by_key(|(index, line)| *index > 0 && !inputs.contains(line));
+        return lines.iter().map(|(_, line)| line.as_str()).collect::<Vec<_>>().join(" ");
     }
     let action = match work.training_rounds {
         0 => "Evaluates".to_owned(),

@@ -89,7 +89,6 @@ impl Risk {
 fn compare(epsilon: f64) -> String {
     let rounded_up = (100.0 * epsilon - 1e-9).ceil() / 100.0;
     format!(
-        "Epsilon {rounded_up} (the default is {DEFAULT_ANALYSIS_EPSILON} for an analysis and {DEFAULT_JOB_EPSILON} \
-         for a model)"
+        "Epsilon {rounded_up} (defaults: analysis {DEFAULT_ANALYSIS_EPSILON}, model {DEFAULT_JOB_EPSILON})"
     )
 }

@@ -77,7 +77,9 @@ impl Summary<'_> {
             }
         }
         html! {
-            @if known.is_empty() {
+            @if known.is_empty() && member == "local" {
+                strong { "The central team" } span.note { ", from the aggregator's own machine" }
+            } @else if known.is_empty() {
                 strong { (member) } span.note { ", whose name and organisation the aggregator does not know" }
             } @else {
                 strong { (known.join(", ")) } span.note { " (" (member) "), according to the aggregator" }
