@@ -85,7 +85,7 @@ impl<'a> Curve<'a> {
         ];
         let reference = options.reference.or(typical.map(|[_, median, _]| median));
         let reference = reference.with_context(|| {
-            format!("the curve of {name} needs a reference value; add --reference X")
+            format!("the curve of {name} needs a reference value; give one with --reference")
         })?;
         for value in [from, to, reference] {
             columns.encode(column, &value.to_string())?;

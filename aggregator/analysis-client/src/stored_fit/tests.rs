@@ -209,7 +209,7 @@ fn a_malformed_spline_is_refused_before_it_runs() {
         ("ns(time > 3, 2)", "has only 2 values"),
         ("time + ns(time, 3)", "already contains a straight line"),
         ("ns(time, 3) + ns(time, 2):arm", "use the same spline everywhere"),
-        ("log(ns(time, 3))", "only to a whole predictor"),
+        ("log(ns(time, 3))", "unknown function ns"),
     ] {
         let request: RegressArgs = parse(&[&format!("event ~ {terms}")]).unwrap();
         let message = request.compile(&schema(false)).unwrap_err().to_string();

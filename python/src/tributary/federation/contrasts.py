@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -61,7 +62,7 @@ def compute(
     options: Mapping[str, Any],
 ) -> dict[str, Any]:
     """The JSON that ``tributary contrast`` prints for a fit."""
-    settings = [f"`{column}`={_quoted(value)}" for column, value in (at or {}).items()]
+    settings = [f"{_quoted(column)}={_quoted(value)}" for column, value in (at or {}).items()]
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "fit.json"
         # The fit has issued its own warnings already.
@@ -102,4 +103,6 @@ def describe_spline(spline: Mapping[str, Any]) -> str:
 
 def _quoted(value: Any) -> str:
     text = str(value).lower() if isinstance(value, bool) else str(value)
+    if re.fullmatch(r"[\w.+-]+", text):
+        return text
     return f"'{text}'" if '"' in text else f'"{text}"'

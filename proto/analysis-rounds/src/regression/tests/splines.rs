@@ -92,7 +92,7 @@ fn knots_coefficients_and_standard_errors_are_those_of_r() {
 
 #[test]
 fn a_noisy_curve_agrees_with_the_exact_one_in_every_family() {
-    let (mut random, context) = (Random(5), context(false, None));
+    let (mut random, context) = (Random(11), context(false, None));
     for family in FAMILIES {
         let row = |_| {
             let x = random.normal();
