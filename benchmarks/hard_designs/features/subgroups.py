@@ -88,7 +88,9 @@ def compare_groups(
                 for warning in result["warnings"]
                 if not warning.startswith("Subgroup")
             ]
-            fit = result["groups"][group]
+            # A run on local files may leave out a level that no row has.
+            named = {fit["group"]: fit for fit in result["groups"]}
+            fit = named[f"v{group}"] if len(own) else named.get(f"v{group}", {})
             if len(own) >= MIN_ROWS or any(
                 term["estimate"] is not None for term in fit.get("terms", [])
             ):
