@@ -3,14 +3,15 @@
 use serde_json::json;
 use tributary_analysis_rounds::Analysis;
 use tributary_analysis_rounds::account::{NOT_ACCOUNTED, unchecked_sampling};
-use tributary_analysis_rounds::derived::{Definition, Derived};
+use tributary_analysis_rounds::derived::Derived;
 use tributary_analysis_rounds::regression::{Family, Transformation};
 use tributary_analysis_rounds::subgroups::Subgroups;
 use tributary_drafting::columns::Columns;
 use tributary_drafting::event::{FormulaEvent, Model};
-use tributary_job::query::{Column, MAX_VALUES, QuerySpec};
+use tributary_job::query::{MAX_VALUES, QuerySpec};
 use tributary_value::terminal::printable;
 
+use crate::expression::derivations::describe_variables;
 use crate::stored_fit::propensity::warn_about_withheld_levels;
 use crate::{ColumnInfo, ColumnKind, Outcome, Report};
 
@@ -25,19 +26,8 @@ impl Report {
     #[must_use]
     pub fn with_derived(mut self, query: &QuerySpec) -> Self {
         let Derived { variables, overlap, .. } = &query.derived;
-        let describe = |Definition { name, expression }: &Definition| {
-            let bounds = match query.columns.get(name) {
-                Some(Column::Number { min, max }) => format!(" (bounds {min} to {max})"),
-                _ => String::new(),
-            };
-            let is_inline = name == expression.text();
-            let definition =
-                if is_inline { name.clone() } else { format!("{name} = {}", expression.text()) };
-            printable(&(definition + &bounds))
-        };
-        if !variables.is_empty() {
-            let definitions: Vec<String> = variables.iter().map(describe).collect();
-            self.notes.push(format!("Derived from each row: {}.", definitions.join("; ")));
+        if let Some(note) = describe_variables(query) {
+            self.notes.push(note);
             self.json.insert("derived".to_owned(), json!(variables));
         }
         if let Some(formula) = overlap.as_ref().map(|overlap| printable(&overlap.model.formula())) {

@@ -59,7 +59,7 @@ fn an_expression_gives_what_it_gives_in_a_mapping() {
     for expression in [
         "a / b",
         "round(sqrt(a) * -b + ln(a), 2)",
-        "if(a > 3 or b == 1, min(a, 5), floor(a / 2))",
+        "if(a > 3 or b < 2, min(a, 5), floor(a / 2))",
         "if(missing(a) and not b < 1, 7, coalesce(a, 0))",
         "if(in(a, 1, 6), days(born, seen), years(born, seen))",
         "year(born) + month(born) * day(born) + weekday(seen)",

@@ -4,7 +4,8 @@
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use tributary_analysis_rounds::derived::{Definition, Expression, Program, Type, is_same_name};
 use tributary_drafting::columns::{Columns, UnknownColumn};
-use tributary_job::query::{MAX_VALUES, QuerySpec};
+use tributary_job::query::{Column, MAX_VALUES, QuerySpec};
+use tributary_value::terminal::printable;
 
 use super::cards::{describe_output, input_type, query_column};
 use super::inline::{collapse_spaces, is_expression};
@@ -249,4 +250,20 @@ impl Derivations {
             format!("{name} is empty, or has neither bounds nor a list of at most {MAX_VALUES} values, so it cannot be used")
         })
     }
+}
+
+/// Returns the note that lists a query's derived variables with their bounds, if it has any.
+pub(crate) fn describe_variables(query: &QuerySpec) -> Option<String> {
+    let describe = |Definition { name, expression }: &Definition| {
+        let bounds = match query.columns.get(name) {
+            Some(Column::Number { min, max }) => format!(" (bounds {min} to {max})"),
+            _ => String::new(),
+        };
+        let is_inline = name == expression.text();
+        let definition =
+            if is_inline { name.clone() } else { format!("{name} = {}", expression.text()) };
+        printable(&(definition + &bounds))
+    };
+    let definitions: Vec<String> = query.derived.variables.iter().map(describe).collect();
+    (!definitions.is_empty()).then(|| format!("Derived from each row: {}.", definitions.join("; ")))
 }

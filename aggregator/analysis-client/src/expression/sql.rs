@@ -5,7 +5,7 @@ use tributary_drafting::columns::Columns;
 use tributary_job::query::QuerySpec;
 use tributary_sql::{Options, ParsedQuery};
 
-use super::derivations::Derivations;
+use super::derivations::{Derivations, describe_variables};
 
 /// A parsed query with its `--derive` options.
 #[derive(Debug, Clone)]
@@ -44,7 +44,10 @@ impl SqlQuery {
         options: &Options,
     ) -> Result<(QuerySpec, Vec<String>)> {
         let extended = self.derivations.extend(columns, &self.parsed.columns(), &[])?;
-        let (query, remarks) = self.parsed.compile_with_remarks(&extended.sql_schema(), options)?;
-        Ok((self.derivations.attach(query, columns)?, remarks))
+        let (query, mut remarks) =
+            self.parsed.compile_with_remarks(&extended.sql_schema(), options)?;
+        let query = self.derivations.attach(query, columns)?;
+        remarks.extend(describe_variables(&query));
+        Ok((query, remarks))
     }
 }

@@ -25,9 +25,10 @@ use serde::{Deserialize, Serialize};
 use tributary_value::expression::{Dialect, Syntax};
 
 pub use self::domain::Domain;
-pub use self::overlap::{OVERLAP_WEIGHT, Overlap, OverlapReader};
+pub use self::overlap::{Overlap, OverlapReader};
 pub use self::program::{Output, Program, Type};
 pub use self::step::{State, Value};
+pub use crate::regression::OVERLAP_WEIGHT;
 
 /// The derived variables of a query or an analysis.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -10,9 +10,6 @@ use super::Value;
 use crate::regression::{Predictor, Quantity, Reader, Regression, Response};
 use crate::{AnalysisError, Context, Method};
 
-/// The name of the column that holds the weights.
-pub const OVERLAP_WEIGHT: &str = "overlap_weight";
-
 /// A fitted logistic model of the treatment.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -4,7 +4,7 @@
 use super::cox::CoxDesign;
 use super::quantity::Quantity;
 use super::reader::Reader;
-use super::spec::{Factor, Family, Regression};
+use super::spec::{Factor, Family, OVERLAP_WEIGHT, Regression};
 use super::spline::SplineInput;
 use crate::linear_algebra::Matrix;
 use crate::{AnalysisError, Context, Methods};
@@ -34,6 +34,8 @@ pub(super) struct Design {
     /// The exposure of a Poisson model, or the follow-up time of a Cox model.
     pub duration: Option<Reader>,
     pub weight: Option<Reader>,
+    /// Whether the weights are overlap weights, which remove confounding only if no row gets less than its weight.
+    pub has_overlap_weights: bool,
     pub cox: CoxDesign,
     /// Whether an intercept or a baseline hazard absorbs the terms' means.
     pub has_baseline: bool,
@@ -127,6 +129,8 @@ impl Design {
                 .as_deref()
                 .map(|column| number(&Quantity::from_column(column)))
                 .transpose()?,
+            has_overlap_weights: context.methods.is_14()
+                && model.weight.as_deref() == Some(OVERLAP_WEIGHT),
             has_baseline,
             records_per_person: context.records_per_person,
             methods: context.methods,

@@ -31,7 +31,7 @@ pub use fit::{Bias, Counts, Estimate, Fit, Precision, ScoreTest, Stratum, Withhe
 pub use predictor::Predictor;
 pub use quantity::{Quantity, Transformation};
 pub(crate) use reader::Reader;
-pub use spec::{CoxOptions, Factor, Family, Input, Regression, Response};
+pub use spec::{CoxOptions, Factor, Family, Input, OVERLAP_WEIGHT, Regression, Response};
 pub use spline::{Basis, FittedSpline, MAX_KNOTS, Spline, shortest_decimal};
 
 use crate::account::RowCheck;

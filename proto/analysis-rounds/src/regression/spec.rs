@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 use super::quantity::Quantity;
 use super::spline::{FittedSpline, Spline};
 
+/// The name of the column that holds overlap weights.
+pub const OVERLAP_WEIGHT: &str = "overlap_weight";
+
 /// A regression model.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -147,6 +147,8 @@ pub(super) struct Newton {
     max_weight: f64,
     /// The upper bound of one row's sampling weight, on the same scale; `None` without weights.
     weight_bound: Option<f64>,
+    /// The weight, on the same scale, up to which a row with typical terms must keep its full weight; 0 if there is none.
+    kept_weight: f64,
     pub clip_norm: f64,
     /// A conservative estimate of the total by which the units' score norms exceed the final clip norm.
     pub clipped_excess: f64,
@@ -200,6 +202,7 @@ impl Newton {
         }
         let weight_bound =
             design.weight.as_ref().map(|weight| weight.range.1 / moments.weight_mean);
+        let kept_weight = weight_bound.filter(|_| design.has_overlap_weights).unwrap_or(0.0);
         let is_numeric = |term: &Vec<Factor>| term.iter().any(|factor| factor.level.is_none());
         let identity = Matrix::diagonal(size, 1.0);
         let pad = |matrix: &Matrix| {
@@ -243,11 +246,13 @@ impl Newton {
             outcome_reach: (mean - design.outcome.range.0).max(design.outcome.range.1 - mean),
             max_weight: max_rows * weight_bound.unwrap_or(1.0),
             weight_bound,
+            kept_weight,
             clip_norm: 1.0,
             clipped_excess: 0.0,
             has_long_tail: false,
             information_share: POOLED_MATRIX_SHARE,
-            trace_clip: trace_clip.max((twice_size * moments.row_inequality).min(affordable_trace)),
+            trace_clip: trace_clip
+                .max((twice_size * moments.row_inequality.max(kept_weight)).min(affordable_trace)),
         };
         newton.whiten();
         newton
@@ -434,6 +439,10 @@ impl Newton {
                 (1.8 * break_even).min(2.3 * last_bin_end).min(norm_at_bound / 3.0);
             self.clip_norm = self.clip_norm.max(conservative_norm);
         }
+        // The limit on leverage leaves an estimate unbiased only if the model holds. A model with overlap weights omits
+        // the confounders, so capping the largest weights would bring the confounding back.
+        let kept_leverage = self.kept_weight * (self.size() / self.variance).sqrt();
+        self.clip_norm *= (kept_leverage / self.max_leverage(true)).max(1.0);
         if let Some(tail) = tail.filter(|_| self.is_dispersed) {
             self.cover_tail(&tail, break_even);
         }
