@@ -207,9 +207,13 @@ def contrasts(trial: Trial) -> None:
 
 
 def overlap_weights(trial: Trial) -> None:
-    """A linear model of the treatment alone, weighted by a noisy propensity model of all other inputs. The treatment's
-    effect is the same for everybody. The fit without noise also has a propensity model without noise."""
-    random, design = trial.random, trial.draw(("linear",))
+    """A model of the treatment alone, weighted by a noisy propensity model of all other inputs, one of which is a strong
+    confounder. The treatment has no effect, so the marginal effect is known in every family. The fit without noise also
+    has a propensity model without noise."""
+    random, design = trial.random, trial.draw(("linear", "logistic", "poisson"))
+    severity = random.normal(random.uniform(0.3, 1.5) * design.terms["treated"])
+    design.add_number("severity", severity, (-8, 10), random.uniform(0.2, 0.6))
+    design.truth["treated"] = 0.0
     draw_outcome(random, design)
     covariates = {
         name: values for name, values in design.terms.items() if name != "treated"
@@ -226,8 +230,14 @@ def overlap_weights(trial: Trial) -> None:
     )
     log_odds = replace(propensity, truth=reference.fit(propensity)).predictor()
     weights = np.abs(treated - 1 / (1 + np.exp(-log_odds)))
-    means = [np.average(outcome, weights=weights * (treated == arm)) for arm in (0, 1)]
-    exact = {"treated": float(means[1] - means[0])}
+    arms, exposure = treated.astype(int), design.cells.get("time", 1.0)
+    means = np.bincount(arms, weights * outcome) / np.bincount(arms, weights * exposure)
+    links = {
+        "linear": means,
+        "logistic": np.log(means / (1 - means)),
+        "poisson": np.log(means),
+    }
+    exact = {"treated": float(np.diff(links[design.family])[0])}
     for epsilon in trial.epsilons:
         # The two fits have independent noise.
         stored = trial.store(
