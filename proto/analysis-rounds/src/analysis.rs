@@ -35,6 +35,14 @@ impl Analysis {
         }
     }
 
+    /// Returns the column of the time at which follow-up ends, if the analysis also has a time of entry.
+    pub fn exit_column(&self) -> Option<&str> {
+        match self {
+            Self::Rates(rates) => rates.entry.as_ref().map(|_| rates.exit.column.as_str()),
+            _ => self.regression()?.exit_column(),
+        }
+    }
+
     /// Returns the implementation.
     pub fn method(&self) -> &dyn Method {
         match self {

@@ -39,7 +39,10 @@ impl Program<'_> {
         let read = |time: &Time| time.reader.read(row, 0).ok_or_else(|| invalid(time.position));
         let (entry, exit) = (self.entry.as_ref().map(read).transpose()?, read(&self.exit)?);
         // As in R, a time of 0 is valid, but a row that ends at its entry is not.
-        if entry.map_or(exit < 0.0, |entry| exit <= entry) {
+        if entry.is_some_and(|entry| exit <= entry) {
+            return Err(Finding::unusable(row, self.exit.position, Omission::EntryAfterExit));
+        }
+        if entry.is_none() && exit < 0.0 {
             return Err(invalid(self.exit.position));
         }
         let event =

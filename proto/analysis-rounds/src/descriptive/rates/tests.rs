@@ -294,8 +294,8 @@ fn every_row_that_adds_nothing_has_a_reason() {
     for (row, expected) in [
         ([1.0, 2.0, 0.0, 0.0, 1.0], Vec::new()),
         ([f64::NAN, 2.0, 1.0, 0.0, 1.0], left_out(Omission::Missing, 0)),
-        ([2.0, 2.0, 1.0, 0.0, 1.0], left_out(Omission::Invalid, 1)),
-        ([3.0, 2.0, 1.0, 0.0, 1.0], left_out(Omission::Invalid, 1)),
+        ([2.0, 2.0, 1.0, 0.0, 1.0], left_out(Omission::EntryAfterExit, 1)),
+        ([3.0, 2.0, 1.0, 0.0, 1.0], left_out(Omission::EntryAfterExit, 1)),
         ([1.0, 2.0, f64::NAN, 0.0, 1.0], left_out(Omission::Missing, 2)),
         ([1.0, 2.0, 1.0, 0.5, 1.0], left_out(Omission::Unlisted, 3)),
         ([1.0, 2.0, 1.0, 0.0, -1.0], left_out(Omission::Invalid, 4)),
