@@ -28,6 +28,8 @@ struct Dataset {
     card: &'static str,
     /// The options of `dataset add`.
     options: &'static [&'static str],
+    /// The column that identifies persons, if they are the privacy unit.
+    person: Option<&'static str>,
 }
 
 const VISITS: Dataset = Dataset {
@@ -36,6 +38,7 @@ const VISITS: Dataset = Dataset {
     script: "tests/tests/clients/visits.py",
     card: "tests/tests/clients/card.toml",
     options: &["--epsilon-limit", "20"],
+    person: None,
 };
 
 /// The data of the notebook's study. Its nodes refuse to spend more than epsilon 4 on a person.
@@ -45,6 +48,7 @@ const NAFLD: Dataset = Dataset {
     script: "python/notebooks/nafld.py",
     card: "python/notebooks/nafld.card.toml",
     options: &["--epsilon-limit", "4", "--unit", "person"],
+    person: Some("id"),
 };
 
 /// The modules that the scripts import, and the requirements file that installs them.
@@ -119,6 +123,12 @@ impl Clinics {
             node.edit("policy.toml", |policy| {
                 policy.replacen("\noperations = [", "\noperations = [\"query\", ", 1)
             });
+            if let Some(column) = dataset.person {
+                node.edit("policy.toml", |policy| {
+                    let policy = policy.replacen("\nmodes = [", "\nmodes = [\"person\", ", 1);
+                    format!("person_columns = {{ {name} = {column:?} }}\n{policy}")
+                });
+            }
             node.add_dataset(name, &table, options);
             node.call(&["dataset", "card", name, "--set", card.to_str().unwrap()]).ok();
         }
