@@ -24,6 +24,7 @@ fn guide_commands_query_local_files() {
 }
 
 #[test]
+#[ignore = "slow: it runs every analysis and trains a model"]
 fn python_guide_runs_on_local_files() {
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let Some(python) = python::interpreter_with("pandas", "results.txt", temporary) else { return };
