@@ -25,7 +25,7 @@ VALUE = (
 #: which it names a command.
 OPTION = re.compile(
     rf"{QUOTED}|(?<![\w/.-])(?:tributary|cargo|pip) [a-z].*?(?:\. |\n|$)"
-    rf"|(?<![\w'-])--(?P<name>[a-z][a-z\d-]*)(?: (?P<value>{VALUE}))?"
+    rf"|(?<![\w'-])--(?P<name>[a-z][a-z\d-]*)(?:[ =](?P<value>{VALUE}))?"
 )
 
 

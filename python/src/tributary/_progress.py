@@ -54,7 +54,7 @@ class Display:
         if self.warnings is not None and line.startswith("warning: "):
             self.warnings.append(line.removeprefix("warning: "))
         elif not (self.quiet and line.startswith("note: ")):
-            self.say(with_arguments(line))
+            self.say(with_arguments(line) if line.startswith(("note: ", "warning: ")) else line)
 
     def take(self, event: dict[str, Any]) -> None:
         """Hears an event."""

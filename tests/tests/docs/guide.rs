@@ -331,7 +331,8 @@ pub(super) fn script(guide: &str) -> String {
                 out.push('\n');
             }
             _ if line.starts_with("## ") => {
-                out += &format!("echo '{CHAPTER}{}'\n", line.trim_start_matches("## "));
+                let title = line.trim_start_matches("## ").replace('\'', r"'\''");
+                out += &format!("echo '{CHAPTER}{title}'\n");
             }
             _ => {}
         }
