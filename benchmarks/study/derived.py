@@ -1,6 +1,6 @@
 """Measures what derived variables cost, and whether that time depends on the values in the rows.
 
-    python benchmarks/derived.py target/release
+    python benchmarks/study/derived.py target/release
 
 Every query reads the same file. Its expression has 40 logarithms, which all, half or none of the rows need.
 """
