@@ -102,7 +102,7 @@ impl Cells {
         };
         let hazards: Vec<f64> = (0..bin_count).map(hazard).collect();
         let total: f64 = events.by_stratum.iter().map(|count| count.max(0.0)).sum();
-        let size = (EVENTS_PER_CELL_AND_NOISE * weights.scale * sum.noise)
+        let size = (EVENTS_PER_CELL_AND_NOISE * events.cell_scale * sum.noise)
             .max(total / MAX_FURTHER_CELLS as f64);
         let (mut of_step, mut count) = (Vec::new(), 0);
         for (at_risk, events) in at_risk.chunks(bin_count).zip(&events.by_stratum) {

@@ -12,8 +12,12 @@ use crate::{Contribution, PublishedSum, RoundProgram, Unit};
 pub(super) const MAX_BINS: usize = 40;
 const MIN_BINS: f64 = 3.0;
 
-/// A bin is meant to have this many standard deviations of a round's noise as its number of events.
+/// A bin is meant to have at least this many standard deviations of a round's noise as its number of events.
 const EVENTS_PER_BIN_AND_NOISE: f64 = 9.0;
+
+/// Common events and many terms raise the noise in the hazards and the means, so that bins and cells need more events. A
+/// bin needs this part of a cell's increase, without and with strata.
+const BIN_INCREASE: [f64; 2] = [0.5, 0.8];
 
 /// A bin ends where the density of the events changes by more than this factor.
 const MAX_DENSITY_RATIO: f64 = 4.0;
@@ -90,14 +94,16 @@ pub(super) struct Events {
     /// The number of events of the units that have any.
     pub per_unit: PersonRows,
     pub by_stratum: Vec<f64>,
+    /// The factor by which a cell needs more events than in a model with three terms and events in a fifth of the units.
+    pub cell_scale: f64,
     /// The bins of time, and the events that are expected in each.
     pub grid: TimeGrid,
     pub by_bin: Vec<f64>,
 }
 
 impl Events {
-    /// Decodes the round. Later rounds will have `weight_scale` times as much noise in a count, to make room for weights.
-    pub fn decode(design: &Design, sum: &PublishedSum, weight_scale: f64) -> Self {
+    /// Decodes the round, for a table of `all_units`. Later rounds will have `weight_scale` times as much noise in a count, to make room for weights.
+    pub fn decode(design: &Design, sum: &PublishedSum, all_units: f64, weight_scale: f64) -> Self {
         let (factors, first) = (Factors::new(design), TimeAxis::first_grid(design));
         let part = |start: usize, length: usize, factor: f64| -> Vec<f64> {
             sum.values[start..][..length].iter().map(|value| value / factor).collect()
@@ -112,7 +118,14 @@ impl Events {
             strata => part(STRATA, strata, factors.strata),
         };
         let counts = offset_negative_counts(&part(TIMES, first.bin_count(), factors.times));
-        let mut target = (units / (EVENTS_PER_BIN_AND_NOISE * weight_scale * sum.noise))
+        // The product of the two noises adds a variance that falls with the square of a cell's events, while its sampling
+        // variance grows with them.
+        let rate = (units / all_units).clamp(0.0, 1.0);
+        let product = (1.0 + 1.5 * rate) * (rate * design.terms.len() as f64).sqrt();
+        let increase = libm::cbrt(product * product);
+        let scale = |share: f64| weight_scale * (share * increase).max(1.0);
+        let bin_scale = scale(BIN_INCREASE[usize::from(by_stratum.len() > 1)]);
+        let mut target = (units / (EVENTS_PER_BIN_AND_NOISE * bin_scale * sum.noise))
             .max(MIN_BINS)
             .min(MAX_BINS as f64);
         let (grid, by_bin) = loop {
@@ -128,7 +141,14 @@ impl Events {
             }
             target *= 0.95;
         };
-        Self { total: units * per_unit.mean, per_unit, by_stratum, grid, by_bin }
+        Self {
+            total: units * per_unit.mean,
+            per_unit,
+            by_stratum,
+            cell_scale: scale(1.0),
+            grid,
+            by_bin,
+        }
     }
 }
 

@@ -83,7 +83,11 @@ impl Start {
         let factor = 1.0 / moments.weight_mean;
         let bound = design.weight.as_ref().map_or(1.0, |weight| weight.range.1 * factor);
         let weights = Weights { factor, scale: bound.clamp(1.0, MAX_WEIGHT_SCALE) };
-        Some(Self { events: Events::decode(design, second, weights.scale), moments, weights })
+        Some(Self {
+            events: Events::decode(design, second, moments.units, weights.scale),
+            moments,
+            weights,
+        })
     }
 
     /// Returns the typical weighted number of events of a unit that has any.

@@ -55,7 +55,7 @@ impl Scales {
         let ample = (events / (parts * AMPLE_EVENTS_PER_NOISE * event_norm * noise)).sqrt();
         let norm = event_norm * ample.clamp(1.0, MAX_CLIP_FACTOR);
         // Where events are common, a unit that survives has a residual well beyond 1.
-        let residual = FRAC_1_SQRT_2 / (norm * (1.0 + 2.0 * (events / units).clamp(0.0, 1.0)));
+        let residual = FRAC_1_SQRT_2 / (norm * (1.0 + 1.5 * (events / units).clamp(0.0, 1.0)));
         let deviation = FRAC_1_SQRT_2 / (norm * DEVIATION_CLIP * (term_count as f64).sqrt());
         // A deviation that is spread over many bins has a smaller norm.
         let crossed = (cells.at_risk.iter().sum::<f64>() / units).min(cells.bin_count as f64);
