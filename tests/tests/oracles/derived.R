@@ -6,8 +6,8 @@ library(survival)
 
 program <- normalizePath(commandArgs(trailingOnly = TRUE)[1])
 setwd(tempdir())
-tributary <- function(..., file = tempfile()) {
-  arguments <- c(..., "--data", "tables", "--epsilon", "none", "--json")
+tributary <- function(..., file = tempfile(), epsilon = "none") {
+  arguments <- c(..., "--data", "tables", "--epsilon", epsilon, "--json")
   stopifnot(system2(program, shQuote(arguments), stdout = file, stderr = "log") == 0 || stop(readLines("log")))
   jsonlite::fromJSON(file)
 }
@@ -40,7 +40,7 @@ derive <- paste0("--derive=", names(definitions), " = ", definitions)
 
 report <- function(name, differences, limits) {
   cat(sprintf("%-58s %s\n", name, paste(sprintf("%.1e", differences), collapse = "  ")))
-  stopifnot(differences <= limits)
+  stopifnot(is.finite(differences), differences <= limits)
 }
 compare <- function(name, ours, theirs, covariance) {
   errors <- sqrt(diag(covariance))
@@ -70,13 +70,16 @@ rows$w <- abs(rows$treated - fitted(glm(formula, binomial, rows)))
 overlap <- "--overlap=propensity.json"
 fit <- coxph(Surv(days, died) ~ treated, rows, weights = w, ties = "breslow", robust = TRUE)
 compare("Cox, with overlap weights", regress("Surv(days, died) ~ treated", overlap), fit, vcov(fit))
+noisy <- sapply(1:12, function(seed) regress("Surv(days, died) ~ treated", overlap, "--seed", seed, epsilon = 2)$terms$estimate)
+report("  mean error of 12 noisy fits", abs(mean(noisy) - coef(fit)) / sqrt(vcov(fit)), 1)
 fit <- glm(died ~ treated, quasibinomial, rows, weights = w)
 compare("logistic, with overlap weights", regress("died ~ treated", "--family=logistic", overlap), fit, robust(fit))
 
 cat("largest absolute differences\n")
 curves <- tributary("survival", "Surv(days, died) ~ treated", "rows", derive, overlap, "--every=1")$curves
+ours <- sapply(curves$points, function(points) points$survival[findInterval(c(365, 1000), points$time)])
 theirs <- summary(survfit(Surv(days, died) ~ treated, rows, weights = w), times = c(365, 1000))
-report("Kaplan-Meier curves, with overlap weights", max(abs(curves$survival[curves$time %in% c(365, 1000)] - theirs$surv)), 1e-3)
+report("Kaplan-Meier curves, with overlap weights", max(abs(ours - theirs$surv)), 1e-3)
 rates <- tributary("rates", "Surv(days, died) ~ treated", "rows", derive, overlap, "--per=1")$rates
 theirs <- with(rows, tapply(w * died, treated, sum) / tapply(w * days / 365.25, treated, sum))
 report("rates per year, with overlap weights", max(abs(rates$rate[match(0:1, rates$group)] - theirs)), 1e-3)
