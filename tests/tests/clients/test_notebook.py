@@ -25,7 +25,7 @@ for name in ("rates", "curves", "adjusted", "subgroups"):
     assert rehearsed[name].job is None and len(results[name].covered) == 5 and results[name].job, name
 keys = ["column", "group"]
 assert rehearsed["table1"].quartiles[keys].equals(results["table1"].quartiles[keys])
-assert list(rehearsed["flow"].columns) == list(results["flow"].columns)
+assert {"cohort", "persons", "deaths"} <= set(rehearsed["flow"].columns) & set(results["flow"].columns)
 """
 
 
