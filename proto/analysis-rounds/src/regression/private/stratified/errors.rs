@@ -34,6 +34,9 @@ const MIN_WITHIN_RATIO: f64 = 0.004;
 /// The noise is simulated this many times for the hazards and for the means, and every pair of these gives a product.
 const DRAWS: usize = 32;
 
+/// The means' variation over time counts only beyond this multiple of what noise is expected to cause.
+const NOISE_MARGIN: f64 = 1.5;
+
 /// The errors of the whitened score, summed over all units.
 pub(super) struct ScoreErrors {
     /// The variance of each term's coordinate.
@@ -57,9 +60,11 @@ impl ScoreErrors {
 
         let (mut bias, mut trend_information) = (vec![0.0; size], Matrix::diagonal(size, 0.0));
         let used: Vec<usize> = (0..cells.bin_count).filter(|bin| by_bin[*bin] > 0.0).collect();
+        let signal = signal_shares(surface, point, &by_bin, noise_information);
         for (bin, [before, after], steps) in with_neighbours(&used) {
             let (axis, effects) = (&surface.axis, &surface.effects.bins);
             let mut change = Change::between(&effects[before], &effects[after], point);
+            change.mean.iter_mut().zip(&signal).for_each(|(value, share)| *value *= share);
             change.log_hazard -= libm::log(axis.width(after) / axis.width(before));
             let distance = axis.event_time(after) - axis.event_time(before);
             let share = (axis.event_spread(bin) / distance).min(MAX_RELATIVE_SPREAD / steps);
@@ -112,6 +117,21 @@ fn simulate_noise(surface: &Surface, events: &[f64], timed: &[f64]) -> (f64, f64
             hazards.iter().map(|hazards| dot(hazards, &means)).map(|sum| sum * sum).sum::<f64>();
     }
     (variance / (DRAWS * DRAWS) as f64, information / DRAWS as f64)
+}
+
+/// Returns, for each whitened coordinate, the share of the means' variation over time that noise does not explain. Without
+/// this shrinkage, a term that does not change with time would seem biased wherever the hazard changes quickly.
+fn signal_shares(surface: &Surface, point: &Point, events: &[f64], noise_squares: f64) -> Vec<f64> {
+    let means: Vec<Vec<f64>> =
+        surface.effects.bins.iter().map(|bin| point.whitening.apply(&bin.mean)).collect();
+    let share = |coordinate: usize| {
+        let values: Vec<f64> = means.iter().map(|mean| mean[coordinate]).collect();
+        let mean = dot(&values, events) / events.iter().sum::<f64>();
+        let squares: Vec<f64> =
+            values.iter().map(|value| (value - mean) * (value - mean)).collect();
+        (1.0 - NOISE_MARGIN * noise_squares / dot(&squares, events)).max(0.0)
+    };
+    (0..point.parameters.len()).map(share).collect()
 }
 
 /// Returns each of at least two items with its neighbours, and the number of steps between these. The first and the last

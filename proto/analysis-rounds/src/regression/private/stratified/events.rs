@@ -102,7 +102,8 @@ pub(super) struct Events {
 }
 
 impl Events {
-    /// Decodes the round, for a table of `all_units`. Later rounds will have `weight_scale` times as much noise in a count, to make room for weights.
+    /// Decodes the round, for a table of `all_units`. Later rounds will have `weight_scale` times as much noise in a
+    /// count, to make room for weights.
     pub fn decode(design: &Design, sum: &PublishedSum, all_units: f64, weight_scale: f64) -> Self {
         let (factors, first) = (Factors::new(design), TimeAxis::first_grid(design));
         let part = |start: usize, length: usize, factor: f64| -> Vec<f64> {

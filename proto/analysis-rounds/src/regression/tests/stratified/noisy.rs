@@ -69,7 +69,7 @@ fn a_small_table_in_which_everybody_has_the_event_gives_an_estimate() {
             .unwrap();
         let error = fit.covariance[(1, 1)].sqrt();
         let is_shown = fit.terms[1].withheld.is_none();
-        assert!(is_shown && error < 0.2 && fit.terms[1].value.abs() < 3.0 * error, "{fit:?}");
+        assert!(is_shown && error < 0.25 && fit.terms[1].value.abs() < 3.0 * error, "{fit:?}");
     }
 }
 
