@@ -270,6 +270,13 @@ impl Method for Summary {
                 "Without noise, a small group can show the values of a single record.".to_owned(),
             );
         }
+        if context.is_exact && !self.quartiles.is_empty() {
+            sentences.push(
+                "The histograms then show values of single records in a group of any size: exactly for the twelve that \
+                 the quartiles and their intervals need, and nearly for others that are alone in a bin."
+                    .to_owned(),
+            );
+        }
         sentences.extend(describe_units(self.weight.as_deref(), context));
         if self.unweighted {
             sentences.push("Each sum is also released without weights.".to_owned());
