@@ -62,6 +62,23 @@ class Local(unittest.TestCase):
         self.assertEqual(columns.loc["day", "last"], pandas.Timestamp("2020-03-01"))
         self.assertEqual(len(self.federation.catalogue("-odd", by_agency=True)), 12)
 
+    def test_a_stored_fit_gives_contrasts_tests_and_curves(self):
+        fit = self.federation.regress("back ~ ns(age, df=2) * sex", "visits", family="logistic", epsilon=None)
+        fit = tributary.load_fit(fit.save(self.root / "fit.json"))
+        self.assertEqual(fit.knots["ns(age)"], self.rows["age"].quantile([0, 0.5, 1]).tolist())
+        men = {"sex": "male"}
+        contrast = fit.contrast("age=70 vs age=50", at=men).loc["age=70 vs age=50, at sex=male"]
+        curve = fit.curve("age", reference=50, limits=(30, 70), at=men)
+        self.assertEqual(curve.summary().loc[70.0, "ratio_high"], contrast["ratio_high"])
+        self.assertIn("relative to age=50, at sex=male", curve.figure.svg)
+        terms = ["ns(age)1:sex=male", "ns(age)2:sex=male"]
+        values = fit.params[terms].to_numpy()
+        statistic = values @ numpy.linalg.solve(fit.cov_params().loc[terms, terms], values)
+        self.assertAlmostEqual(fit.wald_test().loc["age:sex", "statistic"], statistic)
+        self.assertAlmostEqual(fit.wald_test(contrasts=terms)["statistic"].item(), statistic)
+        with self.assertRaisesRegex(tributary.FederationError, "depends on sex"):
+            fit.contrast("age=70 vs age=50")
+
     def test_answers_keep_their_types(self):
         sql = '-- a comment first\nSELECT zip, "-x", flag, COUNT(*) AS n FROM "-odd" GROUP BY 1, 2, 3 ORDER BY 1'
         with self.assertWarnsRegex(

@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING, Any
 from .._scenario import AnyPath
 from . import contrasts as stored
 from ._tables import TEXT, frame
-from .contrasts import INTERVAL_COLUMNS, Curve
-from .contrasts import RATIO_COLUMNS as RATIO_COLUMNS
+from .contrasts import INTERVAL_COLUMNS, RATIO_COLUMNS, Curve
 from .results import Result
 
 if TYPE_CHECKING:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ._tables import TEXT, frame
-from .regression import LINEAR_COLUMNS, RATIO_COLUMNS, Regression
+from .contrasts import RATIO_COLUMNS
+from .regression import LINEAR_COLUMNS, Regression
 from .results import Result
 
 if TYPE_CHECKING:
