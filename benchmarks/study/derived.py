@@ -2,7 +2,8 @@
 
     python benchmarks/study/derived.py target/release
 
-Every query reads the same file. Its expression has 40 logarithms, which all, half or none of the rows need.
+Every query reads the same file. Its expression has 40 quotients, which all, half or none of the rows need, or as many
+powers as are allowed, whose base may be 1, for which there is a shortcut.
 """
 
 from __future__ import annotations
@@ -16,15 +17,17 @@ from pathlib import Path
 
 AGENCIES = 3
 CARD = "[columns]\nx.number = { min = 2, max = 3 }\nu.number = { min = 0, max = 1 }\n"
-LOGARITHMS = " + ".join(f"log(y + {index})" for index in range(40))
+QUOTIENTS = " + ".join(f"{index} / y" for index in range(40))
+POWERS = " + ".join(["y^1.7"] * 38)
 
 
 def list_cases() -> dict[str, list[str]]:
     """Returns the definitions of the variable ``v`` in each case."""
     cases = {"one product": ["v = x * u"]}
     for name, limit in (("none", -1), ("half", 0.5), ("all", 2)):
-        cases[f"branch taken by {name}"] = ["y = x + 0", f"v = ifelse(u < {limit}, {LOGARITHMS}, 150)"]
-        cases[f"operand present in {name}"] = [f"y = ifelse(u < {limit}, x, NA)", f"v = {LOGARITHMS}"]
+        cases[f"branch taken by {name}"] = ["y = x + 0", f"v = ifelse(u < {limit}, {QUOTIENTS}, 300)"]
+        cases[f"operand present in {name}"] = [f"y = ifelse(u < {limit}, x, NA)", f"v = {QUOTIENTS}"]
+        cases[f"base 1 in {name}"] = [f"y = ifelse(u < {limit}, 1, x)", f"v = {POWERS}"]
     return dict(sorted(cases.items()))
 
 

@@ -162,7 +162,7 @@ impl<'a> Compiler<'a> {
 
     pub fn push(&mut self, step: Step, kind: Kind) -> Compiled {
         let entries = if let Step::Lookup(_, table) = &step { table.len() } else { 0 };
-        self.spend(1 + entries / LEVELS_PER_STEP)?;
+        self.spend(step.cost() + entries / LEVELS_PER_STEP)?;
         self.domains.push(Domain::of_step(&step, &self.domains));
         self.units.push(self.find_unit(&step).filter(|_| kind == Kind::Number));
         self.program.steps.push(step);
@@ -191,7 +191,8 @@ impl<'a> Compiler<'a> {
         self.work += work;
         if self.work > MAX_WORK {
             return Err(format!(
-                "the derived variables take more than {MAX_WORK} steps; simplify them"
+                "the derived variables take more than {MAX_WORK} steps, where a power, exp or logarithm counts 100; \
+                 simplify them"
             ));
         }
         Ok(())

@@ -5,8 +5,7 @@
 //! public descriptions, derives their bounds or levels, and computes them in the same steps for every row.
 //!
 //! They do not change any sensitivity. A value depends only on its own row and on the public job, and the job lists
-//! it as a column with bounds or levels, which are enforced as for a stored column. For the same reason, agencies need
-//! not compute bit for bit alike here.
+//! it as a column with bounds or levels, which are enforced as for a stored column.
 
 mod arguments;
 mod calls;

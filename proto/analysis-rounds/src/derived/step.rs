@@ -16,6 +16,9 @@ const PLACEHOLDER: f64 = 1.5;
 const MAX_MAGNITUDE: f64 = 1e150;
 const MIN_MAGNITUDE: f64 = 1e-150;
 
+/// The argument of `exp` is limited to this magnitude. The result is then beyond the magnitudes above, but not subnormal.
+const MAX_EXPONENT: f64 = 400.0;
+
 /// Day numbers are limited to this magnitude, which covers the years up to 9999.
 const MAX_DAYS: f64 = 3e6;
 
@@ -134,6 +137,20 @@ impl Value {
 }
 
 impl Step {
+    /// Returns what the step counts towards the limit on work. Library functions have shortcuts for special operands,
+    /// so they count more: the limit then also bounds how much a row's values can change its time.
+    pub(super) fn cost(&self) -> usize {
+        match self {
+            Self::Unary(
+                Unary::Numeric(Numeric::Exp | Numeric::Ln | Numeric::Log2 | Numeric::Log10),
+                _,
+            )
+            | Self::Binary(Binary::Arithmetic(Arithmetic::Power), ..) => 100,
+            Self::Unary(..) | Self::Binary(Binary::Years, ..) => 10,
+            _ => 1,
+        }
+    }
+
     /// Computes the step from a row's inputs and the results of the earlier steps.
     #[inline]
     pub(super) fn run(&self, inputs: &[Value], earlier: &[Value]) -> Value {
@@ -193,6 +210,11 @@ impl Unary {
     #[inline]
     pub(super) fn apply(&self, number: f64) -> f64 {
         match self {
+            // `libm` gives the same bits at every agency, which matters where numbers become levels.
+            Self::Numeric(Numeric::Exp) => libm::exp(number.clamp(-MAX_EXPONENT, MAX_EXPONENT)),
+            Self::Numeric(Numeric::Ln) => libm::log(number),
+            Self::Numeric(Numeric::Log2) => libm::log2(number),
+            Self::Numeric(Numeric::Log10) => libm::log10(number),
             Self::Numeric(function) => function.apply(number),
             Self::Round(places) => round_to_places(number, *places),
             Self::Part(part) => part.extract(to_date(number)).unwrap_or(f64::NAN),
@@ -214,6 +236,7 @@ impl Binary {
     #[inline]
     pub(super) fn apply(self, left: f64, right: f64) -> f64 {
         match self {
+            Self::Arithmetic(Arithmetic::Power) => libm::pow(left, right),
             Self::Arithmetic(function) => function.apply(left, right),
             Self::Compare(comparison) => {
                 f64::from(comparison.holds((left > right).cmp(&(left < right))))

@@ -60,6 +60,7 @@ fn values_are_those_of_r() {
         ("weight / height^2", &[80.0, 2.0], "20"),
         ("-x^2 + 2^x^2 + 1e-1 * 10 + .5", &[3.0], "504.5"),
         ("(x > 1) + (x > 2) * 2", &[3.0], "3"),
+        ("exp(x)", &[-720.0], "0"),
         ("death - entry", &[DAY + 31.0, DAY], "31"),
         ("as.numeric(difftime(death, entry, units = \"days\"))", &[DAY + 31.0, DAY], "31"),
         ("entry + 366", &[DAY], "2021-01-01"),
@@ -108,6 +109,7 @@ fn undefined_and_unlisted_values_are_never_taken_for_others() {
     let cases: &[(&str, &[f64], &str)] = &[
         ("weight / x", &[80.0, 0.0], "undefined"),
         ("log(x)", &[-1.0], "undefined"),
+        ("exp(x)", &[720.0], "undefined"),
         ("cut(age, c(0, 40, 60))", &[0.0], "undefined"),
         ("addNA(cut(age, c(0, 40, 60)))", &[61.0], "undefined"),
         ("is.na(death)", &[BAD], "undefined"),
@@ -268,6 +270,8 @@ fn mistakes_are_named_with_their_remedy() {
         assert!(error.contains(expected), "{text}: {error}");
     }
     assert!(compile(&"x+".repeat(400)).unwrap_err().contains("more than 600"));
+    assert!(compile(&["exp(x)"; 39].join("+")).is_ok());
+    assert!(compile(&["exp(x)"; 40].join("+")).unwrap_err().contains("counts 100"));
     let long = |index| Definition {
         name: format!("v{index}"),
         expression: "cut(x, seq(1, 200, 1))".to_owned().try_into().unwrap(),
