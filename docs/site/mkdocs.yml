@@ -24,6 +24,7 @@ extra:
       - docs/analyse/sql.md
       - docs/analyse/regression.md
       - docs/analyse/survival-and-table1.md
+      - docs/analyse/cohort.md
       - docs/analyse/synthetic.md
       - docs/analyse/*
     Train:

@@ -8,7 +8,8 @@ use super::guide::{assert_shown_output, chapter, page, run_script, script};
 
 #[test]
 fn guide_commands_fit_a_model_of_every_regression_family() {
-    let (dir, guide) = (tempfile::tempdir().unwrap(), page("analyse/regression.md"));
+    let dir = tempfile::tempdir().unwrap();
+    let guide = page("analyse/regression.md") + &page("analyse/cohort.md");
     let output = run_script(&script(&guide), dir.path());
     assert_shown_output(&guide, &output);
     for (title, expected) in [
