@@ -67,7 +67,8 @@ impl RoundProgram for AtRiskRound {
     fn contribute(&self, unit: Unit<'_>, out: &mut Contribution) {
         let bins = self.axis.bin_count();
         for row in unit.rows() {
-            let inputs = out.dense(0, self.design.inputs.len()).1;
+            // Subgroups judge a program's running time by its buffers, so the scratch space grows with the bins.
+            let inputs = out.dense(0, self.design.inputs.len() + bins).1;
             let Some(observation) = self.design.read(row, unit.agency, inputs) else { continue };
             let (span, weight) = (self.axis.span(observation), observation.weight * self.factor);
             (0..bins).for_each(|bin| out.add(span.stratum * bins + bin, weight * span.share(bin)));

@@ -144,8 +144,10 @@ impl RoundProgram for TrendRound {
     fn contribute(&self, unit: Unit<'_>, out: &mut Contribution) {
         let (centring, size) = (&self.reader.centring, self.reader.size());
         // The score and the outer products of `size - 1` terms are no longer than the information.
-        let (values, scratch) =
-            out.dense(triangle::length(size), 3 * size + self.reader.scratch_length());
+        // Subgroups judge a program's running time by its buffers, so the scratch space grows with the bins.
+        let (needed, bins) = (3 * size + self.reader.scratch_length(), self.time_factors.len());
+        let (values, scratch) = out.dense(triangle::length(size), needed + bins);
+        let scratch = &mut scratch[..needed];
         let (centred, scratch) = scratch.split_at_mut(size);
         let (ordinary, scratch) = scratch.split_at_mut(size);
         let (score, scratch) = scratch.split_at_mut(size);
