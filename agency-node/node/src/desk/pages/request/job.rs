@@ -97,6 +97,7 @@ pub(super) async fn page(
         },
         risk,
         leaves: describe_leaves(&job),
+        is_exact: job.plan().privacy.is_none(),
     };
     let decision = decision::section(desk_request, context, &subject);
     let title = match (spec.analysis(), &spec.query) {
@@ -256,7 +257,10 @@ fn list_columns(job: &Job) -> String {
 fn describe_leaves(job: &Job) -> String {
     let plan = job.plan();
     let noise = if plan.privacy.is_some() { "with noise" } else { "without noise" };
-    let exception = if is_by_agency(job) { ", except for this agency's own estimates" } else { "" };
+    let analysis = job.spec().analysis();
+    let has_own_terms = analysis.is_some_and(|analysis| analysis.method().singles_out_agencies());
+    let has_own_sums = has_own_terms || is_by_agency(job);
+    let exception = if has_own_sums { ", except for sums of this agency alone" } else { "" };
     format!(
         "It sends only masked sums {noise}, which the aggregator reads as totals of at least {} agencies{exception}.",
         plan.thresholds.u_min

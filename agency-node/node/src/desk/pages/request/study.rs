@@ -53,6 +53,7 @@ pub(super) fn page(
         columns: describe_columns(&brief),
         budget: describe_budget(&brief),
         risk,
+        is_exact: false,
         leaves: format!(
             "The {}'s jobs send only masked sums with noise, which the aggregator reads as totals of at least {} agencies.",
             brief.kind, context.policy.min_survivors

@@ -27,6 +27,8 @@ pub(super) struct Summary<'a> {
     pub(super) risk: Risk,
     /// What leaves the node instead of records.
     pub(super) leaves: String,
+    /// Whether the sums have no noise, so that they can show a record although none is sent.
+    pub(super) is_exact: bool,
 }
 
 impl Summary<'_> {
@@ -39,6 +41,11 @@ impl Summary<'_> {
     ) -> Markup {
         // What is unusual comes first and takes room, so less of the rest is shown.
         let room = if findings.has_unusual() { MAX_SHOWN_CHARS * 3 / 4 } else { MAX_SHOWN_CHARS };
+        let assurance = if self.is_exact {
+            "The sums that leave this node can show single records."
+        } else {
+            "No record leaves this node."
+        };
         let unused = room.saturating_sub(self.purpose.chars().count());
         html! {
             (standing(self.status))
@@ -54,7 +61,7 @@ impl Summary<'_> {
                             dt { "Columns" } dd { (clipped(&self.columns, room * 3 / 4)) }
                             dt { "Budget" } dd { (self.budget) }
                             dt { "Risk" } dd { (self.risk.sentence) (note(&self.risk.basis)) }
-                            dt { "What leaves" } dd { strong { "No record leaves this node." } " " (self.leaves) }
+                            dt { "What leaves" } dd { strong { (assurance) } " " (self.leaves) }
                         }
                     }
                     (findings.checks_section())

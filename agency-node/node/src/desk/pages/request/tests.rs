@@ -14,9 +14,8 @@ async fn first_screen(dir: &DataDir, hash: &str, expected: &[&str]) -> String {
     for part in expected {
         assert!(screen.contains(part), "{part}: {screen}");
     }
-    assert!(
-        screen.contains("No record leaves this node") && !screen.contains(&format!(">{hash}<"))
-    );
+    assert_eq!(screen.contains("No record leaves this node"), !screen.contains("adds no noise"));
+    assert!(!screen.contains(&format!(">{hash}<")), "{screen}");
     screen.to_owned()
 }
 
@@ -41,7 +40,7 @@ async fn a_job_without_noise_gets_no_figure() {
     let expected = [
         "adds no noise, so nothing limits",
         "There is no differential privacy",
-        "sums without noise",
+        "can show single records",
     ];
     assert!(!first_screen(&dir, &job, &expected).await.contains("times in 100"));
 }
