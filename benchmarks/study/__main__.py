@@ -4,7 +4,7 @@
     python -m benchmarks.study tables --paper paper --repeats 20
 
 ``--paper`` is the folder that the notebook wrote. ``--repeats`` also runs its analyses on the local tables with as many
-seeds, and counts how often each figure is shown and how often its interval contains R's estimate. The script needs the
+seeds, and gives how often each figure is shown, its median, and how often its interval contains R's. The script needs the
 package tributary, and ``Rscript`` with the packages survival and sandwich.
 """
 
@@ -118,14 +118,15 @@ def main() -> None:
         figures_of({step.__name__: step(Seeded(local, len(steps) * run + index)) for index, step in enumerate(steps)})
         for run in range(options.repeats)
     ]
-    headings = ["figure", *columns, *(["shown", "contains R"] if runs else [])]
+    headings = ["figure", *columns, *(["shown", "median", "contains R"] if runs else [])]
     print("|", " | ".join(headings), "|\n|" + "---|" * len(headings))
     for name, truth in pooled.items():
         cells = [name, *(str(column.get(name, "withheld")) for column in columns.values())]
         if runs:
             shown = [run[name] for run in runs if name in run and not math.isnan(run[name].estimate)]
             hits = sum(figure.low <= truth.estimate <= figure.high for figure in shown)
-            cells += [f"{len(shown)} of {len(runs)}", str(hits)]
+            median = pandas.Series([figure.estimate for figure in shown], dtype=float).median()
+            cells += [f"{len(shown)} of {len(runs)}", str(Figure(median, math.nan, math.nan)), str(hits)]
         print("|", " | ".join(cells), "|")
     differences = {name: abs(columns["no noise"][name].estimate / truth.estimate - 1) for name, truth in pooled.items()}
     for kind in ("q1", "median", "q3", "rate", "percent dead", "hazard", "adjusted"):
