@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import pathlib
+import re
 import time
 
 from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import Browser, Locator, Page, Route
+from playwright.sync_api import Browser, Error, Locator, Page, Route
 from web.page_rules import command_line_problems, first_screen_problems
 
 WIDE, NARROW = {"width": 1100, "height": 900}, {"width": 360, "height": 740}
@@ -49,13 +50,21 @@ class Inspector:
 
     def look(self, page: Page) -> None:
         """Notes what is wrong with a page that was not seen before."""
-        address, title = page.url.split("?")[0], page.title()
+        for attempts_left in reversed(range(10)):
+            try:
+                address, title, html = page.url.split("?")[0], page.title(), page.content()
+                break
+            except Error:
+                # A page that reloads itself cannot be read at that moment.
+                if not attempts_left:
+                    raise
+                page.wait_for_load_state()
         # One with other parts is another page: a question before and after its answer, an overview for each role.
-        kind = (address, title, *page.locator("h2").all_inner_texts())
+        kind = (address, title, *re.findall("<h2.*?</h2>", html))
         if kind in self.seen:
             return
         self.seen.add(kind)
-        self.wrong += [f"{title}, {address}: {problem}" for problem in self.problems(page.url, page.content())]
+        self.wrong += [f"{title}, {address}: {problem}" for problem in self.problems(page.url, html)]
 
     def look_at_picture(self, file: pathlib.Path) -> None:
         """Notes what is wrong with a chart that is opened as a file."""

@@ -86,8 +86,9 @@ pub async fn page(
     // The page's title already names the job.
     let facts = status.section().with_subject(&status.describe_state());
     let main = html! {
+        @if !is_query && !status.purpose.is_empty() { p.lead { (status.purpose) } }
         @if is_trained {
-            p.lead { "Training is finished: " a href={ "/models/" (status.id) } { "see the model's card" } "." }
+            p { "Training is finished: " a href={ "/models/" (status.id) } { "see the model's card" } "." }
         } @else {
             @if status.state == JobState::Failed { p.problem { "The job has ended: " (message(&status.reason)) } }
             (waiting::section(&status, &cancel))
