@@ -139,6 +139,11 @@ def main() -> int:
     parser.add_argument("programs", type=Path)
     parser.add_argument("--rscript", default="Rscript")
     parser.add_argument("--rows", type=int, default=1_000_000)
+    parser.add_argument(
+        "--subgroups",
+        action="store_true",
+        help="also time a Cox model in six subgroups",
+    )
     options = parser.parse_args()
     print(
         "| model | R (its fit alone) | `--epsilon 1` | `--epsilon none` | its distance from R, in standard errors |"
@@ -147,7 +152,9 @@ def main() -> int:
     with tempfile.TemporaryDirectory() as folder:
         write(generate(options.rows), Path(folder))
         results = [
-            measure(name, model, options, folder) for name, model in MODELS.items()
+            measure(name, model, options, folder)
+            for name, model in MODELS.items()
+            if options.subgroups or not model.by
         ]
     print(f"\nTarget: at most {MAX_RATIO:g} times R's processor time.")
     return 0 if all(results) else 1
