@@ -4,7 +4,7 @@ use anyhow::{Context as _, bail, ensure};
 use tributary_analysis_rounds::derived::{OVERLAP_WEIGHT, Overlap};
 use tributary_drafting::columns::Columns;
 use tributary_job::catalogue::{ColumnCard, NumberCard};
-use tributary_job::query::{Column, MAX_VALUES, Methods, Person, QuerySpec, Selection};
+use tributary_job::query::{Column, Filter, MAX_VALUES, Methods, Person, QuerySpec, Selection};
 use tributary_sql::{ParsedQuery, Refusal};
 
 use crate::expression::cards::query_column;
@@ -33,6 +33,8 @@ pub struct AnalysisQuery<'a> {
 /// The overlap weights of a request.
 struct Weighting {
     overlap: Overlap,
+    /// The condition that selected the rows of the propensity model.
+    filter: Option<Filter>,
     /// The request with these weights.
     request: Box<dyn Request>,
 }
@@ -59,12 +61,12 @@ impl<'a> AnalysisQuery<'a> {
         let (mut named_columns, mut weighting) = (request.columns()?, None);
         let defined = derivations.names();
         if let Some(path) = &options.overlap {
-            let Propensity { overlap, variables } = Propensity::read(path)?;
+            let Propensity { overlap, variables, filter } = Propensity::read(path)?;
             derivations.adopt(variables)?;
             let request = request.weighted_by(&overlap)?;
             named_columns = request.columns()?;
             named_columns.iter_mut().for_each(|names| names.retain(|name| name != OVERLAP_WEIGHT));
-            weighting = Some(Weighting { overlap, request });
+            weighting = Some(Weighting { overlap, filter, request });
         }
         let further_columns = if named_columns.is_none() { defined } else { Vec::new() };
         Ok(Self {
@@ -243,6 +245,20 @@ impl<'a> AnalysisQuery<'a> {
         let (mut query_columns, filter, complete_lists) = count_query
             .map(|query| (query.columns, query.filter, query.complete_lists))
             .unwrap_or_default();
+        let mut remarks = remarks.unwrap_or_default();
+        if let Some(fitted) =
+            self.weighting.as_ref().and_then(|weighting| weighting.filter.as_ref())
+        {
+            let problem =
+                "the propensity model was fitted with --where, and holds only for those rows";
+            let own =
+                filter.as_ref().with_context(|| format!("{problem}: repeat its condition"))?;
+            if own != fitted {
+                remarks.push(format!(
+                    "{problem}: make sure that this other condition selects no further rows"
+                ));
+            }
+        }
         let mut used = Vec::new();
         for name in self.weighting.iter().flat_map(|weighting| weighting.overlap.columns()) {
             let column =
@@ -278,7 +294,7 @@ impl<'a> AnalysisQuery<'a> {
         query.derived.overlap =
             self.weighting.as_ref().map(|weighting| Box::new(weighting.overlap.clone()));
         query.validate()?;
-        Ok((query, remarks.unwrap_or_default()))
+        Ok((query, remarks))
     }
 
     /// Returns the stored columns with the derived variables that the analysis uses.

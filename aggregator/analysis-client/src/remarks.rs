@@ -3,7 +3,7 @@
 use serde_json::json;
 use tributary_analysis_rounds::Analysis;
 use tributary_analysis_rounds::account::{NOT_ACCOUNTED, unchecked_sampling};
-use tributary_analysis_rounds::derived::Derived;
+use tributary_analysis_rounds::derived::{Definition, Derived, find_ancestors};
 use tributary_analysis_rounds::regression::{Family, Transformation};
 use tributary_analysis_rounds::subgroups::Subgroups;
 use tributary_drafting::columns::Columns;
@@ -36,10 +36,31 @@ impl Report {
             ));
             self.json.insert("propensity_model".to_owned(), json!(formula));
         }
-        self.with_cautions(
-            overlap.as_deref().and_then(warn_about_withheld_levels).into_iter().collect(),
-        )
+        // A stored fit needs its condition, because a propensity model holds only for those rows.
+        if let (Some(filter), Some(Analysis::Regression(_))) = (&query.filter, &query.analysis) {
+            self.json.insert("filter".to_owned(), json!(filter));
+        }
+        let withheld = overlap.as_deref().and_then(warn_about_withheld_levels);
+        self.with_cautions(withheld.into_iter().chain(warn_about_completed_years(query)).collect())
     }
+}
+
+/// Returns a warning if person-time is computed by `years`, which drops the last part of everybody's follow-up.
+fn warn_about_completed_years(query: &QuerySpec) -> Option<String> {
+    let Some(Analysis::Rates(rates)) = &query.analysis else { return None };
+    let times = rates.entry.iter().chain([&rates.exit]);
+    let mut names = times.map(|time| time.column.to_lowercase()).collect();
+    let ancestors = find_ancestors(&query.derived.variables, &names);
+    names.extend(ancestors);
+    let counts_years = |Definition { name, expression }: &Definition| {
+        let text = expression.text().to_lowercase().replace(" (", "(");
+        names.contains(&name.to_lowercase()) && text.contains("years(")
+    };
+    query.derived.variables.iter().any(counts_years).then(|| {
+        "years() counts only completed years, so a follow-up computed by it is too short and the rates are too high. \
+         Use the dates themselves, as in Surv(entry, exit, event)."
+            .to_owned()
+    })
 }
 
 impl Outcome {

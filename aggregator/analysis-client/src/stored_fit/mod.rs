@@ -25,6 +25,7 @@ use serde_json::Value;
 use tributary_analysis_rounds::derived::{Definition, find_ancestors};
 use tributary_analysis_rounds::regression::{Predictor, Regression};
 use tributary_analysis_rounds::{Context, Methods, Variable, VariableKind};
+use tributary_job::query::Filter;
 
 pub use self::command::ContrastArgs;
 use crate::estimates::Estimate;
@@ -46,6 +47,8 @@ pub(crate) struct StoredFit {
     /// The derived variables among the columns, and those that they use.
     #[serde(default)]
     derived: Vec<Definition>,
+    /// The condition of `--where`, if there was one.
+    filter: Option<Filter>,
     #[serde(default)]
     splines: Vec<StoredSpline>,
     #[serde(default)]

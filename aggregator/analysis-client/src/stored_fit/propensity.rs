@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use tributary_analysis_rounds::derived::{Definition, Overlap};
 use tributary_analysis_rounds::regression::Factor;
+use tributary_job::query::Filter;
 use tributary_value::terminal::printable;
 
 use super::StoredFit;
@@ -14,6 +15,8 @@ pub(crate) struct Propensity {
     pub overlap: Overlap,
     /// The derived variables with which it was fitted.
     pub variables: Vec<Definition>,
+    /// The condition that selected its rows.
+    pub filter: Option<Filter>,
 }
 
 impl Propensity {
@@ -41,7 +44,11 @@ impl Propensity {
             needed.join(", ")
         );
         let coefficients = fit.terms.iter().map(|term| term.estimate.unwrap_or(0.0)).collect();
-        Ok(Self { overlap: Overlap { model, coefficients }, variables: fit.derived })
+        Ok(Self {
+            overlap: Overlap { model, coefficients },
+            variables: fit.derived,
+            filter: fit.filter,
+        })
     }
 }
 

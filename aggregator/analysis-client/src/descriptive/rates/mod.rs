@@ -36,6 +36,15 @@ pub struct RatesArgs {
     weight: Option<String>,
 }
 
+impl RatesArgs {
+    /// Returns the warnings about the meaning of the event and of the time.
+    fn cautions(&self, rates: &Rates, schema: &Schema) -> Vec<String> {
+        let mut cautions = warn_about_event(&self.formula, schema);
+        cautions.extend(self.unit.warn_about_conflict(rates, schema));
+        cautions
+    }
+}
+
 impl Request for RatesArgs {
     fn dataset(&self) -> &str {
         &self.table
@@ -71,13 +80,13 @@ impl Request for RatesArgs {
     fn forecast(&self, schema: &Schema, forecast: &Forecast) -> Result<Report> {
         let rates = as_rates(&forecast.analysis)?;
         let report = report::forecast(rates, forecast, self.unit.resolve(rates, schema)?)?;
-        Ok(report.with_cautions(warn_about_event(&self.formula, schema)))
+        Ok(report.with_cautions(self.cautions(rates, schema)))
     }
 
     fn finish(&self, schema: &Schema, outcome: &Outcome) -> Result<Report> {
         let rates = as_rates(&outcome.analysis)?;
         let report = report::result(rates, outcome, self.unit.resolve(rates, schema)?)?;
-        Ok(outcome.account_for_rows(report).with_cautions(warn_about_event(&self.formula, schema)))
+        Ok(outcome.account_for_rows(report).with_cautions(self.cautions(rates, schema)))
     }
 }
 

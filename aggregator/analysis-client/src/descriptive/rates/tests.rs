@@ -50,6 +50,10 @@ fn the_unit_follows_from_the_card_and_the_formula() {
             800.0 / 365.25,
         );
     }
+    let request = parse::<RatesArgs>(&["Surv(time/7, event) ~ 1", "--time-in", "days"]).unwrap();
+    let outcome = run(&request, &rows(80), 0.0, &mut Random(0)).unwrap();
+    let warnings = request.finish(&schema, &outcome).unwrap().warnings;
+    assert!(warnings.iter().any(|warning| warning.contains("it is in weeks")), "{warnings:?}");
     schema.columns[4] = column("weight", "number = { min = 0, max = 4, unit = \"years\" }");
     let request = parse::<RatesArgs>(&["Surv(weight, time, event) ~ 1"]).unwrap();
     assert!(request.compile(&schema).unwrap_err().to_string().contains("weight is in years"));

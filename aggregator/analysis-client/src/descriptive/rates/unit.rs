@@ -81,6 +81,19 @@ impl UnitArgs {
         let unit = self.unit.unwrap_or(TimeUnit::Years);
         Ok(RateUnit { per: self.per, time_factor: source.days() / unit.days(), unit: Some(unit) })
     }
+
+    /// Returns a warning if `--time-in` contradicts the unit that follows from the cards and the formula.
+    pub(super) fn warn_about_conflict(&self, rates: &Rates, schema: &Schema) -> Option<String> {
+        let (given, found) = self.time_in.zip(find_unit(&rates.exit, schema))?;
+        (given != found).then(|| {
+            format!(
+                "The rates take {} to be in {}, as --time-in says, but by the cards and the formula it is in {}.",
+                rates.exit.label(),
+                given.name(),
+                found.name()
+            )
+        })
+    }
 }
 
 impl RateUnit {
