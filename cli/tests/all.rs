@@ -8,6 +8,7 @@ mod command_line;
 mod disclosures;
 mod evaluate;
 mod folder;
+mod follow_up;
 mod forecasts;
 mod logs;
 mod means;

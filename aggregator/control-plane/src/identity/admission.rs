@@ -85,7 +85,7 @@ pub async fn name_reuse_warnings(
             vec![
                 format!(
                     "{name} is enrolled. The node that uses this token replaces the old node, has a new key, and \
-                     starts with an empty budget ledger unless the old ledger is imported (`tributary node budget absorb`)"
+                     starts with an empty budget ledger unless the old ledger is restored or imported (`tributary node budget absorb`)"
                 ),
                 "renewing certificates in the old node's data directory keeps the ledger"
                     .to_owned(),

@@ -1,0 +1,65 @@
+//! Tests that derived follow-up and overlap weights are not used silently where they would mislead.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output};
+
+use crate::means::Random;
+
+/// Writes the table `t` of three agencies.
+fn write_tables() -> tempfile::TempDir {
+    let (folder, mut random) = (tempfile::tempdir().unwrap(), Random(1));
+    for agency in ["a", "b", "c"] {
+        let mut table = "age,treated,entry,exit,died\n".to_owned();
+        for _ in 0..200 {
+            let mut draw = |count: f64| (count * random.uniform()) as u32;
+            let (age, treated, year, died) = (40 + draw(50.0), draw(2.0), draw(5.0), draw(2.0));
+            table +=
+                &format!("{age},{treated},2010-01-{},201{year}-07-15,{died}\n", 10 + draw(18.0));
+        }
+        fs::create_dir(folder.path().join(agency)).unwrap();
+        fs::write(folder.path().join(agency).join("t.csv"), table).unwrap();
+    }
+    folder
+}
+
+fn analyse(folder: &Path, arguments: &[&str]) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tributary"));
+    let shared = ["t", "--data", ".", "--epsilon", "none"];
+    command.current_dir(folder).args(arguments).args(shared).output().unwrap()
+}
+
+fn says(output: &Output, text: &str) -> bool {
+    String::from_utf8_lossy(&output.stderr).contains(text)
+}
+
+#[test]
+fn overlap_weights_need_the_condition_of_their_propensity_model() {
+    let folder = write_tables();
+    let fit =
+        ["regress", "--family", "logistic", "--json", "--where", "age >= 70", "treated ~ age"];
+    fs::write(folder.path().join("fit.json"), analyse(folder.path(), &fit).stdout).unwrap();
+    let weighted = |condition: &[&str]| {
+        let model = ["regress", "--overlap", "fit.json", "died ~ treated"];
+        analyse(folder.path(), &[&model, condition].concat())
+    };
+    let all_rows = weighted(&[]);
+    assert!(!all_rows.status.success() && says(&all_rows, "repeat its condition"), "{all_rows:?}");
+    for (condition, warns) in [("age >= 70", false), ("age >= 50", true)] {
+        let output = weighted(&["--where", condition]);
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(says(&output, "holds only for those rows"), warns, "{output:?}");
+    }
+}
+
+#[test]
+fn rates_warn_of_follow_up_in_completed_years() {
+    let folder = write_tables();
+    for (time, warns) in [("years(entry, exit)", true), ("(exit - entry)/365.25", false)] {
+        let output = analyse(folder.path(), &["rates", &format!("Surv({time}, died) ~ 1")]);
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(says(&output, "only completed years"), warns, "{output:?}");
+    }
+}
