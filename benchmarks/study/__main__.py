@@ -21,12 +21,17 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pandas
-
 import tributary
 from tributary.federation import Rates, Regression, Subgroups, Survival, Table1
 
 NOTEBOOK = Path(__file__).resolve().parents[2] / "python/notebooks/federation.ipynb"
-RESULT_CLASSES = {"table1": Table1, "rates": Rates, "curves": Survival, "adjusted": Regression, "subgroups": Subgroups}
+RESULT_CLASSES: dict[str, Callable[[Any], object]] = {
+    "table1": Table1,
+    "rates": Rates,
+    "curves": Survival,
+    "adjusted": Regression,
+    "subgroups": Subgroups,
+}
 
 
 class Figure(NamedTuple):
@@ -48,7 +53,7 @@ def read_steps() -> list[Callable[..., Any]]:
     """The notebook's analyses, each a function of a federation."""
     cells = json.loads(NOTEBOOK.read_text(encoding="utf-8"))["cells"]
     names: dict[str, Any] = {}
-    exec("".join(next(cell for cell in cells if cell["id"] == "steps")["source"]), names)
+    exec("".join(next(cell for cell in cells if cell["id"] == "steps")["source"]), names)  # noqa: S102
     return list(names["STEPS"])
 
 
