@@ -71,7 +71,8 @@ class Walk:
         if self.pictures is None:
             return
         box = (until or person.page.locator("main")).bounding_box()
-        clip = {"x": 0, "y": 0, "width": WIDE["width"], "height": box["y"] + box["height"] + 18}
+        height = person.page.evaluate("scrollY") + box["y"] + box["height"] + 18
+        clip = {"x": 0, "y": 0, "width": WIDE["width"], "height": height}
         path = self.pictures / f"{name}.png"
         person.page.screenshot(path=path, full_page=True, clip=clip)
         if shutil.which("pngquant"):
