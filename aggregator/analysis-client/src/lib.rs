@@ -14,6 +14,7 @@ mod meaning_tests;
 mod options;
 mod outcome;
 mod output;
+mod plan;
 pub mod plot;
 mod query_args;
 mod question;

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, bail, ensure};
 use tributary_analysis_rounds::derived::{OVERLAP_WEIGHT, Overlap};
 use tributary_drafting::columns::Columns;
-use tributary_job::catalogue::{ColumnCard, NumberCard};
+use tributary_drafting::columns::derived::describe_overlap_weight;
 use tributary_job::query::{Column, Filter, MAX_VALUES, Methods, Person, QuerySpec, Selection};
 use tributary_sql::{ParsedQuery, Refusal};
 
@@ -229,8 +229,7 @@ impl<'a> AnalysisQuery<'a> {
         let mut schema = schema.clone();
         if self.weighting.is_some() {
             schema.columns.retain(|column| !column.name.eq_ignore_ascii_case(OVERLAP_WEIGHT));
-            let number = Some(NumberCard { min: 0.0, max: 1.0, ..NumberCard::default() });
-            let card = ColumnCard { number, ..ColumnCard::default() };
+            let card = describe_overlap_weight();
             schema.columns.extend(ColumnInfo::from_card(OVERLAP_WEIGHT, &card, false, 0));
         }
         let schema = &schema;

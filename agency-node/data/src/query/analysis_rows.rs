@@ -7,7 +7,8 @@ use tributary_job::account::{Change, Fate, Finding, Omission, RowCheck};
 use tributary_job::query::{Column, ColumnCheck};
 
 use super::account::Counts;
-use super::cells::{CellDecoder, CellValue};
+use super::cell_value::CellValue;
+use super::cells::CellDecoder;
 use super::condition::value_at;
 
 /// A column that the analysis reads.

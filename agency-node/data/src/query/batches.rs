@@ -8,7 +8,8 @@
 use rand_core::CryptoRng;
 
 use super::RowsRead;
-use super::cells::{CellDecoder, CellValue, Counts};
+use super::cell_value::CellValue;
+use super::cells::{CellDecoder, Counts};
 use super::person_index::key_of_cell;
 use super::persons::{PersonRow, Persons};
 use super::sums::{BatchAccumulator, BatchMatches, Columns, Sums};

@@ -6,6 +6,7 @@ use tributary_job::query::{Column, QuerySpec, TimePart};
 use tributary_value::matching::{ValueIndex, is_missing};
 
 use super::account::CellChecks;
+use super::cell_value::CellValue;
 use super::derived::DerivedCells;
 use super::is_clamped;
 use crate::error::DataError;
@@ -18,19 +19,6 @@ const MAX_CACHED_TEXTS: usize = 10_000;
 
 /// Maximum length of a cached text in bytes. Free text would otherwise exhaust memory.
 const MAX_CACHED_TEXT_BYTES: usize = 256;
-
-/// An interpreted cell.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum CellValue {
-    /// The cell is missing, or is an invalid number or date.
-    Missing,
-    /// A number, or the requested part of a date.
-    Number(f64),
-    /// The text's index in the query's list of values for this column.
-    Listed(usize),
-    /// An unlisted text.
-    Other,
-}
 
 /// Four 16-bit cell counters for one column, packed so that one addition updates all. One `Counts` must count fewer
 /// than 2^16 cells, or a counter would overflow into the next.

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use tributary_job::query::{Column, Comparison, Filter, QuerySpec, SqlBool};
 
-use super::cells::CellValue;
+use super::cell_value::CellValue;
 
 /// A condition whose column names are resolved to indices.
 #[derive(Clone)]

@@ -8,7 +8,7 @@ use tributary_job::spec::SpecError;
 use tributary_value::calendar::Moment;
 use tributary_value::matching::{ValueIndex, exact_number};
 
-use super::cells::CellValue;
+use super::cell_value::CellValue;
 use super::condition::{column_index, value_at};
 use crate::error::DataError;
 

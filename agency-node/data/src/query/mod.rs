@@ -13,6 +13,7 @@ mod analysis_table;
 #[cfg(test)]
 mod analysis_tests;
 mod batches;
+mod cell_value;
 mod cells;
 mod condition;
 mod derived;

@@ -9,7 +9,7 @@ use std::hash::{BuildHasher, RandomState};
 use rand_core::CryptoRng;
 use tributary_job::query::{MAX_SUMS, Person, QuerySpec};
 
-use super::cells::CellValue;
+use super::cell_value::CellValue;
 use super::person_index::{Identity, PersonIndex};
 use super::sampling::{PersonRef, RowSampler};
 use super::sums::{RowMatch, Sums};

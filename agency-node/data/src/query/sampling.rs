@@ -25,7 +25,7 @@ use rand_core::CryptoRng;
 use tributary_job::query::QuerySpec;
 
 use super::account::{Counts, FilterCause, SqlAccount};
-use super::cells::CellValue;
+use super::cell_value::CellValue;
 use super::persons::{CELL_BITS, PersonRow};
 use super::sums::{RowMatch, Sums};
 use crate::prefetch::prefetch;

@@ -10,7 +10,7 @@ use tributary_job::query::{
     Column, Comparison, Filter, Formula, Key, Moments, Output, Person, Selection, Tally,
 };
 
-use super::cells::CellValue;
+use super::cell_value::CellValue;
 use super::*;
 use crate::source::{CsvDialect, CsvTable, Zone};
 

@@ -3,11 +3,12 @@
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use tributary_analysis_rounds::derived::{Definition, Expression, Program, Type, is_same_name};
+use tributary_drafting::columns::derived::describe_output;
 use tributary_drafting::columns::{Columns, UnknownColumn};
 use tributary_job::query::{Column, MAX_VALUES, QuerySpec};
 use tributary_value::terminal::printable;
 
-use super::cards::{describe_output, input_type, query_column};
+use super::cards::{input_type, query_column};
 use super::inline::{collapse_spaces, is_expression};
 use crate::ColumnInfo;
 
@@ -125,7 +126,7 @@ impl Derivations {
         for output in &program.outputs {
             let is_among =
                 |names: &[String]| names.iter().any(|name| is_same_name(name, &output.name));
-            match describe_output(output) {
+            match describe_output(output).map_err(anyhow::Error::msg) {
                 Ok(card) if is_among(names) || is_among(optional) => {
                     extended.add_derived(&output.name, card, is_proposed)
                 }

@@ -3,6 +3,7 @@
 //! Queries, analyses and drafted jobs all take their columns from here, on local files and at real agencies.
 
 mod column_type;
+pub mod derived;
 mod disagreements;
 mod merged;
 mod schema;

@@ -4,7 +4,7 @@
 use tributary_job::account::Change;
 use tributary_job::query::{Column, Key, QuerySpec, TimePart, TimeUnit};
 
-use crate::query::cells::CellValue;
+use crate::query::cell_value::CellValue;
 
 /// The checks of one column. Each field has the bits of its checks, or is 0 if the query does not make that change.
 #[derive(Clone, Default)]

@@ -11,7 +11,8 @@ use tributary_value::number;
 use super::request::CellType;
 use crate::error::DataError;
 use crate::mapping::{MappedTable, Mapping};
-use crate::query::cells::{CellDecoder, CellValue};
+use crate::query::cell_value::CellValue;
+use crate::query::cells::CellDecoder;
 use crate::source::{Names, Row, Table, Zone};
 
 /// Converts database cells to query values through the dataset's mapping, which translates the agency's column names,

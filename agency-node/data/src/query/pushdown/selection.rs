@@ -10,7 +10,7 @@ use super::cut_points::{self, CALENDAR};
 use super::reader::{Reader, TypedColumn};
 use super::request::{CellType, Database, Selection};
 use crate::error::DataError;
-use crate::query::cells::CellValue;
+use crate::query::cell_value::CellValue;
 use crate::query::condition::{Condition, column_index};
 use crate::source::Row;
 

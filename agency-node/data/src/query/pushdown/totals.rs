@@ -18,7 +18,7 @@ use tributary_job::query::{Column, Grid, Layout, Measure, QuerySpec};
 use super::reader::DecodedRow;
 use super::request::{FIXED_POINT_SCALE, Factor};
 use crate::error::DataError;
-use crate::query::cells::CellValue;
+use crate::query::cell_value::CellValue;
 use crate::query::condition::{column_index, value_at};
 use crate::query::sums::Sums;
 use crate::query::{QuerySums, is_clamped};

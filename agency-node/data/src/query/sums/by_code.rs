@@ -4,7 +4,7 @@
 
 use tributary_job::query::SqlBool;
 
-use crate::query::cells::CellValue;
+use crate::query::cell_value::CellValue;
 use crate::query::condition::{Condition, UNLISTED};
 use crate::source::Batch;
 

@@ -9,7 +9,7 @@ use tributary_job::query::Grid;
 
 use super::by_code::{ByCode, Columns};
 use super::{Factor, Term};
-use crate::query::cells::CellValue;
+use crate::query::cell_value::CellValue;
 use crate::query::condition::value_at;
 
 /// The caches and buffers for all measures of a query.

@@ -16,7 +16,7 @@ use tributary_job::query::{Column, Grid, Key, Measure, QuerySpec, SqlBool, Table
 pub(super) use self::by_code::Columns;
 pub(super) use self::vectors::{BatchAccumulator, BatchMatches};
 use super::account::{Counts, SqlAccount};
-use super::cells::CellValue;
+use super::cell_value::CellValue;
 use super::condition::{Condition, UNLISTED, column_index, value_at};
 
 /// The accumulator of a query's sums.
