@@ -13,7 +13,7 @@ from . import children
 from .cells import Cell
 
 HERE = Path(__file__).resolve().parent
-REQUIREMENTS = HERE.parent / "simulations-requirements.txt"
+REQUIREMENTS = HERE.parent / "simulations/requirements.txt"
 # Holds the requirements that were installed, once all of them are.
 STAMP = "installed-requirements.txt"
 
