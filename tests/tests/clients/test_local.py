@@ -121,7 +121,7 @@ class Local(unittest.TestCase):
                 lambda: self.federation.regress("back ~ agee", "visits", epsilon=1),
                 "agee",
             ),
-            (lambda: self.federation.query("SELECT 1", nois=1), "--nois"),
+            (lambda: self.federation.query("SELECT 1", nois=1), "nois"),
             (lambda: self.federation.fit("visits", target="--help"), "--help"),
             (
                 lambda: self.federation.fit(
