@@ -183,7 +183,7 @@ fn planted_rows_stay_within_the_sensitivity_of_every_analysis() {
     let mut report = empty_report();
     add_planted_analyses(&mut report, &mut |_, _, _| {}).unwrap();
     let planted = report.checks.iter().filter(|check| check.name.starts_with("planted.analysis."));
-    assert_eq!(planted.count(), 52);
+    assert_eq!(planted.count(), 58);
     assert!(report.passed, "{report}");
 }
 
