@@ -10,7 +10,6 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use tributary_ledger::{Entry, Head};
-use tributary_render::Section;
 use tributary_secagg::VerifyingKey;
 
 use crate::budget_ledger::{BudgetLedger, BudgetStatus};
@@ -63,21 +62,19 @@ fn as_json(ledger: &BudgetLedger, head: &str) -> anyhow::Result<serde_json::Valu
 pub(crate) fn print_accounts(ledger: &BudgetLedger) {
     for (name, account) in ledger.accounts() {
         let status = account.status();
+        println!("{name}: {}", status.describe_shares());
         // `budget tighten` and `budget absorb` can leave more spent than the limit allows.
         let relation = if status.spent > status.limit + 1e-4 { "above" } else { "within" };
-        let limit = format!(
-            "epsilon {} at delta {:e}, for adding or removing one {}",
-            status.limit, status.delta, status.unit
+        println!(
+            "{name}: the guarantee so far is epsilon {:.3}, {relation} the limit of {} (delta {:e}, unit: one {}, \
+             add/remove adjacency; {} open jobs)",
+            status.spent,
+            status.limit,
+            status.delta,
+            status.unit,
+            account.open.len()
         );
-        let section = Section::new("Budget")
-            .with_subject(&format!("{name}: {}", status.describe_shares()))
-            .facts([
-                ("limit", limit),
-                ("whole budget", format!("pays for {}", account.limit.describe_capacity())),
-                ("guarantee so far", format!("epsilon {:.3}, {relation} the limit", status.spent)),
-                ("open jobs", account.open.len().to_string()),
-            ]);
-        print!("{section}");
+        println!("{name}: the whole budget pays for {}", account.limit.describe_capacity());
         account_notes(ledger, name).iter().for_each(|line| println!("{line}"));
     }
 }
