@@ -98,11 +98,7 @@ impl Overview {
                     "privacy loss is unbounded: exact sums were released (mode none)".to_owned()
                 }
                 Some(s) => {
-                    format!(
-                        "{} (epsilon {:.3} spent or reserved)",
-                        s.describe_shares(),
-                        s.committed
-                    )
+                    format!("{} (epsilon {:.3} committed)", s.describe_shares(), s.committed)
                 }
                 None => "no budget is registered".to_owned(),
             };
