@@ -47,7 +47,7 @@ fn a_model_that_only_tells_sites_apart_is_reported_and_the_site_as_a_feature_rep
     assert!(blind.summary["test_auc"].as_f64().unwrap() > 0.7, "{}", blind.said);
     assert!(within(&blind, "shared") < 0.5 && within(&blind, "alone") > 0.6, "{}", blind.said);
     assert!(blind.said.contains("--keep \"hospital\""), "{}", blind.said);
-    assert_eq!(blind.said.matches(" alone; ").count(), 3, "{}", blind.said);
+    assert_eq!(blind.said.matches(" % observed (").count(), 3, "{}", blind.said);
     assert!(blind.report.contains("Within the agencies it is no better than guessing."));
     let sites = blind.summary["sites"]["agencies"].as_array().unwrap();
     assert_eq!(sites.iter().map(|site| site["test_records"].as_u64().unwrap()).sum::<u64>(), 900);
