@@ -46,7 +46,7 @@ pub async fn begin(
     let role = params.role.parse().map_or("", Role::as_str);
     let secret = Secret::generate().map_err(|problem| ErrorPage::internal(&problem))?;
     let cookie = Secret::new(format!("{}:{role}:{next}", secret.reveal()));
-    // After an idle timeout, the provider's own session must not let whoever is at the browser back in.
+    // After an idle timeout, the provider's own session must not sign in the next user of the browser.
     let has_ended = visitor.session.is_none() && visitor.portal.sessions.has_cookie(&headers);
     let has_signed_out = has_ended || organisation.signed_out.read(&headers).is_some();
     let provider_url =

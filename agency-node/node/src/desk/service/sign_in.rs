@@ -51,7 +51,7 @@ pub(super) async fn begin(
     let secret =
         Secret::generate().map_err(|why| refusal_page(service, &Refusal::Internal(why), next))?;
     let cookie = Secret::new(format!("{}:{next}", secret.reveal()));
-    // After an idle timeout, the provider's own session must not let whoever is at the browser back in.
+    // After an idle timeout, the provider's own session must not sign in the next user of the browser.
     let has_signed_out =
         service.signed_out.read(&headers).is_some() || desk.sessions.has_ended(&headers);
     let provider = service.provider.begin(Secret::new(cookie.reveal()), has_signed_out).await;
