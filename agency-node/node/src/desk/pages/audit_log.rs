@@ -3,6 +3,7 @@
 use axum::Extension;
 use maud::{Markup, html};
 use tributary_ledger::Entry;
+use tributary_render::operators::{operator_note, plain_message};
 use tributary_render::{Table, Text, message};
 
 use super::{PageResult, RequestContext, run_blocking};
@@ -20,7 +21,8 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
         let storage = desk_request.storage().await?;
         let lines = storage.audit_tail(MAX_SHOWN_EVENTS).await.map_err(failure_page)?;
         let table = Table::new_text("Newest entries of the audit log", ["time", "event"]);
-        let table = table.rows(lines.iter().rev().map(|line| row(line)));
+        let events: Vec<_> = lines.iter().rev().map(|line| LoggedEvent::parse(line)).collect();
+        let table = table.rows(events.iter().map(|event| row(event.as_ref())));
         let verification = check(&desk_request.desk, &storage).await;
         let main = html! {
             section { h2 { "Verification" } (verdict(verification)) }
@@ -30,6 +32,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
                     p { "There are no events yet." }
                 } @else {
                     (table)
+                    @for event in events.iter().flatten() { (operator_note(&event.description)) }
                     p.note { (message(&format!("Up to {MAX_SHOWN_EVENTS} of the newest events are shown; `tributary node audit export` prints all events."))) }
                 }
             }
@@ -62,12 +65,25 @@ fn verdict(verification: anyhow::Result<VerifiedAuditLog>) -> Markup {
     }
 }
 
-fn row(line: &str) -> [Text; 2] {
-    let Ok(entry) = serde_json::from_str::<Entry>(line) else {
-        return [Text::default(), Text::strong("an entry that cannot be read")];
-    };
-    // Newer software may write event kinds that this version does not know.
-    let event = Event::from_body(&entry.body);
-    let description = event.map_or_else(|_| entry.kind.clone(), |event| event.describe());
-    [Text::from(entry.at), Text::from(description)]
+/// An entry of the audit log, in words.
+struct LoggedEvent {
+    time: String,
+    description: String,
+}
+
+impl LoggedEvent {
+    fn parse(line: &str) -> Option<Self> {
+        let entry = serde_json::from_str::<Entry>(line).ok()?;
+        // Newer software may write event kinds that this version does not know.
+        let description =
+            Event::from_body(&entry.body).map_or(entry.kind, |event| event.describe());
+        Some(Self { time: entry.at, description })
+    }
+}
+
+fn row(event: Option<&LoggedEvent>) -> [Text; 2] {
+    match event {
+        Some(event) => [Text::from(&event.time), Text::from(plain_message(&event.description))],
+        None => [Text::default(), Text::strong("an entry that cannot be read")],
+    }
 }
