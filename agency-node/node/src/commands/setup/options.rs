@@ -6,6 +6,7 @@ use anyhow::{Context, ensure};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use crate::commands::dataset::add;
 use crate::commands::policy::preset::Preset;
 
 // The keys of the TOML file are the names of the options, with underscores instead of hyphens.
@@ -134,8 +135,11 @@ impl Answers {
         })
     }
 
-    /// Refuses answers that contradict each other.
+    /// Refuses answers that are invalid or contradict each other, before the invitation's one-time token is used.
     pub(super) fn check(&self) -> anyhow::Result<()> {
+        if let Some(epsilon) = self.epsilon_limit {
+            add::budget_limit(epsilon, add::DEFAULT_DELTA).context("--epsilon-limit")?;
+        }
         ensure!(
             self.steward_public.is_none() || self.steward_key.is_none(),
             "give --steward-public or --steward-key, not both"
@@ -162,6 +166,14 @@ impl Answers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_impossible_budget_is_refused_before_enrolment() {
+        let check = |limit| Answers { epsilon_limit: Some(limit), ..Answers::default() }.check();
+        check(8.0).unwrap();
+        let error = format!("{:#}", check(100.0).unwrap_err());
+        assert!(error.starts_with("--epsilon-limit: ") && error.contains("At most 25"), "{error}");
+    }
 
     #[test]
     fn options_override_the_file_and_typos_get_a_suggestion() {
