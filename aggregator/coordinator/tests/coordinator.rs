@@ -46,6 +46,17 @@ fn a_refusal_ends_the_job_and_names_the_agency() {
 }
 
 #[test]
+fn a_job_that_a_node_has_closed_ends_with_the_remedy() {
+    let mut f = Federation::new();
+    f.nodes[2].refuses = true;
+    f.nodes[2].refusal = "unsupported: this job has ended here before";
+    f.connect_all();
+    f.run(ALL_EVENTS);
+    let (_, reason) = f.finished.unwrap();
+    assert!(reason.ends_with("submit it again as a new job"), "{reason}");
+}
+
+#[test]
 fn agency_that_never_connects_is_named_in_the_end_reason() {
     let mut f = Federation::new();
     (0..4).for_each(|i| f.connect(i));

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use tributary_secagg::{Evidence, Fault, NodeIndex, NodeSet};
 use tributary_wire::reasons::{AgencyRefusal, EndReason, RefusalReason};
+use tributary_wire::session::RefusalDetail;
 
 use super::{Coordinator, Stage};
 use crate::event::{DurableUpdate, Effect, Now, Refusal, Resume};
@@ -13,6 +14,10 @@ use crate::record::{AgencyEntry, KIND_AGENCY};
 
 /// The number of protocol violations at which a node is excluded from the job.
 const MAX_STRIKES: u8 = 3;
+
+/// Follows a node's fixed text for a job that its ledger has closed, which does not say what happened.
+const ALREADY_ENDED_REMEDY: &str = "; the agency has left the job, or its node was restored or restarted and could not \
+     resume it: submit it again as a new job";
 
 /// The coordinator's state for one agency.
 #[derive(Debug, Clone, Default)]
@@ -233,7 +238,11 @@ impl Coordinator {
                 return self.begin_without(now, node, &reason.text, effects);
             }
             Refusal::UnreadableDataset | Refusal::Final if self.epoch_facts.is_none() => {
-                let text = format!("{name} refuses the job: {reason}");
+                let remedy = match reason.detail {
+                    Some(RefusalDetail::AlreadyEnded) => ALREADY_ENDED_REMEDY,
+                    _ => "",
+                };
+                let text = format!("{name} refuses the job: {reason}{remedy}");
                 let end = EndReason::Refused(AgencyRefusal { agency: name, reason });
                 return self.end(now, end, text, effects);
             }

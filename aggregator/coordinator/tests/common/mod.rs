@@ -100,6 +100,8 @@ pub struct Node {
     pub online: bool,
     /// Whether the node refuses the job when the coordinator offers it.
     pub refuses: bool,
+    /// The reason that it then gives.
+    pub refusal: &'static str,
     /// Whether the node ignores all protocol frames.
     pub mute: bool,
     /// Selects the node's messages that wait in `held` until the test sends them.
@@ -235,6 +237,7 @@ impl Federation {
             certificate: None,
             online: false,
             refuses: false,
+            refusal: "policy-epsilon: 3, at most 2",
             mute: false,
             hold: None,
             held: VecDeque::new(),
@@ -420,11 +423,7 @@ impl Federation {
                     let node = &mut self.nodes[usize::from(n.0)];
                     node.online = true;
                     self.queue.push_back(if node.refuses {
-                        Event::Refused(
-                            n,
-                            Refusal::Final,
-                            parse_refusal("policy-epsilon: 3, at most 2"),
-                        )
+                        Event::Refused(n, Refusal::Final, parse_refusal(node.refusal))
                     } else {
                         Event::Accepted(n)
                     });
