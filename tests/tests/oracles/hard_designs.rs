@@ -27,7 +27,7 @@ fn run_benchmark(module: &str, designs: &[&str]) {
     let simulate = binaries::path(Program::Simulate);
     let mut command = Command::new(python);
     command.current_dir(tributary_tests::root()).env("OMP_NUM_THREADS", "1");
-    command.args(["-B", "-m", module]).args(simulate.parent());
+    command.args(["-m", module]).args(simulate.parent());
     let outcome = call(command.args(["--epsilon", "4", "--only"]).args(designs));
     assert_eq!(outcome.code, Some(0), "{}{}", outcome.stdout, outcome.stderr);
 }

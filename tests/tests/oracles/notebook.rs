@@ -57,7 +57,7 @@ fn statistics_of_public_tables_are_those_of_pandas_and_statsmodels() {
     let Some(python) = python::interpreter_with(&modules, FILES.1, temporary) else { return };
     let simulate = binaries::path(Program::Simulate);
     let mut command = Command::new(python);
-    command.args(["-B", "-m", "benchmarks.public_tables", "--tables", "16"]).current_dir(root());
+    command.args(["-m", "benchmarks.public_tables", "--tables", "16"]).current_dir(root());
     call_within(command.arg(simulate.parent().unwrap()), TIMEOUT).ok();
 }
 
