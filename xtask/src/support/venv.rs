@@ -42,14 +42,19 @@ impl Venv<'_> {
         let name = self.name;
         println!("  installing {name} into {} (several minutes, first run only)", folder.display());
         let install = || {
-            let pip = ["-m", "pip", "install", "--disable-pip-version-check", "--no-input"];
+            let pip = || {
+                let mut pip = Command::new(&python);
+                // A trainer starts with an empty environment, so it finds bytecode only beside the modules.
+                pip.env_remove("PYTHONPYCACHEPREFIX");
+                pip.args(["-m", "pip", "install", "--disable-pip-version-check", "--no-input"]);
+                pip
+            };
             run("create", Command::new("python3").args(["-m", "venv", "--clear"]).arg(folder))?;
             let requirement_arguments =
                 self.requirements.iter().flat_map(|file| [Path::new("-r"), file.as_path()]);
-            run("pip", Command::new(&python).args(pip).args(requirement_arguments))?;
-            let install_without_deps = |package| {
-                run("pip-no-deps", Command::new(&python).args(pip).args(["--no-deps", package]))
-            };
+            run("pip", pip().args(requirement_arguments))?;
+            let install_without_deps =
+                |package| run("pip-no-deps", pip().args(["--no-deps", package]));
             self.no_deps_package.map_or(Ok(()), install_without_deps)
         };
         install().context(format!(
