@@ -10,6 +10,9 @@ use crate::linear_algebra::dot;
 #[derive(Debug, Clone)]
 pub(super) struct LeverageLimit {
     pub max_leverage: f64,
+    /// The multiple of the clip norm that an ordinary row's score has for each unit of its sampling weight; 0 in a model
+    /// without weights. By this, a row whose weight is capped counts as an outlier whatever its outcome.
+    pub clip_ratio_per_weight: f64,
     /// What a Cox model's baseline hazard typically adds to the squared norm. The row's own interval cannot be used,
     /// because it depends on the outcome.
     pub baseline_squared_norm: f64,

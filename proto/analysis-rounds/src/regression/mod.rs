@@ -86,7 +86,7 @@ impl Regression {
         let fit = if context.is_exact {
             exact::fit(&design, sums)?
         } else {
-            private::fit(&design, sums).ok_or_else(incomplete)?
+            private::fit(&mut design, sums).ok_or_else(incomplete)?
         };
         Ok(design.report_splines(fit))
     }
@@ -214,6 +214,10 @@ impl Method for Regression {
         add(
             !context.is_exact,
             "One round counts the records by how strongly they influence the model, to limit that influence.",
+        );
+        add(
+            !context.is_exact && context.methods.is_14() && self.weight.is_some(),
+            "One round counts the records in 32 intervals of their weight, so that large weights are not capped.",
         );
         add(
             is_plain_cox && !context.is_exact && !context.methods.is_14(),

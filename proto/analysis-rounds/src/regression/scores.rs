@@ -115,6 +115,8 @@ struct Totals {
     extreme: ExtremeTerm,
     /// The norm that the score would have without the limit on leverage.
     unlimited_norm: f64,
+    /// The multiple of the clip norm that an ordinary row with the unit's largest weight would have.
+    weight_ratio: f64,
 }
 
 impl Scorer {
@@ -198,6 +200,7 @@ impl Scorer {
             if let Some(limit) = &self.leverage_limit {
                 limit.track_extreme(whitened, &mut totals.extreme);
                 row_factor = limit.row_factor(weight, whitened);
+                totals.weight_ratio = totals.weight_ratio.max(weight * limit.clip_ratio_per_weight);
                 information_factor = if limit.applies_to_information { row_factor } else { 1.0 };
             }
             let factor = factor * information_factor;
@@ -367,7 +370,8 @@ impl RoundProgram for ScoreRound {
         score.iter_mut().for_each(|value| *value *= self.factors.score * clip_factor);
         out.note_clipped(if clip_factor < 1.0 { totals.rows } else { totals.limited_rows });
         if let Bounds::Clipped { score: clip_norm, extremes: Some(extremes), .. } = self.bounds {
-            extremes.count(totals.extreme, totals.unlimited_norm / clip_norm, length(size), out);
+            let clip_ratio = (totals.unlimited_norm / clip_norm).max(totals.weight_ratio);
+            extremes.count(totals.extreme, clip_ratio, length(size), out);
         }
     }
 }

@@ -12,9 +12,11 @@ mod remote_values;
 mod sandwich;
 mod stratified;
 mod tail;
+mod weights;
 
 use moments::{Layout, MomentRound, Moments};
 use newton::{Newton, Shares};
+use weights::WeightRound;
 
 use super::baseline::{self, Baseline, TimeRound};
 use super::design::Design;
@@ -91,9 +93,16 @@ fn shares(phase: Phase, newton: &Newton) -> Shares {
 
 /// Returns the number of rounds and the largest vector length that any round needs.
 pub(super) fn shape(design: &Design) -> Shape {
-    if design.cox.is_stratified {
-        return stratified::shape(design);
-    }
+    let shape = if design.cox.is_stratified {
+        stratified::shape(design)
+    } else {
+        unstratified_shape(design)
+    };
+    let rounds = weights::rounds(design);
+    Shape { rounds: shape.rounds + rounds as u32, length: shape.length.max(rounds * weights::BINS) }
+}
+
+fn unstratified_shape(design: &Design) -> Shape {
     let (baseline, histogram) = match design.family {
         Family::Cox => (baseline::MAX_INTERVALS, baseline::histogram_length(design)),
         _ => (usize::from(design.has_baseline), scores::NORM_BINS),
@@ -190,7 +199,10 @@ fn replay(design: &Design, sums: &[PublishedSum]) -> Option<State> {
 }
 
 /// Returns the computation of the round that follows the `earlier` sums, or `None` after the last round.
-pub(super) fn round(design: Design, earlier: &[PublishedSum]) -> Option<Box<dyn RoundProgram>> {
+pub(super) fn round(mut design: Design, earlier: &[PublishedSum]) -> Option<Box<dyn RoundProgram>> {
+    let Some(earlier) = weights::take_sums(&mut design, earlier) else {
+        return Some(Box::new(WeightRound::new(design)));
+    };
     if design.cox.is_stratified {
         return stratified::round(design, earlier);
     }
@@ -211,7 +223,9 @@ pub(super) fn round(design: Design, earlier: &[PublishedSum]) -> Option<Box<dyn 
 }
 
 /// Computes the result from the sums of all rounds.
-pub(super) fn fit(design: &Design, sums: &[PublishedSum]) -> Option<Fit> {
+pub(super) fn fit(design: &mut Design, sums: &[PublishedSum]) -> Option<Fit> {
+    let sums = weights::take_sums(design, sums)?;
+    let design = &*design;
     if design.cox.is_stratified {
         return stratified::fit(design, sums);
     }

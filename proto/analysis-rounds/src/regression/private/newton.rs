@@ -202,7 +202,7 @@ impl Newton {
         }
         let weight_bound =
             design.weight.as_ref().map(|weight| weight.range.1 / moments.weight_mean);
-        let kept_weight = weight_bound.filter(|_| design.has_overlap_weights).unwrap_or(0.0);
+        let kept_weight = design.kept_weight / moments.weight_mean;
         let is_numeric = |term: &Vec<Factor>| term.iter().any(|factor| factor.level.is_none());
         let identity = Matrix::diagonal(size, 1.0);
         let pad = |matrix: &Matrix| {
@@ -371,7 +371,11 @@ impl Newton {
     pub fn leverage_limit(&self, is_pooled: bool) -> Option<LeverageLimit> {
         let intervals = self.point.parameters.len() - self.term_count;
         let factor = |distance: &Option<f64>| distance.map_or(0.0, |_| self.deviation_factor());
+        let ordinary_norm = RESIDUAL_DEVIATIONS * (self.dispersion * self.size()).sqrt();
         self.methods.is_14().then(|| LeverageLimit {
+            clip_ratio_per_weight: self
+                .weight_bound
+                .map_or(0.0, |_| ordinary_norm / self.clip_norm),
             max_leverage: self.max_leverage(is_pooled),
             baseline_squared_norm: f64::from(self.has_intervals) * intervals as f64 / self.variance,
             applies_to_information: is_pooled,
@@ -439,8 +443,7 @@ impl Newton {
                 (1.8 * break_even).min(2.3 * last_bin_end).min(norm_at_bound / 3.0);
             self.clip_norm = self.clip_norm.max(conservative_norm);
         }
-        // The limit on leverage leaves an estimate unbiased only if the model holds. A model with overlap weights omits
-        // the confounders, so capping the largest weights would bring the confounding back.
+        // The limit on leverage must not cap the weights that occur: see the module `weights`.
         let kept_leverage = self.kept_weight * (self.size() / self.variance).sqrt();
         self.clip_norm *= (kept_leverage / self.max_leverage(true)).max(1.0);
         if let Some(tail) = tail.filter(|_| self.is_dispersed) {

@@ -176,6 +176,38 @@ fn weights_too_few_to_be_found_are_reported_from_their_bound() {
     assert_eq!([bias(10.0), bias(400.0)], [None, Some(Bias::WideWeights)]);
 }
 
+/// Fits a logistic model to 10,000 rows. The first `heavy` have this `weight` and an event rate of `percent`, and the
+/// others have the weight 1 and a rate of 5 %.
+fn fit_heavy_rows(heavy: u32, weight: f64, percent: u32, bound: f64) -> Fit {
+    let row = |index: u32| {
+        let (weight, percent) = if index < heavy { (weight, percent) } else { (1.0, 5) };
+        [f64::from(index / 2 % 100 < percent), f64::from(index % 2), 0.0, weight]
+    };
+    let mut context = bounded_context(1.0, 1.0, None);
+    context.variables[3].kind = VariableKind::Number { min: 0.0, max: bound };
+    let model = Regression { weight: Some("t".into()), ..model(Family::Logistic, &["x"]) };
+    let rows: Vec<Row> = (0..10_000).map(row).collect();
+    fit_model_without_draws(&model, &context, &table(&rows, 1), NOISE)
+}
+
+#[test]
+fn large_weights_are_not_capped_although_their_rows_have_small_residuals() {
+    // The weighted rows have 560 events in 17,600. Without weights, the log odds would be -2.98.
+    let fit = fit_heavy_rows(400, 20.0, 1, 100.0);
+    assert!((fit.terms[0].value - libm::log(560.0 / 17_040.0)).abs() < 0.06, "{fit:?}");
+}
+
+#[test]
+fn large_weights_that_the_histogram_misses_are_reported_whatever_their_outcomes() {
+    assert_eq!(fit_heavy_rows(45, 50.0, 0, 50.0).terms[0].bias, Some(Bias::Outliers));
+}
+
+#[test]
+fn a_wide_bound_of_the_weights_adds_no_noise_to_the_score() {
+    let error = |bound: f64| fit_heavy_rows(400, 2.0, 5, bound).covariance[(1, 1)].sqrt();
+    assert!(error(32.0) < 1.2 * error(2.0), "{} against {}", error(32.0), error(2.0));
+}
+
 #[test]
 fn all_rows_of_a_person_count_towards_a_death_rate() {
     let (mut random, mut persons) = (Random(13), Table::new(0, 4));
