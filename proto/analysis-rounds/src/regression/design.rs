@@ -4,7 +4,7 @@
 use super::cox::CoxDesign;
 use super::quantity::Quantity;
 use super::reader::Reader;
-use super::spec::{Factor, Family, OVERLAP_WEIGHT, Regression};
+use super::spec::{Factor, Family, Regression};
 use super::spline::SplineInput;
 use crate::linear_algebra::Matrix;
 use crate::{AnalysisError, Context, Methods};
@@ -34,8 +34,8 @@ pub(super) struct Design {
     /// The exposure of a Poisson model, or the follow-up time of a Cox model.
     pub duration: Option<Reader>,
     pub weight: Option<Reader>,
-    /// Whether the weights are overlap weights, which remove confounding only if no row gets less than its weight.
-    pub has_overlap_weights: bool,
+    /// The weight up to which a noisy fit must not cap a row with typical terms; 0 until a round has measured it.
+    pub kept_weight: f64,
     pub cox: CoxDesign,
     /// Whether an intercept or a baseline hazard absorbs the terms' means.
     pub has_baseline: bool,
@@ -129,8 +129,7 @@ impl Design {
                 .as_deref()
                 .map(|column| number(&Quantity::from_column(column)))
                 .transpose()?,
-            has_overlap_weights: context.methods.is_14()
-                && model.weight.as_deref() == Some(OVERLAP_WEIGHT),
+            kept_weight: 0.0,
             has_baseline,
             records_per_person: context.records_per_person,
             methods: context.methods,
@@ -204,12 +203,18 @@ impl Design {
 
     /// Returns the smallest and the largest value of a term that its inputs' public ranges allow.
     pub fn term_range(&self, term: &[Factor]) -> (f64, f64) {
-        term.iter().fold((1.0, 1.0), |(low, high), factor| {
-            let (min, max) =
-                if factor.level.is_some() { (0.0, 1.0) } else { self.inputs[factor.input].range };
-            let products = [low * min, low * max, high * min, high * max].into_iter();
-            (products.clone().fold(f64::MAX, f64::min), products.fold(f64::MIN, f64::max))
-        })
+        multiply_ranges(term.iter().map(|factor| self.factor_range(factor)))
+    }
+
+    /// Like [`Self::term_range`], but a spline's column reaches only as far as the measured tails of its input suggest.
+    pub fn plausible_term_range(&self, term: &[Factor]) -> (f64, f64) {
+        multiply_ranges(term.iter().map(|factor| {
+            self.plausible_spline_range(factor).unwrap_or_else(|| self.factor_range(factor))
+        }))
+    }
+
+    fn factor_range(&self, factor: &Factor) -> (f64, f64) {
+        if factor.level.is_some() { (0.0, 1.0) } else { self.inputs[factor.input].range }
     }
 
     /// Whether the reported coefficients include an intercept.
@@ -242,6 +247,14 @@ impl Design {
         }
         map
     }
+}
+
+/// Returns the range of a product of numbers within these ranges.
+fn multiply_ranges(ranges: impl Iterator<Item = (f64, f64)>) -> (f64, f64) {
+    ranges.fold((1.0, 1.0), |(low, high), (min, max)| {
+        let products = [low * min, low * max, high * min, high * max].into_iter();
+        (products.clone().fold(f64::MAX, f64::min), products.fold(f64::MIN, f64::max))
+    })
 }
 
 /// Checks a term's indices and returns its name, such as `age:sex=female`.

@@ -3,6 +3,8 @@
 //! The two agree if the term's effect is linear throughout. The effect of a skewed column usually levels off, and its
 //! remote values then pull a fit without noise towards 0, by up to their share of the term's information. They are too few
 //! for their outcomes to be measured, so the allowance is an estimate from their number and the term's public bounds.
+//! A spline's column is nearly constant except in one tail, so it has remote values even if its input is normal. Its reach
+//! therefore comes from the measured tails of the input.
 
 use super::newton::Newton;
 use crate::account::Count;
@@ -43,13 +45,17 @@ pub(super) fn loss(
     information: f64,
 ) -> f64 {
     let Some(deviation) = newton.deviation(term) else { return 0.0 };
-    let (low, high) = design.term_range(&design.terms[term]);
     let Standardisation { centres, factors } = &newton.point.standardisation;
-    let [below, above] =
-        [low, high].map(|bound| (bound - centres[term]) * factors[term] / deviation);
     // The tail is assumed to point towards the farther bound. Distances are in standard deviations.
-    let farther = if above > -below { above } else { below };
-    let (reach, limit) = (farther.abs(), newton.deviation_limit());
+    let farther_end = |(low, high): (f64, f64)| {
+        let [below, above] =
+            [low, high].map(|bound| (bound - centres[term]) * factors[term] / deviation);
+        if above > -below { above } else { below }
+    };
+    let farther = farther_end(design.term_range(&design.terms[term]));
+    let plausible = farther_end(design.plausible_term_range(&design.terms[term]));
+    let reach = plausible.abs().max(newton.visible_tail(term)).min(farther.abs());
+    let limit = newton.deviation_limit();
     let slope = newton.point.parameters[term] * deviation;
 
     let units = if remote.count > FOUND_DEVIATIONS * remote.sd {

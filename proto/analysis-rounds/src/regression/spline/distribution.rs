@@ -3,6 +3,17 @@
 /// The number of bins of an assumed distribution.
 const ASSUMED_BINS: usize = 24;
 
+/// A tail is extrapolated from a quantile that has `TAIL_DEVIATIONS` standard deviations of the noise beyond it. That
+/// must be a share of the records within `TAIL_SHARES`, which is raised to the lower one.
+const TAIL_DEVIATIONS: f64 = 6.0;
+const TAIL_SHARES: (f64, f64) = (0.01, 0.025);
+
+/// Each step of the extrapolation divides the number of records beyond it by this factor.
+const TAIL_STEP: f64 = 5.0;
+
+/// The measured growth of the steps' lengths is raised by this factor, which is about two standard deviations of its noise.
+const TAIL_MARGIN: f64 = 1.2;
+
 /// A cumulative histogram with at least one bin. A bin includes its lower edge.
 #[derive(Debug, Clone)]
 pub(super) struct Distribution {
@@ -62,6 +73,33 @@ impl Distribution {
 
     pub fn quantile(&self, probability: f64) -> f64 {
         self.value_at_rank(probability * self.total())
+    }
+
+    /// Returns the part of the public `range` beyond which less than half a record is expected on each side. Each tail is
+    /// taken to be a generalised Pareto distribution, whose shape follows from three quantiles (Pickands 1975). Returns
+    /// `range` itself if there are too few records for counts with this `noise`.
+    pub fn plausible_range(&self, range: (f64, f64), noise: f64) -> (f64, f64) {
+        let share = (TAIL_DEVIATIONS * noise / self.total()).max(TAIL_SHARES.0);
+        if share > TAIL_SHARES.1 {
+            return range;
+        }
+        let extrapolate = |quantile: &dyn Fn(f64) -> f64| {
+            let [outer, middle, inner] =
+                [1.0, TAIL_STEP, TAIL_STEP * TAIL_STEP].map(|factor| quantile(factor * share));
+            let (mut end, mut length, mut beyond) = (outer, outer - middle, share * self.total());
+            let growth = TAIL_MARGIN * length / (middle - inner);
+            while beyond > 0.5 {
+                length *= growth;
+                end += length;
+                beyond /= TAIL_STEP;
+            }
+            Some(end).filter(|end| end.is_finite())
+        };
+        (
+            extrapolate(&|share| self.quantile(share)).map_or(range.0, |end| end.max(range.0)),
+            extrapolate(&|share| self.quantile(1.0 - share))
+                .map_or(range.1, |end| end.min(range.1)),
+        )
     }
 
     /// Returns the distribution with the edges of both, where `rank_of` gives the records below an edge of `other`.

@@ -27,6 +27,8 @@ pub(in crate::regression) struct SplineInput {
     pub(super) range: (f64, f64),
     /// The indices of the columns in [`Design::inputs`]. The first is the input's index in the model.
     columns: Vec<usize>,
+    /// The range of each column over the plausible values of the input; empty until noisy rounds have measured those.
+    plausible_ranges: Vec<(f64, f64)>,
     fitted: FittedSpline,
     /// See [`WorkingBasis::combinations`].
     combinations: Matrix,
@@ -84,6 +86,10 @@ impl SplineInput {
             distribution,
             noise.unwrap_or(0.0),
         )?;
+        let measured = noise.filter(|noise| *noise > 0.0);
+        let plausible = measured.map(|noise| distribution.plausible_range(self.range, noise));
+        let plausible_ranges: Option<Vec<_>> =
+            working.columns.iter().map(|column| column.range(plausible?)).collect();
         let readers = working.columns.into_iter().zip(working.means).map(|(column, mean)| {
             let range = column.range(self.range)?;
             self.variable.with_spline_column(column, range, mean)
@@ -96,6 +102,7 @@ impl SplineInput {
         self.fitted.percentiles =
             PERCENTILES.map(|share| distribution.quantile(share).min(self.range.1));
         self.combinations = working.combinations;
+        self.plausible_ranges = plausible_ranges.unwrap_or_default();
         Some(())
     }
 
@@ -143,8 +150,15 @@ impl Design {
                 percentiles: [0.0; 3],
             };
             let (requested, combinations) = (requested.clone(), Matrix::diagonal(count, 1.0));
-            let mut spline =
-                SplineInput { requested, variable, range, columns, fitted, combinations };
+            let mut spline = SplineInput {
+                requested,
+                variable,
+                range,
+                columns,
+                plausible_ranges: Vec::new(),
+                fitted,
+                combinations,
+            };
             spline.place(&spline.assume_distribution(), Some(0.0), &mut self.inputs).ok_or_else(|| {
                 AnalysisError(format!(
                     "{}: the knots are too close together; use fewer knots, or knots that are further apart",
@@ -221,6 +235,15 @@ impl Design {
     /// Whether one of a term's factors is a column of a spline.
     pub(in crate::regression) fn has_spline(&self, term: &[Factor]) -> bool {
         term.iter().any(|factor| self.spline_column(factor).is_some())
+    }
+
+    /// Returns the range of a factor over its input's plausible values, if it is a column of a spline that was measured.
+    pub(in crate::regression) fn plausible_spline_range(
+        &self,
+        factor: &Factor,
+    ) -> Option<(f64, f64)> {
+        let (spline, column) = self.spline_column(factor)?;
+        spline.plausible_ranges.get(column).copied()
     }
 
     /// Returns the spline of which a factor is a column, and the column's number.

@@ -74,3 +74,20 @@ fn the_shortest_decimal_is_within_its_range() {
     assert_eq!(shortest_decimal(-0.2, 0.1).to_string(), "0");
     assert_eq!(shortest_decimal(1.234, 1.234), 1.234);
 }
+
+#[test]
+fn the_plausible_range_follows_the_length_of_the_tail() {
+    let plausible = |rows: f64, transform: fn(f64) -> f64| {
+        let points = || super::distribution::divide(-3.0, 3.0, 120);
+        let density = |z: f64| libm::exp(-(z + 0.025) * (z + 0.025) / 2.0) / 50.0;
+        let counts = points().map(|z| rows * density(z));
+        super::distribution::Distribution::from_counts(points().map(transform).collect(), counts)
+            .plausible_range((-100.0, 1000.0), 17.0)
+    };
+    // Half a record in 12,000 lies beyond 3.9 standard deviations.
+    let (low, high) = plausible(12_000.0, |z| z);
+    assert!((3.5..4.5).contains(&high) && (low + high).abs() < 0.01, "{low}, {high}");
+    let (low, high) = plausible(12_000.0, libm::exp);
+    assert!(low > -0.5 && high > libm::exp(3.9), "{low}, {high}");
+    assert_eq!(plausible(2000.0, |z| z), (-100.0, 1000.0));
+}

@@ -104,9 +104,8 @@ fn a_noisy_curve_agrees_with_the_exact_one_in_every_family() {
         assert_near(&knots(&noisy), &[-1.645, -0.385, 0.385, 1.645], 0.25);
         assert!(noisy.terms.iter().all(|term| term.withheld.is_none()), "{family:?}");
         let exact = fit_exactly(&model.with_knots(&noisy.splines), &rows, 1).unwrap();
-        // Where a rate rises steeply in a tail, the allowance for remote values widens the band, with a warning.
-        let has_warning = noisy.terms.iter().any(|term| term.bias.is_some());
-        let max_width = if has_warning { 15.0 } else { 2.5 };
+        // The input is normal, so there is no long tail to allow for, although a rate rises steeply towards wide bounds.
+        assert!(noisy.terms.iter().all(|term| term.bias.is_none()), "{family:?}");
         for x in [-2.0, -1.0, 1.0, 2.0] {
             let [(found, error), (expected, exact_error)] =
                 [&noisy, &exact].map(|fit| change(&model, &context, fit, [0.0, x]));
@@ -115,7 +114,7 @@ fn a_noisy_curve_agrees_with_the_exact_one_in_every_family() {
                 "{family:?} at {x}: {found}, {expected}, {error}"
             );
             assert!(
-                (1.0..max_width).contains(&(error / exact_error)),
+                (1.0..2.5).contains(&(error / exact_error)),
                 "{family:?} at {x}: {error}, {exact_error}"
             );
         }
