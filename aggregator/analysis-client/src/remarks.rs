@@ -3,8 +3,8 @@
 use serde_json::json;
 use tributary_analysis_rounds::Analysis;
 use tributary_analysis_rounds::account::{NOT_ACCOUNTED, unchecked_sampling};
-use tributary_analysis_rounds::derived::{Definition, Derived, find_ancestors};
-use tributary_analysis_rounds::regression::{Family, Transformation};
+use tributary_analysis_rounds::derived::{Derived, Program};
+use tributary_analysis_rounds::regression::{Family, Quantity, Response, Transformation};
 use tributary_analysis_rounds::subgroups::Subgroups;
 use tributary_drafting::columns::Columns;
 use tributary_drafting::event::{FormulaEvent, Model};
@@ -30,6 +30,9 @@ impl Report {
             self.notes.push(note);
             self.json.insert("derived".to_owned(), json!(variables));
         }
+        // The query has been validated, so its variables compile.
+        let program = query.compile_derived().unwrap_or_default();
+        self.notes.extend(program.notes.iter().map(|note| printable(note)));
         if let Some(formula) = overlap.as_ref().map(|overlap| printable(&overlap.model.formula())) {
             self.notes.push(format!(
                 "Rows have overlap weights from the propensity model {formula}. {OVERLAP_NOTE}"
@@ -41,24 +44,24 @@ impl Report {
             self.json.insert("filter".to_owned(), json!(filter));
         }
         let withheld = overlap.as_deref().and_then(warn_about_withheld_levels);
-        self.with_cautions(withheld.into_iter().chain(warn_about_completed_years(query)).collect())
+        let years = warn_about_completed_years(query, &program);
+        self.with_cautions(withheld.into_iter().chain(years).collect())
     }
 }
 
-/// Returns a warning if person-time is computed by `years`, which drops the last part of everybody's follow-up.
-fn warn_about_completed_years(query: &QuerySpec) -> Option<String> {
-    let Some(Analysis::Rates(rates)) = &query.analysis else { return None };
-    let times = rates.entry.iter().chain([&rates.exit]);
-    let mut names = times.map(|time| time.column.to_lowercase()).collect();
-    let ancestors = find_ancestors(&query.derived.variables, &names);
-    names.extend(ancestors);
-    let counts_years = |Definition { name, expression }: &Definition| {
-        let text = expression.text().to_lowercase().replace(" (", "(");
-        names.contains(&name.to_lowercase()) && text.contains("years(")
+/// Returns a warning if person-time is computed by `years`, which drops the last part of a year.
+fn warn_about_completed_years(query: &QuerySpec, program: &Program) -> Option<String> {
+    let times: Vec<&Quantity> = match query.analysis.as_ref()? {
+        Analysis::Rates(rates) => rates.entry.iter().chain([&rates.exit]).collect(),
+        other => match &other.regression()?.response {
+            Response::Poisson { exposure, .. } => exposure.iter().collect(),
+            _ => return None,
+        },
     };
-    query.derived.variables.iter().any(counts_years).then(|| {
-        "years() counts only completed years, so a follow-up computed by it is too short and the rates are too high. \
-         Use the dates themselves, as in Surv(entry, exit, event)."
+    let mut outputs = times.into_iter().filter_map(|time| program.output(&time.column));
+    outputs.any(|output| output.unit.has_completed_years).then(|| {
+        "years() counts only completed years, so a row's person-time can be wrong by up to a year, which biases the \
+         rates. Subtract the dates instead, as in (exit - entry) / 365.25."
             .to_owned()
     })
 }

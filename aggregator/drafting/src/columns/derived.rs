@@ -34,8 +34,10 @@ pub fn describe_output(Output { name, kind, unit, .. }: &Output) -> Result<Colum
         Type::Number(domain) => {
             check_bounds(name, domain, MAX_BOUND)?;
             let (min, max) = round_outwards(domain);
-            let (unit, values) =
-                (unit.unwrap_or_default().to_owned(), domain.values.clone().unwrap_or_default());
+            let (unit, values) = (
+                unit.name.unwrap_or_default().to_owned(),
+                domain.values.clone().unwrap_or_default(),
+            );
             card.number = Some(NumberCard {
                 min,
                 max,

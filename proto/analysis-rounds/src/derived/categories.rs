@@ -72,6 +72,25 @@ impl Compiler<'_> {
                 labels.len()
             ));
         }
+        let domain = &self.domains[value.step];
+        let omits = |index: usize, bound: f64, is_beyond: bool| {
+            let is_excluded_end = bound == breaks[index] && opens(index) == (index == last);
+            breaks[index].is_finite() && (is_beyond || is_excluded_end)
+        };
+        if omits(0, domain.min, domain.min < breaks[0])
+            || omits(last, domain.max, domain.max > breaks[last])
+        {
+            self.program.notes.push(format!(
+                "cut has no level for a value of {} outside {}{},{}{}, although the bounds allow such values. The row \
+                 account counts their rows as invalid or undefined. To keep them, begin the breaks with -Inf and end \
+                 them with Inf.",
+                value.name.as_deref().unwrap_or("its argument"),
+                if opens(0) { '[' } else { '(' },
+                texts[0],
+                texts[last],
+                if opens(last) { ')' } else { ']' }
+            ));
+        }
         breaks
             .iter_mut()
             .enumerate()

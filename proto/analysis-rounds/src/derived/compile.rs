@@ -7,7 +7,7 @@ use tributary_value::matching::parse_bool;
 
 use super::arguments::literal;
 use super::step::{Binary, Step, Value};
-use super::{Domain, Output, Program, Type, is_same_name};
+use super::{Domain, Output, Program, TimeUnit, Type, is_same_name};
 
 /// Limit on the steps for each row plus the entries of their lists. It also bounds the time to compile.
 const MAX_WORK: usize = 4000;
@@ -46,8 +46,8 @@ pub(super) struct Compiler<'a> {
     pub program: Program,
     /// The domain of each step.
     pub domains: Vec<Domain>,
-    /// The unit of each step that is a time between dates.
-    units: Vec<Option<&'static str>>,
+    /// The unit of each step.
+    units: Vec<TimeUnit>,
     column_type: &'a dyn Fn(&str) -> Result<Type, String>,
     inputs: Vec<Operand>,
     variables: Vec<Operand>,
@@ -164,27 +164,10 @@ impl<'a> Compiler<'a> {
         let entries = if let Step::Lookup(_, table) = &step { table.len() } else { 0 };
         self.spend(step.cost() + entries / LEVELS_PER_STEP)?;
         self.domains.push(Domain::of_step(&step, &self.domains));
-        self.units.push(self.find_unit(&step).filter(|_| kind == Kind::Number));
+        let unit = TimeUnit::of_step(&step, &self.units, &self.domains);
+        self.units.push(if kind == Kind::Number { unit } else { TimeUnit::default() });
         self.program.steps.push(step);
         Ok(Operand { step: self.domains.len() - 1, kind, name: None })
-    }
-
-    /// Returns the unit that a step takes from its operands.
-    fn find_unit(&self, step: &Step) -> Option<&'static str> {
-        use Arithmetic::{Add, Divide, Max, Min, Subtract};
-        let is_year =
-            |step: usize| 365.0 <= self.domains[step].min && self.domains[step].max <= 365.25;
-        match *step {
-            Step::Binary(Binary::Years, ..) => Some("years"),
-            Step::Binary(Binary::Arithmetic(Divide), days, year) => {
-                (self.units[days] == Some("days") && is_year(year)).then_some("years")
-            }
-            Step::Binary(Binary::Arithmetic(Add | Subtract | Min | Max), first, second)
-            | Step::Select { then: first, otherwise: second, .. }
-            | Step::Coalesce(first, second) => self.units[first].or(self.units[second]),
-            Step::Clamp { value, .. } => self.units[value],
-            _ => None,
-        }
     }
 
     pub fn spend(&mut self, work: usize) -> Compiled<()> {
@@ -251,7 +234,7 @@ impl<'a> Compiler<'a> {
         let result =
             self.push(Step::Binary(Binary::Arithmetic(function), left.step, right.step), kind)?;
         if is_time_between {
-            self.units[result.step] = Some("days");
+            self.units[result.step] = TimeUnit::DAYS;
         }
         Ok(result)
     }

@@ -17,6 +17,7 @@ mod program;
 mod step;
 #[cfg(test)]
 mod tests;
+mod units;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +28,7 @@ pub use self::domain::Domain;
 pub use self::overlap::{Overlap, OverlapReader};
 pub use self::program::{Output, Program, Type};
 pub use self::step::{State, Value};
+pub use self::units::TimeUnit;
 pub use crate::regression::OVERLAP_WEIGHT;
 
 /// The derived variables of a query or an analysis.

@@ -2,7 +2,7 @@
 
 use super::compile::Compiler;
 use super::step::{Step, Value};
-use super::{Definition, Domain, is_same_name};
+use super::{Definition, Domain, TimeUnit, is_same_name};
 use crate::AnalysisError;
 
 /// Maximum number of derived variables.
@@ -31,8 +31,8 @@ pub struct Output {
     pub position: usize,
     /// Its type.
     pub kind: Type,
-    /// `days` or `years`, if the variable is a time between dates.
-    pub unit: Option<&'static str>,
+    /// Its unit, as far as that follows from dates.
+    pub unit: TimeUnit,
 }
 
 /// A fixed sequence of steps that computes all derived variables of a row.
@@ -44,6 +44,8 @@ pub struct Program {
     pub outputs: Vec<Output>,
     /// Whether some levels were taken from the listed values of a number.
     pub uses_codes: bool,
+    /// A sentence for each `cut` whose breaks leave out values that the bounds allow.
+    pub notes: Vec<String>,
     pub(super) steps: Vec<Step>,
 }
 

@@ -173,8 +173,34 @@ fn a_time_between_dates_has_a_unit() {
         "(death - entry) / 7",
         "entry + (death - entry)",
     ];
-    let units = texts.map(|text| compile(text).unwrap().outputs[0].unit);
+    let units = texts.map(|text| compile(text).unwrap().outputs[0].unit.name);
     assert_eq!(units, [Some("days"), Some("years"), None, None]);
+}
+
+#[test]
+fn completed_years_stay_recognisable_in_arithmetic_but_not_behind_a_condition() {
+    for (text, expected) in [
+        ("years(entry, death)", true),
+        ("pmin(12 * abs(years(entry, death)), 18)", true),
+        ("(death - entry) / 365.25", false),
+        ("ifelse(years(entry, death) >= 1, death - entry, 0)", false),
+    ] {
+        assert_eq!(compile(text).unwrap().outputs[0].unit.has_completed_years, expected, "{text}");
+    }
+}
+
+#[test]
+fn breaks_that_leave_out_possible_values_get_a_note() {
+    for (breaks, omitted) in [
+        ("c(30, 50, Inf)", Some("age outside (30,Inf]")),
+        ("c(0, 50, 120)", Some("age outside (0,120]")),
+        ("c(0, 50, 120), right = FALSE", Some("age outside [0,120)")),
+        ("c(0, 50, 120), include.lowest = TRUE", None),
+        ("c(-Inf, 50, Inf)", None),
+    ] {
+        let notes = compile(&format!("cut(age, {breaks})")).unwrap().notes.concat();
+        assert!(omitted.map_or(notes.is_empty(), |text| notes.contains(text)), "{breaks}: {notes}");
+    }
 }
 
 #[test]
