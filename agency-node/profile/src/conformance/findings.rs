@@ -118,7 +118,8 @@ impl ColumnCounts {
                 }
                 (None, None) => {
                     "are not read as a date, so they count as missing. The mapping's `date`, such as \
-                     \"DD.MM.YYYY\", sets the format"
+                     \"DD.MM.YYYY\", sets the format. If they are Excel's serial day numbers, give \
+                     them a date format in Excel"
                 }
             };
             let has_other_spellings = card

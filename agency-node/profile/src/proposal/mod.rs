@@ -173,6 +173,10 @@ impl<'a> Proposer<'a> {
         {
             return self.as_dates(dates);
         }
+        if profile.has_date_only_table && word_rows == profile.numbers.count {
+            self.notes.numbers_among_dates(word_rows);
+            return self.as_dates(dates);
+        }
         let values = profile.values().map(|values| values.len());
         let is_numeric =
             profile.numbers.count == profile.cells || profile.mix().is_mostly_numeric();

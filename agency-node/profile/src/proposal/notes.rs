@@ -237,6 +237,19 @@ impl<'a> Notes<'a> {
         }
     }
 
+    pub(super) fn numbers_among_dates(&mut self, rows: u64) {
+        self.add(
+            NoteTopic::Type,
+            format!(
+                "has dates in one table, but numbers in {} of others; such a cell is read as missing",
+                count_of_rows(rows)
+            ),
+            "If they are Excel's serial day numbers, such as 45361, give them a date format in Excel and save the table \
+             again"
+                .to_owned(),
+        );
+    }
+
     pub(super) fn numbers_like_dates(&mut self, dates: &Dates) {
         let is_plausible = |moment: Moment| PLAUSIBLE_YEARS.contains(&moment.civil().year);
         if dates.range.is_some_and(|(first, last)| is_plausible(first) && is_plausible(last)) {

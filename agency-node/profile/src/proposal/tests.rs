@@ -208,6 +208,8 @@ fn dates_are_recognised_whatever_the_other_tables_and_the_row_order() {
     );
     // These numbers are Excel's serial day numbers.
     assert!(merged(&[&["41315", "41316", "41317"], &["2013-02-10"]]).card.date.is_some());
+    let serial = profile(&[&["41315", "41316", "41317"], &["2013-02-10"]]).propose("x", ANALYSIS);
+    assert!(serial.card.date.is_some() && serial.notes[0].remedy.contains("Excel"), "{serial:?}");
     assert_eq!(merged(&[&["20130210", "5"]]).card.date, None);
     let (gaps, days) = (["unknown"; 1200].to_vec(), ["2013-02-10"; 1300].to_vec());
     let [first, last] =
