@@ -63,3 +63,15 @@ fn rates_warn_of_follow_up_in_completed_years() {
         assert_eq!(says(&output, "only completed years"), warns, "{output:?}");
     }
 }
+
+#[test]
+fn a_negative_follow_up_and_values_outside_the_breaks_are_explained() {
+    let folder = write_tables();
+    for command in [&["rates"][..], &["regress", "--family", "cox"]] {
+        let formula = "Surv(exit - entry - 400, died) ~ cut(age, c(50, 70, Inf))";
+        let output = analyse(folder.path(), &[command, &[formula]].concat());
+        assert!(says(&output, "is negative") && !says(&output, "half a day"), "{output:?}");
+        let report = String::from_utf8_lossy(&output.stdout);
+        assert!(report.contains("a value of age outside (50,Inf]"), "{output:?}");
+    }
+}

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::Method;
+use crate::account::{Fate, Item, Omission};
 use crate::descriptive::{Rates, Summary, Survival};
 use crate::marginals::Marginals;
 use crate::regression::Regression;
@@ -35,11 +36,23 @@ impl Analysis {
         }
     }
 
-    /// Returns the column of the time at which follow-up ends, if the analysis also has a time of entry.
-    pub fn exit_column(&self) -> Option<&str> {
+    /// Returns the row account's item for follow-up that ends too early, if the analysis leaves such rows out.
+    pub fn follow_up_item(&self) -> Option<Item> {
+        let (entry, exit) = if let Self::Rates(rates) = self {
+            (&rates.entry, rates.exit.column.as_str())
+        } else {
+            let model = self.regression()?;
+            (&model.cox.entry, model.exit_column()?)
+        };
+        Some(Item::new(Fate::LeftOut(Omission::of_early_exit(entry.is_some())), Some(exit)))
+    }
+
+    /// Returns the analysis without the settings that only say how its result is shown.
+    #[must_use]
+    pub fn without_display(self) -> Self {
         match self {
-            Self::Rates(rates) => rates.entry.as_ref().map(|_| rates.exit.column.as_str()),
-            _ => self.regression()?.exit_column(),
+            Self::Rates(rates) => Self::Rates(Rates { display: None, ..rates }),
+            other => other,
         }
     }
 

@@ -249,15 +249,14 @@ pub async fn submit_or_reuse<B: QueryBackend>(
 }
 
 /// Whether a job with the specification `found` answers the query `wanted`. The thresholds of a reused job may differ,
-/// because they follow the agencies' policies and pins at the time of its submission.
+/// because they follow the agencies' policies and pins at the time of its submission. So may the unit of rates.
 pub fn is_same_query(found: &JobSpec, wanted: &JobSpec, is_reused: bool) -> bool {
     let thresholds = if is_reused { found } else { wanted }.secure_aggregation.clone();
     // Only a specification that comes from a manifest has the derived weights.
     let weighted = |spec: &JobSpec| JobSpec {
-        query: spec
-            .query
-            .clone()
-            .map(|query| query.with_person_weights(tributary_job::Version::NEWEST)),
+        query: spec.query.clone().map(|query| {
+            query.with_person_weights(tributary_job::Version::NEWEST).without_display()
+        }),
         ..spec.clone()
     };
     weighted(found) == JobSpec { secure_aggregation: thresholds, ..weighted(wanted) }

@@ -100,6 +100,8 @@ pub enum Omission {
     Invalid,
     /// Its follow-up does not begin before it ends.
     EntryAfterExit,
+    /// Its follow-up time, which has no time of entry, is negative.
+    NegativeTime,
     /// It was not in the random sample of its person's rows.
     PersonLimit,
     /// The table has more rows than the privacy plan covers.
@@ -142,6 +144,11 @@ pub enum Change {
 }
 
 impl Omission {
+    /// Returns the reason for a row whose follow-up ends too early, in an analysis with or without a time of entry.
+    pub(crate) fn of_early_exit(has_entry: bool) -> Self {
+        if has_entry { Self::EntryAfterExit } else { Self::NegativeTime }
+    }
+
     /// Whether the row does not meet the user's condition.
     pub fn is_filter(self) -> bool {
         matches!(

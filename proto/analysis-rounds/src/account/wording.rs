@@ -146,6 +146,7 @@ impl Omission {
             Self::Unlisted => "not listed",
             Self::Invalid => "invalid",
             Self::EntryAfterExit => "not after entry",
+            Self::NegativeTime => "negative",
             Self::PersonLimit => "limit per person",
             Self::RowLimit => "limit per table",
             Self::Unexplained => "unexplained",
@@ -178,11 +179,16 @@ impl Omission {
                  as missing."
             ),
             Self::Invalid => format!(
-                "{column} has a value that cannot be used here. Check the column's coding and the formula."
+                "{column} has a value that cannot be used here, such as a cell that cannot be parsed, a value outside \
+                 the breaks of cut, or 0 under a logarithm. Check the column's coding and the formula."
             ),
             Self::EntryAfterExit => format!(
                 "the exit in {column} is not after the entry, which leaves no time at risk. Check the order and the \
                  units of the two times. To keep events on the day of entry, add half a day to the exit."
+            ),
+            Self::NegativeTime => format!(
+                "the follow-up time {column} is negative. If it is a difference, subtract the entry from the exit, and \
+                 check the rows whose exit is before their entry."
             ),
             Self::PersonLimit => {
                 "each person's rows were sampled at random. Persons with many rows count for \

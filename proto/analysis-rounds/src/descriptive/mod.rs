@@ -18,7 +18,7 @@ pub use encoding::Encoding;
 pub use factor::{Factor, MAX_GROUPS, MAX_LEVELS, count_groups};
 pub(crate) use factor::{GroupReader, describe_groups};
 pub use quartiles::{Quantile, Quartiles};
-pub use rates::{Noisy, Rate, RateEstimates, Rates};
+pub use rates::{Noisy, Rate, RateDisplay, RateEstimates, Rates};
 pub use summary::{CELLS_PER_NUMBER, Characteristic, MAX_CHARACTERISTICS, Summary};
 pub use survival::{
     CELLS_PER_INTERVAL, Intervals, MAX_EXACT_INTERVALS, MAX_NOISY_INTERVALS, Survival,

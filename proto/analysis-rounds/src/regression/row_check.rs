@@ -35,8 +35,8 @@ pub(super) fn row_check<'a>(model: &'a Regression, context: &'a Context) -> RowC
         if design.read(row, 0, &mut inputs).is_none() {
             let cause = sources.iter().find(|source| !source.accepts(row));
             if let Some(variable) = exit.filter(|_| cause.is_none() && !is_in_order(&design, row)) {
-                return findings
-                    .push(Finding { fate: Fate::LeftOut(Omission::EntryAfterExit), variable });
+                let reason = Omission::of_early_exit(design.cox.entry.is_some());
+                return findings.push(Finding { fate: Fate::LeftOut(reason), variable });
             }
             // If every cell can be read, the outcome, which is the first source, does not suit the family.
             let cause = cause.or(sources.first());

@@ -131,8 +131,7 @@ impl QuerySpec {
             }
             items.extend(fates.into_iter().map(|fate| Item::new(fate, Some(&name))));
         }
-        let exit = self.analysis.as_ref().and_then(|analysis| analysis.exit_column());
-        items.extend(exit.map(|column| left_out(Omission::EntryAfterExit, Some(column))));
+        items.extend(self.analysis.as_ref().and_then(|analysis| analysis.follow_up_item()));
         for check in self.column_checks() {
             if self.analysis.is_none() || !items.contains(&check.item) {
                 items.push(check.item);

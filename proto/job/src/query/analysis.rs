@@ -14,6 +14,13 @@ const MAX_ROUNDS: u32 = 64;
 const MAX_SUMS: usize = 1 << 20;
 
 impl QuerySpec {
+    /// Returns the query without the settings that only say how an analysis is shown. Queries that are then equal have
+    /// the same sums.
+    #[must_use]
+    pub fn without_display(self) -> Self {
+        Self { analysis: self.analysis.map(Analysis::without_display), ..self }
+    }
+
     /// Whether this is an analysis without noise.
     pub fn is_exact_analysis(&self) -> bool {
         self.analysis.is_some() && self.noise_multiplier == 0.0

@@ -37,6 +37,11 @@ pub struct RatesArgs {
 }
 
 impl RatesArgs {
+    /// Returns the unit that these options ask for. Reused sums may be those of a job that asked for another.
+    fn rate_unit(&self, rates: &Rates, schema: &Schema) -> Result<RateUnit> {
+        Ok(RateUnit::from_display(Some(self.unit.resolve(rates, schema)?)))
+    }
+
     /// Returns the warnings about the meaning of the event and of the time.
     fn cautions(&self, rates: &Rates, schema: &Schema) -> Vec<String> {
         let mut cautions = warn_about_event(&self.formula, schema);
@@ -68,9 +73,10 @@ impl Request for RatesArgs {
             groups: compile_groups(schema, &groups.collect::<Result<Vec<_>>>()?)?.0,
             event: formula.event,
             weight: self.weight.as_ref().map(|name| schema.spelling(name)),
+            display: None,
         };
-        self.unit.resolve(&rates, schema)?;
-        Ok(Analysis::Rates(rates))
+        let display = Some(self.unit.resolve(&rates, schema)?);
+        Ok(Analysis::Rates(Rates { display, ..rates }))
     }
 
     fn weighted_by(&self, _overlap: &Overlap) -> Result<Box<dyn Request>> {
@@ -79,20 +85,20 @@ impl Request for RatesArgs {
 
     fn forecast(&self, schema: &Schema, forecast: &Forecast) -> Result<Report> {
         let rates = as_rates(&forecast.analysis)?;
-        let report = report::forecast(rates, forecast, self.unit.resolve(rates, schema)?)?;
+        let report = report::forecast(rates, forecast, self.rate_unit(rates, schema)?)?;
         Ok(report.with_cautions(self.cautions(rates, schema)))
     }
 
     fn finish(&self, schema: &Schema, outcome: &Outcome) -> Result<Report> {
         let rates = as_rates(&outcome.analysis)?;
-        let report = report::result(rates, outcome, self.unit.resolve(rates, schema)?)?;
+        let report = report::result(rates, outcome, self.rate_unit(rates, schema)?)?;
         Ok(outcome.account_for_rows(report).with_cautions(self.cautions(rates, schema)))
     }
 }
 
-/// Computes the rates from the published sum, in the unit of the formula's time.
+/// Computes the rates from the published sum, in the unit that the job's author asked for.
 pub(crate) fn report(rates: &Rates, outcome: &Outcome) -> Result<Report> {
-    report::result(rates, outcome, RateUnit::UNKNOWN)
+    report::result(rates, outcome, RateUnit::from_display(rates.display))
 }
 
 fn as_rates(analysis: &Analysis) -> Result<&Rates> {

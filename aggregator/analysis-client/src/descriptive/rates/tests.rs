@@ -32,6 +32,20 @@ fn rates_are_given_in_the_chosen_unit() {
 }
 
 #[test]
+fn a_stored_job_keeps_its_unit_unless_a_later_request_asks_for_another() {
+    let request = |unit: &str| {
+        let options = ["Surv(time, event) ~ 1", "--time-in", "days", "--per", "10", "--unit", unit];
+        parse::<RatesArgs>(&options).unwrap()
+    };
+    let outcome = run(&request("weeks"), &rows(70), 0.0, &mut Random(0)).unwrap();
+    let stored = outcome.report().unwrap();
+    assert_eq!(stored.json["label"], "per 10 person-weeks");
+    assert_close(&stored.json["rates"][0]["time"], 100.0);
+    let later = request("days").finish(&schema(true), &outcome).unwrap();
+    assert_close(&later.json["rates"][0]["time"], 700.0);
+}
+
+#[test]
 fn entry_times_shorten_the_follow_up() {
     let report = analyse(&["Surv(weight, time, event) ~ 1"], &rows(80), 0.0).unwrap();
     assert_eq!(report.csv[1][..4], ["Overall", "10", "640", "15.625"]);

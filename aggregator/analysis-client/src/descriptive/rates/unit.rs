@@ -3,7 +3,7 @@
 
 use anyhow::{Result, bail, ensure};
 use clap::ValueEnum as _;
-use tributary_analysis_rounds::descriptive::Rates;
+use tributary_analysis_rounds::descriptive::{RateDisplay, Rates};
 use tributary_analysis_rounds::regression::{Quantity, Transformation};
 
 use crate::descriptive::display::format_count;
@@ -55,7 +55,7 @@ pub(super) struct RateUnit {
 }
 
 impl UnitArgs {
-    pub(super) fn resolve(&self, rates: &Rates, schema: &Schema) -> Result<RateUnit> {
+    pub(super) fn resolve(&self, rates: &Rates, schema: &Schema) -> Result<RateDisplay> {
         let found = find_unit(&rates.exit, schema);
         if let Some(entry) = &rates.entry
             && let Some((start, stop)) = find_unit(entry, schema).zip(found)
@@ -76,10 +76,13 @@ impl UnitArgs {
                     rates.exit.label()
                 );
             }
-            return Ok(RateUnit { per: self.per, ..RateUnit::UNKNOWN });
+            return Ok(RateDisplay { per: self.per, time_minutes: None, unit_minutes: None });
         };
-        let unit = self.unit.unwrap_or(TimeUnit::Years);
-        Ok(RateUnit { per: self.per, time_factor: source.days() / unit.days(), unit: Some(unit) })
+        Ok(RateDisplay {
+            per: self.per,
+            time_minutes: Some(source.minutes()),
+            unit_minutes: Some(self.unit.unwrap_or(TimeUnit::Years).minutes()),
+        })
     }
 
     /// Returns a warning if `--time-in` contradicts the unit that follows from the cards and the formula.
@@ -97,8 +100,20 @@ impl UnitArgs {
 }
 
 impl RateUnit {
-    /// The formula's own unit, which has no name.
-    pub(super) const UNKNOWN: Self = Self { per: DEFAULT_PER, time_factor: 1.0, unit: None };
+    /// Returns the unit that `display` states, or else the formula's own unit, which has no name.
+    pub(super) fn from_display(display: Option<RateDisplay>) -> Self {
+        let named = |minutes: Option<u32>| {
+            TimeUnit::value_variants().iter().copied().find(|unit| Some(unit.minutes()) == minutes)
+        };
+        let per = display.map_or(DEFAULT_PER, |display| display.per.max(1));
+        let units = display
+            .and_then(|display| named(display.time_minutes).zip(named(display.unit_minutes)));
+        Self {
+            per,
+            time_factor: units.map_or(1.0, |(source, unit)| source.days() / unit.days()),
+            unit: units.map(|(_, unit)| unit),
+        }
+    }
 
     /// Returns the name of the unit of time, such as "years", if it is known.
     pub(super) fn name(self) -> Option<&'static str> {
@@ -122,15 +137,20 @@ impl RateUnit {
 }
 
 impl TimeUnit {
-    fn days(self) -> f64 {
+    /// A year has 365.25 days, and a month is a twelfth of that.
+    fn minutes(self) -> u32 {
         match self {
-            Self::Years => 365.25,
-            Self::Months => 365.25 / 12.0,
-            Self::Weeks => 7.0,
-            Self::Days => 1.0,
-            Self::Hours => 1.0 / 24.0,
-            Self::Minutes => 1.0 / 1440.0,
+            Self::Years => 525_960,
+            Self::Months => 43_830,
+            Self::Weeks => 10_080,
+            Self::Days => 1440,
+            Self::Hours => 60,
+            Self::Minutes => 1,
         }
+    }
+
+    fn days(self) -> f64 {
+        f64::from(self.minutes()) / f64::from(Self::Days.minutes())
     }
 
     fn name(self) -> &'static str {

@@ -51,6 +51,23 @@ pub struct Rates {
     /// The column of survey weights.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub weight: Option<String>,
+    /// The unit that the job's author asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub display: Option<RateDisplay>,
+}
+
+/// How rates are shown. It changes no sum, so jobs that differ only in it answer each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RateDisplay {
+    /// A rate is the number of events in this many units of person-time.
+    pub per: u64,
+    /// The length of the unit of the formula's time, in minutes, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_minutes: Option<u32>,
+    /// The length of the unit of person-time, in minutes, if the other is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit_minutes: Option<u32>,
 }
 
 impl Rates {

@@ -39,11 +39,9 @@ impl Program<'_> {
         let read = |time: &Time| time.reader.read(row, 0).ok_or_else(|| invalid(time.position));
         let (entry, exit) = (self.entry.as_ref().map(read).transpose()?, read(&self.exit)?);
         // As in R, a time of 0 is valid, but a row that ends at its entry is not.
-        if entry.is_some_and(|entry| exit <= entry) {
-            return Err(Finding::unusable(row, self.exit.position, Omission::EntryAfterExit));
-        }
-        if entry.is_none() && exit < 0.0 {
-            return Err(invalid(self.exit.position));
+        if entry.map_or(exit < 0.0, |entry| exit <= entry) {
+            let reason = Omission::of_early_exit(entry.is_some());
+            return Err(Finding::unusable(row, self.exit.position, reason));
         }
         let event =
             read_cell(row, self.event_position).ok_or_else(|| invalid(self.event_position))?;

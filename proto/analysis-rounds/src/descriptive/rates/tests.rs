@@ -116,6 +116,7 @@ impl Design {
             event_value: 1.0,
             groups: vec![Factor::new("group", vec![0.0, 1.0])],
             weight: self.is_weighted.then(|| "weight".into()),
+            display: None,
         }
     }
 

@@ -237,6 +237,7 @@ fn name(
     agencies: &[String],
     study_and_project: (Option<&String>, Option<&String>),
 ) -> Result<String, SpecError> {
+    let query = &query.clone().without_display();
     let canonical = match study_and_project {
         (study, Some(project)) => canonical_json(&(query, dataset, agencies, study, project)),
         (Some(study), None) => canonical_json(&(query, dataset, agencies, study)),

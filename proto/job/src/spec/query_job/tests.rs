@@ -119,3 +119,16 @@ fn queries_need_manifest_version_5() {
     let error = Manifest { start, ..with_version(5) }.validate().unwrap_err().to_string();
     assert!(error.contains("cannot continue another job"), "{error}");
 }
+
+#[test]
+fn the_unit_of_rates_does_not_change_the_name() {
+    let named = |event: &str, per: u64| {
+        let rates = serde_json::json!({ "rates": {
+            "exit": { "column": "x" }, "event": event, "event_value": 1.0, "display": { "per": per },
+        } });
+        let query = QuerySpec { analysis: Some(serde_json::from_value(rates).unwrap()), ..query() };
+        name(&query, "d", &agencies(), (None, None)).unwrap()
+    };
+    assert_eq!(named("died", 100), named("died", 1000));
+    assert_ne!(named("died", 100), named("left", 100));
+}
