@@ -20,8 +20,18 @@ stopifnot(
   grepl("<svg", paste(readLines("survival.svg"), collapse = "")),
   rates$low[rates$group == "male"] > rates$high[rates$group == "female"],
   "age, median (Q1 to Q3)" %in% read.csv("table1.csv")[[1]],
+  quartiles$group[1] == "Overall" && abs(quartiles$median$estimate[1] - 54) < 2,
   status$state == "done",
   predictions[[1]][2] > predictions[[1]][1]
+)
+# A stored job keeps the unit of its rates, and another unit reuses its sums.
+stored <- tributary("rates", "--job", incidence$job, "--json")
+monthly <- tributary("rates", "Surv(days, back) ~ sex", "visits", "--time-in", "days", "--unit", "months", "--epsilon", 0.5, "--json")
+stopifnot(
+  stored$label == "per 1,000 person-years",
+  identical(stored$rates, rates),
+  monthly$job == incidence$job,
+  isTRUE(all.equal(12 * monthly$rates$high, rates$high))
 )
 refusal <- try(tributary("query", "--format", "json", "SELECT AVG(agee) FROM visits"), silent = TRUE)
 stopifnot(inherits(refusal, "try-error"), grepl("agee", refusal))
