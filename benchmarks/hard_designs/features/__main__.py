@@ -25,6 +25,7 @@ from ..report import (
     Fit,
     print_distant,
     report_groups,
+    unwarned,
 )
 from . import descriptions, follow_up, models, subgroups
 from .trial import Test, Trial
@@ -43,6 +44,7 @@ FEATURES: dict[str, Callable[[Trial], None]] = {
     "subgroups": subgroups.subgroups,
     "subgroups-of-persons": subgroups.subgroups_of_persons,
     "overlap-weights": models.overlap_weights,
+    "survey-weights": models.survey_weights,
 }
 LEVEL = 0.05
 
@@ -136,8 +138,26 @@ def report_tests(tests: list[Test]) -> bool:
     return is_met
 
 
+def print_progress(feature: str, trial: Trial) -> None:
+    """Prints a design's counts to the standard error, so that a run that is stopped still has a result."""
+    terms = unwarned(trial.fits)
+    true_tests = [
+        test.p_value
+        for test in trial.tests
+        if test.is_true and test.p_value is not None
+    ]
+    print(
+        f"{feature}, design {trial.number}: {sum(fit.term_count for fit in trial.fits)} terms,",
+        f"{sum(len(fit.shown) for fit in trial.fits)} shown, {len(terms)} without a warning,",
+        f"{sum(term.covers for term in terms)} of these cover;",
+        f"{sum(p_value < LEVEL for p_value in true_tests)} of {len(true_tests)} true hypotheses rejected",
+        file=sys.stderr,
+        flush=True,
+    )
+
+
 def main() -> int:
-    """Prints each refusal and each distant term, and then the tables."""
+    """Prints each design's counts, refusals and distant terms as it goes, and then the tables."""
     options = parse_options()
     if options.keep:
         options.keep.mkdir(parents=True, exist_ok=True)
@@ -147,6 +167,7 @@ def main() -> int:
     for feature, fits in groups.items():
         for number in options.only or range(options.designs):
             trial = run_trial(feature, number, options)
+            print_progress(feature, trial)
             for refusal in trial.refusals:
                 print(f"{feature}, design {number}: refused: {refusal}", flush=True)
             for fit in trial.fits:

@@ -46,9 +46,11 @@ def as_term(name: str, estimate: float | None, figure: Any) -> dict[str, Any]:
 
 
 def shown_warnings(result: Any) -> list[str]:
-    """The warnings of a result, without those that only list withheld figures."""
+    """The warnings of a result, without those that only list withheld figures or give the remedy for them."""
     return [
-        warning for warning in result["warnings"] if "withheld" not in warning.lower()
+        warning
+        for warning in result["warnings"]
+        if "withheld" not in warning.lower() and "reduce the noise" not in warning
     ]
 
 

@@ -1,4 +1,4 @@
-"""Designs for derived variables, splines, contrasts and overlap weights."""
+"""Designs for derived variables, splines, contrasts, overlap weights and survey weights."""
 
 from __future__ import annotations
 
@@ -8,8 +8,16 @@ from typing import Any
 import numpy as np
 
 from .. import reference
-from ..designs import MISSING, Design, Floats
-from ..outcomes import draw_outcome
+from ..designs import (
+    INTERCEPT,
+    MISSING,
+    Design,
+    Floats,
+    add_inputs,
+    draw_rows,
+    log_uniform,
+)
+from ..outcomes import draw_outcome, wide_bound
 from ..program import arguments
 from .trial import Trial, add_column, add_hidden_term, draw_unequal_groups
 
@@ -230,14 +238,7 @@ def overlap_weights(trial: Trial) -> None:
     )
     log_odds = replace(propensity, truth=reference.fit(propensity)).predictor()
     weights = np.abs(treated - 1 / (1 + np.exp(-log_odds)))
-    arms, exposure = treated.astype(int), design.cells.get("time", 1.0)
-    means = np.bincount(arms, weights * outcome) / np.bincount(arms, weights * exposure)
-    links = {
-        "linear": means,
-        "logistic": np.log(means / (1 - means)),
-        "poisson": np.log(means),
-    }
-    exact = {"treated": float(np.diff(links[design.family])[0])}
+    exact = {"treated": fit_treatment(design, weights, outcome)["treated"]}
     for epsilon in trial.epsilons:
         # The two fits have independent noise.
         stored = trial.store(
@@ -247,3 +248,48 @@ def overlap_weights(trial: Trial) -> None:
             replace(design, inputs=["treated"]), epsilon, "--overlap", stored
         )
         trial.compare(design, epsilon, result, exact)
+    # A propensity model with a withheld coefficient is rightly refused. The treatment's effect then counts as withheld.
+    trial.refusals = [text for text in trial.refusals if "were withheld" not in text]
+
+
+def survey_weights(trial: Trial) -> None:
+    """A model of the treatment alone, with skewed weights. An undersampled stratum, of 0.2 to 20 % of the rows, has weights
+    3 to 30 times as large, and another mean and effect. Capping its weights therefore biases both coefficients."""
+    random = trial.random
+    design = draw_rows(
+        random, trial.number, ("linear", "logistic")[trial.number % 2], []
+    )
+    add_inputs(random, design)
+    rows, treated = len(design), design.terms["treated"]
+    is_undersampled = random.random(rows) < log_uniform(random, 0.002, 0.2)
+    weights = 100 * random.lognormal(0, random.uniform(0.1, 0.7), rows)
+    weights *= np.where(is_undersampled, log_uniform(random, 3, 30), 1)
+    design.set_column("weight", weights, (0, wide_bound(random, weights)))
+    shift, change = random.choice([-1, 1], 2) * random.uniform(0.5, 1.5, 2)
+    means = design.predictor() - design.predictor().mean()
+    means += is_undersampled * (shift + change * treated)
+    if design.family == "linear":
+        design.set_column("y", random.normal(means, 2), (-20, 20))
+    else:
+        means = 1 / (1 + np.exp(random.uniform(0, 3.5) - means))
+        design.set_column("y", 1.0 * (random.random(rows) < means), (0, 1))
+    exact, truth = (
+        fit_treatment(design, weights, values) for values in (design.cells["y"], means)
+    )
+    for epsilon in trial.epsilons:
+        result = trial.regress(
+            replace(design, inputs=["treated"]), epsilon, "--weight", "weight"
+        )
+        trial.compare(design, epsilon, result, exact, truth)
+
+
+def fit_treatment(design: Design, weights: Floats, outcome: Floats) -> dict[str, float]:
+    """Returns the coefficients of a weighted model of the treatment alone."""
+    arms, exposure = design.terms["treated"].astype(int), design.cells.get("time", 1.0)
+    means = np.bincount(arms, weights * outcome) / np.bincount(arms, weights * exposure)
+    untreated, treated = {
+        "linear": means,
+        "logistic": np.log(means / (1 - means)),
+        "poisson": np.log(means),
+    }[design.family]
+    return {INTERCEPT: float(untreated), "treated": float(treated - untreated)}

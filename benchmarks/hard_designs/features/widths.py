@@ -2,7 +2,9 @@
 
     python -m benchmarks.hard_designs.features.widths PROGRAMS [--repeats 16] [--epsilon 1]
 
-Widths depend on the noise, so each is the geometric mean over the repeats. The exit code is 1 if the target is missed.
+Widths depend on the noise, so each is the geometric mean over the repeats. The largest ratio still includes some of that
+chance. The subgroups are samples of one population, so a term's mean over them shows a real loss more precisely. The exit
+code is 1 if a single interval misses the target.
 """
 
 from __future__ import annotations
@@ -64,8 +66,8 @@ def collect(
 
 def measure(
     program: Program, design: Design, options: argparse.Namespace, folder: Path
-) -> tuple[list[float], float]:
-    """Returns the ratio of the widths of each interval, and that of the privacy costs of `--by` and one separate fit."""
+) -> tuple[dict[str, list[float]], float]:
+    """Returns each term's ratios of widths by group, and that of the privacy costs of `--by` and one separate fit."""
     together: dict[tuple[int, str], list[float]] = defaultdict(list)
     alone: dict[tuple[int, str], list[float]] = defaultdict(list)
     write(design, folder / "all")
@@ -92,12 +94,12 @@ def measure(
             separate = regress(str(group), (GROUPS + 1) * repeat + 1 + group)
             collect(together, group, result["groups"][group])
             collect(alone, group, separate)
-    ratios = [
-        geometric_mean(together[key]) / geometric_mean(errors)
-        if together[key]
-        else np.inf
-        for key, errors in alone.items()
-    ]
+    ratios: dict[str, list[float]] = defaultdict(list)
+    for (group, term), errors in alone.items():
+        own = together[group, term]
+        ratios[term].append(
+            geometric_mean(own) / geometric_mean(errors) if own else np.inf
+        )
     return ratios, result["epsilon"] / separate["epsilon"]
 
 
@@ -112,19 +114,21 @@ def main() -> int:
     options = parser.parse_args()
     program, is_met = Program(options.programs.resolve() / "tributary", None), True
     print(
-        "| model | intervals | width ÷ a separate fit's, geometric mean | largest | cost ÷ one fit's |"
+        "| model | intervals | width ÷ a separate fit's, geometric mean | largest of a term, over its subgroups | largest of one interval | cost ÷ one fit's |"
     )
-    print("|---" * 5 + "|")
+    print("|---" * 6 + "|")
     for number, (name, (family, groups_per_person)) in enumerate(CASES.items()):
         with tempfile.TemporaryDirectory() as folder:
-            ratios, cost = measure(
+            by_term, cost = measure(
                 program,
                 generate(number, family, groups_per_person),
                 options,
                 Path(folder),
             )
+        ratios = [ratio for own in by_term.values() for ratio in own]
+        largest_term = max(map(geometric_mean, by_term.values()))
         print(
-            f"| {name} | {len(ratios)} | {geometric_mean(ratios):.2f} | {max(ratios):.2f} | {cost:.2f} |",
+            f"| {name} | {len(ratios)} | {geometric_mean(ratios):.2f} | {largest_term:.2f} | {max(ratios):.2f} | {cost:.2f} |",
             flush=True,
         )
         is_met &= cost < 1.005 and (
