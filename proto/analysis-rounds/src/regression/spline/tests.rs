@@ -78,10 +78,10 @@ fn the_shortest_decimal_is_within_its_range() {
 #[test]
 fn the_plausible_range_follows_the_length_of_the_tail() {
     let plausible = |rows: f64, transform: fn(f64) -> f64| {
-        let points = || super::distribution::divide(-3.0, 3.0, 120);
+        let points = || distribution::divide(-3.0, 3.0, 120);
         let density = |z: f64| libm::exp(-(z + 0.025) * (z + 0.025) / 2.0) / 50.0;
         let counts = points().map(|z| rows * density(z));
-        super::distribution::Distribution::from_counts(points().map(transform).collect(), counts)
+        distribution::Distribution::from_counts(points().map(transform).collect(), counts)
             .plausible_range((-100.0, 1000.0), 17.0)
     };
     // Half a record in 12,000 lies beyond 3.9 standard deviations.
