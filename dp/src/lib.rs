@@ -43,7 +43,7 @@ pub use mechanism::{
 };
 pub use noise::{DiscreteGaussian, PreparedNoise, total_variation_bound};
 pub use poisson::poisson_sample;
-pub use quantise::{quantise, quantise_into_lanes, quantise_into_narrow_lanes};
+pub use quantise::{quantise, quantise_in_place, quantise_into_lanes, quantise_into_narrow_lanes};
 pub use rng::SecretRng;
 pub use rotation::Rotation;
 pub use statement::{

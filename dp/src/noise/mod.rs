@@ -89,9 +89,9 @@ impl DiscreteGaussian {
     pub fn prepare<R: RngCore + CryptoRng + ?Sized>(
         &self,
         len: usize,
-        rng: &mut R,
+        mut rng: &mut R,
     ) -> PreparedNoise {
-        PreparedNoise::draw(&self.sum, len, rng)
+        PreparedNoise::draw(&self.sum, len, &mut rng)
     }
 }
 

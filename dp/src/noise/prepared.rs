@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use rand_core::{CryptoRng, RngCore};
+use rand_core::CryptoRng;
 use zeroize::Zeroizing;
 
 use super::sum::TableSum;
@@ -22,11 +22,8 @@ pub struct PreparedNoise {
 }
 
 impl PreparedNoise {
-    pub(super) fn draw<R: RngCore + CryptoRng + ?Sized>(
-        sum: &TableSum,
-        len: usize,
-        rng: &mut R,
-    ) -> Self {
+    /// This function is not generic, so that its loop is compiled and optimised here instead of in each calling crate.
+    pub(super) fn draw(sum: &TableSum, len: usize, rng: &mut dyn CryptoRng) -> Self {
         // Allocate the final size at once, because reallocation would leave copies of the noise in memory.
         let mut lanes = Zeroizing::new(vec![0; len]);
         sum.sample_each(&mut lanes, rng, |lane, noise| *lane = noise as u32);

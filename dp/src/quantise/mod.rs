@@ -27,6 +27,8 @@ use pulp::Arch;
 use rand_core::{CryptoRng, RngCore};
 use zeroize::Zeroizing;
 
+use crate::rng::SecretRng;
+
 /// `scale * S` per coordinate, clamped to plus or minus `clamp` and rounded stochastically to an integer. The input S
 /// is `d` values of type f64 or f32, and the output is `d` integers in `[-clamp, clamp]`.
 ///
@@ -45,6 +47,25 @@ where
     let mut values = Vec::new();
     quantise_tiles(sum, scale, clamp, rng, &mut values, |v| v);
     values
+}
+
+/// Computes [`quantise`] in the memory of `sum`, which for a model's gradient is twice the model's size.
+pub fn quantise_in_place(
+    mut sum: Vec<f64>,
+    scale: f64,
+    clamp: i64,
+    rng: &mut SecretRng,
+) -> Vec<i64> {
+    let mut rounder = TileRounder::new(scale, clamp, rng);
+    let mut tile = [0.0; TILE];
+    for values in sum.chunks_mut(TILE) {
+        let tile = &mut tile[..values.len()];
+        tile.copy_from_slice(values);
+        // An f64 holds every integer up to `MAX_CLAMP` exactly.
+        rounder.round(tile, rng, values, |integer| integer as f64);
+    }
+    // Collecting values of the same size reuses the allocation.
+    sum.into_iter().map(|integer| integer as i64).collect()
 }
 
 /// Computes [`to_lanes`](crate::to_lanes) of [`quantise`] in one pass, for releases without noise. `lanes` is
@@ -104,25 +125,49 @@ fn quantise_tiles<T, L, R>(
     L: Copy + Default,
     R: RngCore + CryptoRng + ?Sized,
 {
-    let bound = clamp.clamp(0, MAX_CLAMP) as f64;
-    let mut upper_bits = [[0_u8; 2]; TILE];
-    let mut stream = new_keystream(rng);
-    let arch = Arch::new();
+    let mut rounder = TileRounder::new(scale, clamp, rng);
     out.clear();
     out.reserve_exact(sum.len());
     for sum in sum.chunks(TILE) {
         let start = out.len();
         out.resize(start + sum.len(), L::default());
-        let out = &mut out[start..];
+        rounder.round(sum, rng, &mut out[start..], &convert);
+    }
+}
+
+/// Rounds the tiles of one vector, from first to last.
+struct TileRounder {
+    scale: f64,
+    bound: f64,
+    stream: Ctr128BE<Aes256>,
+    upper_bits: [[u8; 2]; TILE],
+    arch: Arch,
+}
+
+impl TileRounder {
+    fn new<R: RngCore + CryptoRng + ?Sized>(scale: f64, clamp: i64, rng: &mut R) -> Self {
+        let (bound, stream) = (clamp.clamp(0, MAX_CLAMP) as f64, new_keystream(rng));
+        Self { scale, bound, stream, upper_bits: [[0; 2]; TILE], arch: Arch::new() }
+    }
+
+    /// Writes the next tile, scaled, clamped and rounded, to `out`.
+    fn round<T: Copy + Into<f64>, L, R: RngCore + CryptoRng + ?Sized>(
+        &mut self,
+        tile: &[T],
+        rng: &mut R,
+        out: &mut [L],
+        convert: impl Fn(i64) -> L,
+    ) {
         let shared = rng.next_u64() >> (64 - SHARED_BITS);
-        upper_bits.fill([0; 2]);
-        fill_keystream(&mut stream, upper_bits.as_flattened_mut());
+        self.upper_bits.fill([0; 2]);
+        fill_keystream(&mut self.stream, self.upper_bits.as_flattened_mut());
+        let (scale, bound, upper_bits) = (self.scale, self.bound, &self.upper_bits);
         // The closure is compiled once for each instruction set. All versions perform the same operations, so their
         // results are bit-identical.
-        arch.dispatch(
+        self.arch.dispatch(
             #[inline(always)]
-            || {
-                for ((out, value), upper_bits) in out.iter_mut().zip(sum).zip(&upper_bits) {
+            move || {
+                for ((out, value), upper_bits) in out.iter_mut().zip(tile).zip(upper_bits) {
                     let uniform =
                         (u64::from(u16::from_le_bytes(*upper_bits)) << SHARED_BITS) | shared;
                     *out = convert(round_one((*value).into(), scale, bound, uniform));

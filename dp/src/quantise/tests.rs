@@ -22,6 +22,22 @@ fn stochastic_rounding_is_unbiased() {
     }
 }
 
+#[test]
+fn quantising_in_place_gives_the_same_integers_in_the_same_memory() {
+    let rng = || SecretRng::danger_deterministic([5; 32]);
+    for len in [0, 1, TILE, 2 * TILE + 7] {
+        let special = [f64::NAN, f64::INFINITY, -1e300, 1e300, -1.0, 0.0];
+        let ordinary = (0..).map(|i| f64::from(i).sin() * 40.0);
+        let sum: Vec<f64> = special.into_iter().chain(ordinary).take(len).collect();
+        let (mut copying_rng, mut in_place_rng) = (rng(), rng());
+        let (expected, address) =
+            (quantise(&sum, 1.7, i64::MAX, &mut copying_rng), sum.as_ptr().addr());
+        let found = quantise_in_place(sum, 1.7, i64::MAX, &mut in_place_rng);
+        assert_eq!((&found, found.as_ptr().addr()), (&expected, address));
+        assert_eq!(in_place_rng.next_u64(), copying_rng.next_u64());
+    }
+}
+
 /// A value rounds up if and only if the uniform number U is below the value's fractional part. The comparison uses all
 /// 52 bits of U.
 #[test]

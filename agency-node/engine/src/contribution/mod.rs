@@ -242,10 +242,10 @@ pub(crate) fn compute_vector(
         rotation.forward(&mut values);
     }
     let scale = operation.scale_at(state);
-    let mut integers = tributary_dp::quantise(&values, scale, operation.clamp(), rng);
-    // The next step may reallocate the integers, and each of these vectors is twice the model's size.
-    drop(values);
+    let mut integers = tributary_dp::quantise_in_place(values, scale, operation.clamp(), rng);
     if let Some(count_scale) = operation.count_scale() {
+        // The vector would otherwise double its capacity.
+        integers.reserve_exact(1);
         integers.extend(tributary_dp::quantise(&[count], count_scale, operation.clamp(), rng));
     }
     if integers.len() != operation.vector_len as usize {

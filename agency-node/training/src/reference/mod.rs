@@ -21,6 +21,7 @@ mod sparse_layer;
 mod sums;
 mod texts;
 mod threads;
+mod tiled;
 
 use std::fmt;
 use std::num::NonZeroUsize;
@@ -35,12 +36,13 @@ use crate::trainer::{Batches, ClippedSum, Trainer, TrainerError, check_call, che
 use descent::{Descent, MAX_ROWS};
 pub use images::image_trainer;
 pub use last_layer::{LastLayer, last_layer};
-use network::Network;
+use network::{Layers, Network};
 use pass::Pass;
 use scratch::ScratchBuffers;
-use sums::{Column, LayerSum};
+use sums::{Column, SumPartition};
 pub use texts::text_trainer;
 use threads::run_in_parallel;
+use tiled::{MAX_COPIED_PARAMETERS, TiledNetwork};
 
 const NAME: &str = "reference";
 
@@ -122,10 +124,15 @@ impl ReferenceTrainer {
         let (mut non_finite, mut unclipped) = (0, 0);
         let mut biases: Vec<_> =
             self.shape.layers().iter().map(|layer| vec![0.0; layer.bias.len()]).collect();
-        let network = Network::new(&self.shape, &self.target, parameters, true);
-        let mut sums: Vec<_> = self.shape.layers().iter().map(LayerSum::new).collect();
+        let (shape, target) = (&self.shape, &self.target);
+        let network: Box<dyn Layers + '_> = if shape.dimension() > MAX_COPIED_PARAMETERS {
+            Box::new(TiledNetwork { shape, target, parameters })
+        } else {
+            Box::new(Network::new(shape, target, parameters, true))
+        };
         let threads = self.threads.get().min(microbatches.len());
-        let mut scratches: Vec<_> = (0..threads).map(|_| sums::scratch()).collect();
+        let mut sum = vec![0.0; shape.dimension()];
+        let mut thread_sums = ThreadSum::split(shape, &mut sum, threads);
         let rows = microbatches.iter().map(Batch::len).max().unwrap_or_default();
         let microbatches_per_thread = if threads == 1 {
             1
@@ -141,11 +148,11 @@ impl ReferenceTrainer {
                 passes.chunks_mut(per_thread).zip(microbatches.chunks(per_thread)),
                 |(passes, microbatches)| {
                     for (pass, microbatch) in passes.iter_mut().zip(microbatches) {
-                        pass.compute_weighted_gradients(&network, microbatch, weighting);
+                        pass.compute_weighted_gradients(&*network, microbatch, weighting);
                     }
                 },
             );
-            accumulate_passes(passes, &mut scratches, &mut sums);
+            run_in_parallel(&mut thread_sums, |thread_sum| thread_sum.add(passes));
             for pass in passes.iter() {
                 non_finite += pass.non_finite;
                 unclipped += pass.unclipped;
@@ -155,38 +162,47 @@ impl ReferenceTrainer {
                 }
             }
         }
-        // The network, the layers' sums and the result each take twice the model's size, so only two exist at a time.
-        drop(network);
         self.scratch.free_if_large(&self.shape);
-        let mut sum = vec![0.0; self.shape.dimension()];
-        for ((shape, weights), bias) in self.shape.layers().iter().zip(&sums).zip(&biases) {
-            weights.write(&mut sum[shape.weight.clone()]);
-            sum[shape.bias.clone()].copy_from_slice(bias);
+        for (layer, bias) in self.shape.layers().iter().zip(&biases) {
+            sum[layer.bias.clone()].copy_from_slice(bias);
         }
         Ok(ClippedSum { sum, non_finite, unclipped })
     }
 }
 
-/// Adds the weighted gradients in `passes` to `sums`, in microbatch order, with one thread per scratch buffer.
-fn accumulate_passes(passes: &[Pass], scratches: &mut [Vec<Column>], sums: &mut [LayerSum]) {
-    let threads = scratches.len();
-    let mut thread_inputs: Vec<_> =
-        scratches.iter_mut().map(|scratch| (scratch, Vec::new())).collect();
-    for (layer, sum) in sums.iter_mut().enumerate() {
-        for ((_, partitions), partition) in
-            thread_inputs.iter_mut().zip(sum.partitions(layer, threads))
-        {
-            partitions.push(partition);
-        }
-    }
-    run_in_parallel(thread_inputs, |(scratch, mut partitions)| {
-        for pass in passes {
-            for partition in &mut partitions {
-                let layer = &pass.layers[partition.layer];
-                partition.add(&layer.inputs, &layer.weighted, pass.rows, scratch);
+/// One thread's share of the sum of the weight gradients.
+struct ThreadSum<'a> {
+    partitions: Vec<SumPartition<'a>>,
+    scratch: Vec<Column>,
+}
+
+impl<'a> ThreadSum<'a> {
+    /// Divides the weights of every layer in `sum`, which has the layout of the parameters, among the threads.
+    fn split(shape: &MlpShape, sum: &'a mut [f64], threads: usize) -> Vec<Self> {
+        let new = |_| Self { partitions: Vec::new(), scratch: sums::scratch() };
+        let mut thread_sums: Vec<_> = (0..threads).map(new).collect();
+        let (mut rest, mut offset) = (sum, 0);
+        for (index, layer) in shape.layers().iter().enumerate() {
+            let weights;
+            (weights, rest) = rest[layer.weight.start - offset..].split_at_mut(layer.weight.len());
+            offset = layer.weight.end;
+            let partitions = sums::partitions(index, layer, weights, threads);
+            for (thread_sum, partition) in thread_sums.iter_mut().zip(partitions) {
+                thread_sum.partitions.push(partition);
             }
         }
-    });
+        thread_sums
+    }
+
+    /// Adds the weighted gradients in `passes`, in microbatch order.
+    fn add(&mut self, passes: &[Pass]) {
+        for pass in passes {
+            for partition in &mut self.partitions {
+                let layer = &pass.layers[partition.layer];
+                partition.add(&layer.inputs, &layer.weighted, pass.rows, &mut self.scratch);
+            }
+        }
+    }
 }
 
 impl Trainer for ReferenceTrainer {

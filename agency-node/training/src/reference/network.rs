@@ -1,8 +1,35 @@
 //! A fully connected network's parameters in the memory layout of the SIMD kernels.
 
 use super::panels::Panels;
+use super::product::{Epilogue, product};
 use crate::numerics::mlp::{LinearShape, MlpShape};
 use crate::numerics::target::Target;
+
+/// The matrix products of a network's layers, each for the first `rows` rows of its operands.
+pub(super) trait Layers: Sync {
+    /// The loss function that is applied to the last layer's outputs.
+    fn target(&self) -> &Target;
+
+    /// Computes the outputs of layer `index`.
+    fn forward(
+        &self,
+        index: usize,
+        inputs: &Panels<f32>,
+        epilogue: Epilogue<'_>,
+        rows: usize,
+        out: &mut Panels<f32>,
+    );
+
+    /// Computes the gradients of the inputs of layer `index`, which is not the first, from those of its outputs.
+    fn backward(
+        &self,
+        index: usize,
+        gradients: &Panels<f32>,
+        epilogue: Epilogue<'_>,
+        rows: usize,
+        out: &mut Panels<f32>,
+    );
+}
 
 /// The layers, first to last.
 #[derive(Debug, Clone)]
@@ -30,6 +57,37 @@ impl Layer {
         self.forward.fill_transposed(weight);
         if let Some(backward) = &mut self.backward {
             backward.fill(weight);
+        }
+    }
+}
+
+impl Layers for Network {
+    fn target(&self) -> &Target {
+        &self.target
+    }
+
+    fn forward(
+        &self,
+        index: usize,
+        inputs: &Panels<f32>,
+        epilogue: Epilogue<'_>,
+        rows: usize,
+        out: &mut Panels<f32>,
+    ) {
+        let layer = &self.layers[index];
+        product(inputs, &layer.forward, Some(&layer.bias), epilogue, rows, out);
+    }
+
+    fn backward(
+        &self,
+        index: usize,
+        gradients: &Panels<f32>,
+        epilogue: Epilogue<'_>,
+        rows: usize,
+        out: &mut Panels<f32>,
+    ) {
+        if let Some(weight) = &self.layers[index].backward {
+            product(gradients, weight, None, epilogue, rows, out);
         }
     }
 }

@@ -11,10 +11,10 @@ use std::convert::Infallible;
 
 use pulp::{Arch, Simd, WithSimd};
 
-use super::network::Network;
+use super::network::{Layers, Network};
 use super::norms::{ROW_BLOCK, add_squared_norms, squared_sum};
 use super::panels::{LANES, Lanes, Panels};
-use super::product::{Epilogue, finish_rows, product};
+use super::product::{Epilogue, finish_rows};
 use super::sparse_layer::SparseLayer;
 use super::sums::{WIDTH, store_wide};
 use crate::batch::{Batch, Rows};
@@ -99,7 +99,7 @@ impl Pass {
     }
 
     /// Computes each record's gradients, before clipping, with respect to each layer's outputs.
-    pub(super) fn gradients(&mut self, network: &Network, rows: Rows<'_>, labels: &[f32]) {
+    pub(super) fn gradients(&mut self, network: &dyn Layers, rows: Rows<'_>, labels: &[f32]) {
         self.forward(network, rows);
         self.backward(network, labels);
     }
@@ -124,7 +124,7 @@ impl Pass {
     /// Computes the gradients of a microbatch and multiplies them by the records' clip factors.
     pub(super) fn compute_weighted_gradients(
         &mut self,
-        network: &Network,
+        network: &dyn Layers,
         batch: &Batch<'_>,
         weighting: Weighting,
     ) {
@@ -135,7 +135,7 @@ impl Pass {
     }
 
     /// Computes every layer's inputs, and stores the logits in the last layer's gradient buffer.
-    fn forward(&mut self, network: &Network, rows: Rows<'_>) {
+    fn forward(&mut self, network: &dyn Layers, rows: Rows<'_>) {
         self.rows = rows.len();
         if let Some(first) = self.layers.first_mut() {
             first.inputs.fill(rows.values());
@@ -144,39 +144,39 @@ impl Pass {
     }
 
     /// Continues the forward pass from layer `first`, whose inputs are already set.
-    fn forward_from(&mut self, first: usize, network: &Network) {
-        for (layer_index, layer) in network.layers.iter().enumerate().skip(first) {
+    fn forward_from(&mut self, first: usize, network: &dyn Layers) {
+        for layer_index in first..self.layers.len() {
             let [current, above @ ..] = &mut self.layers[layer_index..] else { break };
             let inputs = std::mem::take(&mut current.inputs);
             let (epilogue, out) = outputs(current, above);
-            product(&inputs, &layer.forward, Some(&layer.bias), epilogue, self.rows, out);
+            network.forward(layer_index, &inputs, epilogue, self.rows, out);
             current.inputs = inputs;
         }
     }
 
     /// Replaces the logits with their loss gradients, and backpropagates through all layers.
-    fn backward(&mut self, network: &Network, labels: &[f32]) {
-        let mut layers = self.layers.as_mut_slice();
+    fn backward(&mut self, network: &dyn Layers, labels: &[f32]) {
+        let (target, mut layers) = (network.target(), self.layers.as_mut_slice());
         if let Some(LayerPass { gradients: logits, .. }) = layers.last_mut() {
-            let labels = labels.chunks_exact(network.target.label_width());
+            let labels = labels.chunks_exact(target.label_width());
             if self.outputs == 1 {
                 for (logit, label) in logits.panel_mut(0).iter_mut().zip(labels) {
-                    network.target.gradient(&mut logit.0[..1], label);
+                    target.gradient(&mut logit.0[..1], label);
                 }
             } else {
                 for (row, label) in labels.enumerate() {
                     logits.read_row(row, &mut self.logits);
-                    network.target.gradient(&mut self.logits, label);
+                    target.gradient(&mut self.logits, label);
                     logits.write_row(row, &self.logits);
                 }
             }
         }
-        for layer in network.layers.iter().rev() {
-            let Some((current, below)) = layers.split_last_mut() else { break };
-            if let (Some(weight), Some(below)) = (&layer.backward, below.last_mut()) {
+        while let Some((current, below)) = layers.split_last_mut() {
+            let index = below.len();
+            if let Some(below) = below.last_mut() {
                 let (epilogue, out) =
                     (Epilogue::ReluBackward(&current.inputs), &mut below.gradients);
-                product(&current.gradients, weight, None, epilogue, self.rows, out);
+                network.backward(index, &current.gradients, epilogue, self.rows, out);
             }
             layers = below;
         }

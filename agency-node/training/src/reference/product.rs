@@ -22,6 +22,13 @@ pub(super) enum Epilogue<'a> {
     ReluBackward(&'a Panels<f32>),
 }
 
+/// The position of a right operand in the larger matrix of which it is a block. Both numbers are multiples of `LANES`.
+#[derive(Clone, Copy, Default)]
+pub(super) struct BlockOrigin {
+    pub(super) row: usize,
+    pub(super) column: usize,
+}
+
 /// Computes `start + left * right` for the first `rows` rows, where `start` is an optional bias row of `width` values.
 /// The shapes are `[rows, inner]` for `left`, `[inner, width]` for `right` and `[rows, width]` for `out`.
 pub(super) fn product(
@@ -32,7 +39,21 @@ pub(super) fn product(
     rows: usize,
     out: &mut Panels<f32>,
 ) {
-    Arch::new().dispatch(Product { left, right, start, accumulates: false, epilogue, rows, out });
+    block_product(left, (right, BlockOrigin::default()), start, epilogue, rows, out);
+}
+
+/// Computes the terms of [`product`] that involve one block of the right operand. The blocks of the same columns must
+/// follow each other from top to bottom, and only the last one may have an epilogue. The result is then bit-identical.
+pub(super) fn block_product(
+    left: &Panels<f32>,
+    (right, origin): (&Panels<f32>, BlockOrigin),
+    start: Option<&Panels<f32>>,
+    epilogue: Epilogue<'_>,
+    rows: usize,
+    out: &mut Panels<f32>,
+) {
+    let accumulates = origin.row > 0;
+    Arch::new().dispatch(Product { left, right, origin, start, accumulates, epilogue, rows, out });
 }
 
 /// `out += left * right`, with the shapes of [`product`].
@@ -41,6 +62,7 @@ pub(super) fn add_product(left: &Panels<f32>, right: &Panels<f32>, out: &mut Pan
     Arch::new().dispatch(Product {
         left,
         right,
+        origin: BlockOrigin::default(),
         start: None,
         accumulates: true,
         epilogue,
@@ -73,6 +95,7 @@ pub(super) fn finish_rows(epilogue: Epilogue<'_>, rows: usize, out: &mut Panels<
 struct Product<'a> {
     left: &'a Panels<f32>,
     right: &'a Panels<f32>,
+    origin: BlockOrigin,
     start: Option<&'a Panels<f32>>,
     /// Whether the product is added to `out` instead of overwriting it.
     accumulates: bool,
@@ -100,19 +123,20 @@ impl WithSimd for Product<'_> {
 impl Product<'_> {
     #[inline(always)]
     fn run<S: Simd, const ROWS: usize, const PARTS: usize>(self, simd: S) {
-        let Self { left, right, start, accumulates, epilogue, rows, out } = self;
-        let inner = right.rows();
+        let Self { left, right, origin, start, accumulates, epilogue, rows, out } = self;
+        let (inner, first_panel) = (right.rows(), origin.column / LANES);
         for first in (0..inner).step_by(INNER_BLOCK) {
             let end = inner.min(first + INNER_BLOCK);
-            for panel_index in 0..out.panel_count() {
-                let right = &right.panel(panel_index)[first..end];
+            for panel_index in first_panel..out.panel_count().min(first_panel + right.panel_count())
+            {
+                let right = &right.panel(panel_index - first_panel)[first..end];
                 let out = &mut out.panel_mut(panel_index)[..rows];
                 let start = start.map_or([0.0; LANES], |start| start.panel(panel_index)[0].0);
                 let start = (first == 0 && !accumulates).then_some(&start);
                 let mut row = 0;
                 while row < rows {
                     let out = &mut out[row..];
-                    let left = (left, first / LANES, row);
+                    let left = (left, (origin.row + first) / LANES, row);
                     row += match out.len() {
                         n if n >= ROWS => tile::<S, ROWS, PARTS>(simd, left, right, start, out),
                         // The speed of each sum is limited by instruction latency, so a tile of one row takes as long

@@ -27,21 +27,13 @@ pub(super) struct Strip([f64; WIDTH]);
 /// One strip of a layer's inputs for every row of a microbatch.
 pub(super) type Column = [Strip; MICROBATCH];
 
-/// The sum of one layer's weight gradients, ordered by input strip and then by output.
-#[derive(Debug, Clone)]
-pub(super) struct LayerSum {
-    strips: Vec<Strip>,
-    inputs: usize,
-    outputs: usize,
-}
-
-/// The range of a layer's strips that one thread sums.
+/// The adjacent columns of a layer's summed weight gradients that one thread adds to.
 pub(super) struct SumPartition<'a> {
     pub(super) layer: usize,
-    /// Index of the first input strip in the range.
+    /// Index of the first input strip in these columns.
     first: usize,
-    outputs: usize,
-    strips: &'a mut [Strip],
+    /// The columns' values for each output.
+    outputs: Vec<&'a mut [f64]>,
 }
 
 /// Allocates one thread's scratch buffer.
@@ -49,38 +41,23 @@ pub(super) fn scratch() -> Vec<Column> {
     vec![[Strip([0.0; WIDTH]); MICROBATCH]; CHUNK]
 }
 
-impl LayerSum {
-    /// Returns a sum of zeros.
-    pub(super) fn new(shape: &LinearShape) -> Self {
-        let strips = vec![Strip([0.0; WIDTH]); shape.inputs.div_ceil(WIDTH) * shape.outputs];
-        Self { strips, inputs: shape.inputs, outputs: shape.outputs }
-    }
-
-    /// Splits the sum into at most `count` nearly equal parts.
-    pub(super) fn partitions(
-        &mut self,
-        layer: usize,
-        count: usize,
-    ) -> impl Iterator<Item = SumPartition<'_>> {
-        let (outputs, strips) = (self.outputs.max(1), self.inputs.div_ceil(WIDTH));
-        let strips_per_part = strips.div_ceil(count.max(1)).max(1);
-        let parts = self.strips.chunks_mut(strips_per_part * outputs).enumerate();
-        parts.map(move |(i, strips)| SumPartition {
-            layer,
-            first: i * strips_per_part,
-            outputs,
-            strips,
-        })
-    }
-
-    /// Writes the sum into a weight matrix, `[outputs, inputs]` row major.
-    pub(super) fn write(&self, weight: &mut [f64]) {
-        for (index, strips) in self.strips.chunks_exact(self.outputs.max(1)).enumerate() {
-            for (row, strip) in weight.chunks_exact_mut(self.inputs.max(1)).zip(strips) {
-                row[index * WIDTH..].iter_mut().zip(&strip.0).for_each(|(to, from)| *to = *from);
-            }
+/// Splits the columns of a layer's sum, `[outputs, inputs]` row major, into at most `count` nearly equal parts.
+pub(super) fn partitions<'a>(
+    layer: usize,
+    shape: &LinearShape,
+    sum: &'a mut [f64],
+    count: usize,
+) -> Vec<SumPartition<'a>> {
+    let strips = shape.inputs.div_ceil(WIDTH);
+    let strips_per_part = strips.div_ceil(count.max(1)).max(1);
+    let part = |first| SumPartition { layer, first, outputs: Vec::with_capacity(shape.outputs) };
+    let mut parts: Vec<_> = (0..strips).step_by(strips_per_part).map(part).collect();
+    for row in sum.chunks_exact_mut(shape.inputs.max(1)) {
+        for (part, columns) in parts.iter_mut().zip(row.chunks_mut(strips_per_part * WIDTH)) {
+            part.outputs.push(columns);
         }
     }
+    parts
 }
 
 impl SumPartition<'_> {
@@ -125,9 +102,10 @@ impl Outer<'_, '_> {
     #[inline(always)]
     fn run<S: Simd, const OUTPUTS: usize, const PARTS: usize>(self, simd: S) {
         let Self { partition, inputs, weighted, rows, scratch } = self;
-        let outputs = partition.outputs;
-        for (chunk, sums) in partition.strips.chunks_mut(CHUNK * outputs).enumerate() {
-            let strips = sums.len() / outputs;
+        let outputs = partition.outputs.len();
+        let all_strips = partition.outputs.first().map_or(0, |sums| sums.len().div_ceil(WIDTH));
+        for chunk in 0..all_strips.div_ceil(CHUNK) {
+            let strips = CHUNK.min(all_strips - chunk * CHUNK);
             for strip in 0..strips {
                 let index = partition.first + chunk * CHUNK + strip;
                 widen(simd, inputs, index, &mut scratch[strip][..rows]);
@@ -170,17 +148,28 @@ impl Outer<'_, '_> {
                         }
                     }
                 }
-                for strip in 0..strips {
-                    let sums = &mut sums[strip * outputs + first..][..count];
-                    for i in 0..count {
-                        let (sum, _) = S::as_mut_simd_f64s(&mut sums[i].0);
-                        let (microbatch_sums, _) = S::as_simd_f64s(&microbatch_sums[strip][i].0);
-                        for part in 0..PARTS {
-                            sum[part] = simd.add_f64s(sum[part], microbatch_sums[part]);
-                        }
+                for i in 0..count {
+                    let sums = &mut partition.outputs[first + i][chunk * CHUNK * WIDTH..];
+                    for strip in 0..strips {
+                        add_strip(simd, &microbatch_sums[strip][i], &mut sums[strip * WIDTH..]);
                     }
                 }
             }
+        }
+    }
+}
+
+/// Adds a strip to the start of `sums`, which is shorter than the strip at a layer's last inputs.
+#[inline(always)]
+fn add_strip<S: Simd>(simd: S, strip: &Strip, sums: &mut [f64]) {
+    if let Some(sums) = sums.first_chunk_mut::<WIDTH>() {
+        let ((sums, _), (terms, _)) = (S::as_mut_simd_f64s(sums), S::as_simd_f64s(&strip.0));
+        for part in 0..sums.len() {
+            sums[part] = simd.add_f64s(sums[part], terms[part]);
+        }
+    } else {
+        for i in 0..sums.len() {
+            sums[i] += strip.0[i];
         }
     }
 }
@@ -277,15 +266,13 @@ mod tests {
                 right.fill(&g);
                 let shape = LinearShape { inputs, outputs, weight: 0..0, bias: 0..0 };
                 let found = |threads| {
-                    let mut sum = LayerSum::new(&shape);
+                    let mut sum = vec![0.0; inputs * outputs];
                     let mut scratch = scratch();
-                    for mut partition in sum.partitions(0, threads) {
+                    for mut partition in partitions(0, &shape, &mut sum, threads) {
                         partition.add(&left, &right, rows, &mut scratch);
                         partition.add(&left, &right, rows, &mut scratch);
                     }
-                    let mut out = vec![0.0; inputs * outputs];
-                    sum.write(&mut out);
-                    out
+                    sum
                 };
                 let single_threaded = found(1);
                 for (found, expected) in single_threaded.iter().zip(&expected) {

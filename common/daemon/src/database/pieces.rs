@@ -20,12 +20,21 @@ pub async fn write<'v>(
     value: &'v [u8],
     piece_bytes: usize,
 ) -> Result<&'v [u8], sqlx::Error> {
-    delete(to, (job, name)).await?;
     let piece_bytes = piece_bytes.max(1);
     let (first, rest) = value.split_at(piece_bytes.min(value.len()));
+    let mut last = 0_i64;
     for (number, bytes) in (1_i64..).zip(rest.chunks(piece_bytes)) {
-        insert(to, (job, name), number, bytes.to_vec()).await?;
+        // SQLite overwrites a value of unchanged length in place, which takes less work than freeing its pages and
+        // allocating them again.
+        let update = "UPDATE piece SET bytes = ? WHERE job = ? AND what = ? AND number = ?";
+        let update = sqlx::query(update).bind(bytes).bind(job).bind(name).bind(number);
+        if update.execute(&mut *to).await?.rows_affected() == 0 {
+            insert(to, (job, name), number, bytes.to_vec()).await?;
+        }
+        last = number;
     }
+    let surplus = sqlx::query("DELETE FROM piece WHERE job = ? AND what = ? AND number > ?");
+    surplus.bind(job).bind(name).bind(last).execute(to).await?;
     Ok(first)
 }
 

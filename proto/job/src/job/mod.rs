@@ -12,7 +12,7 @@ mod states;
 use std::sync::Arc;
 
 use tributary_dp::Wording;
-use tributary_secagg::{Digest, MAX_ROSTER, Roster, Thresholds, VerifyingKey};
+use tributary_secagg::{Digest, Lanes, MAX_ROSTER, Roster, Thresholds, VerifyingKey};
 
 use crate::manifest::{JobHash, Manifest};
 use crate::model::state::ModelState;
@@ -155,6 +155,36 @@ impl Job {
         summands: impl Into<Summands>,
     ) -> Result<ModelState, PlanError> {
         self.apply_sum(state, sum, summands.into())
+    }
+
+    /// Computes the same state as [`Job::apply`] from the sum's lanes. An optimiser step reads them in chunks, because
+    /// the decoded sum would take twice the model's size.
+    ///
+    /// # Errors
+    /// As [`Job::apply`].
+    pub fn apply_lanes(
+        &self,
+        state: &ModelState,
+        sum: Lanes,
+        summands: Summands,
+    ) -> Result<ModelState, PlanError> {
+        let (plan, spec, Summands { kind, survivors }) = (&self.plan, self.spec(), summands);
+        let operation = &self.next_operation(state, sum.len())?.for_attempt(kind, survivors);
+        let trains = operation.operation.is_training() && kind != AttemptKind::Empty;
+        if !(trains && training::is_optimiser_step(plan, state)) {
+            let integers = operation.from_lanes(&sum);
+            // Free the lanes before the state is copied.
+            drop(sum);
+            return self.apply_sum(state, &integers, summands);
+        }
+        // The count for adaptive clipping is the sum's last coordinate.
+        let last = operation.decode_range(&sum, sum.len().saturating_sub(1)..sum.len());
+        let round = Round { plan, spec, operation, state, sum: &last, survivors };
+        let (integers, mut next) = (operation.decode_lazily(&sum), state.clone());
+        let unrotated = training::unrotate(&round, integers.clone());
+        training::step(&round, integers, unrotated.as_deref(), &mut next);
+        training::adapt_clip(&round, &mut next);
+        Ok(next)
     }
 
     fn apply_sum(

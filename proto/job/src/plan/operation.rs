@@ -3,9 +3,11 @@
 //! Real values are encoded as fixed-point integers. A lane is one element of the masked vector, an integer modulo
 //! `2^b`.
 
+use std::ops::Range;
+
 use serde::Serialize;
 use tributary_dp::{Mechanism, Release, Rotation, Unit};
-use tributary_secagg::{LaneBits, Lanes};
+use tributary_secagg::{CHUNK_LANES, LaneBits, Lanes};
 
 use crate::evaluation::ScoredModels;
 use crate::family::layout::personal::Personal;
@@ -199,9 +201,22 @@ impl OperationPlan {
     /// Decodes the lanes of a sum into signed integers.
     #[must_use]
     pub fn from_lanes(&self, sum: &Lanes) -> Vec<i64> {
+        self.decode_range(sum, 0..sum.len())
+    }
+
+    /// Returns the values of [`Self::from_lanes`], decoding one chunk at a time.
+    pub(crate) fn decode_lazily(&self, sum: &Lanes) -> impl Iterator<Item = i64> + Clone {
+        let chunk = move |first| self.decode_range(sum, first..sum.len().min(first + CHUNK_LANES));
+        (0..sum.len()).step_by(CHUNK_LANES).flat_map(chunk)
+    }
+
+    /// Decodes the lanes in `range`, which must lie within the sum.
+    pub(crate) fn decode_range(&self, sum: &Lanes, range: Range<usize>) -> Vec<i64> {
         match sum {
-            Lanes::Narrow(words) => tributary_dp::from_narrow_lanes(words, self.lane_bits()),
-            Lanes::Wide(words) => tributary_dp::from_lanes(words, self.lane_bits()),
+            Lanes::Narrow(words) => {
+                tributary_dp::from_narrow_lanes(&words[range], self.lane_bits())
+            }
+            Lanes::Wide(words) => tributary_dp::from_lanes(&words[range], self.lane_bits()),
         }
     }
 

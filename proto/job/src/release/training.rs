@@ -69,7 +69,8 @@ impl OperationKind for Training {
             next.completed += 1;
             return;
         }
-        step(round, unrotate(round, sum.iter().copied()).as_deref(), next);
+        let sum = sum.iter().copied();
+        step(round, sum.clone(), unrotate(round, sum).as_deref(), next);
         adapt_clip(round, next);
     }
 }
@@ -133,6 +134,12 @@ pub(crate) fn skip(plan: &Plan, state: &mut ModelState) {
     state.completed += 1;
 }
 
+/// Returns whether the round after `state`, if it is a training round, consists of [`step`] and [`adapt_clip`].
+pub(crate) fn is_optimiser_step(plan: &Plan, state: &ModelState) -> bool {
+    let training_round = plan.schedule.training_rounds_in(state.completed);
+    plan.forest_grower.is_none() && plan.measurement(training_round, state).is_none()
+}
+
 /// Inverts the rotation of compact encoding, if any. This needs the whole sum and cannot be chunked.
 pub(crate) fn unrotate(round: &Round<'_>, sum: impl Iterator<Item = i64>) -> Option<Vec<f64>> {
     let rotation = round.operation.rotation(round.state.completed)?;
@@ -143,12 +150,17 @@ pub(crate) fn unrotate(round: &Round<'_>, sum: impl Iterator<Item = i64>) -> Opt
 }
 
 /// Updates the vectors of `next` and increments its number of completed rounds. The vectors may be just a chunk of the
-/// model, provided that the round's sum and `unrotated` start at that chunk's offset.
-pub(crate) fn step(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut ModelState) {
-    let Round { plan, spec, operation, state, sum, survivors } = *round;
+/// model, provided that `sum` and `unrotated` start at that chunk's offset. The sum in `round` is not read.
+pub(crate) fn step(
+    round: &Round<'_>,
+    sum: impl Iterator<Item = i64> + Clone,
+    unrotated: Option<&[f64]>,
+    next: &mut ModelState,
+) {
+    let Round { plan, spec, operation, state, survivors, .. } = *round;
     let training_round = plan.schedule.training_rounds_in(state.completed);
     let scale = operation.scale_at(state);
-    let sum_values = || sum.iter().map(|v| *v as f64);
+    let sum_values = || sum.clone().map(|v| v as f64);
     if let Some(unrotated) = unrotated {
         next.apply_training(
             &spec.training,

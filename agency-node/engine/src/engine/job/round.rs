@@ -599,13 +599,10 @@ impl ActiveJob {
         survivors: NodeSet,
     ) -> Result<Vec<NodeOutput>, AttemptFailure> {
         let Some(running) = &self.running else { return Ok(Vec::new()) };
-        let integer_sum = running.operation.from_lanes(&sum);
-        // Free the lanes before the state is copied.
-        drop(sum);
         let summands = Summands { kind: running.attempt_kind, survivors: survivors.len() };
         let next_state = self
             .job
-            .apply(&self.state, &integer_sum, summands)
+            .apply_lanes(&self.state, sum, summands)
             .map_err(|e| AttemptFailure(ReportCode::StateMismatch, e.to_string()))?;
         if !next_state.is_finite() {
             let text =

@@ -170,17 +170,17 @@ impl Job {
         let (mut chunk, mut sums) = (state.outline.clone(), integers());
         for first in (0..state.parameters).step_by(CHUNK_LANES) {
             state.read(first..state.parameters.min(first + CHUNK_LANES), &mut chunk)?;
-            let sum = &sums.next().unwrap_or_default();
+            let sum = sums.next().unwrap_or_default();
             let unrotated =
                 unrotated.as_ref().map(|unrotated| unrotated.get(first..).unwrap_or_default());
-            training::step(&Round { sum, ..round }, unrotated, &mut chunk);
+            training::step(&round, sum.iter().copied(), unrotated, &mut chunk);
             for (values, spool) in chunk.vectors_mut().zip(&mut spools) {
                 write_floats(values, &mut |bytes| spool.push(bytes));
             }
         }
         let mut outline = state.outline.clone();
         // The outline's vectors are empty, so this step updates only the rest of the state.
-        training::step(&round, None, &mut outline);
+        training::step(&round, std::iter::empty(), None, &mut outline);
         // The count for adaptive clipping is at the end of the sum, so only the last chunk is needed.
         let last = sum.pieces().next_back().map(|last| operation.from_lanes(&last));
         training::adapt_clip(&Round { sum: &last.unwrap_or_default(), ..round }, &mut outline);

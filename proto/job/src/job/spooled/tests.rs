@@ -1,5 +1,5 @@
-//! Tests that applying a round's sum chunk by chunk to a spooled state (one kept in scratch storage) is bit-identical
-//! to applying it to a state in memory.
+//! Tests that applying a round's sum chunk by chunk, to a spooled state (one kept in scratch storage) or from its lanes,
+//! is bit-identical to applying the whole decoded sum to a state in memory.
 
 use std::io::Cursor;
 
@@ -31,9 +31,11 @@ fn compare_spooled_with_in_memory(text: &str) -> (ModelState, Vec<Operation>) {
         let summands = Summands { kind, survivors: 4 };
         let next = job.apply_spooled(&spooled, &sum, summands, &scratch).unwrap();
         assert!(spooled.load().unwrap() == in_memory, "the previous state must be unchanged");
+        let from_lanes = job.apply_lanes(&in_memory, sum.unpack(), summands).unwrap();
         in_memory = job.apply(&in_memory, &operation.from_lanes(&sum.unpack()), summands).unwrap();
         spooled = next;
         let bytes = in_memory.encode();
+        assert!(from_lanes.encode() == bytes, "round {}", operations.len());
         assert!(spooled.bytes().to_vec().unwrap() == bytes, "round {}", operations.len());
         let hash = tributary_secagg::hash("tributary/state/v1", &[&job.hash().0, &bytes]);
         assert_eq!((spooled.hash(), in_memory.hash(&job.hash())), (hash, hash));
