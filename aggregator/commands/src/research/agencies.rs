@@ -1,6 +1,25 @@
-//! The options with which a researcher chooses the agencies of a query, an analysis or a drafted job.
+//! The options with which a researcher chooses the agencies of a query, an analysis, an evaluation or a drafted
+//! job.
 
 use tributary_control_plane::planning::selection::AgencyChoice;
+
+/// The options that queries, analyses and evaluations take at real agencies.
+#[derive(Debug, clap::Args)]
+pub struct RemoteArgs {
+    /// Run under this study (its hash, or a prefix of it), at the agencies that have approved it. See `tributary study`.
+    #[arg(long)]
+    pub(super) study: Option<String>,
+    /// Run in this project, at the agencies that have joined it; `--project none` runs outside all projects [default: the
+    /// project of --study, or your only open project with the dataset].
+    #[arg(long)]
+    pub(super) project: Option<String>,
+    #[command(flatten)]
+    pub(super) roster: AgencyArgs,
+    /// Run again, at the full privacy cost. Without this option, a repeated request returns its earlier result at no
+    /// cost.
+    #[arg(long)]
+    pub(super) again: bool,
+}
 
 /// The researcher's choice of agencies.
 #[derive(Debug, Clone, Default, clap::Args)]

@@ -17,7 +17,7 @@ use tributary_control_plane::query::{
 
 use super::AGENCIES_HEADING;
 use super::ask::{self, QueryOutcome, QueryWait};
-use crate::research::agencies::AgencyArgs;
+use crate::research::agencies::RemoteArgs;
 use crate::target::TargetArgs;
 
 /// The id of the `--job` option.
@@ -32,19 +32,8 @@ pub struct RemoteAnalysis<R: Args> {
     options: Options,
     #[command(flatten)]
     target: TargetArgs,
-    /// Run under this study (its hash or a prefix), at the agencies that have approved it.
-    #[arg(long, help_heading = AGENCIES_HEADING)]
-    study: Option<String>,
-    /// Run in this project. Use `--project none` to run outside all projects. If exactly one of your projects has the
-    /// dataset, that project is the default.
-    #[arg(long, help_heading = AGENCIES_HEADING)]
-    project: Option<String>,
     #[command(flatten, next_help_heading = AGENCIES_HEADING)]
-    roster: AgencyArgs,
-    /// Run an analysis again, at the full privacy cost. Without this option a repeated analysis reuses the stored sums
-    /// of the earlier run, at no privacy cost.
-    #[arg(long, help_heading = AGENCIES_HEADING)]
-    again: bool,
+    remote: RemoteArgs,
     /// Show the result of an earlier analysis, or wait for it. JOB is the identifier that was printed when the analysis
     /// was submitted.
     #[arg(long, value_name = "JOB", conflicts_with_all = ["epsilon", "condition", "derive", "overlap", "person", "plan", "study", "project", "again", "agencies", "without"], help_heading = AGENCIES_HEADING)]
@@ -76,7 +65,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         }
         let mut client = self.target.open().await?;
         let entries = super::find_current_entries(&mut client, question.request.dataset()).await?;
-        let agencies = self.roster.to_choice();
+        let agencies = self.remote.roster.to_choice();
         let candidates = candidate_entries(&entries, question.request.dataset(), &agencies);
         let (schema, notes) = analysis_schema(question, &candidates.map_err(anyhow::Error::msg)?)?;
         if let Some(report) = question.request.answer_without_rounds(&schema)? {
@@ -88,7 +77,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         }
         // With `--epsilon none`, the analysis adds no noise, so `Multiplier(0.0)` is only a placeholder.
         let noise = self.options.epsilon().map_or(Noise::Multiplier(0.0), Noise::Epsilon);
-        let (study, project) = (self.study.as_deref(), self.project.as_deref());
+        let (study, project) = (self.remote.study.as_deref(), self.remote.project.as_deref());
         let request = QueryRequest {
             query: question,
             noise,
@@ -121,7 +110,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         }
         let wait = QueryWait::start(&self.target, self.wait);
         let QueryOutcome { answer: verified_answer, is_stored, eligible, omitted } =
-            ask::run_query(&mut client, &wait, &request, prepared_query, self.again).await?;
+            ask::run_query(&mut client, &wait, &request, prepared_query, self.remote.again).await?;
         let mut schema = schema_of(&eligible);
         schema.agencies.retain(|(name, _)| verified_answer.spec().agencies.contains(name));
         let suffix = if is_stored {

@@ -29,7 +29,7 @@ use tributary_wire::control::CatalogueSearch;
 
 use self::ask::{QueryOutcome, QueryWait};
 pub use self::question::{AGENCIES_HEADING, Question};
-use super::agencies::AgencyArgs;
+use super::agencies::RemoteArgs;
 use crate::client::Client;
 use crate::target::TargetArgs;
 
@@ -53,21 +53,8 @@ pub struct Query {
     /// Choose the noise so that a count differs from the true count by at most this many rows with 95 % probability.
     #[arg(long, value_name = "ROWS", conflicts_with_all = ["noise", "epsilon"], help_heading = AGENCIES_HEADING)]
     within: Option<f64>,
-    /// Run under this study (its hash, or a prefix of it), at the agencies that have approved it. See
-    /// `tributary study`.
-    #[arg(long, help_heading = AGENCIES_HEADING)]
-    study: Option<String>,
-    /// Run in this project, at the agencies that have joined it. Use `--project none` to run outside all projects. The
-    /// default is the project of --study. Failing that, if exactly one of your projects that have not ended has the
-    /// dataset, that project is used.
-    #[arg(long, help_heading = AGENCIES_HEADING)]
-    project: Option<String>,
     #[command(flatten, next_help_heading = AGENCIES_HEADING)]
-    roster: AgencyArgs,
-    /// Run the query at the full privacy cost even if the same query was answered before. By default the stored answer
-    /// is shown, at no privacy cost.
-    #[arg(long, help_heading = AGENCIES_HEADING)]
-    again: bool,
+    remote: RemoteArgs,
     /// Show or wait for the answer of an earlier query. JOB is the identifier that was printed when that query was
     /// submitted.
     #[arg(long, value_name = "JOB",
@@ -120,7 +107,7 @@ impl Query {
             return Ok(());
         }
         let outcome =
-            ask::run_query(&mut client, &wait, &request, prepared_query, self.again).await?;
+            ask::run_query(&mut client, &wait, &request, prepared_query, self.remote.again).await?;
         let QueryOutcome { answer: verified_answer, is_stored, omitted, .. } = outcome;
         let job = &verified_answer.job;
         let suffix = if is_stored {
@@ -164,8 +151,8 @@ impl Query {
             );
         }
         let person = person.map(|column| Person { column, records });
-        let (study, project) = (self.study.as_deref(), self.project.as_deref());
-        let agencies = self.roster.to_choice();
+        let (study, project) = (self.remote.study.as_deref(), self.remote.project.as_deref());
+        let agencies = self.remote.roster.to_choice();
         Ok(QueryRequest { query: parsed_query, noise, person, study, project, agencies })
     }
 
