@@ -1,7 +1,9 @@
 //! Tests which jobs evaluate a list of models, on which records, and at what cost.
 
+use anyhow::Result;
 use clap::Parser;
-use tributary_job::Plan;
+use toml::Table;
+use tributary_job::{JobSpec, Plan};
 
 use super::*;
 
@@ -28,13 +30,7 @@ fn public(name: &str) -> Candidate {
 fn earlier(name: &str, job: &str, holdout: Option<f64>) -> Candidate {
     let JobSpec { data, model, .. } = JobSpec::from_toml(job).unwrap();
     Candidate {
-        trained: Some(Trained {
-            job: "0".repeat(64),
-            data,
-            model,
-            holdout,
-            is_holdout_seen: false,
-        }),
+        trained: Some(Trained { data, model, holdout, is_holdout_seen: false }),
         ..public(name)
     }
 }

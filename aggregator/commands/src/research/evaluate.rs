@@ -15,7 +15,7 @@ use tributary_store::JobState;
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
 
-use super::agencies::AgencyArgs;
+use super::agencies::RemoteArgs;
 use super::query::AGENCIES_HEADING;
 use super::waiting;
 use crate::client::Client;
@@ -40,18 +40,8 @@ pub struct Evaluate {
     pub args: EvaluateArgs,
     #[command(flatten)]
     target: TargetArgs,
-    /// Run under this study (its hash, or a prefix of it), which agencies have approved.
-    #[arg(long, help_heading = AGENCIES_HEADING)]
-    study: Option<String>,
-    /// The jobs' project; `--project none` selects no project [default: that of the study, or your only open project with
-    /// the dataset].
-    #[arg(long, help_heading = AGENCIES_HEADING)]
-    project: Option<String>,
-    /// Evaluate again and spend privacy budget, even if you have submitted the same jobs before.
-    #[arg(long, help_heading = AGENCIES_HEADING)]
-    again: bool,
     #[command(flatten, next_help_heading = AGENCIES_HEADING)]
-    roster: AgencyArgs,
+    remote: RemoteArgs,
     #[command(flatten, next_help_heading = AGENCIES_HEADING)]
     wait: Wait,
 }
@@ -71,12 +61,15 @@ impl Evaluate {
             candidates.push(Candidate::open(name, &client.resolve_base(name).await?)?);
         }
         let entries = client.find_datasets(CatalogueSearch::Words(Text::clipped(""))).await?;
-        let study = match &self.study {
+        let study = match &self.remote.study {
             Some(hash) => Some(client.study(hash).await?),
             None => None,
         };
-        let project =
-            self.project.as_deref().or(study.as_ref().and_then(|s| s.study.project.as_deref()));
+        let project = self
+            .remote
+            .project
+            .as_deref()
+            .or(study.as_ref().and_then(|s| s.study.project.as_deref()));
         let project = client.choose_project(project, &args.dataset, &[]).await?;
         let scope = Scope {
             entries: &entries,
@@ -109,10 +102,7 @@ impl Evaluate {
         let files = evaluation.job_files(&frame.text, frame.delta)?;
         let mut specs = Vec::new();
         for (job, file) in evaluation.jobs.iter().zip(&files) {
-            let is_pinned = job.candidate.pinned_job().is_some();
-            let spec =
-                if is_pinned { JobSpec::from_toml(file).map_err(Into::into) } else { pin(file) };
-            let mut spec = spec.with_context(|| format!("model {}", job.candidate.name))?;
+            let mut spec = pin(file).with_context(|| format!("model {}", job.candidate.name))?;
             let mut parent = None;
             if let Some(hash) = &spec.from_job {
                 let status = client.status(hash).await.with_context(|| {
@@ -159,7 +149,7 @@ impl Evaluate {
                 ..JobOptions::default()
             },
             epsilon: Some(args.epsilon),
-            agencies: self.roster.to_choice(),
+            agencies: self.remote.roster.to_choice(),
             ..DraftRequest::default()
         }
     }
@@ -167,7 +157,7 @@ impl Evaluate {
     /// Submits the jobs that the user has not submitted before, and returns all jobs' identifiers.
     /// If one is refused, those that were just submitted are cancelled.
     async fn submit(&self, client: &mut Client, specs: &[Submission]) -> Result<Vec<String>> {
-        let earlier = if self.again { Vec::new() } else { client.jobs().await? };
+        let earlier = if self.remote.again { Vec::new() } else { client.jobs().await? };
         let (mut ids, mut submitted) = (Vec::new(), Vec::<String>::new());
         for Submission { spec, parent } in specs {
             let same = earlier.iter().rfind(|job| {

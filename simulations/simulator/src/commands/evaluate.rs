@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
-use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use clap::Parser;
@@ -13,14 +12,12 @@ use tributary_analysis_client::evaluation::{Candidate, EvaluateArgs, Evaluation,
 use tributary_data::{Dataset, TokenizerCache};
 use tributary_drafting::{default_delta, sanitise_name};
 use tributary_evidence::replay::Replay;
-use tributary_federation::conditions::base_release::BaseRelease;
 use tributary_federation::query::{LocalFiles, catalogue};
 use tributary_federation::rounds::{self, Setup};
 use tributary_federation::tables::data::declared_records;
 use tributary_federation::tables::partition::TestRecords;
 use tributary_federation::trainers::{self, TrainerKind};
 use tributary_job::JobSpec;
-use tributary_results::results_folder;
 use tributary_scenario_loader::scenario::{DataSource, Scenario, load_job};
 
 use crate::progress;
@@ -64,7 +61,7 @@ pub fn run(args: &EvaluateArgs, files: &LocalFiles) -> Result<()> {
         let spinner = progress::steps();
         spinner.set_message(format!("evaluating {}", job.candidate.name));
         // Each job gets its own noise.
-        let outcome = load_scenario(scratch.path(), &pooled.site, &job.candidate, &file)
+        let outcome = load_scenario(scratch.path(), &pooled.site, &file)
             .and_then(|scenario| simulate(scenario, scratch.path(), seed.wrapping_add(at)));
         spinner.finish_and_clear();
         finished.push(outcome.with_context(|| format!("model {}", job.candidate.name))?);
@@ -119,17 +116,8 @@ fn draft(args: &EvaluateArgs, base: &str, table: &Path, site: &str) -> Result<Jo
 
 /// Returns the scenario that runs the job `file` on all rows of the pooled table in `folder`, whose column `site` names
 /// each row's agency.
-fn load_scenario(folder: &Path, site: &str, candidate: &Candidate, file: &str) -> Result<Scenario> {
-    // A scenario loads the parameters of tuned language models only. Those of other models are added below.
-    let mut job: toml::Table = toml::from_str(file)?;
-    job.remove("from_job");
-    // Without `from_job`, the method that grew the trees would have to suit this job's privacy mode.
-    if job.get("model").and_then(|model| model.get("family")).and_then(Value::as_str)
-        == Some("trees")
-    {
-        job.insert("model".into(), toml::from_str("family = 'mlp'\nhidden = [1]")?);
-    }
-    write(&folder.join(JOB), &job.to_string())?;
+fn load_scenario(folder: &Path, site: &str, file: &str) -> Result<Scenario> {
+    write(&folder.join(JOB), file)?;
     let text = format!(
         "job = \"{JOB}\"\nseed = 1\n[partition]\ntable = \"{POOLED_TABLE}\"\nby = \"column\"\ncolumn = {}\n",
         Value::from(site)
@@ -139,13 +127,6 @@ fn load_scenario(folder: &Path, site: &str, candidate: &Candidate, file: &str) -
     let mut scenario = Scenario::load(&path).map_err(without_job_path)?;
     if let DataSource::Partition(partition) = &mut scenario.source {
         partition.test = TestRecords::Share(0.0);
-    }
-    if candidate.pinned_job().is_some() {
-        let model = Path::new(&candidate.base);
-        scenario.job = JobSpec::from_toml(file)?;
-        scenario.conditions.start =
-            BaseRelease::open(model).map_err(anyhow::Error::msg)?.map(Arc::new);
-        scenario.assets = results_folder::assets(model).or(scenario.assets);
     }
     Ok(scenario)
 }

@@ -1,0 +1,76 @@
+//! The models that a user asks to evaluate, and what their files state about them. This module plans no job.
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+use tributary_job::spec::{DataSpec, ModelSpec};
+use tributary_model_files::card::{self, ModelCard};
+use tributary_model_files::release::Release;
+use tributary_value::terminal::printable;
+
+/// A model to evaluate.
+#[derive(Debug, Clone)]
+pub struct Candidate {
+    /// Its name, as the user gave it.
+    pub name: String,
+    /// Its name on the model hub, or the absolute path of its folder.
+    pub base: String,
+    /// The job that trained it, unless it is a pretrained model.
+    pub trained: Option<Trained>,
+}
+
+/// What an earlier job's files state about its model.
+#[derive(Debug, Clone)]
+pub struct Trained {
+    /// How it reads records.
+    pub data: DataSpec,
+    /// Its family and base.
+    pub model: ModelSpec,
+    /// The share of records that it held out from training, if its card states one.
+    pub holdout: Option<f64>,
+    /// Whether an earlier stage may have trained on those records.
+    pub is_holdout_seen: bool,
+}
+
+impl Candidate {
+    /// Describes the model that the user calls `name`. `base` is its name on the hub, or its folder.
+    ///
+    /// # Errors
+    /// If the folder holds a trained model that cannot be read.
+    pub fn open(name: &str, base: &str) -> Result<Self> {
+        let Some(folder) = Path::new(base).canonicalize().ok().filter(|path| path.is_dir()) else {
+            return Ok(Self { name: printable(name), base: base.to_owned(), trained: None });
+        };
+        let card = read_card(&folder).ok();
+        let trained = Release::open(&folder)?.map(|release| Trained {
+            data: release.description.data,
+            model: release.description.model,
+            holdout: card.as_ref().and_then(|card| card.training.holdout),
+            is_holdout_seen: card
+                .and_then(|card| card.stages)
+                .is_some_and(|stages| stages.holdout_seen),
+        });
+        Ok(Self { name: printable(name), base: folder.to_string_lossy().into_owned(), trained })
+    }
+
+    /// Whether this is the pretrained model that `other` tuned.
+    pub(super) fn is_base_of(&self, other: &Self) -> bool {
+        let tuned = other.trained.as_ref().filter(|trained| trained.data.is_language_model());
+        let base = tuned.and_then(|trained| trained.model.base_files());
+        let is_own_name = |name: &String| {
+            let folder = Path::new(name).canonicalize();
+            *name == self.base || folder.is_ok_and(|folder| folder == Path::new(&self.base))
+        };
+        self.trained.is_none() && base.is_some_and(|base| is_own_name(base.name))
+    }
+}
+
+/// Reads the model card in a folder.
+///
+/// # Errors
+/// If it is missing or unreadable.
+pub fn read_card(folder: &Path) -> Result<ModelCard> {
+    let path = folder.join(card::JSON);
+    let read = || Ok::<_, anyhow::Error>(serde_json::from_str(&std::fs::read_to_string(&path)?)?);
+    read().with_context(|| format!("cannot read {}", path.display()))
+}

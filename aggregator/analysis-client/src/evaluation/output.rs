@@ -1,0 +1,86 @@
+//! Prints the plan of an evaluation, and the comparison of its models. This module computes no metric.
+
+use anyhow::Result;
+use tributary_job::JobSpec;
+use tributary_model_files::card::ModelCard;
+use tributary_model_files::card::comparison::{Comparison, Evaluated};
+
+use super::{EvaluateArgs, Evaluation, PlannedJob};
+
+/// A job that has evaluated its model.
+#[derive(Debug, Clone)]
+pub struct FinishedJob {
+    /// The pinned job.
+    pub spec: JobSpec,
+    /// Its card.
+    pub card: ModelCard,
+}
+
+impl Evaluation {
+    /// Prints what the jobs would read and cost.
+    pub fn print_plan(&self, args: &EvaluateArgs, agencies: &[String], delta: f64) {
+        let per_job = self.epsilon_per_job(delta);
+        self.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        if args.output.is_json() {
+            let jobs = self.jobs.iter().map(|job| {
+                serde_json::json!({ "model": job.candidate.name, "holdout": job.holdout, "epsilon": per_job })
+            });
+            let jobs: Vec<_> = jobs.collect();
+            let plan = serde_json::json!({ "agencies": agencies, "epsilon": self.epsilon, "delta": delta, "jobs": jobs });
+            return println!("{plan:#}");
+        }
+        println!("agencies: {}", agencies.join(", "));
+        self.describe(delta).iter().for_each(|line| println!("{line}"));
+    }
+
+    /// Describes each job in a line, and their cost in another.
+    #[must_use]
+    pub fn describe(&self, delta: f64) -> Vec<String> {
+        let line = |PlannedJob { candidate, holdout, .. }: &PlannedJob| {
+            if *holdout < 1.0 {
+                format!(
+                    "{} is evaluated on {:.0} % of the records, which are selected as its job selected those that it \
+                     held out. If it was trained on none of this dataset's records, --holdout 1 uses all",
+                    candidate.name,
+                    100.0 * holdout
+                )
+            } else {
+                format!("{} is evaluated on all records", candidate.name)
+            }
+        };
+        let cost = self.epsilon.zip(self.epsilon_per_job(delta)).map(|(total, each)| {
+            match self.jobs.len() {
+                1 => format!("the job costs epsilon {total} at delta {delta:e}"),
+                jobs => format!(
+                    "{jobs} jobs of epsilon {each} together cost epsilon {total} at delta {delta:e}"
+                ),
+            }
+        });
+        self.jobs.iter().map(line).chain(cost).collect()
+    }
+
+    /// Compares the models. `finished` has the outcome of each job, in the order of [`Evaluation::jobs`].
+    #[must_use]
+    pub fn compare(&self, finished: &[FinishedJob]) -> Comparison {
+        let evaluated = self.rows.iter().filter_map(|row| {
+            let FinishedJob { spec, card } = finished.get(row.job)?;
+            Some(Evaluated { name: &row.name, job: spec, card, is_base: row.is_base })
+        });
+        Comparison::new(&evaluated.collect::<Vec<_>>(), self.epsilon, self.warnings.clone())
+    }
+
+    /// Prints the comparison of the models, and its warnings.
+    ///
+    /// # Errors
+    /// If a metric cannot be written as JSON.
+    pub fn print(&self, args: &EvaluateArgs, finished: &[FinishedJob]) -> Result<()> {
+        let comparison = self.compare(finished);
+        comparison.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        if args.output.is_json() {
+            println!("{}", serde_json::to_string_pretty(&comparison)?);
+        } else {
+            println!("{comparison}");
+        }
+        Ok(())
+    }
+}
