@@ -6,6 +6,7 @@
 mod booster;
 mod labelled;
 mod rows;
+mod true_labels;
 mod warnings;
 
 use std::borrow::Cow;
@@ -24,7 +25,7 @@ use tributary_training::scoring::evaluation::predict;
 use tributary_training::scoring::numeric_targets::to_label_units;
 
 use labelled::RetainedColumns;
-use rows::{Rows, format_of_run, load_any};
+use rows::{Rows, format_of_run, load, read_in_any_format};
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::data::all_rows;
 use tributary_federation::tables::text_table::add_line;
@@ -59,6 +60,10 @@ pub struct Options {
     /// released model.
     #[arg(long, value_name = "FILE", conflicts_with = "inputs")]
     pub xgboost: Option<PathBuf>,
+    /// Write the table's own labels as CSV instead of predictions, with an empty cell for each missing one. Python's
+    /// `score` uses this.
+    #[arg(long, hide = true, conflicts_with_all = ["id", "inputs", "xgboost"])]
+    pub labels: bool,
     /// Folder with the tokenizer and base model that the model names by their hashes [default: the assets folder that
     /// the training run used; if there is none, the base model's folder or, without a base model, the folder of the
     /// model file].
@@ -75,7 +80,7 @@ pub struct Options {
 /// If the file is not a released model that predicts a label, the table lacks one of the model's columns, or the
 /// trainer is unavailable.
 pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, SimulationError> {
-    let Options { table, model: path, out, id, inputs, xgboost, assets, format } = options;
+    let Options { table, model: path, out, id, inputs, xgboost, labels, assets, format } = options;
     // The errors of `format.check()` name scenario settings, such as `tables.decimal`. Report the matching option,
     // `--decimal`, instead.
     let check = format.check();
@@ -116,6 +121,14 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
         )));
     }
     let model_folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+    let run_format = format_of_run(model_folder.unwrap_or(Path::new(".")), table);
+    let formats = format.candidates_from_run(&run_format.with_picture_of(&model.model));
+    if *labels {
+        let read =
+            read_in_any_format(&formats, |format| true_labels::read(table, format, &model.data));
+        std::fs::write(out, read.map_err(with_options)?).map_err(SimulationError::io(out))?;
+        return Ok(Vec::new());
+    }
     let run_assets = model_folder.and_then(results_folder::assets);
     let base = base_model(&model.model).filter(|_| assets.is_none() && run_assets.is_none());
     let base = base.map(tributary_scenario_loader::pretrained::base_folder);
@@ -123,10 +136,10 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
     let assets = assets.as_deref().or(run_assets.as_deref()).or(base.as_deref()).or(model_folder);
     let assets = Assets::new(assets.unwrap_or(Path::new(".")));
     let spec = input_spec(&model);
-    let run_format = format_of_run(model_folder.unwrap_or(Path::new(".")), table);
-    let formats = format.candidates_from_run(&run_format.with_picture_of(&model.model));
     let extras = RetainedColumns { id: id.as_deref(), numbers: xgboost.is_some() };
-    let read = load_any((table.as_path(), extras), &formats, &spec, &assets);
+    let read = read_in_any_format(&formats, |format| {
+        load((table.as_path(), extras), format, &spec, &assets)
+    });
     let Rows { data, observations: observed } = read.map_err(with_options)?;
     let mut warnings = warnings::input_warnings(&spec, &data, &observed);
     let (rows, norm) = (all_rows(&data), &model.normalisation);

@@ -31,20 +31,18 @@ pub(super) fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
 }
 
 /// Reads a table in the first of three candidate formats that gives no error.
-pub(super) fn load_any(
-    table: (&Path, RetainedColumns<'_>),
+pub(super) fn read_in_any_format<T>(
     [first, others @ ..]: &[TableFormat; 3],
-    spec: &DataSpec,
-    assets: &Assets,
-) -> Result<Rows, SimulationError> {
-    let mut found = load(table, first, spec, assets);
+    read: impl Fn(&TableFormat) -> Result<T, SimulationError>,
+) -> Result<T, SimulationError> {
+    let mut found = read(first);
     for format in others.iter().filter(|format| *format != first) {
         let Err(SimulationError::Data(problem)) = &found else { break };
         // If the error asks for a format setting, which the next format may supply, use the next format's result even
         // if it is an error too.
         let asks_for_setting =
             ["[tables]", "tables.columns"].iter().any(|part| problem.contains(part));
-        let next = load(table, format, spec, assets);
+        let next = read(format);
         if asks_for_setting || next.is_ok() {
             found = next;
         }
@@ -53,7 +51,7 @@ pub(super) fn load_any(
 }
 
 /// Reads a table in the same way as a run's test table, but also keeps rows that are empty or have no label.
-fn load(
+pub(super) fn load(
     (path, retained_columns): (&Path, RetainedColumns<'_>),
     format: &TableFormat,
     spec: &DataSpec,

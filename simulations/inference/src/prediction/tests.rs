@@ -79,8 +79,17 @@ fn predict_table_in(
     std::fs::write(&table_path, table).unwrap();
     let model = folder.to_owned();
     let (table, assets) = (table_path, None);
-    let options =
-        Options { table, model, out: out.clone(), id: None, inputs, xgboost: None, assets, format };
+    let options = Options {
+        table,
+        model,
+        out: out.clone(),
+        id: None,
+        inputs,
+        xgboost: None,
+        labels: false,
+        assets,
+        format,
+    };
     let notes = run(&options, TrainerKind::Reference)?;
     Ok((std::fs::read(out).unwrap(), notes))
 }
@@ -260,6 +269,17 @@ fn coded_table_is_read_with_its_card() {
 }
 
 #[test]
+fn true_labels_are_missing_only_where_training_finds_them_missing() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("rows.csv");
+    std::fs::write(&path, "age,ill\n1,flu\n2,None\n3,NA\n4,-9\n5,\n6,mumps\n").unwrap();
+    let format: TableFormat = toml::from_str("missing = ['-9']").unwrap();
+    let data = DataSpec::new(LabelSpec::classes("ill", ["None", "flu", "cold"]), Vec::new());
+    let csv = String::from_utf8(true_labels::read(&path, &format, &data).unwrap()).unwrap();
+    assert_eq!(csv, "line,ill\n2,flu\n3,None\n4,\n5,\n6,\n7,mumps\n");
+}
+
+#[test]
 fn id_column_is_copied_before_each_prediction() {
     let (dir, format) = (tempfile::tempdir().unwrap(), TableFormat::default());
     let rows = "who,age,town,p0,p1\n007,31,Rome,0,4\n,2,Bern,1,9\n\"Lee, Ann\",,Oslo,,2\n";
@@ -274,6 +294,7 @@ fn id_column_is_copied_before_each_prediction() {
         id: Some(id.to_owned()),
         inputs: false,
         xgboost: None,
+        labels: false,
         assets: None,
         format: format.clone(),
     };
