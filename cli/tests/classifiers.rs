@@ -143,6 +143,36 @@ fn rows_without_a_usable_vector_are_counted_and_get_no_prediction() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
+fn vectors_predict_numbers_and_times_to_an_event() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let risk = |at: usize| (at as f64).sin();
+    let row = |at: usize| {
+        let days = (200.0 - 150.0 * risk(at)).round() + (at % 40) as f64;
+        let vector = [risk(at), (at as f64).cos(), 0.5];
+        json!({ "v": vector, "cost": 50.0 + 20.0 * risk(at), "days": days, "died": u8::from(!at.is_multiple_of(4)) })
+    };
+    write_lines(&folder.join("t.jsonl"), (0..2000).map(row));
+    let fit = |options: &str| {
+        call(folder, &format!("new t.jsonl {options} --epsilon 8 --out job --replace")).unwrap();
+        call(folder, "run job/scenario.toml --out out --no-comparisons").unwrap();
+        predict(folder, "t.jsonl")
+    };
+    let costs = fit("--target cost --ignore days --ignore died");
+    let errors = costs.iter().enumerate().map(|(at, cost)| (cost - 50.0 - 20.0 * risk(at)).abs());
+    // Predicting the mean would be wrong by 12.7 on average.
+    let error = errors.sum::<f64>() / 2000.0;
+    assert!(error < 3.0, "{error}");
+    let deaths = fit("--target died --duration days --ignore cost");
+    let pairs = deaths.chunks(2).enumerate();
+    let is_ordered =
+        |(at, pair): &(usize, &[f64])| (pair[0] > pair[1]) == (risk(2 * at) > risk(2 * at + 1));
+    let ordered = pairs.filter(is_ordered).count();
+    assert!(ordered > 850, "{ordered} of 1000 pairs");
+}
+
+#[test]
 fn a_folder_of_pictures_is_simulated_once_its_other_files_are_removed() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

@@ -153,6 +153,21 @@ class Remote(unittest.TestCase):
         self.assertIn("Predicts back", model.card)
         self.assertIn("Rows (noisy", model.row_account["summary"])
 
+        # The line on the portal's page of a model needs only the downloaded file.
+        with tempfile.TemporaryDirectory() as folder:
+            file, new = Path(folder, "model.safetensors"), Path(folder, "new.csv")
+            file.write_bytes(Path(model, file.name).read_bytes())
+            TODAY.to_csv(new, index=False)
+            self.assertEqual(tributary.load_model(file).predict(new).tolist(), [young, old])
+
+        table = self.federation.evaluate("visits", [model], epsilon=1)
+        self.assertEqual((table["model"].tolist(), table.attrs["epsilon"]), ([job.id], 1))
+        self.assertGreater(table["auc"][0], 0.55)
+        self.assertLess(table["auc_low"][0], table["auc_high"][0])
+        before = len(self.federation.jobs())
+        self.assertTrue(table.equals(self.federation.evaluate("visits", [job.id], epsilon=1)))
+        self.assertEqual(len(self.federation.jobs()), before)
+
     def test_a_waiting_job_survives_a_timeout_and_can_be_cancelled(self):
         job = self.plain.fit("visits", target="back", epsilon=1, rounds=3)
         self.assertRaises(TimeoutError, job.wait, 0.2)

@@ -1,15 +1,17 @@
 """Writes a tiny base model, and checks a merged model with transformers, for the test in ``stages.rs``.
 
     python stages.py write BASE
-    python stages.py check BASE RELEASE MERGED
+    python stages.py check BASE RELEASE MERGED JOB
 """
 
 import sys
+from pathlib import Path
 
 import peft
 import tokenizers
 import torch
 import transformers
+import tributary
 
 TEMPLATE = (
     "{{ bos_token }}{% for m in messages %}[{{ m.role }}]\n{{ m.content }}{{ eos_token }}\n{% endfor %}"
@@ -36,7 +38,7 @@ def write(folder: str) -> None:
 
 
 @torch.no_grad()
-def check(base: str, release: str, merged: str) -> None:
+def check(base: str, release: str, merged: str, job: str) -> None:
     """Checks that the merged model generates text, and that it has the logits of the adapter and not of the base."""
     question = [{"role": "user", "content": "What hit 7?"}]
     generate = transformers.pipeline("text-generation", merged)
@@ -48,6 +50,8 @@ def check(base: str, release: str, merged: str) -> None:
     from_adapter = (peft.PeftModel.from_pretrained(plain, release)(**inputs).logits - logits).abs().max().item()
     print(f"largest difference of logits: {from_adapter:.1e} from the adapter, {from_base:.1e} from the base")
     assert from_adapter < 1e-4 and from_base > 1e-2
+    saved = tributary.connect(progress=False).job(job).wait().save("merged-in-python", merged=True)
+    assert (saved / "model.safetensors").read_bytes() == Path(merged, "model.safetensors").read_bytes()
 
 
 if __name__ == "__main__":

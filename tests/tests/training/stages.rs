@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tributary_federation::trainers::trainer_is_built;
 use tributary_tests::binaries::{Program, path};
 use tributary_tests::call::call_within;
-use tributary_tests::{Federation, Outcome, SHORT_TIMEOUT, eventually};
+use tributary_tests::{Federation, Outcome, SHORT_TIMEOUT, eventually, root};
 
 use crate::identity::helpers::person;
 
@@ -128,6 +128,10 @@ fn agencies_build_a_second_stage_on_a_release_and_transformers_runs_the_merged_m
     let script = |arguments: &[&str]| {
         let mut command = Command::new(&python);
         command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/training/stages.py"));
+        command
+            .env("PYTHONPATH", root().join("python/src"))
+            .env("TRIBUTARY_SIMULATE", path(Program::Simulate));
+        command.env("TRIBUTARY_IDENTITY", &ada.identity).env("XDG_CACHE_HOME", ada.file("cache"));
         call_within(command.args(arguments).current_dir(federation.root()), TIMEOUT).ok()
     };
     script(&["write", "base"]);
@@ -183,11 +187,18 @@ fn agencies_build_a_second_stage_on_a_release_and_transformers_runs_the_merged_m
     println!("{verified}\n{}", fs::read_to_string(ada.file("second/model-card.md")).unwrap());
 
     ada.run(&format!("model export {second} --merged --out merged")).ok();
-    println!("{}", script(&["check", "base", "second", "merged"]));
+    println!("{}", script(&["check", "base", "second", "merged", &second]));
 
     let compared = ada.run(&format!("evaluate notes --model base --model {first} --model {second} --target answer --context 48 --epsilon 1 --json"));
     let compared: Value = serde_json::from_str(&compared.ok()).unwrap();
     assert_eq!(compared["models"].as_array().unwrap().len(), 3, "{compared}");
+    for stage in [1, 2] {
+        let metrics = compared["models"][stage]["metrics"].as_array().unwrap();
+        let loss = metrics.iter().find(|metric| metric["name"] == "bits_per_token").unwrap();
+        let [low, high] = ["low", "high"].map(|end| loss["difference"][end].as_f64().unwrap());
+        assert!(low < high, "{compared}");
+    }
+    println!("{compared:#}");
 
     federation.nodes[0]
         .call(&["dataset", "withdraw", "--name", "notes", "--reason", "A test.", "--yes"])
