@@ -54,7 +54,7 @@ fn score_rows(
         let base = base.map(|base| trainer.window_losses(base, windows)).transpose()?;
         let base = base.as_ref().unwrap_or(&model);
         // Every row gets an entry, so that no row's result can move to another unit.
-        scored.extend((0..chunk.len()).map(|at| {
+        scored.extend(chunk.iter().enumerate().map(|(at, row)| {
             let [model, base] = [&model, base].map(|all| all.get(at).copied().unwrap_or_default());
             let tokens = model.tokens.max(base.tokens);
             // A trainer reports no tokens for a row on which a model fails.
@@ -62,7 +62,12 @@ fn score_rows(
                 let nats = if losses.tokens == tokens { losses.nats } else { f64::INFINITY };
                 RowScore { nats, correct: losses.correct }
             };
-            ScoredRow { tokens, model: score(model), base: score(base) }
+            ScoredRow {
+                tokens,
+                is_cut: dataset.is_text_cut(*row),
+                model: score(model),
+                base: score(base),
+            }
         }));
     }
     Ok(scored)

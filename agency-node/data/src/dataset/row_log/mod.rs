@@ -94,6 +94,14 @@ impl Dataset {
         counts
     }
 
+    /// Whether a record's text or answer was truncated to the context.
+    pub fn is_text_cut(&self, record: u32) -> bool {
+        let origin = self.log.origin_of.row(record as usize).first();
+        let origin = origin.and_then(|at| self.log.origins.get(*at as usize));
+        let cut = RowOutcome::changed(Change::Cut, RowCause::Text);
+        origin.is_some_and(|origin| origin.changes.contains(&cut))
+    }
+
     /// Returns the number of privacy units that have no record, because all of their rows were left out.
     pub fn units_without_records(&self) -> usize {
         match &self.persons {

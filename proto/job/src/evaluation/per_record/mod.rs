@@ -76,6 +76,8 @@ pub struct RowScore {
 pub struct ScoredRow {
     /// The number of target tokens.
     pub tokens: u64,
+    /// Whether the answer was truncated to the context. It then counts as no exact match, because its end is not scored.
+    pub is_cut: bool,
     /// The model's result.
     pub model: RowScore,
     /// The base's result.
@@ -99,8 +101,9 @@ pub fn unit_vector(rows: &[ScoredRow]) -> [f64; PER_RECORD_LEN] {
             if score.nats.is_finite() { (score.nats / LOSS_CAP).clamp(0.0, cap) } else { cap }
         };
         // Greedy decoding reproduces an answer exactly if every one of its tokens is ranked first.
-        let matches =
-            |score: RowScore| usize::from(score.nats.is_finite() && score.correct >= row.tokens);
+        let matches = |score: RowScore| {
+            usize::from(!row.is_cut && score.nats.is_finite() && score.correct >= row.tokens)
+        };
         vector[2 * matches(row.model) + matches(row.base)] += MATCH_WEIGHT / count;
         model += capped(row.model) / tokens;
         base += capped(row.base) / tokens;

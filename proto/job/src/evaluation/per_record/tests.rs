@@ -43,7 +43,7 @@ fn row(tokens: u64, bits: [f64; 2], matches: [bool; 2]) -> ScoredRow {
         nats: bits[at] * LN_2 * tokens as f64,
         correct: if matches[at] { tokens } else { tokens / 2 },
     };
-    ScoredRow { tokens, model: score(0), base: score(1) }
+    ScoredRow { tokens, is_cut: false, model: score(0), base: score(1) }
 }
 
 fn sum(units: impl IntoIterator<Item = Vec<ScoredRow>>) -> [f64; PER_RECORD_LEN] {
@@ -81,7 +81,7 @@ proptest! {
     ) {
         let scored = |(tokens, nats, correct): (u64, [f64; 2], [u64; 2])| {
             let score = |at: usize| RowScore { nats: nats[at], correct: correct[at] };
-            ScoredRow { tokens, model: score(0), base: score(1) }
+            ScoredRow { tokens, is_cut: false, model: score(0), base: score(1) }
         };
         let rows: Vec<ScoredRow> = rows.into_iter().map(scored).collect();
         prop_assert!(norm(&unit_vector(&rows)) < RECORD_NORM);
@@ -183,4 +183,12 @@ fn intervals_cover_with_few_answers_and_without_noise() {
         let results = precision(answers, sigma, &mut random);
         assert!(results.iter().all(|[_, coverage]| *coverage >= 0.93), "{answers}: {results:?}");
     }
+}
+
+#[test]
+fn a_cut_answer_is_no_exact_match() {
+    let whole = row(8, [1.0, 2.0], [true, true]);
+    let cut = unit_vector(&[ScoredRow { is_cut: true, ..whole }]);
+    assert_eq!((cut[0], cut[BOTH]), (MATCH_WEIGHT, 0.0));
+    assert_eq!(cut[MODEL_LOSS..], unit_vector(&[whole])[MODEL_LOSS..]);
 }
