@@ -12,7 +12,7 @@ use tributary_job::{JobSpec, have_same_tokenizer};
 use tributary_render::{Section, Table, format_sections};
 
 use super::metrics::format_with_margin;
-use super::per_record::BITS_PER_TOKEN;
+use super::per_record::{BITS_PER_TOKEN, cap_warning};
 use super::{ModelCard, Quality};
 
 /// The figures of a card that are left out: they follow from others, depend on the tokenizer, or are biased by noise.
@@ -92,6 +92,7 @@ impl Comparison {
                      larger epsilon"
                 ));
             }
+            warnings.extend(model.figure(BITS_PER_TOKEN).and_then(|bits| cap_warning(name, bits)));
             if let Some(first) = first.filter(|first| !model.has_tokens_of(first)) {
                 warnings.push(format!(
                     "{name} and {} split texts into different tokens, so their bits per token are not compared",

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use tributary_job::Job;
-use tributary_job::evaluation::{Interval, PairedIntervals, ScoreSums, z_score};
+use tributary_job::evaluation::{Interval, LOSS_CAP, PairedIntervals, ScoreSums, z_score};
 use tributary_render::{Section, Table};
 
 use super::metrics::{Figure, figure, format_with_margin, nats_to_bits, perplexity};
@@ -11,6 +11,9 @@ use super::metrics::{Figure, figure, format_with_margin, nats_to_bits, perplexit
 /// The names of the metrics that are also measured for the base.
 pub(super) const BITS_PER_TOKEN: &str = "bits_per_token";
 const EXACT_MATCH: &str = "exact_match";
+
+/// A mean loss above this share of the cap suggests that the losses of many texts were clipped.
+const NEAR_CAP: f64 = 0.75;
 
 /// One metric of the pretrained base, measured on the same records as the model.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -108,10 +111,37 @@ pub(super) fn base_section(figures: &[Figure], base: &[BaseFigure]) -> Option<Se
         "{verdict} The pretrained model without any adapters was evaluated on the same records. Margins are those of \
          95 % intervals."
     );
+    let of_base = base.iter().find(|figure| figure.name == BITS_PER_TOKEN)?.base;
+    let intro = match cap_warning("the base", of_base) {
+        Some(warning) => format!("{intro} Note that {warning}."),
+        None => intro,
+    };
     Some(Section::new(title).paragraph(intro).table(table.rows(base.iter().filter_map(row))))
+}
+
+/// Returns a warning if a model's bits per token are near the value at which each text's loss is clipped.
+pub(super) fn cap_warning(model: &str, bits: Interval) -> Option<String> {
+    let cap = LOSS_CAP / std::f64::consts::LN_2;
+    (bits.value > NEAR_CAP * cap).then(|| {
+        format!(
+            "the loss of {model} is near the {cap:.1} bits per token at which each text's loss is clipped, so it may be \
+             much larger, and so may a gain over it"
+        )
+    })
 }
 
 /// Whether the job's records have answers that a model can reproduce, unlike windows of plain text.
 fn has_answers(job: &Job) -> bool {
     !job.spec().data.has_documents()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_loss_near_the_cap_is_warned_of() {
+        let warning = |value| cap_warning("it", Interval { value, low: value, high: value });
+        assert!(warning(11.5).unwrap().contains("11.5 bits") && warning(8.0).is_none());
+    }
 }
