@@ -137,3 +137,25 @@ fn classifiers_are_compared_on_their_held_out_records() {
         tributary(folder, "evaluate --data tables t --model trees --target noise", false);
     assert!(error.contains("leave out --target"), "{error}");
 }
+
+#[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
+fn tables_are_read_as_the_run_of_the_model_read_its_own() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let row = |row: u32| {
+        let age = 20 + row * 37 % 61;
+        let label = if age > 50 { "yes" } else { "no" };
+        if row.is_multiple_of(4) { "-9,yes\n".to_owned() } else { format!("{age},{label}\n") }
+    };
+    write_tables(folder, "age,y", &(0..900).map(row).collect::<Vec<_>>());
+    tributary(folder, "new t.csv --target y --missing=-9 --epsilon none --out job", true);
+    tributary(folder, "run job/scenario.toml --rounds 10 --out trees --no-comparisons", true);
+    let accuracy = |options: &str| {
+        let result =
+            evaluate(folder, &format!("--model trees --holdout 1 --epsilon none{options}"));
+        figure(&result, 0, "accuracy", "interval")[0]
+    };
+    // As an age, -9 would be clamped to that of the youngest, whose label is the other one.
+    assert!(accuracy("") > 0.95 && accuracy(" --missing=-8") < 0.8);
+}

@@ -41,8 +41,11 @@ impl Candidate {
         let Some(folder) = Path::new(base).canonicalize().ok().filter(|path| path.is_dir()) else {
             return Ok(Self { name: printable(name), base: base.to_owned(), trained: None });
         };
-        let card = read_card(&folder).ok();
-        let trained = Release::open(&folder)?.map(|release| Trained {
+        let release = Release::open(&folder)?;
+        let is_own =
+            |card: &ModelCard| release.as_ref().is_some_and(|own| own.job_hash == card.job_hash);
+        let card = read_card(&folder).ok().filter(is_own);
+        let trained = release.map(|release| Trained {
             data: release.description.data,
             model: release.description.model,
             holdout: card.as_ref().and_then(|card| card.training.holdout),

@@ -19,7 +19,7 @@ pub struct EvaluateArgs {
     #[arg(long, value_name = "COLUMN")]
     pub target: Option<String>,
     /// The prompt that precedes each answer, with column names in braces, as in "Summarize: {report}" [default: that of
-    /// an earlier job, or the columns with conventional names, such as `question`].
+    /// an earlier job with the same target, or the columns with conventional names, such as `question`].
     #[arg(long, value_name = "TEXT")]
     pub prompt: Option<String>,
     /// The maximum number of tokens per record [default: that of an earlier job, or 256, or 512 for conversations].
@@ -42,13 +42,6 @@ pub struct EvaluateArgs {
     /// The form of the results.
     #[command(flatten)]
     pub output: Output,
-}
-
-impl EvaluateArgs {
-    /// Whether the options say how texts are read.
-    pub(super) fn names_columns(&self) -> bool {
-        self.target.is_some() || self.prompt.is_some() || self.context.is_some()
-    }
 }
 
 fn parse_share(text: &str) -> Result<f64, &'static str> {

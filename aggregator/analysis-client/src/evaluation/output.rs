@@ -4,6 +4,7 @@ use anyhow::Result;
 use tributary_job::JobSpec;
 use tributary_model_files::card::ModelCard;
 use tributary_model_files::card::comparison::{Comparison, Evaluated};
+use tributary_value::terminal::printable;
 
 use super::{EvaluateArgs, Evaluation, PlannedJob};
 
@@ -33,7 +34,7 @@ impl Evaluation {
         self.describe(delta).iter().for_each(|line| println!("{line}"));
     }
 
-    /// Describes each job in a line, and their cost in another.
+    /// Describes what each job reads, and the cost of all.
     #[must_use]
     pub fn describe(&self, delta: f64) -> Vec<String> {
         let line = |PlannedJob { candidate, holdout, .. }: &PlannedJob| {
@@ -56,7 +57,12 @@ impl Evaluation {
                 ),
             }
         });
-        self.jobs.iter().map(line).chain(cost).collect()
+        self.jobs
+            .iter()
+            .flat_map(|job| [Some(line(job)), describe_texts(job)])
+            .flatten()
+            .chain(cost)
+            .collect()
     }
 
     /// Compares the models. `finished` has the outcome of each job, in the order of [`Evaluation::jobs`].
@@ -83,4 +89,19 @@ impl Evaluation {
         }
         Ok(())
     }
+}
+
+/// Describes the columns and the unit of a language model's evaluation.
+fn describe_texts(PlannedJob { candidate, data, .. }: &PlannedJob) -> Option<String> {
+    let text = data.text.as_ref().filter(|_| data.is_language_model())?;
+    let inputs: Vec<&str> = text.prompt_columns().collect();
+    let prompt = if inputs.is_empty() { String::new() } else { format!(" from {inputs:?}") };
+    let unit = data.person_column.as_ref().map(|column| format!("person in {column:?}"));
+    Some(printable(&format!(
+        "{} predicts {:?}{prompt}, with a context of {} tokens, and each {} counts once",
+        candidate.name,
+        text.column,
+        text.context,
+        unit.as_deref().unwrap_or("record")
+    )))
 }

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use tributary_job::spec::DataSpec;
+use tributary_job::spec::{DataSpec, TextSpec};
 use tributary_job::{JobSpec, have_same_tokenizer};
 use tributary_value::terminal::printable;
 
 use super::{Candidate, EvaluateArgs, Evaluation, PlannedJob, Row, read_card};
 
-/// Drafts and pins the job that would tune the model with this name or folder on the dataset.
-pub type DraftTuning<'a> = &'a mut dyn FnMut(&str) -> Result<JobSpec>;
+/// Drafts and pins the job that would tune the model with this name or folder on the dataset, with these options.
+pub type DraftTuning<'a> = &'a mut dyn FnMut(&str, &EvaluateArgs) -> Result<JobSpec>;
 
 impl Evaluation {
     /// Plans the jobs. `columns` are those that the dataset is known to have.
@@ -63,7 +63,7 @@ impl Evaluation {
         let job =
             |data: DataSpec, holdout| PlannedJob { candidate: candidate.clone(), data, holdout };
         let Some(trained) = &candidate.trained else {
-            let data = draft(&candidate.base)?.data;
+            let data = draft(&candidate.base, args)?.data;
             let problem = "it has no trained head, so it predicts no label: tune it, and name that job instead";
             ensure!(data.is_language_model(), problem);
             if let Ok(card) = read_card(Path::new(&candidate.base)) {
@@ -74,13 +74,12 @@ impl Evaluation {
             }
             return Ok(job(data, 1.0));
         };
-        let is_known =
-            |name: &String| columns.iter().any(|column| column.eq_ignore_ascii_case(name));
-        let has_columns = text_columns(&trained.data).iter().all(is_known);
-        let keeps_reading =
-            !trained.model.tunes_language_model() || (has_columns && !args.names_columns());
-        let mut data =
-            if keeps_reading { trained.data.clone() } else { draft(&candidate.base)?.data };
+        let mut data = if trained.model.tunes_language_model() {
+            read_texts(args, &trained.data, columns, |args| Ok(draft(&candidate.base, args)?.data))?
+        } else {
+            check_fixed_texts(args, &trained.data)?;
+            trained.data.clone()
+        };
         if let Some(target) = args.target.as_ref().filter(|_| data.has_label()) {
             let label = &data.label.column;
             ensure!(
@@ -88,7 +87,7 @@ impl Evaluation {
                 "it predicts {label:?}: leave out --target"
             );
         }
-        if let Some(person) = args.person.as_ref().filter(|_| keeps_reading) {
+        if let Some(person) = &args.person {
             data.person_column = Some(person.clone()).filter(|person| person != "none");
         }
         // An evaluation reads no groups, which enter the split unless it is by person.
@@ -176,6 +175,47 @@ impl Evaluation {
         };
         bail!("{}, but {}: {remedy}", describe(first), describe(other))
     }
+}
+
+/// Returns how a tuned language model reads the dataset. Each option that `args` lacks is that of its job, whose section
+/// is `earlier`, as far as the dataset has that job's columns. The job's prompt suits only the job's own answers.
+pub(super) fn read_texts(
+    args: &EvaluateArgs,
+    earlier: &DataSpec,
+    columns: &[String],
+    draft: impl FnOnce(&EvaluateArgs) -> Result<DataSpec>,
+) -> Result<DataSpec> {
+    let Some(text) = &earlier.text else { return draft(args) };
+    let is_known = |name: &String| columns.iter().any(|column| column.eq_ignore_ascii_case(name));
+    let has_same_target =
+        args.target.as_ref().is_none_or(|target| target.eq_ignore_ascii_case(&text.column));
+    let context = args.context.unwrap_or(text.context);
+    if has_same_target && args.prompt.is_none() && text_columns(earlier).iter().all(is_known) {
+        let text = TextSpec { context, ..text.clone() };
+        return Ok(DataSpec { text: Some(text), ..earlier.clone() });
+    }
+    // If the job's prompt lacks a column, the draft detects both prompt and answer anew.
+    let own_target =
+        Some(text.column.clone()).filter(|name| is_known(name) && args.prompt.is_some());
+    draft(&EvaluateArgs {
+        target: args.target.clone().or(own_target),
+        context: Some(context),
+        person: args.person.clone().or_else(|| earlier.person_column.clone().filter(is_known)),
+        ..args.clone()
+    })
+}
+
+/// Refuses options that ask a model to read texts differently, if it has no pretrained base that could.
+fn check_fixed_texts(args: &EvaluateArgs, data: &DataSpec) -> Result<()> {
+    let Some(text) = &data.text else { return Ok(()) };
+    let target = args.target.as_ref().filter(|_| data.is_language_model());
+    ensure!(
+        target.is_none_or(|target| target.eq_ignore_ascii_case(&text.column))
+            && args.context.is_none_or(|context| context == text.context)
+            && (args.prompt.is_none() || args.prompt == text.prompt),
+        "it reads texts only as its job did: leave out --target, --prompt and --context"
+    );
+    Ok(())
 }
 
 /// Returns the columns of texts and prompts that a job reads.

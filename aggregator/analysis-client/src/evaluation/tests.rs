@@ -38,7 +38,7 @@ fn earlier(name: &str, job: &str, holdout: Option<f64>) -> Candidate {
 fn plan(options: &str, candidates: &[Candidate]) -> Result<Evaluation> {
     let cli = Cli::parse_from(format!("evaluate d --model m {options}").split_whitespace());
     let columns = ["question".to_owned(), "answer".to_owned()];
-    Evaluation::plan(&cli.args, candidates, &columns, &mut |_| Ok(JobSpec::from_toml(JOB)?))
+    Evaluation::plan(&cli.args, candidates, &columns, &mut |_, _| Ok(JobSpec::from_toml(JOB)?))
 }
 
 #[test]
@@ -57,6 +57,32 @@ fn an_earlier_job_is_evaluated_on_its_held_out_records_or_with_a_warning() {
         assert_eq!(evaluation.jobs[0].holdout, holdout, "{options} {stated:?}");
         assert_eq!(!evaluation.warnings.is_empty(), warns, "{options} {stated:?}");
     }
+}
+
+#[test]
+fn an_option_replaces_only_its_own_setting_of_the_earlier_job() {
+    let job = JOB.replace("{question}", "Q: {question}") + "data.person_column = \"who\"";
+    let trained = JobSpec::from_toml(&job).unwrap().data;
+    let columns = ["question", "answer", "who"].map(str::to_owned);
+    let read = |options: &str| {
+        let cli = Cli::parse_from(format!("evaluate d --model m {options}").split(' '));
+        planning::read_texts(&cli.args, &trained, &columns, |args| {
+            anyhow::bail!("{:?} {:?} {:?}", args.target, args.context, args.person)
+        })
+    };
+    for options in ["--context 32", "--target answer"] {
+        assert_eq!(read(options).unwrap(), trained);
+    }
+    let longer = read("--context 64").unwrap().text.unwrap();
+    assert_eq!((longer.context, longer.prompt.as_deref()), (64, Some("Q: {question}")));
+    let drafted = read("--prompt {question}").unwrap_err().to_string();
+    assert_eq!(drafted, r#"Some("answer") Some(32) Some("who")"#);
+
+    // A model without a pretrained base cannot read otherwise.
+    let from_scratch = [earlier("job", &job, Some(0.1))];
+    assert!(plan("--context 64", &from_scratch).is_err());
+    let lines = plan("--context 32", &from_scratch).unwrap().describe(1e-6);
+    assert!(lines[1].contains("each person in \"who\""), "{lines:?}");
 }
 
 #[test]

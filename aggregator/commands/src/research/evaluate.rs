@@ -80,11 +80,11 @@ impl Evaluate {
 
         let columns =
             drafting::offered_columns(&entries, &args.dataset).map_err(anyhow::Error::msg)?;
-        let evaluation = Evaluation::plan(args, &candidates, &columns, &mut |base| {
-            let draft = drafting::write(&self.request(Some(base)), &scope, &mut |_| None);
+        let evaluation = Evaluation::plan(args, &candidates, &columns, &mut |base, args| {
+            let draft = drafting::write(&self.request(args, Some(base)), &scope, &mut |_| None);
             pin(&draft.map_err(anyhow::Error::msg)?.0)
         })?;
-        let mut request = self.request(None);
+        let mut request = self.request(args, None);
         if let Some(data) = evaluation.jobs.first().map(|job| &job.data) {
             let text = data.text.as_ref().filter(|_| data.is_language_model());
             request.options.target =
@@ -132,8 +132,7 @@ impl Evaluate {
     }
 
     /// Returns the options of a draft for the dataset, which tunes `base` if there is one.
-    fn request(&self, base: Option<&str>) -> DraftRequest {
-        let args = &self.args;
+    fn request(&self, args: &EvaluateArgs, base: Option<&str>) -> DraftRequest {
         let tuning = TuningOptions {
             base: base.map(str::to_owned),
             prompt: args.prompt.clone(),

@@ -146,7 +146,8 @@ pub struct PooledTable {
 }
 
 /// Writes the rows of all agencies into one CSV file, with the columns that all of them have. What the agencies'
-/// cards state about these columns is written into a card beside that file.
+/// cards state about these columns is written into a card beside that file. The numbers in the columns `numbers` are
+/// converted to one format.
 ///
 /// # Errors
 /// If no agency has the table, a file cannot be read, or `out` exists or cannot be written.
@@ -154,13 +155,14 @@ pub fn pool(
     folder: &Path,
     table: &str,
     settings: &FileSettings,
+    numbers: &NumberColumns,
     out: &Path,
 ) -> Result<PooledTable, SimulationError> {
     settings.check()?;
     let mut files = Vec::new();
     let tables = Tables::find(folder, table, settings)?;
     for own in &tables.agencies {
-        let file = settings.tables.detect_file_format(own.path(), &NumberColumns::every());
+        let file = settings.tables.detect_file_format(own.path(), numbers);
         files.push((own.agency.clone(), file.map_err(with_options)?));
     }
     let mut headers = Vec::new();
@@ -252,7 +254,8 @@ mod tests {
     fn pooling_unifies_column_order_and_number_formats_and_overwrites_no_file() {
         let (root, settings) = (folder(), FileSettings::default());
         let out = root.path().join("pooled.csv");
-        let pooled = pool(root.path(), "visits", &settings, &out).unwrap();
+        let every = NumberColumns::every();
+        let pooled = pool(root.path(), "visits", &settings, &every, &out).unwrap();
         assert_eq!(
             pooled,
             PooledTable {
@@ -261,8 +264,11 @@ mod tests {
                 ..pooled.clone()
             }
         );
-        assert!(pool(root.path(), "visits", &settings, &out).is_err());
+        assert!(pool(root.path(), "visits", &settings, &every, &out).is_err());
         let expected = "age,agency,agency_folder\n1.5,a,east\n2.25,b,east\n7,c,north\n";
         assert_eq!(fs::read_to_string(&out).unwrap(), expected);
+        let texts = root.path().join("texts.csv");
+        pool(root.path(), "visits", &settings, &NumberColumns::none(), &texts).unwrap();
+        assert!(fs::read_to_string(&texts).unwrap().contains("\"2,25\""));
     }
 }

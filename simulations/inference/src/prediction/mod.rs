@@ -25,7 +25,8 @@ use tributary_training::scoring::evaluation::predict;
 use tributary_training::scoring::numeric_targets::to_label_units;
 
 use labelled::RetainedColumns;
-use rows::{Rows, format_of_run, load, read_in_any_format};
+use rows::{Rows, load};
+pub use rows::{format_of_run, read_in_any_format};
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::data::all_rows;
 use tributary_federation::tables::text_table::add_line;

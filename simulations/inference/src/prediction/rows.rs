@@ -22,7 +22,8 @@ pub(super) struct Rows {
 
 /// Returns the format of the input tables of the run in `folder`. If `table` is below `folder/data`, the run itself
 /// wrote that table, so the default format is returned instead.
-pub(super) fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
+#[must_use]
+pub fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
     let canonical = |path: &Path| path.canonicalize().ok();
     let canonical_paths = canonical(table).zip(canonical(&folder.join("data")));
     let is_written_by_run = canonical_paths.is_some_and(|(table, data)| table.starts_with(data));
@@ -31,7 +32,10 @@ pub(super) fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
 }
 
 /// Reads a table in the first of three candidate formats that gives no error.
-pub(super) fn read_in_any_format<T>(
+///
+/// # Errors
+/// If `read` fails for every format.
+pub fn read_in_any_format<T>(
     [first, others @ ..]: &[TableFormat; 3],
     read: impl Fn(&TableFormat) -> Result<T, SimulationError>,
 ) -> Result<T, SimulationError> {

@@ -8,15 +8,20 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use clap::Parser;
 use toml::Value;
-use tributary_analysis_client::evaluation::{Candidate, EvaluateArgs, Evaluation, FinishedJob};
+use tributary_analysis_client::evaluation::{
+    Candidate, EvaluateArgs, Evaluation, FinishedJob, PlannedJob,
+};
 use tributary_data::{Dataset, TokenizerCache};
 use tributary_drafting::{default_delta, sanitise_name};
 use tributary_evidence::replay::Replay;
-use tributary_federation::query::{LocalFiles, catalogue};
+use tributary_federation::query::catalogue::{self, PooledTable};
+use tributary_federation::query::{FileSettings, LocalFiles};
 use tributary_federation::rounds::{self, Setup};
 use tributary_federation::tables::data::declared_records;
 use tributary_federation::tables::partition::TestRecords;
+use tributary_federation::tables::user_tables::NumberColumns;
 use tributary_federation::trainers::{self, TrainerKind};
+use tributary_inference::prediction::{format_of_run, read_in_any_format};
 use tributary_job::JobSpec;
 use tributary_scenario_loader::scenario::{DataSource, Scenario, load_job};
 
@@ -35,11 +40,12 @@ pub fn run(args: &EvaluateArgs, files: &LocalFiles) -> Result<()> {
     let _tokenizers = TokenizerCache::enable();
     let scratch = tempfile::tempdir().context("cannot create a temporary folder")?;
     let table = scratch.path().join(POOLED_TABLE);
-    let pooled = catalogue::pool(folder, &args.dataset, &files.files, &table)?;
+    let pooled =
+        catalogue::pool(folder, &args.dataset, &files.files, &NumberColumns::none(), &table)?;
     let agencies: BTreeSet<String> =
         pooled.agencies.iter().map(|name| sanitise_name(name)).collect();
     let agencies: Vec<String> = agencies.into_iter().collect();
-    let evaluation = Evaluation::plan(args, &candidates, &pooled.columns, &mut |base| {
+    let evaluation = Evaluation::plan(args, &candidates, &pooled.columns, &mut |base, args| {
         draft(args, base, &table, &pooled.site)
     })?;
     let delta = default_delta(0);
@@ -61,8 +67,15 @@ pub fn run(args: &EvaluateArgs, files: &LocalFiles) -> Result<()> {
         let spinner = progress::steps();
         spinner.set_message(format!("evaluating {}", job.candidate.name));
         // Each job gets its own noise.
-        let outcome = load_scenario(scratch.path(), &pooled.site, &file)
-            .and_then(|scenario| simulate(scenario, scratch.path(), seed.wrapping_add(at)));
+        let outcome =
+            tempfile::tempdir().context("cannot create a temporary folder").and_then(|own| {
+                let pooled = pool_for(job, folder, &args.dataset, &files.files, own.path())?;
+                simulate(
+                    load_scenario(own.path(), &pooled.site, &file)?,
+                    own.path(),
+                    seed.wrapping_add(at),
+                )
+            });
         spinner.finish_and_clear();
         finished.push(outcome.with_context(|| format!("model {}", job.candidate.name))?);
     }
@@ -112,6 +125,24 @@ fn draft(args: &EvaluateArgs, base: &str, table: &Path, site: &str) -> Result<Jo
         anyhow::Error::msg(error.to_string().replace(&pooled, &args.dataset))
     })?;
     load_job(&out.join(JOB)).map_err(without_job_path)
+}
+
+/// Pools the agencies' tables in `data` into the folder `out`. They are read as the simulation that trained the job's model
+/// read its own, because other values would also change which records are held out.
+fn pool_for(
+    job: &PlannedJob,
+    data: &Path,
+    dataset: &str,
+    settings: &FileSettings,
+    out: &Path,
+) -> Result<PooledTable> {
+    let formats =
+        settings.tables.candidates_from_run(&format_of_run(Path::new(&job.candidate.base), data));
+    let numbers = NumberColumns::from_spec(&job.data);
+    Ok(read_in_any_format(&formats, |format| {
+        let settings = FileSettings { tables: format.clone(), ..settings.clone() };
+        catalogue::pool(data, dataset, &settings, &numbers, &out.join(POOLED_TABLE))
+    })?)
 }
 
 /// Returns the scenario that runs the job `file` on all rows of the pooled table in `folder`, whose column `site` names

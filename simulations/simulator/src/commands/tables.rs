@@ -3,6 +3,7 @@
 use anyhow::Result;
 use tributary_federation::query::catalogue::{self, LocalTable};
 use tributary_federation::query::write_card;
+use tributary_federation::tables::user_tables::NumberColumns;
 use tributary_value::number::format_thousands;
 use tributary_value::terminal::{align_columns, printable};
 
@@ -12,7 +13,8 @@ use crate::cli::TablesArgs;
 pub fn run(args: &TablesArgs) -> Result<()> {
     let tables = match (&args.table, &args.pool) {
         (Some(table), Some(out)) => {
-            let pooled = catalogue::pool(&args.data, table, &args.files, out)?;
+            let pooled =
+                catalogue::pool(&args.data, table, &args.files, &NumberColumns::every(), out)?;
             if !pooled.left_out.is_empty() {
                 let names = printable(&pooled.left_out.join(", "));
                 eprintln!("note: omitted columns that some agency lacks: {names}");

@@ -26,6 +26,11 @@ impl NumberColumns {
         Self(None)
     }
 
+    /// Selects no column.
+    pub fn none() -> Self {
+        Self(Some(HashSet::new()))
+    }
+
     /// Selects a job's numeric columns.
     pub fn from_spec(spec: &DataSpec) -> Self {
         let is_number = |feature: &&FeatureSpec| feature.has_numeric_cells();
