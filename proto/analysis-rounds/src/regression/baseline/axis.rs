@@ -3,6 +3,7 @@
 //! Entry and censoring use the same function of time, so splitting a row's follow-up does not change its exposure.
 
 use super::histogram::{self, Counts, Exits};
+use super::tilt::{Level, Tilt};
 use super::{Bin, life_table};
 use crate::regression::design::{Design, Observation};
 use crate::regression::time_grid::TimeGrid;
@@ -13,11 +14,23 @@ const NEGATIVE_THINNING: usize = 3;
 /// Maximum number of bins of [`TimeAxis::first_grid`].
 pub(in crate::regression) const MAX_FIRST_BINS: usize = 130;
 
+/// A bin has a slope, and informs those of its neighbours, only if at most this share of its events is tied.
+const MAX_TIED_SHARE: f64 = 0.5;
+
+/// A bin's hazard is stated at the mean position of its events, but at least this far from the bin's ends.
+const MIN_PIVOT: f64 = 0.1;
+
+/// The events of a bin count as rounded up by at most this multiple of the median over all bins.
+const MAX_RELATIVE_DELAY: f64 = 2.0;
+
 /// Bins of time, with the course of the hazard within each.
 #[derive(Debug, Clone)]
 pub(in crate::regression) struct TimeAxis {
     pub grid: TimeGrid,
     bins: Vec<Bin>,
+    tilts: Vec<Tilt>,
+    /// For each bin, the distance by which its events are moved back because their times were rounded up.
+    delays: Vec<f64>,
     /// The fraction by which coefficients may shrink because clusters of events are treated as tied.
     pub shrinkage: f64,
 }
@@ -69,7 +82,9 @@ impl TimeAxis {
     /// Creates an axis with a constant hazard within each bin.
     pub fn even(grid: TimeGrid) -> Self {
         let bin = Bin { event_position: 0.5, event_share: 0.5, ..Bin::default() };
-        Self { bins: vec![bin; grid.bin_count()], grid, shrinkage: 0.0 }
+        let count = grid.bin_count();
+        let (tilts, delays) = (vec![Tilt::new(0.0); count], vec![0.0; count]);
+        Self { bins: vec![bin; count], grid, tilts, delays, shrinkage: 0.0 }
     }
 
     /// Creates an axis that allows for tied events. `noise` is the standard deviation of the noise in a count.
@@ -81,9 +96,52 @@ impl TimeAxis {
             Counts { events, censored: Exits { count: 0.0, ..events }, later }
         };
         let counts: Vec<Counts> = events.iter().map(counts).collect();
-        let bins = life_table::estimate_bins(&grid, &counts, noise);
+        // Events count as tied only if they are dense both in time and in person-time. With entry times, a bin can have
+        // many events merely because most rows are at risk there.
+        let mut edges = vec![0.0];
+        for (ends, bin) in grid.edges.windows(2).zip(events) {
+            edges.push(edges[edges.len() - 1] + (ends[1] - ends[0]) * bin.at_risk);
+        }
+        let [in_time, in_person_time] = [&grid, &TimeGrid { edges }]
+            .map(|grid| life_table::estimate_bins(grid, &counts, noise));
+        let less_tied = |(a, b): (Bin, Bin)| if b.tied_share < a.tied_share { b } else { a };
+        let bins: Vec<Bin> = in_time.into_iter().zip(in_person_time).map(less_tied).collect();
         let shrinkage = life_table::binning_error(&bins, &counts, noise).shrinkage;
-        Self { grid, bins, shrinkage }
+        let (tilts, delays) = (vec![Tilt::new(0.0); bins.len()], delays(&grid, &bins, noise));
+        Self { grid, bins, tilts, delays, shrinkage }
+    }
+
+    /// Returns the axis whose hazards have slopes within the bins. `log_hazards` has the logarithm of each bin's hazard at
+    /// its pivot times its width, or `None` for a bin that is left out.
+    pub fn tilted(&self, log_hazards: &[Option<f64>]) -> Self {
+        let level = |(bin, log_hazard): (usize, &Option<f64>)| {
+            let (width, tied_share) = (self.width(bin), self.bins[bin].tied_share);
+            let log_hazard = log_hazard.filter(|_| tied_share <= MAX_TIED_SHARE)?;
+            let time = self.grid.edges[bin] + self.pivot(bin) * width;
+            Some((
+                bin,
+                Level { time, log_rate: log_hazard + libm::log((1.0 - tied_share) / width) },
+            ))
+        };
+        let levels: Vec<(usize, Level)> =
+            log_hazards.iter().enumerate().filter_map(level).collect();
+        let (mut axis, at) = (self.clone(), |index: usize| levels.get(index).map(|pair| pair.1));
+        for (index, (bin, own)) in levels.iter().enumerate() {
+            let (before, after) = (index.checked_sub(1).and_then(at), at(index + 1));
+            axis.tilts[*bin] = Tilt::between(before, *own, after, self.width(*bin));
+        }
+        axis
+    }
+
+    /// Returns the position at which a bin's hazard does not depend on its slope.
+    fn pivot(&self, bin: usize) -> f64 {
+        self.bins[bin].event_position.clamp(MIN_PIVOT, 1.0 - MIN_PIVOT)
+    }
+
+    /// Returns a bin's mean hazard divided by that at its pivot.
+    pub fn mean_over_pivot(&self, bin: usize) -> f64 {
+        let tied_share = self.bins[bin].tied_share;
+        tied_share + (1.0 - tied_share) * self.tilts[bin].mean_over(self.pivot(bin))
     }
 
     pub fn bin_count(&self) -> usize {
@@ -111,21 +169,40 @@ impl TimeAxis {
     pub fn span(&self, observation: Observation) -> Span {
         let (first, entry) = self.grid.locate(observation.entry);
         let (last, exit) = self.grid.locate(observation.duration);
-        let bin = &self.bins[last];
+        let share = |bin: usize, position: f64, share_of_ties: f64| {
+            let tied_share = self.bins[bin].tied_share;
+            (1.0 - tied_share) * self.tilts[bin].share(position) + tied_share * share_of_ties
+        };
+        let follows_ties =
+            |bin: usize, position| f64::from(position >= self.bins[bin].at_risk_from);
         let entry_share = if observation.entry.is_finite() {
-            self.bins[first].censored_share(entry)
+            share(first, entry, follows_ties(first, entry))
         } else {
             0.0
         };
-        let exit_share = if observation.outcome == 1.0 {
-            // As in Efron's method, tied events are exposed to about half of their own hazard. Times that were rounded
-            // up, such as whole years, show as a mean position beyond the middle, and are moved back alike.
-            let delay = (bin.event_position - 0.5).max(0.0) * 2.0 * (1.0 - bin.event_share);
-            (1.0 - bin.tied_share) * (exit - delay).max(0.0) + bin.tied_share * bin.event_share
-        } else {
-            bin.censored_share(exit)
-        };
+        // As in Efron's method, tied events are exposed to about half of their own hazard.
+        let event = observation.outcome;
+        let share_of_ties =
+            event * self.bins[last].event_share + (1.0 - event) * follows_ties(last, exit);
+        let exit_share = share(last, exit - event * self.delays[last], share_of_ties);
         let exit_share = if first == last { exit_share.max(entry_share) } else { exit_share };
         Span { stratum: observation.stratum, first, entry_share, last, exit_share }
     }
+}
+
+/// Returns the distance by which each bin's events are moved back. Times that were rounded up, such as whole years, show as
+/// a mean position beyond the middle. Rounding shifts all bins by the same time, whereas a rise of the hazard or of the rows
+/// at risk can shift a single wide bin by far more.
+fn delays(grid: &TimeGrid, bins: &[Bin], noise: f64) -> Vec<f64> {
+    let with_widths = || bins.iter().zip(grid.edges.windows(2).map(|ends| ends[1] - ends[0]));
+    let visible = with_widths().filter(|(bin, _)| bin.events > 2.0 * noise);
+    let mut shifts: Vec<f64> =
+        visible.map(|(bin, width)| (bin.event_position - 0.5) * width).collect();
+    shifts.sort_by(f64::total_cmp);
+    let median = shifts.get(shifts.len().saturating_sub(1) / 2).copied().unwrap_or(0.0);
+    let delay = |(bin, width): (&Bin, f64)| {
+        let shift = (bin.event_position - 0.5).min(MAX_RELATIVE_DELAY * median / width);
+        shift.max(0.0) * 2.0 * (1.0 - bin.event_share)
+    };
+    with_widths().map(delay).collect()
 }

@@ -18,6 +18,7 @@ mod intervals;
 mod life_table;
 #[cfg(test)]
 mod tests;
+mod tilt;
 
 pub(super) use axis::{BinEvents, MAX_FIRST_BINS, Span, TimeAxis};
 pub(super) use centring::{Centring, Step};

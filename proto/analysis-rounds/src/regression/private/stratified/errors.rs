@@ -1,8 +1,9 @@
 //! What the errors of the hazards and of the risk sets' means add to the covariance of a noisy stratified Cox model.
 //!
 //! The score's error is the sum, over all time at risk, of the hazard's error times that of the mean. Their noise is
-//! independent, so it adds a variance, which is found by simulating that noise. Within a bin or cell both are taken to be constant, which causes a bias where
-//! both have a trend. That bias is estimated from the neighbours, and its square is added.
+//! independent, so it adds a variance, which is found by simulating that noise. Within a cell both are taken to be constant,
+//! and within a bin the hazard's slope is only approximate, which causes a bias where both have a trend. That bias is
+//! estimated from the neighbours, and its square is added.
 
 use super::surface::{Effect, Surface};
 use crate::linear_algebra::{Matrix, add_scaled, dot};
@@ -14,6 +15,9 @@ use crate::regression::scores::Point;
 
 /// The trend within a bin is at most this multiple of the difference between neighbouring bins.
 const MAX_RELATIVE_SPREAD: f64 = 2.0;
+
+/// The slope of the hazard within a bin is assumed to be wrong by this fraction.
+const SLOPE_ERROR: f64 = 0.5;
 
 /// The trends within a stratum that has one cell cannot be measured. They are assumed to move the score by this many
 /// standard deviations of a term for each event, in a direction that differs between strata.
@@ -70,7 +74,8 @@ impl ScoreErrors {
             let share = (axis.event_spread(bin) / distance).min(MAX_RELATIVE_SPREAD / steps);
             // The variance of a uniform distribution is a twelfth of its squared width.
             let factor = by_bin[bin] * share * share / 12.0;
-            add_scaled(&mut bias, factor * time_factors[bin] * change.log_hazard, &change.mean);
+            let hazard_error = SLOPE_ERROR * change.log_hazard;
+            add_scaled(&mut bias, factor * time_factors[bin] * hazard_error, &change.mean);
             let square = Matrix::from_fn(size, |a, b| change.mean[a] * change.mean[b]);
             trend_information = trend_information.plus(factor, &square);
         }
@@ -187,7 +192,7 @@ pub(super) fn include(
     add_scaled(&mut moved, -1.0, measured_at);
     let squared_distance = dot(&moved, &newton.information.apply(&moved)) / newton.variance;
     let (mut binning, mut lag) = (bread.apply(&errors.bias), to_original_units.apply(&moved));
-    let mut is_trend = vec![false; count];
+    let (mut is_trend, mut inflation) = (vec![false; count], vec![1.0; count]);
     for (index, term) in fit.terms.iter_mut().enumerate() {
         let trend_share = share(trends[(index, index)], index);
         let noise_share = share(errors.noise_information * spread[(index, index)], index);
@@ -195,6 +200,8 @@ pub(super) fn include(
         binning[index] /= newton.units * (1.0 - trend_share).max(0.1);
         lag[index] *= (squared_distance / 2.0 + noise_share).min(1.0);
         is_trend[index] = trend_share > MAX_TREND_SHARE;
+        // The hazard's slopes follow the coefficients, so the trends within bins carry no information about them.
+        inflation[index] = 1.0 / (1.0 - trend_share).max(0.5);
         let within = newton.information[(index, index)] / newton.variance;
         if noise_share > MAX_NOISE_SHARE
             || within < MIN_WITHIN_RATIO * surface.variance_between(index)
@@ -207,7 +214,8 @@ pub(super) fn include(
         Matrix::from_fn(count, |a, b| binning[a] * binning[b] + shrinkage(a) * shrinkage(b));
     let variance = errors.variance / (newton.units * newton.units);
     fit.covariance = Matrix::from_fn(count, |a, b| {
-        fit.covariance[(a, b)] + variance * spread[(a, b)] + squared_bias[(a, b)] + lag[a] * lag[b]
+        let random = fit.covariance[(a, b)] + variance * spread[(a, b)];
+        inflation[a] * inflation[b] * random + squared_bias[(a, b)] + lag[a] * lag[b]
     });
     fit.has_coarse_times = (0..count).any(|term| {
         let own = (term, term);

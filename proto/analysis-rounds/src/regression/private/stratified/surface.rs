@@ -1,7 +1,8 @@
 //! The running estimates of the hazard and of the mean terms of the rows at risk, in every step.
 //!
 //! Both are the sum of an effect of the step's bin, which all strata share, and an effect of its cell. The hazard is that
-//! of a row with the mean terms, so it changes little with the coefficients.
+//! of a row with the mean terms, so it changes little with the coefficients. Within a bin, the hazard has the slope that
+//! the bins' effects suggest.
 
 use std::f64::consts::SQRT_2;
 
@@ -193,7 +194,14 @@ impl Surface {
             log_hazard: effect.log_hazard - dot(&effect.mean, &point.parameters),
             mean: point.whitening.apply(&effect.mean),
         });
-        let steps = evaluated.bins.iter().cycle().zip(&self.cells.of_step).zip(&self.events);
+        let mut bins = evaluated.bins;
+        let level = |(bin, events): (&Effect, &f64)| (*events > 0.0).then_some(bin.log_hazard);
+        let levels: Vec<_> = bins.iter().zip(&self.solver.events.bins).map(level).collect();
+        let axis = self.axis.tilted(&levels);
+        for (index, bin) in bins.iter_mut().enumerate() {
+            bin.log_hazard += libm::log(axis.mean_over_pivot(index));
+        }
+        let steps = bins.iter().cycle().zip(&self.cells.of_step).zip(&self.events);
         let step = |((bin, cell), events): ((&Effect, &usize), &f64)| {
             let (own, mut centre) = (&evaluated.cells[*cell], bin.mean.clone());
             add_scaled(&mut centre, 1.0, &own.mean);
@@ -204,7 +212,7 @@ impl Surface {
                 centre,
             }
         };
-        Centring::new(self.axis.clone(), &steps.map(step).collect::<Vec<_>>())
+        Centring::new(axis, &steps.map(step).collect::<Vec<_>>())
     }
 }
 

@@ -6,7 +6,7 @@ use crate::distributions::{Z_95, chi_square_p_value};
 use crate::linear_algebra::dot;
 use crate::regression::Fit;
 use crate::regression::tests::Random;
-use crate::{Sensitivity, Table};
+use crate::{Method, PublishedSum, Sensitivity, Table};
 
 /// The noise of one round at about epsilon 1 and 4.
 const NOISES: [f64; 2] = [22.0, 6.1];
@@ -54,6 +54,21 @@ fn little_noise_gives_nearly_the_exact_fit() {
 }
 
 #[test]
+fn few_wide_bins_of_age_do_not_confound_a_term_that_follows_age() {
+    let (setup, rows) = (AGE.setup(false), AGE.draw(3000, &mut Random(7)));
+    // The sums state a noise that leaves room for three bins, but have none, so any difference is the method's bias.
+    let mut sums = Vec::new();
+    for _ in 0..setup.model.shape(&setup.context).unwrap().rounds {
+        let values = setup.sum(&sums, &rows, Sensitivity::One);
+        sums.push(PublishedSum { values, noise: NOISES[0] });
+    }
+    let binned = setup.model.fit(&setup.context, &sums).unwrap();
+    let exact = AGE.setup(true).fit(&rows, 0.0, &mut Random(0)).unwrap();
+    let distance = (binned.terms[0].value - exact.terms[0].value) / exact.covariance[(0, 0)].sqrt();
+    assert!(distance.abs() < 0.5, "{distance}");
+}
+
+#[test]
 fn a_small_table_in_which_everybody_has_the_event_gives_an_estimate() {
     let mut random = Random(8);
     let spell = |index: u32| {
@@ -69,7 +84,7 @@ fn a_small_table_in_which_everybody_has_the_event_gives_an_estimate() {
             .unwrap();
         let error = fit.covariance[(1, 1)].sqrt();
         let is_shown = fit.terms[1].withheld.is_none();
-        assert!(is_shown && error < 0.25 && fit.terms[1].value.abs() < 3.0 * error, "{fit:?}");
+        assert!(is_shown && error < 0.2 && fit.terms[1].value.abs() < 3.0 * error, "{fit:?}");
     }
 }
 
