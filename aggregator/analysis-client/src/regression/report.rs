@@ -83,11 +83,17 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
     let averages_rows =
         !context.is_exact && context.records_per_person > Some(1) && !model.cox.is_stratified();
     let shows_events = family == Family::Cox && !averages_rows;
+    let events = if family == Family::Cox && averages_rows && context.methods.is_14() {
+        "not counted, because this model averages each person's rows; `rates` counts them"
+            .to_owned()
+    } else {
+        count(fit.counts.events.filter(|_| shows_events))
+    };
     let facts = [
         ("records used", count(fit.counts.records)),
         ("persons", count(persons)),
         ("rows of a person", bias::describe_row_limit(context).unwrap_or_default()),
-        ("events", count(fit.counts.events.filter(|_| shows_events))),
+        ("events", events),
         ("strata", if fit.strata.len() > 1 { fit.strata.len().to_string() } else { String::new() }),
         (
             "reference",
