@@ -382,8 +382,8 @@ impl Policy {
             );
             return refuse(text);
         }
-        let sums = plan.main().vector_len;
-        if spec.query.is_some() && sums > self.max_cells {
+        let sums = plan.query_sums(spec);
+        if sums > self.max_cells {
             return refuse(format!(
                 "the query has {sums} sums; the policy allows at most {}",
                 self.max_cells

@@ -1,7 +1,7 @@
 //! Tests of policy parsing and of the jobs that each limit refuses.
 
 use tributary_job::Manifest;
-use tributary_job::query::Person;
+use tributary_job::query::{Column, Methods, Person, Selection};
 
 use super::*;
 
@@ -169,6 +169,37 @@ fn queries_must_be_allowed_and_within_policy_limits() {
         let refusal = policy.check(&job).unwrap_err();
         assert!(refusal.text.contains(expected_text), "{refusal}");
     }
+}
+
+#[test]
+fn the_default_max_cells_admits_a_cox_model_without_noise() {
+    let mut spec = crate::fixtures::queries::job().spec().clone();
+    spec.privacy.mode = PrivacyMode::None;
+    let query = spec.query.as_mut().unwrap();
+    let levels: Vec<String> = (0..13).map(|level| level.to_string()).collect();
+    let terms: Vec<_> =
+        (1..13).map(|level| serde_json::json!([{ "input": 0, "level": level }])).collect();
+    let model = serde_json::json!({ "regression": {
+        "response": { "cox": { "time": { "column": "x" }, "event": { "column": "died" } } },
+        "inputs": [{ "quantity": { "column": "y" }, "levels": levels }],
+        "terms": terms, "intercept": true, "agency_effects": false,
+    } });
+    query.analysis = Some(serde_json::from_value(model).unwrap());
+    query.columns.insert("died".into(), Column::Number { min: 0.0, max: 1.0 });
+    query.columns.insert("y".into(), Column::Text { values: levels });
+    query.groups.clear();
+    query.tables.clear();
+    query.answer = Selection::default();
+    query.noise_multiplier = 0.0;
+    query.methods = Methods::Version14;
+    let mut policy = crate::fixtures::policy();
+    policy.max_parameters = u64::MAX;
+    policy.exact_analyses = true;
+    policy.max_cells = 40_000;
+    let job = job(spec);
+    assert!(policy.check(&job).unwrap_err().text.contains("the policy allows at most 40000"));
+    policy.max_cells = default_max_cells();
+    assert_eq!(policy.check(&job), Ok(()));
 }
 
 #[test]

@@ -187,6 +187,7 @@ impl RegressArgs {
             strata: cox::resolve_strata(&formula.strata, schema, cautions)?,
             agency_strata: self.cox.agency_strata,
             ph_test: self.cox.ph_test,
+            other_subgroups: 0,
         };
         let response = match (formula.family, time) {
             (_, Some(time)) => Response::Cox { time, event: outcome },

@@ -20,6 +20,7 @@ pub(super) struct CoxDesign {
     /// Whether the stratified fit computes the model, even if it has one stratum.
     pub is_stratified: bool,
     pub ph_test: bool,
+    pub other_subgroups: usize,
     rejects_negative_times: bool,
 }
 
@@ -33,7 +34,7 @@ impl CoxDesign {
         let fail = |problem: &str| Err(AnalysisError(problem.to_owned()));
         let options = &model.cox;
         if options.is_unused() {
-            return Ok(Self::default());
+            return Ok(Self { other_subgroups: options.other_subgroups, ..Self::default() });
         }
         let Some(time) = time.filter(|_| model.response.family() == Family::Cox) else {
             return fail(
@@ -84,6 +85,7 @@ impl CoxDesign {
             stratifiers: read_stratifiers(options, context)?,
             is_stratified: options.is_stratified(),
             ph_test: options.ph_test,
+            other_subgroups: options.other_subgroups,
             rejects_negative_times: options.rejects_negative_times,
         })
     }
@@ -140,7 +142,7 @@ fn read_stratifiers(options: &CoxOptions, context: &Context) -> Result<Vec<Reade
 impl CoxOptions {
     /// Whether the model has none of the options.
     pub fn is_unused(&self) -> bool {
-        *self == Self::default()
+        *self == Self { other_subgroups: self.other_subgroups, ..Self::default() }
     }
 
     /// Whether the stratified fit computes the model. It also serves entry times and the test of proportional hazards.

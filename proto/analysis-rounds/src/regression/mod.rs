@@ -55,14 +55,52 @@ fn shape_of(design: &Design, context: &Context) -> Shape {
 /// `noise` at least 1e-9.
 fn sanitise(sums: &[PublishedSum], length: usize) -> Vec<PublishedSum> {
     let finite = |value: &f64| if value.is_finite() { *value } else { 0.0 };
-    let sanitise = |sum: &PublishedSum| PublishedSum {
-        values: sum.values.iter().map(finite).chain(std::iter::repeat(0.0)).take(length).collect(),
-        noise: finite(&sum.noise).max(1e-9),
+    let sanitise = |sum: &PublishedSum| {
+        let mut values = sum.values[..length.min(sum.values.len())].to_vec();
+        for value in &mut values {
+            *value = finite(value);
+        }
+        values.resize(length, 0.0);
+        PublishedSum { values, noise: finite(&sum.noise).max(1e-9) }
     };
     sums.iter().map(sanitise).collect()
 }
 
 impl Regression {
+    /// Implements [`Method::round`] with a program that borrows nothing.
+    pub(crate) fn program(
+        &self,
+        context: &Context,
+        earlier: &[PublishedSum],
+    ) -> Box<dyn RoundProgram> {
+        if self.has_ended(context, earlier) {
+            return Box::new(EmptyRound);
+        }
+        let program = Design::new(self, context).ok().and_then(|mut design| {
+            let earlier = sanitise(earlier, shape_of(&design, context).length);
+            let Some((histograms, earlier)) = earlier.split_at_checked(self.knot_rounds(context))
+            else {
+                return Some(design.knot_round(&earlier, context.is_exact));
+            };
+            design.place_knots(histograms, context.is_exact);
+            if context.is_exact {
+                exact::round(&design, earlier)
+            } else {
+                private::round(design, earlier)
+            }
+        });
+        program.unwrap_or_else(|| Box::new(EmptyRound))
+    }
+
+    /// Whether the last sum shows that a fit without noise has ended, because only a round after the end has no sums at all.
+    /// Replaying the long vectors of a Cox model in each of the remaining rounds would be slow.
+    pub(crate) fn has_ended(&self, context: &Context, earlier: &[PublishedSum]) -> bool {
+        let last = earlier.get(self.knot_rounds(context)..).and_then(<[PublishedSum]>::last);
+        context.is_exact
+            && context.methods.is_14()
+            && last.is_some_and(|sum| sum.values.iter().all(|value| *value == 0.0))
+    }
+
     /// Computes the estimates from the sums of all rounds.
     ///
     /// # Errors
@@ -167,20 +205,7 @@ impl Method for Regression {
         context: &'a Context,
         earlier: &[PublishedSum],
     ) -> Box<dyn RoundProgram + 'a> {
-        let program = Design::new(self, context).ok().and_then(|mut design| {
-            let earlier = sanitise(earlier, shape_of(&design, context).length);
-            let Some((histograms, earlier)) = earlier.split_at_checked(self.knot_rounds(context))
-            else {
-                return Some(design.knot_round(&earlier, context.is_exact));
-            };
-            design.place_knots(histograms, context.is_exact);
-            if context.is_exact {
-                exact::round(&design, earlier)
-            } else {
-                private::round(design, earlier)
-            }
-        });
-        program.unwrap_or_else(|| Box::new(EmptyRound))
+        self.program(context, earlier)
     }
 
     fn row_check<'a>(&'a self, context: &'a Context) -> RowCheck<'a> {

@@ -47,6 +47,10 @@ pub struct CoxOptions {
     pub ph_test: bool,
     /// Whether the time is the length of follow-up, so that a negative value means an entry after the exit.
     pub rejects_negative_times: bool,
+    /// The number of other subgroups whose sums share the rounds' vectors, and so limit the bins of time. It is not part
+    /// of the specification, since [`Subgroups`](crate::subgroups::Subgroups) derives it.
+    #[serde(skip)]
+    pub other_subgroups: usize,
 }
 
 /// A model's family and outcome columns.

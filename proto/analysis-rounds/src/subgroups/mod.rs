@@ -35,7 +35,9 @@ pub struct Subgroups {
 /// One group's part of the published sums.
 #[derive(Debug, Clone, PartialEq)]
 pub struct GroupSums {
-    /// The sums of the group's regression, for [`Regression::fit`].
+    /// The group's regression, which knows how many groups share the rounds.
+    pub model: Regression,
+    /// The sums for its [`Regression::fit`].
     pub sums: Vec<PublishedSum>,
     /// In how many groups its persons have rows.
     pub overlap: Overlap,
@@ -44,6 +46,7 @@ pub struct GroupSums {
 /// The arrangement of the rounds and of their vectors.
 struct Layout<'a> {
     groups: GroupReader<'a>,
+    model: Regression,
     /// The rounds of one regression, and the length of a block.
     block: Shape,
     /// Whether a first round measures the overlap of the groups' persons.
@@ -77,9 +80,12 @@ impl Subgroups {
         if self.by.is_empty() {
             return fail("subgroups need at least one grouping column");
         }
+        let (groups, mut model) = (GroupReader::new(&self.by, context)?, self.model.clone());
+        model.cox.other_subgroups = groups.count.saturating_sub(1);
         Ok(Layout {
-            groups: GroupReader::new(&self.by, context)?,
-            block: self.model.shape(context)?,
+            groups,
+            block: model.shape(context)?,
+            model,
             measures_overlap: context.records_per_person > Some(1),
             shared_rounds: self.model.knot_rounds(context),
         })
@@ -99,13 +105,14 @@ impl Layout<'_> {
                 } else {
                     (group, scale(overlap, context))
                 };
-                let values = sum.values.iter().skip(block * self.block.length);
-                PublishedSum {
-                    values: values.take(self.block.length).map(|value| value / scale).collect(),
-                    noise: sum.noise / scale,
+                let own = sum.values.chunks(self.block.length.max(1)).nth(block);
+                let mut values = own.unwrap_or_default().to_vec();
+                for value in &mut values {
+                    *value /= scale;
                 }
+                PublishedSum { values, noise: sum.noise / scale }
             });
-            GroupSums { sums: sums.collect(), overlap }
+            GroupSums { model: self.model.clone(), sums: sums.collect(), overlap }
         };
         overlaps.into_iter().enumerate().map(of_group).collect()
     }
@@ -145,11 +152,14 @@ impl Method for Subgroups {
         let Some(round) = earlier.len().checked_sub(usize::from(layout.measures_overlap)) else {
             return Box::new(OverlapRound(layout.groups));
         };
+        if self.model.has_ended(context, &earlier[earlier.len() - round..]) {
+            return Box::new(crate::regression::EmptyRound);
+        }
         let is_shared = round < layout.shared_rounds;
         let groups = layout.split(context, earlier);
         let blocks =
             groups.iter().take(if is_shared { 1 } else { groups.len() }).map(|group| Block {
-                program: self.model.round(context, &group.sums),
+                program: group.model.program(context, &group.sums),
                 scale: if is_shared { 1.0 } else { scale(group.overlap, context) },
             });
         Box::new(GroupRound::new(layout.groups, blocks.collect(), layout.block.length, context))

@@ -79,7 +79,7 @@ fn fit_groups(
 ) -> Vec<Result<Fit, AnalysisError>> {
     let groups =
         analysis.split(context, &publish(analysis, context, &table(units), noise)).unwrap();
-    groups.iter().map(|group| analysis.model.fit(context, &group.sums)).collect()
+    groups.iter().map(|group| group.model.fit(context, &group.sums)).collect()
 }
 
 fn fit_alone(
@@ -284,4 +284,22 @@ fn older_methods_and_missing_factors_are_refused() {
     assert!(subgroups(Family::Linear).shape(&older).unwrap_err().0.contains("release 0.5.0"));
     let ungrouped = Subgroups { by: Vec::new(), ..subgroups(Family::Linear) };
     assert!(ungrouped.shape(&context(false, false)).is_err());
+}
+
+#[test]
+fn the_groups_of_a_cox_model_without_noise_share_the_sums_that_a_default_policy_allows() {
+    let mut context = context(true, false);
+    let levels = |count: usize| (0..count).map(|level| level.to_string()).collect::<Vec<_>>();
+    for (groups, terms, ph_test) in [(6, 12, false), (6, 12, true), (20, 5, false), (2, 60, false)]
+    {
+        context.variables[3].kind = VariableKind::Category { values: levels(groups) };
+        let mut analysis = subgroups(Family::Cox);
+        analysis.model.inputs[0].levels = levels(terms + 1);
+        let term = |level| vec![crate::regression::Factor { input: 0, level: Some(level) }];
+        analysis.model.terms = (1..=terms).map(term).collect();
+        analysis.model.cox.ph_test = ph_test;
+        let lengths = [analysis.shape(&context), analysis.model.shape(&context)]
+            .map(|shape| shape.unwrap().length);
+        assert!(lengths.iter().all(|length| *length <= 95_000), "{groups}, {terms}: {lengths:?}");
+    }
 }

@@ -144,7 +144,6 @@ impl Limits {
             }
         }
         let local_epochs = spec.training.local.map_or(0, |local| local.epochs);
-        let sums = if spec.query.is_some() { plan.main().vector_len } else { 0 };
         for (key, quantity, needed, allowed) in [
             (
                 "max_rounds",
@@ -159,7 +158,7 @@ impl Limits {
                 self.max_parameters,
             ),
             ("max_local_epochs", "local epochs", local_epochs.into(), self.max_local_epochs.into()),
-            ("max_cells", "sums", sums.into(), self.max_cells.into()),
+            ("max_cells", "sums", plan.query_sums(spec).into(), self.max_cells.into()),
         ] {
             if needed > allowed {
                 add(

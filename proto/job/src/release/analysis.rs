@@ -104,6 +104,19 @@ impl OperationPlan {
 }
 
 impl Plan {
+    /// Returns the number of sums in a round of the job's query, which a policy's `max_cells` limits; 0 for other jobs.
+    /// Before manifest version 14, each lane of a sum without noise counts, as it does at the nodes of those releases.
+    #[must_use]
+    pub fn query_sums(&self, spec: &JobSpec) -> u32 {
+        match &spec.query {
+            Some(query) if query.is_exact_analysis() && query.methods.is_14() => {
+                self.main.vector_len / LIMBS as u32
+            }
+            Some(_) => self.main.vector_len,
+            None => 0,
+        }
+    }
+
     /// Returns the sums that an analysis has published up to this state. Every round's sum includes all agencies,
     /// and ends in the row account: see [`QuerySpec::take_account`].
     #[must_use]

@@ -22,8 +22,8 @@ pub(super) struct Group {
 
 /// Fits the model in each group.
 pub(super) fn fit_groups(subgroups: &Subgroups, outcome: &Outcome) -> Result<Vec<Group>> {
-    let (model, context) = (&subgroups.model, &outcome.context);
-    let fit = |(name, GroupSums { sums, overlap })| {
+    let context = &outcome.context;
+    let fit = |(name, GroupSums { model, sums, overlap })| {
         let analysis = Analysis::Regression(model.clone());
         let own = Outcome {
             analysis,
@@ -31,7 +31,7 @@ pub(super) fn fit_groups(subgroups: &Subgroups, outcome: &Outcome) -> Result<Vec
             sums,
             row_account: outcome.row_account.clone(),
         };
-        let report = crate::regression::report(model, &own).map_err(|error| format!("{error:#}"));
+        let report = crate::regression::report(&model, &own).map_err(|error| format!("{error:#}"));
         Group { name, overlap, report }
     };
     let names = group_names(&subgroups.by, context).into_iter();

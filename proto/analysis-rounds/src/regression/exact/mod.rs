@@ -104,11 +104,6 @@ pub(super) fn shape(design: &Design) -> Shape {
 
 /// Returns the round that follows the `earlier` sums, or `None` if the fit has finished or failed.
 pub(super) fn round(design: &Design, earlier: &[PublishedSum]) -> Option<Box<dyn RoundProgram>> {
-    // Only a round after the end of the fit has no sums at all. Replaying a stratified model for each would be slow.
-    let is_empty = |sum: &PublishedSum| sum.values.iter().all(|value| *value == 0.0);
-    if design.cox.is_stratified && earlier.last().is_some_and(is_empty) {
-        return None;
-    }
     match replay(design, earlier) {
         Stage::Scaling(scaling) => Some(scaling),
         Stage::Newton(iteration) => Some(iteration.program(design)),

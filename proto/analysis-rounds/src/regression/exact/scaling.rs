@@ -9,6 +9,7 @@ use super::timeline::{self, Timeline};
 use crate::regression::design::{Design, Standardisation};
 use crate::regression::fit::Counts;
 use crate::regression::reader::Reader;
+use crate::regression::scores;
 use crate::regression::spec::Family;
 use crate::regression::time_grid::{TimeGrid, VALUES_PER_BIN};
 use crate::{Contribution, RoundProgram, Unit};
@@ -16,6 +17,16 @@ use crate::{Contribution, RoundProgram, Unit};
 /// Maximum number of scaling rounds. While a column's scale is far too wide, each round divides that scale by about
 /// 10^4 or more.
 pub(super) const MAX_SCALING_ROUNDS: usize = 5;
+
+/// The bins of time of a Cox model are chosen so that a round has at most this many sums in all its subgroups together. The
+/// default policy of a node allows 100,000, which leaves room for the row account.
+const MAX_SUMS: usize = 95_000;
+
+/// The first grid of a Cox model without strata or entry times has this many bins, with 8 for each doubling of the time.
+const FIRST_BINS: usize = 512;
+
+/// The later grids of such a model aim at this many bins at least, even if they then exceed [`MAX_SUMS`].
+const MIN_TARGET_BINS: usize = 100;
 
 /// An upper bound on the rounding error of a published sum.
 const RESOLUTION: f64 = 1e-5;
@@ -60,9 +71,8 @@ impl Scaling {
             scales: Standardisation { centres: vec![0.0; factors.len()], factors },
             rounds: 0,
             counts: Counts::default(),
-            // The initial grid has 512 bins, with 8 bins per doubling of the time.
             grid: (design.family == Family::Cox && !design.cox.is_stratified)
-                .then(|| TimeGrid::geometric(design, 512, 8)),
+                .then(|| TimeGrid::geometric(design, FIRST_BINS, 8)),
             timeline: design.cox.is_stratified.then(|| Timeline::new(design)),
         }
     }
@@ -73,7 +83,7 @@ impl Scaling {
             _ if design.cox.is_stratified => {
                 timeline::histogram_length(design, max_time_bins(design))
             }
-            Family::Cox => VALUES_PER_BIN * max_time_bins(design),
+            Family::Cox => VALUES_PER_BIN * max_time_bins(design).max(FIRST_BINS),
             _ => 0,
         };
         histogram_start(design) + histogram
@@ -147,13 +157,25 @@ impl Scaling {
 /// Returns the target number of time bins, each with about the same share of events and records. Models with many terms
 /// get fewer bins, to limit the length of a round's vector.
 fn target_bins(design: &Design) -> usize {
-    (20_000 / (design.terms.len() + 2)).clamp(200, 600)
+    let target = (20_000 / (design.terms.len() + 2)).clamp(200, 600);
+    if !design.methods.is_14() {
+        return target;
+    }
+    let affordable = sums_for_bins(design) / risk_sets::values_per_bin(design.terms.len());
+    target.min(affordable.saturating_sub(1) / 3).max(MIN_TARGET_BINS)
+}
+
+/// Returns the number of a round's sums that remain for the model's bins of time.
+fn sums_for_bins(design: &Design) -> usize {
+    let others = scores::length(design.terms.len()).max(histogram_start(design));
+    (MAX_SUMS / design.cox.other_subgroups.saturating_add(1)).saturating_sub(others)
 }
 
 /// Returns the maximum number of bins that the grids of times can have together.
 pub(super) fn max_time_bins(design: &Design) -> usize {
     if design.cox.is_stratified {
-        timeline::max_bins(design, risk_sets::values_per_bin(design.terms.len()))
+        let values_per_bin = risk_sets::values_per_bin(design.terms.len());
+        timeline::max_bins(design, values_per_bin, sums_for_bins(design))
     } else {
         3 * target_bins(design) + 1
     }

@@ -13,10 +13,8 @@ use crate::regression::time_grid::{TimeBin, TimeGrid};
 /// the censored rows, and the number by which the rows at risk exceed those of the next bin.
 const VALUES_PER_BIN: usize = 5;
 
-/// A stratified model has at most this many bins for each stratum. Within that limit, it has as many as fit into
-/// `MAX_VALUES` sums, which the default policy of a node allows, but at least `FIRST_BINS`.
+/// A stratified model has at most this many bins for each stratum, and at least `FIRST_BINS`.
 const MAX_BINS_PER_STRATUM: usize = 1500;
-const MAX_VALUES: usize = 90_000;
 const FIRST_BINS: usize = 16;
 
 /// The number of bins of the grid of all strata together, from which the Kaplan-Meier curve is computed.
@@ -46,10 +44,13 @@ pub(super) struct Span {
     pub last: usize,
 }
 
-/// Returns the largest number of bins of all strata of a stratified model, for `values_per_bin` sums in each.
-pub(super) fn max_bins(design: &Design, values_per_bin: usize) -> usize {
+/// Returns the largest number of bins of all strata of a stratified model, whose Newton rounds have `values_per_bin` sums
+/// in each. The bins take at most `max_sums` in any round, unless that leaves a stratum too few.
+pub(super) fn max_bins(design: &Design, values_per_bin: usize, max_sums: usize) -> usize {
     let strata = design.cox.stratum_count();
-    (MAX_VALUES / values_per_bin).clamp(FIRST_BINS * strata, MAX_BINS_PER_STRATUM * strata)
+    let in_histogram = max_sums.saturating_sub(histogram_length(design, 0)) / VALUES_PER_BIN;
+    let affordable = (max_sums / values_per_bin).min(in_histogram);
+    affordable.clamp(FIRST_BINS * strata, MAX_BINS_PER_STRATUM * strata)
 }
 
 /// Returns the length of the histogram of a stratified model that has at most `max_bins` bins.

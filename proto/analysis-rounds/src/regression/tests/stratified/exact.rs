@@ -125,7 +125,7 @@ fn rows_that_do_not_enter_before_their_exit_are_accounted_for() {
     assert_eq!(findings(&setup, Spell { stop: 0.0, ..usable }), []);
     assert_eq!(
         findings(&setup, Spell { stop: -1.0, ..usable }),
-        left_out(Omission::EntryAfterExit, 1)
+        left_out(Omission::NegativeTime, 1)
     );
 }
 
