@@ -217,6 +217,8 @@ class Fitting(unittest.TestCase):
                 self.assertAlmostEqual(model.score(file), model.score(frame))
                 saved = tributary.load_model(model.save(Path(folder, target)))
                 self.assertAlmostEqual(saved.score(frame), model.score(frame))
+            Path(folder, "config.json").write_text("{}")
+            self.assertRaisesRegex(ValueError, "pretrained or merged model", model.save, folder)
             frame.assign(income=frame["income"].where(frame.index > 0)).to_csv(file, index=False)
             with self.assertRaisesRegex(ValueError, "missing values"):
                 model.score(file)

@@ -144,6 +144,10 @@ class Tables(unittest.TestCase):
         for account in (model.row_account, from_file.row_account):
             self.assertEqual({entry["reason"] for entry in account["left_out"]}, {"missing", "invalid"})
         self.assertEqual(model.predict(vectors).tolist(), labels)
+        with self.assertWarns(tributary.TributaryWarning) as warned:
+            self.assertEqual(model.predict(frame).tolist(), [None, None, *labels[2:]])
+            self.assertEqual(model.score(frame), 1)
+        self.assertIn("leaves out 2 of 100 rows", str(warned.warnings[-1].message))
         numpy.testing.assert_allclose(model.predict_proba(100 * vectors), from_file.predict_proba(vectors), atol=1e-4)
 
     def test_cells_are_written_as_they_are_shown(self):

@@ -39,27 +39,32 @@ def predict(
     shown = Display()
     shown.warnings = []
     with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
-        model = _as_loaded(model, copies, Path(folder))
         out = Path(folder, "rows.npy")
-        file = table_file(table, Path(folder, "table.csv"), options.get("encoding"))
-        # The result for a table in memory has a row for each of its rows, even for one that looks like a total.
-        every_row = {} if isinstance(table, (str, os.PathLike)) else {"skip_rows": "none"}
-        call("predict", file, out, {"model": model, **every_row, **options}, shown)
+        _call(model, copies, table, out, options, shown)
         rows: NDArray[numpy.float32] = numpy.load(out, allow_pickle=False)
     warn([] if quiet else shown.warnings)
     return rows
 
 
-def cells(model: Path, copies: Mapping[str, bytes], table: Table, column: str, options: Mapping[str, Any]) -> list[str]:
-    """The text of one column of a file, for each row that ``predict`` returns. The other arguments are the same."""
+def true_labels(model: Path, copies: Mapping[str, bytes], table: Table, options: Mapping[str, Any]) -> list[str]:
+    """The table's own label in each row that ``predict`` returns, or an empty text if it is missing."""
     shown = Display()
     shown.quiet, shown.warnings = True, []
     with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
-        out = Path(folder, "rows.csv")
-        file = table_file(table, Path(folder, "table.csv"), options.get("encoding"))
-        call("predict", file, out, {"model": _as_loaded(model, copies, Path(folder)), "id": column, **options}, shown)
+        out = Path(folder, "labels.csv")
+        _call(model, copies, table, out, {"labels": True, **options}, shown)
         with out.open(encoding="utf-8", newline="") as lines:
-            return [row[0] for row in csv.reader(lines)][1:]
+            return [label for _, label in csv.reader(lines)][1:]
+
+
+def _call(
+    model: Path, copies: Mapping[str, bytes], table: Table, out: Path, options: Mapping[str, Any], shown: Display
+) -> None:
+    """Runs the command, with temporary files beside ``out``."""
+    file = table_file(table, out.with_name("table.csv"), options.get("encoding"))
+    # The result for a table in memory has a row for each of its rows, even for one that looks like a total.
+    every_row = {} if isinstance(table, (str, os.PathLike)) else {"skip_rows": "none"}
+    call("predict", file, out, {"model": _as_loaded(model, copies, out.parent), **every_row, **options}, shown)
 
 
 def _as_loaded(model: Path, copies: Mapping[str, bytes], folder: Path) -> Path:

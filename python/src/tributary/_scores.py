@@ -1,10 +1,10 @@
-"""The scores that scikit-learn's ``score`` methods return, for a trained model."""
+"""The labels and scores that scikit-learn's ``predict`` and ``score`` methods return, for a trained model."""
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Sequence
+from itertools import compress
 from typing import TYPE_CHECKING, Any
 
 from ._frames import cell_text, column_of, columns_of, has_names, is_missing
@@ -24,16 +24,36 @@ def labels(model: Model) -> list[str] | None:
     return [label["negative"], label["positive"]] if "positive" in label else None
 
 
+def most_probable(classes: NDArray[Any], probabilities: NDArray[Any]) -> NDArray[Any]:
+    """The label of each row of ``probabilities``. A row of NaN, whose text or vector is unusable, gets ``None``."""
+    import numpy
+
+    best: NDArray[Any] = classes[probabilities.argmax(axis=1)]
+    is_unanswered = numpy.isnan(probabilities).any(axis=1)
+    if is_unanswered.any():
+        best = best.astype(object)
+        best[is_unanswered] = None
+    return best
+
+
 def score(model: Model, table: Any, y: Any, classes: NDArray[Any] | None, options: dict[str, Any]) -> float:
     """The accuracy of a model that has ``classes``, and otherwise its R squared. ``options`` are those of ``predict``."""
+    import numpy
+
     label = model.description["data"]["label"]
     if "duration" in label:
         raise ValueError("accuracy ignores censoring: the report has the concordance of a time-to-event model")
     answers = model.predict(table, **options)
-    if y is None and isinstance(table, (str, os.PathLike)):
-        y = model._cells(table, label["column"], options)
-    truth = targets(table, y, label["column"], len(answers))
-    reject_markers(truth, missing_markers(model, label["column"], options.get("missing")), label["column"])
+    is_from_file = y is None and isinstance(table, (str, os.PathLike))
+    truth = targets(table, model._labels(table, options) if is_from_file else y, label["column"], len(answers))
+    if not is_from_file:
+        reject_markers(model, truth, options.get("missing"))
+    is_answered = ~numpy.isnan(answers.reshape(len(answers), -1)).any(axis=1)
+    if not is_answered.any():
+        raise ValueError("no row has a usable text or vector, so there is nothing to score")
+    if not is_answered.all():
+        warn([f"the score leaves out {(~is_answered).sum()} of {len(truth)} rows, which have no prediction"])
+        truth, answers = list(compress(truth, is_answered)), answers[is_answered]
     if classes is None:
         return r_squared(truth, answers)
     best = answers.argmax(axis=1) if answers.ndim == 2 else (answers > 0.5).astype(int)
@@ -56,28 +76,14 @@ def targets(table: Any, y: Any, name: str, rows: int) -> list[Any]:
     return values
 
 
-def missing_markers(model: Model, column: str, given: Any) -> set[str]:
-    """The cells that mean a missing value in a column: those with which the model was trained, and those ``given``."""
-    summary = json.loads((model._copies or {}).get("summary.json", "{}"))
-    tables = summary.get("tables") or {}
-    on_card = (tables.get("card") or {}).get("columns", {}).get(column, {}).get("missing", [])
-    more = [] if given is None else given if isinstance(given, (list, tuple, set)) else [given]
-    return {cell_text(marker) for marker in [*tables.get("missing", []), *on_card, *more]}
-
-
-def reject_markers(truth: Sequence[Any], markers: set[str], name: str) -> None:
-    """Raises if a true value is a marker for a missing one, also where only the number is the same, as in ``-9.0``."""
-    numbers = {_number(marker) for marker in markers} - {None}
-    for value in dict.fromkeys(cell_text(value).strip() for value in truth):
-        if value in markers or _number(value) in numbers:
-            raise ValueError(f"{name!r} has missing values, written as {value}: leave out the rows without a target")
-
-
-def _number(text: str) -> float | None:
-    try:
-        return float(text)
-    except ValueError:
-        return None
+def reject_markers(model: Model, truth: Sequence[Any], missing: Any) -> None:
+    """Raises if the program reads a true value as missing, by the markers of the model's run or those in ``missing``."""
+    name, known = model.description["data"]["label"]["column"], set(labels(model) or ())
+    texts = [text for text in dict.fromkeys(map(cell_text, truth)) if text not in known]
+    options = {"missing": missing, "delimiter": ",", "decimal": ".", "lines_above": 0}
+    for text, read in zip(texts, model._labels({name: texts}, options) if texts else []):
+        if not read:
+            raise ValueError(f"{name!r} has missing values, written as {text}: leave out the rows without a target")
 
 
 def accuracy(truth: Sequence[Any], predicted: NDArray[Any], classes: NDArray[Any]) -> float:

@@ -42,6 +42,7 @@ from ._frames import (
 from ._messages import SimulatedPrivacyWarning, warn
 from ._program import call
 from ._progress import Display
+from ._scores import most_probable
 from .model import load_model
 
 if TYPE_CHECKING:
@@ -329,9 +330,8 @@ class FederatedClassifier(ClassifierMixin, _FederatedEstimator):  # type: ignore
 
     def predict(self, X: Any) -> NDArray[Any]:
         """The most probable label of each row."""
-        best = self.predict_proba(X).argmax(axis=1)
-        labels: NDArray[Any] = self.classes_[best]
-        return labels
+        probabilities = self.predict_proba(X)
+        return most_probable(self.classes_, probabilities)
 
 
 class FederatedRegressor(RegressorMixin, _FederatedEstimator):  # type: ignore[misc]

@@ -76,12 +76,11 @@ class Fitted:
         """Returns the most probable label of each row, or the predicted value of a regression.
 
         Arguments are those of ``Model.predict``. An array must have the columns that ``fit`` was given, with or without
-        the target.
+        the target. The label of a row without a usable text or vector is ``None``.
         """
         if self.classes_ is None:
             return self._answers(table, more)
-        labels: NDArray[Any] = self.classes_[self.predict_proba(table, **more).argmax(axis=1)]
-        return labels
+        return _scores.most_probable(self.classes_, self.predict_proba(table, **more))
 
     def predict_proba(self, table: Table, **more: Any) -> NDArray[numpy.float32]:
         """The probability of each label, ``[rows, labels]`` in the order of ``classes_``."""

@@ -159,6 +159,7 @@ class Model:
         model = target / "model.safetensors"
         if (target / "report.html").exists() and not _prediction.has_content(model, content):
             raise ValueError(f"{target} holds the results of another run: give another folder")
+        check_holds_no_pretrained_model(target)
         target.mkdir(parents=True, exist_ok=True)
         (target / "summary.json").unlink(missing_ok=True)
         for name, saved in {**copies, model.name: content}.items():
@@ -196,9 +197,9 @@ class Model:
             return table
         return {columns[0]: list(table)}
 
-    def _cells(self, file: Table, column: str, options: dict[str, Any]) -> list[str]:
-        """The text of one column in each row of a file for which ``predict`` returns a value."""
-        return _prediction.cells(self._file(), self._copies or {}, file, column, options)
+    def _labels(self, table: Table, options: dict[str, Any]) -> list[str]:
+        """The table's own labels, as training reads them. A missing one is an empty text."""
+        return _prediction.true_labels(self._file(), self._copies or {}, table, options)
 
     def _booster(self, table: Table, options: dict[str, Any], quiet: bool = False) -> tuple[bytes, NDArray[numpy.float32]]:
         with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
@@ -248,6 +249,12 @@ def load_model(path: Union[str, os.PathLike[str]]) -> Model:
     summary = Path(path).with_name("summary.json")
     copies = {summary.name: summary.read_bytes()} if summary.is_file() else {}
     return Model(tensors, description, Path(path), {**copies, Path(path).name: content})
+
+
+def check_holds_no_pretrained_model(folder: Path) -> None:
+    """Raises ``ValueError`` if saving a model into a folder would replace the weights of a model for transformers."""
+    if (folder / "config.json").is_file():
+        raise ValueError(f"{folder} holds a pretrained or merged model, which saving would replace: give another folder")
 
 
 def _value(text: str) -> Any:

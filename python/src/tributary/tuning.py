@@ -18,6 +18,7 @@ from ._messages import as_argument, warn
 from ._progress import Display, display
 from ._scenario import GIVEN, AnyPath
 from .fitting import Fitted
+from .model import check_holds_no_pretrained_model
 from .results import Run
 from .run import run_scenario
 
@@ -95,6 +96,7 @@ class Tuned:
         target = Path(folder).expanduser()
         if merged:
             return save_merged(self.run.folder, target)
+        check_holds_no_pretrained_model(target)
         target.mkdir(parents=True, exist_ok=True)
         documents = [name for name in DOCUMENT_FILES if (self.run.folder / name).is_file()]
         if not target.samefile(self.run.folder):

@@ -10,7 +10,8 @@ from weakref import WeakKeyDictionary
 
 from .._language_model import save_merged
 from .._scenario import AnyPath, temporary_folder
-from ..model import load_model
+from .._scores import most_probable
+from ..model import check_holds_no_pretrained_model, load_model
 
 if TYPE_CHECKING:
     import numpy
@@ -94,13 +95,12 @@ class TrainedModel:
     def predict(self, table: Table, **more: Any) -> NDArray[Any]:
         """The most probable label of each row, or the predicted value of a regression.
 
-        Arguments are those of ``Model.predict``.
+        Arguments are those of ``Model.predict``. The label of a row without a usable text or vector is ``None``.
         """
         classes = self.classes_
         if classes is None:
             return self.model.predict(table, **more)
-        labels: NDArray[Any] = classes[self.predict_proba(table, **more).argmax(axis=1)]
-        return labels
+        return most_probable(classes, self.predict_proba(table, **more))
 
     def predict_proba(self, table: Table, **more: Any) -> NDArray[numpy.float32]:
         """The probability of each label, ``[rows, labels]`` in the order of ``classes_``."""
@@ -126,6 +126,8 @@ class TrainedModel:
         if merged:
             with tempfile.TemporaryDirectory(prefix="tributary-") as files:
                 return save_merged(self.save(files), path)
+        if "config.json" not in self._files:
+            check_holds_no_pretrained_model(path)
         path.mkdir(parents=True, exist_ok=True)
         for name, content in self._files.items():
             (path / name).write_bytes(content)
