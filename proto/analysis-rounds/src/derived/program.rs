@@ -77,6 +77,11 @@ impl Program {
         self.outputs.iter().find(|output| is_same_name(&output.name, name))
     }
 
+    /// Returns the number of powers, exponentials and logarithms that one row takes.
+    pub fn count_slow_calls(&self) -> usize {
+        self.steps.iter().filter(|step| step.is_slow_call()).count()
+    }
+
     /// Computes the variables from one value for each of [`Self::inputs`].
     pub fn run(&self, inputs: &[Value], results: &mut Vec<Value>) {
         results.clear();

@@ -141,14 +141,21 @@ impl Step {
     /// so they count more: the limit then also bounds how much a row's values can change its time.
     pub(super) fn cost(&self) -> usize {
         match self {
-            Self::Unary(
-                Unary::Numeric(Numeric::Exp | Numeric::Ln | Numeric::Log2 | Numeric::Log10),
-                _,
-            )
-            | Self::Binary(Binary::Arithmetic(Arithmetic::Power), ..) => 100,
+            _ if self.is_slow_call() => 100,
             Self::Unary(..) | Self::Binary(Binary::Years, ..) => 10,
             _ => 1,
         }
+    }
+
+    /// Whether the step is a power, an exponential or a logarithm.
+    pub(super) fn is_slow_call(&self) -> bool {
+        matches!(
+            self,
+            Self::Unary(
+                Unary::Numeric(Numeric::Exp | Numeric::Ln | Numeric::Log2 | Numeric::Log10),
+                _,
+            ) | Self::Binary(Binary::Arithmetic(Arithmetic::Power), ..)
+        )
     }
 
     /// Computes the step from a row's inputs and the results of the earlier steps.

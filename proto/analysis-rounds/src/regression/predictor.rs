@@ -60,23 +60,29 @@ impl Predictor {
 
     /// Returns a factor's value in a row of the agency with this index, or `None` if the row's cell is unusable.
     pub fn factor(&self, factor: Factor, row: &[f64], agency: usize) -> Option<f64> {
-        let value = self.inputs.get(factor.input)?.read(row, agency)?;
-        let Some(level) = factor.level else { return Some(value) };
-        Some(match self.splines[factor.input].get(level) {
-            Some(function) => function.at(value),
-            None => f64::from(value == level as f64),
-        })
+        Some(self.factor_at(factor, self.inputs.get(factor.input)?.read(row, agency)?))
+    }
+
+    fn factor_at(&self, factor: Factor, input: f64) -> f64 {
+        let Some(level) = factor.level else { return input };
+        match self.splines[factor.input].get(level) {
+            Some(function) => function.at(input),
+            None => f64::from(input == level as f64),
+        }
     }
 
     /// Returns the sum of the terms times their `coefficients`, or `None` if one of the row's inputs is unusable. All
-    /// terms are evaluated in either case.
+    /// terms are evaluated in either case. Each input is read once, as the limit on powers and logarithms assumes.
     pub fn linear_predictor(
         &self,
         coefficients: &[f64],
         row: &[f64],
         agency: usize,
     ) -> Option<f64> {
-        let value = |factor: &Factor| self.factor(*factor, row, agency).unwrap_or(f64::NAN);
+        let inputs: Vec<_> = self.inputs.iter().map(|input| input.read(row, agency)).collect();
+        let value = |factor: &Factor| {
+            inputs[factor.input].map_or(f64::NAN, |input| self.factor_at(*factor, input))
+        };
         let terms = self.terms.iter().map(|term| term.iter().map(value).product::<f64>());
         let sum: f64 = terms.zip(coefficients).map(|(term, coefficient)| term * coefficient).sum();
         sum.is_finite().then_some(sum)

@@ -1,6 +1,7 @@
 //! Computes one input of a model from a row's cells, and derives its public range.
 
 use super::quantity::{Quantity, Transformation};
+use super::spec::Regression;
 use super::spline::Cubic;
 use crate::{AnalysisError, Context, VariableKind};
 
@@ -190,6 +191,26 @@ impl Reader {
     pub fn middle_and_radius(&self) -> (f64, f64) {
         let (low, high) = self.range;
         ((low + high) / 2.0, if high > low { (high - low) / 2.0 } else { 1.0 })
+    }
+}
+
+impl Regression {
+    /// Returns the largest number of powers and logarithms that reading one row takes. A square is only a product, and
+    /// each column of a spline reads its variable again.
+    pub fn count_slow_calls(&self) -> usize {
+        let is_slow = |operation: &&Transformation| match operation {
+            Transformation::Power(exponent) => *exponent != 2.0,
+            Transformation::Log | Transformation::Log2 | Transformation::Log10 => true,
+            _ => false,
+        };
+        let count = |quantity: &Quantity| quantity.operations.iter().filter(is_slow).count();
+        let (outcome, duration) = self.response.quantities();
+        let others = duration.into_iter().chain([outcome]).chain(self.cox.quantities()).map(count);
+        let inputs = self.inputs.iter().map(|input| {
+            let columns = input.spline.as_ref().map_or(1, |spline| spline.column_count());
+            count(&input.quantity).saturating_mul(columns)
+        });
+        inputs.chain(others).fold(0, usize::saturating_add)
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use tributary_analysis_rounds::derived::{
     Definition, Domain, OVERLAP_WEIGHT, OverlapReader, Program, Type, find_ancestors, is_same_name,
 };
-use tributary_analysis_rounds::{AnalysisError, Context};
+use tributary_analysis_rounds::{Analysis, AnalysisError, Context};
 use tributary_value::terminal::printable;
 
 use super::check::{MAX_VALUES, check_name};
@@ -20,6 +20,10 @@ const FIELD: &str = "derived";
 
 /// Maximum length of an expression in characters, which the parser limits too.
 const MAX_EXPRESSION_CHARS: usize = 4000;
+
+/// Maximum number of powers, exponentials and logarithms for one row. These functions are faster for some operands, so the
+/// limit bounds how much a researcher can change the time of a chosen row.
+const MAX_SLOW_CALLS: usize = 39;
 
 impl QuerySpec {
     /// Whether the node computes the query column `name` from other columns.
@@ -103,7 +107,7 @@ impl QuerySpec {
     pub(super) fn check_derived(&self) -> Result<(), SpecError> {
         let derived = &self.derived;
         if crate::serde_defaults::is_default(derived) {
-            return Ok(());
+            return self.check_slow_calls(&Program::default());
         }
         let problem = "derived variables and overlap weights need release 0.5.0 at the aggregator and all agencies; \
             leave out the agencies that have not upgraded";
@@ -145,7 +149,27 @@ impl QuerySpec {
         let problem = "a propensity model is allowed only in an analysis that uses its weights";
         let is_used = self.analysis.is_some() && self.columns.contains_key(OVERLAP_WEIGHT);
         require(derived.overlap.is_none() || is_used, FIELD, problem)?;
-        self.overlap_reader().map(drop)
+        self.overlap_reader()?;
+        self.check_slow_calls(&program)
+    }
+
+    /// Applies [`MAX_SLOW_CALLS`] to the derived variables, the propensity model and the regression together. An
+    /// analysis without noise makes no promise about its running time.
+    fn check_slow_calls(&self, program: &Program) -> Result<(), SpecError> {
+        if !self.methods.is_14() || self.is_exact_analysis() {
+            return Ok(());
+        }
+        let propensity = self.derived.overlap.iter().map(|overlap| &overlap.model);
+        let models = propensity.chain(self.analysis.as_ref().and_then(Analysis::regression));
+        let calls = models
+            .map(|model| model.count_slow_calls())
+            .fold(program.count_slow_calls(), usize::saturating_add);
+        let problem = format!(
+            "the formula, derived variables and propensity model take {calls} powers, exponentials and logarithms for \
+             each row, but at most {MAX_SLOW_CALLS} are possible with noise; remove some, or ask the agencies to store \
+             the transformed columns"
+        );
+        require(calls <= MAX_SLOW_CALLS, "analysis", problem)
     }
 
     /// Says how each variable is computed.
@@ -187,6 +211,11 @@ fn to_spec_error(error: AnalysisError) -> SpecError {
 
 #[cfg(test)]
 mod tests {
+    use tributary_analysis_rounds::derived::Overlap;
+    use tributary_analysis_rounds::regression::{
+        CoxOptions, Factor, Input, Quantity, Regression, Response, Transformation,
+    };
+
     use super::super::tests::spec;
     use super::super::{Methods, Person};
     use super::*;
@@ -218,6 +247,47 @@ mod tests {
         assert_eq!(serde_json::from_str::<QuerySpec>(&json).unwrap(), derived);
         assert!(serde_json::from_str::<QuerySpec>(&json.replace("a / B", "a /")).is_err());
         assert!(!serde_json::to_string(&spec()).unwrap().contains("derived"));
+    }
+
+    /// Returns a logistic model of `a` that has this many powers of `b`, and as many squares.
+    fn model_with_powers(count: usize) -> Regression {
+        let input = |index: usize| {
+            let operations =
+                vec![Transformation::Power(1.1 + index as f64 / 100.0), Transformation::Power(2.0)];
+            let quantity = Quantity { column: "b".into(), operations };
+            Input { quantity, levels: Vec::new(), spline: None }
+        };
+        Regression {
+            response: Response::Logistic { outcome: Quantity::from_column("a") },
+            inputs: (0..count).map(input).collect(),
+            terms: (0..count).map(|input| vec![Factor { input, level: None }]).collect(),
+            intercept: true,
+            weight: None,
+            agency_effects: false,
+            cox: CoxOptions::default(),
+        }
+    }
+
+    #[test]
+    fn both_models_count_towards_the_limit_on_powers_and_logarithms() {
+        let regression = |powers| Some(Analysis::Regression(model_with_powers(powers)));
+        let weighted = |propensity_powers: usize| {
+            let mut spec = QuerySpec { analysis: regression(20), ..deriving("log(a) + exp(b)") };
+            spec.columns.insert(OVERLAP_WEIGHT.into(), Column::Number { min: 0.0, max: 1.0 });
+            spec.derived.overlap = Some(Box::new(Overlap {
+                model: model_with_powers(propensity_powers),
+                coefficients: vec![0.1; propensity_powers + 1],
+            }));
+            spec
+        };
+        weighted(17).check_derived().unwrap();
+        let plain = QuerySpec { analysis: regression(40), methods: Methods::Version14, ..spec() };
+        for spec in [&weighted(18), &plain] {
+            let error = spec.check_derived().unwrap_err().to_string();
+            assert!(error.contains("take 40 powers"), "{error}");
+        }
+        QuerySpec { noise_multiplier: 0.0, ..plain.clone() }.check_derived().unwrap();
+        plain.without_account().check_derived().unwrap();
     }
 
     #[test]
