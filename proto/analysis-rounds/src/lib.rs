@@ -22,6 +22,7 @@ pub mod regression;
 pub mod subgroups;
 mod table;
 mod variable;
+mod weight_floor;
 
 pub use analysis::Analysis;
 pub use contribution::{Contribution, RoundProgram, RoundSum, Sensitivity, sum_round, sum_units};

@@ -10,6 +10,7 @@
 //! records, so variances that assume independent records are upper bounds.
 
 use super::{find_number, read_cell};
+use crate::weight_floor::WeightFloor;
 use crate::{AnalysisError, Context, Contribution, RoundProgram, Shape, Unit};
 
 /// The share of the squared norm of a privacy unit's contribution that is allotted to the second block (squared
@@ -40,6 +41,7 @@ pub struct Encoding {
     /// The number of rounds, each of which has all cells.
     pub rounds: u32,
     weight_position: Option<usize>,
+    weight_floor: WeightFloor,
 }
 
 /// The cells that one record adds to.
@@ -67,6 +69,7 @@ impl Encoding {
             unweighted_scale: None,
             rounds: 1,
             weight_position: None,
+            weight_floor: WeightFloor::default(),
         };
         if let Some(name) = weight {
             let (position, max) = find_number(context, name)?;
@@ -78,6 +81,7 @@ impl Encoding {
             encoding.scale = scale * (1.0 - SQUARES_SHARE).sqrt() / max;
             encoding.squares_scale = Some(scale * SQUARES_SHARE.sqrt() / (max * max));
             encoding.weight_position = Some(position);
+            encoding.weight_floor = WeightFloor::new(max, context);
         }
         let length = encoding.shape().length;
         if length > MAX_LENGTH {
@@ -124,7 +128,9 @@ impl Encoding {
     /// weight is 1.
     pub(super) fn weight(&self, row: &[f64]) -> Option<f64> {
         match self.weight_position {
-            Some(position) => read_cell(row, position).filter(|weight| *weight >= 0.0),
+            Some(position) => read_cell(row, position)
+                .filter(|weight| *weight >= 0.0)
+                .map(|weight| self.weight_floor.raise(weight)),
             None => Some(1.0),
         }
     }

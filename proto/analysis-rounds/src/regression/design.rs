@@ -7,6 +7,7 @@ use super::reader::Reader;
 use super::spec::{Factor, Family, Regression};
 use super::spline::SplineInput;
 use crate::linear_algebra::Matrix;
+use crate::weight_floor::WeightFloor;
 use crate::{AnalysisError, Context, Methods};
 
 /// Maximum number of terms of a model with noise, besides the intercept.
@@ -34,6 +35,7 @@ pub(super) struct Design {
     /// The exposure of a Poisson model, or the follow-up time of a Cox model.
     pub duration: Option<Reader>,
     pub weight: Option<Reader>,
+    weight_floor: WeightFloor,
     /// The weight up to which a noisy fit must not cap a row with typical terms; 0 until a round has measured it.
     pub kept_weight: f64,
     pub cox: CoxDesign,
@@ -130,10 +132,14 @@ impl Design {
                 .map(|column| number(&Quantity::from_column(column)))
                 .transpose()?,
             kept_weight: 0.0,
+            weight_floor: WeightFloor::default(),
             has_baseline,
             records_per_person: context.records_per_person,
             methods: context.methods,
         };
+        if let Some(weight) = &design.weight {
+            design.weight_floor = WeightFloor::new(weight.range.1, context);
+        }
         design.expand_splines(model, context)?;
         design.check_ranges(&outcome.label())?;
         Ok(design)
@@ -182,7 +188,7 @@ impl Design {
         (is_valid && weight > 0.0).then_some(Observation {
             outcome,
             duration,
-            weight,
+            weight: self.weight_floor.raise(weight),
             entry,
             stratum,
         })

@@ -24,6 +24,7 @@ use super::factor::{Factor, GroupReader, describe_groups};
 use super::{distinct_names, find_number, find_variable};
 use crate::account::RowCheck;
 use crate::regression::{Quantity, Reader};
+use crate::weight_floor::WeightFloor;
 use crate::{AnalysisError, Context, Method, PublishedSum, RoundProgram, Shape};
 
 /// The ladder of times reaches this many halvings below the longest possible time of a row.
@@ -124,6 +125,7 @@ impl Rates {
             event_position: find_variable(context, &self.event)?.0,
             event_value: self.event_value,
             weight_position: weight.map(|(position, _)| position),
+            weight_floor: WeightFloor::new(max_weight, context),
             groups,
             layout,
             is_exact: context.is_exact,

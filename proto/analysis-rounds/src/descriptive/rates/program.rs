@@ -5,6 +5,7 @@ use crate::account::{Finding, Omission};
 use crate::descriptive::factor::{GroupReader, MAX_GROUPS};
 use crate::descriptive::read_cell;
 use crate::regression::Reader;
+use crate::weight_floor::WeightFloor;
 use crate::{Contribution, RoundProgram, Unit};
 
 /// An analysis of rates whose columns have been resolved to positions in a row.
@@ -14,6 +15,7 @@ pub(super) struct Program<'a> {
     pub(super) event_position: usize,
     pub(super) event_value: f64,
     pub(super) weight_position: Option<usize>,
+    pub(super) weight_floor: WeightFloor,
     pub(super) groups: GroupReader<'a>,
     pub(super) layout: Layout,
     pub(super) is_exact: bool,
@@ -48,6 +50,7 @@ impl Program<'_> {
         let weight = self.weight_position.map_or(Ok(1.0), |position| {
             read_cell(row, position)
                 .filter(|weight| *weight >= 0.0)
+                .map(|weight| self.weight_floor.raise(weight))
                 .ok_or_else(|| invalid(position))
         })? / self.layout.max_weight;
         let no_group = || self.groups.omission(row).unwrap_or_else(|| invalid(self.exit.position));

@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 
 use super::events::{Events, MAX_BINS};
 use super::margins::Margins;
+use super::rows::NEVER_AT_RISK;
 use crate::regression::baseline::{BinEvents, TimeAxis};
 use crate::regression::design::Design;
 use crate::regression::time_grid::{EVENT_FACTOR, POSITION_FACTOR, TimeGrid};
@@ -69,8 +70,10 @@ impl RoundProgram for AtRiskRound {
         for row in unit.rows() {
             // Subgroups judge a program's running time by its buffers, so the scratch space grows with the bins.
             let inputs = out.dense(0, self.design.inputs.len() + bins).1;
-            let Some(observation) = self.design.read(row, unit.agency, inputs) else { continue };
-            let (span, weight) = (self.axis.span(observation), observation.weight * self.factor);
+            // An unusable row goes through the bins too, so that it takes about as long as a usable one.
+            let observation = self.design.read(row, unit.agency, inputs);
+            let span = observation.map_or(NEVER_AT_RISK, |observation| self.axis.span(observation));
+            let weight = observation.map_or(0.0, |observation| observation.weight * self.factor);
             (0..bins).for_each(|bin| out.add(span.stratum * bins + bin, weight * span.share(bin)));
         }
     }

@@ -98,7 +98,7 @@ impl RoundProgram for ResidualRound {
         // The unit's strata, each with a block of values for its cells.
         let (mut strata, mut by_cell): (Vec<usize>, Vec<f64>) = Default::default();
         for row in unit.rows() {
-            let Some(row) = self.reader.read(row, unit.agency, scratch) else { continue };
+            let row = self.reader.read(row, unit.agency, scratch);
             let (span, cells) = (row.span, self.cells.of_stratum(row.span.stratum));
             let block =
                 strata.iter().position(|known| *known == span.stratum).unwrap_or_else(|| {

@@ -153,7 +153,7 @@ impl RoundProgram for TrendRound {
         let (score, scratch) = scratch.split_at_mut(size);
         let mut bound = 0.0;
         for row in unit.rows() {
-            let Some(row) = self.reader.read(row, unit.agency, scratch) else { continue };
+            let row = self.reader.read(row, unit.agency, scratch);
             centred.copy_from_slice(row.whitened);
             centring.centre_at_entry(row.span, centred);
             let factor =

@@ -30,6 +30,37 @@ fn changed(rows: &Table, change: impl Fn(&mut [f64])) -> Table {
     copy
 }
 
+/// Returns the sums of a small weighted fit, its setup and its rows.
+fn weighted_fit() -> (Vec<crate::PublishedSum>, Setup, Table) {
+    let (mut random, mut setup) = (Random(4), SITES.setup(false));
+    setup.model.weight = Some("w".into());
+    let rows = SITES.draw(400, &mut random);
+    (setup.publish(&rows, 0.2, &mut random), setup, rows)
+}
+
+#[test]
+fn an_unusable_row_goes_through_the_bins_and_adds_nothing() {
+    let (sums, setup, rows) = weighted_fit();
+    let unusable = changed(&rows, |row| row[3] = f64::NAN);
+    // The round of moments, which follows that of the weights, counts the units without a usable row.
+    for round in 2..sums.len() {
+        let sum = setup.sum(&sums[..round], &unusable, Sensitivity::Unbounded);
+        assert!(sum.iter().all(|value| *value == 0.0), "round {round}");
+    }
+}
+
+#[test]
+fn tiny_weights_are_raised_before_their_products_become_subnormal() {
+    let (sums, setup, rows) = weighted_fit();
+    let [tiny, at_floor] =
+        [1e-155, 1e-50 * 4.0].map(|weight| changed(&rows, |row| row[6] = weight));
+    for round in 0..sums.len() {
+        let sum = |rows: &Table| setup.sum(&sums[..round], rows, Sensitivity::Unbounded);
+        assert_eq!(sum(&tiny), sum(&at_floor), "round {round}");
+        assert!(!sum(&tiny).iter().any(|value| value.is_subnormal()), "round {round}");
+    }
+}
+
 #[test]
 fn little_noise_gives_nearly_the_exact_fit() {
     for cohort in [SITES, AGE, SPLIT] {
