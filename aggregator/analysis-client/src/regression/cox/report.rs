@@ -32,6 +32,13 @@ pub(in crate::regression) fn add_to_report(
     let has_strata = !model.cox.strata.is_empty() || model.cox.agency_strata;
     let strata = has_strata.then(|| add_strata(report, model, fit, context));
     let test = fit.ph_test.as_ref().map(|test| add_test(report, model, fit, test, context));
+    if model.cox.ph_test && test.is_none() {
+        report.warnings.push(
+            "The test of proportional hazards is missing, because the fit converged slowly and used the test's rounds. \
+             The estimates are not affected. Merge rare levels or remove terms, and run the model again."
+                .to_owned(),
+        );
+    }
     report.json.insert("strata".to_owned(), json!(strata));
     report.json.insert("ph_test".to_owned(), json!(test));
 }

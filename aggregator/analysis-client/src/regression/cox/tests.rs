@@ -1,7 +1,12 @@
 //! Tests of strata, entry times and the test of proportional hazards, from the formula's text to the report. A `Row` holds
 //! `time`, `event`, `arm`, `stage` and `weight`.
 
-use crate::descriptive::testing::Row;
+use tributary_analysis_rounds::linear_algebra::Matrix;
+use tributary_analysis_rounds::regression::{Counts, Fit};
+
+use crate::Report;
+use crate::descriptive::testing::{Row, schema};
+use crate::regression::preflight;
 use crate::regression::tests::{compile, run};
 
 /// Returns rows of the first two stages only.
@@ -69,4 +74,27 @@ fn the_report_has_events_strata_and_the_test() {
         assert_eq!(test["terms"][0]["term"], "arm");
         assert_eq!(test["terms"][0]["p_value"].as_f64().unwrap(), test["global"]["p_value"]);
     }
+}
+
+#[test]
+fn a_test_that_had_no_rounds_left_causes_a_warning() {
+    let fit = Fit {
+        terms: Vec::new(),
+        covariance: Matrix::diagonal(0, 0.0),
+        counts: Counts::default(),
+        has_long_tail: false,
+        has_coarse_times: false,
+        splines: Vec::new(),
+        strata: Vec::new(),
+        ph_test: None,
+    };
+    let warnings = |options: &[&str]| {
+        let (model, mut report) = (compile(options).unwrap(), Report::default());
+        let context = preflight::context(&model, &schema(true)).unwrap();
+        super::add_to_report(&mut report, &model, &fit, &context);
+        report.warnings.concat()
+    };
+    let formula = "Surv(time, event) ~ arm";
+    assert!(warnings(&[formula, "--ph-test"]).contains("proportional hazards is missing"));
+    assert_eq!(warnings(&[formula]), "");
 }
