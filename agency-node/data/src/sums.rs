@@ -12,7 +12,7 @@ pub const MICROBATCH: usize = 256;
 /// memory and the length of addition chains grow more slowly than the table.
 pub const SUM_GROUP_ROWS: usize = 16 * MICROBATCH;
 
-/// Maximum number of records in a dataset, and in one sum over it.
+/// Maximum number of records in one call of a trainer.
 pub const MAX_RECORDS: usize = 1 << 26;
 
 /// Relative amount by which a norm is rounded up before `clip_norm / norm` is computed. This amount exceeds the

@@ -27,7 +27,9 @@ pub mod trees;
 pub use batch::{Batch, MICROBATCH, Rows};
 pub use compute::Compute;
 pub use explainable::ExplainableModel;
-pub use numerics::float_error::{float_error, table_float_error, unit_float_error};
+pub use numerics::float_error::{
+    document_float_error, float_error, table_float_error, unit_float_error,
+};
 pub use numerics::mlp::MlpShape;
 pub use numerics::target::Target;
 pub use reference::{LastLayer, ReferenceTrainer};

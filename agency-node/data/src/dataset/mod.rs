@@ -95,8 +95,8 @@ impl Dataset {
         self.labels.len()
     }
 
-    /// Returns the limit on the number of records (for a text dataset, token windows) with which this dataset was
-    /// loaded. Records beyond the limit were not read.
+    /// Returns the limit on the number of privacy units in a sum over this dataset. Records beyond the limit were not
+    /// read, except the windows of documents in a job that [keeps all](tributary_job::spec::DataSpec::keeps_all_windows).
     pub fn max_records(&self) -> u64 {
         self.max_records
     }

@@ -72,10 +72,30 @@ pub fn unit_float_error(max_units: usize, max_records: usize) -> f64 {
 /// 1.9e-6 at a million records, and 2.1e-4 at 50 * 2^20.
 pub fn table_float_error(max_records: usize) -> f64 {
     let records = max_records.max(1);
-    let outer_depth = (records.div_ceil(SUM_GROUP_ROWS - MICROBATCH) + 64) as f64;
+    let outer_depth = outer_depth(records);
     let single_record_depth = SUM_GROUP_ROWS as f64 + outer_depth;
     let multi_record_depth = (MICROBATCH as f64 / MIN_NORM_FRACTION + outer_depth) / 2.0;
     2.0 * records as f64 * gamma(single_record_depth.max(multi_record_depth)) * (1.0 + 1e-9)
+}
+
+/// As [`table_float_error`], for at most `max_units` documents or persons, of each of which a round uses at most
+/// [`MICROBATCH`] windows.
+///
+/// # Derivation
+/// [`table_float_error`] derives the error that one unit adds, and here it is multiplied by the number of units instead
+/// of being divided among their records. The number of windows affects only `K`.
+///
+/// The bound is 1.6e-4 at 3 * 2^20 units.
+pub fn document_float_error(max_units: usize) -> f64 {
+    let units = max_units.max(1);
+    let inner_depth = (MICROBATCH as f64 / MIN_NORM_FRACTION).max(SUM_GROUP_ROWS as f64);
+    let depth = inner_depth + outer_depth(units.saturating_mul(MICROBATCH));
+    2.0 * units as f64 * gamma(depth) * (1.0 + 1e-9)
+}
+
+/// Returns `K` of [`table_float_error`].
+fn outer_depth(records: usize) -> f64 {
+    (records.div_ceil(SUM_GROUP_ROWS - MICROBATCH) + 64) as f64
 }
 
 /// `gamma_k = k u / (1 - k u)` with `u = 2^-53`.

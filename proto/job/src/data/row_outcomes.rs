@@ -136,6 +136,12 @@ impl DataSpec {
         self.is_language_model() && self.text.as_ref().is_some_and(is_plain)
     }
 
+    /// Whether a node keeps all windows of up to [`MAX_DOCUMENTS_PER_NODE`](crate::plan::MAX_DOCUMENTS_PER_NODE)
+    /// documents.
+    pub fn keeps_all_windows(&self) -> bool {
+        self.row_account && self.has_documents()
+    }
+
     /// Returns the column that defines a privacy unit of several records.
     #[must_use]
     pub fn unit_cause(&self) -> RowCause {

@@ -36,10 +36,14 @@ use crate::version::Version;
 /// Maximum records per node and job: the limit up to which [`FLOAT_ERROR`] holds for grouped summation.
 pub const MAX_RECORDS_PER_NODE: u64 = 50 << 20;
 
-/// Maximum text windows per node and job: the limit up to which [`FLOAT_ERROR`] holds. The limit must stay far above
-/// the window count of any realistic dataset, whatever window size the job chooses. Otherwise, the lengths of all
-/// earlier texts would determine whether a text's windows are dropped.
+/// Maximum text windows per node and job: the limit up to which [`FLOAT_ERROR`] holds for any number of privacy units.
 pub const MAX_WINDOWS_PER_NODE: u64 = 1 << 24;
+
+/// Maximum documents, or persons with documents, that a node reads in full although they exceed
+/// [`MAX_WINDOWS_PER_NODE`], if the job sets `data.row_account`. The researcher chooses the size of a window, so the number
+/// of windows must not decide whether one text displaces another. A round uses at most 256 windows of a unit, and
+/// [`FLOAT_ERROR`] holds for this many such units (`document_float_error` in `training/src/numerics/float_error.rs`).
+pub const MAX_DOCUMENTS_PER_NODE: u64 = 3 << 20;
 
 /// Bound eta on how much floating-point error in a node's sum can increase the sensitivity, relative to the clip norm
 /// C. The bound takes the computed per-record gradients as given and ignores their own rounding errors; their weighted

@@ -7,7 +7,9 @@ use crate::family::layout::personal::Personal;
 use crate::family::layout::{MAX_PARAMETERS, ParameterLayout};
 use crate::manifest::ManifestError;
 use crate::plan::attempt::max_empty_rounds;
-use crate::plan::{MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE, Plan, PlanError};
+use crate::plan::{
+    MAX_DOCUMENTS_PER_NODE, MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE, Plan, PlanError,
+};
 use crate::release::{PlanInputs, Releases, gate, rules};
 use crate::spec::schedule::Schedule;
 use crate::spec::{JobSpec, MAX_ATTEMPTS, PrivacyMode, SecureAggregationSpec, SpecError};
@@ -148,6 +150,10 @@ fn max_records_per_node(spec: &JobSpec, version: Version) -> u64 {
         // A count must fit into a signed 32-bit vector element.
         _ if spec.is_query() && spec.analysis().is_none() && version.counts_large_tables() => {
             (1 << 31) - 1
+        }
+        // A table with more documents could lose windows, and one of its documents could then displace others.
+        Some(_) if spec.data.keeps_all_windows() && spec.privacy.mode.is_private() => {
+            MAX_DOCUMENTS_PER_NODE
         }
         Some(_) => MAX_WINDOWS_PER_NODE,
         None => MAX_RECORDS_PER_NODE,

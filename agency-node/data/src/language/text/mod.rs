@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 
 use tributary_job::account::{Change, Omission};
+use tributary_job::plan::MAX_DOCUMENTS_PER_NODE;
 use tributary_job::spec::{DataSpec, RowCause, RowOutcome, TextSpec};
 
 use crate::assets::Assets;
@@ -26,9 +27,15 @@ use crate::table::classes::Classes;
 use crate::table::groups::GroupColumns;
 use crate::table::omissions::{KeyColumns, Omissions};
 
+/// Maximum number of windows of any table, because their indices have 32 bits. They would take over 50 GB of memory.
+const MAX_INDEXED_WINDOWS: usize = 1 << 31;
+
 /// Reads a table and calls `window` for each window (in [`TypedRow::plain`], with its person) until the callback has
 /// accepted `limit` of them. A person's windows are consecutive, and persons are ordered by their first row. Labelled
 /// texts, prompts with answers, and conversations are instead passed to `window` in file order, as one window each.
+///
+/// If the job [keeps all windows](DataSpec::keeps_all_windows), the first [`MAX_DOCUMENTS_PER_NODE`] documents are exempt
+/// from `limit`. The result thus has at most `limit` windows, or at most that many documents.
 pub(crate) fn read_table(
     table: &mut dyn Table,
     spec: &DataSpec,
@@ -40,7 +47,16 @@ pub(crate) fn read_table(
 ) -> Result<Skipped, DataError> {
     let reader = Reader::resolve(table, spec, text, assets)?;
     let (cells, skipped) = Default::default();
-    let mut out = WindowSink { on_window: &mut window, limit, kept: 0, cells, skipped, omissions };
+    let mut out = WindowSink {
+        on_window: &mut window,
+        limit,
+        exempt_texts: if spec.keeps_all_windows() { MAX_DOCUMENTS_PER_NODE } else { 0 },
+        texts: 0,
+        kept: 0,
+        cells,
+        skipped,
+        omissions,
+    };
     let label = reader.label.as_ref().map(|(at, _)| *at);
     let key_columns = KeyColumns { person: reader.person, label, label_time: None };
     let (mut row, mut persons) = (Row::default(), PersonTexts::default());
@@ -278,7 +294,11 @@ struct WindowSink<'a> {
     /// Receives a window. Returns false if it rejects the window because of the limit per person.
     on_window: &'a mut dyn FnMut(&TypedRow) -> bool,
     limit: usize,
-    /// The number of windows that `on_window` has accepted, which is at most `limit`.
+    /// The number of leading texts to which `limit` does not apply. The joined texts of a person count as one.
+    exempt_texts: u64,
+    /// The number of texts so far, including that of the current window.
+    texts: u64,
+    /// The number of windows that `on_window` has accepted.
     kept: usize,
     /// The current window.
     cells: TypedRow,
@@ -298,7 +318,9 @@ impl WindowSink<'_> {
     }
 
     fn push(&mut self) {
-        if self.kept >= self.limit {
+        self.texts += u64::from(!self.cells.continues);
+        let limit = if self.texts <= self.exempt_texts { MAX_INDEXED_WINDOWS } else { self.limit };
+        if self.kept >= limit {
             self.skipped.over_record_limit = true;
             let rows = if self.cells.continues { 0 } else { self.cells.joined_rows.unwrap_or(1) };
             self.omissions.add_excess(rows.into());

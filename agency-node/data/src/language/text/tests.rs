@@ -129,6 +129,26 @@ fn windows_beyond_the_record_limit_are_dropped_and_reported() {
     assert!(!skipped.unwrap().over_record_limit && kept == 6);
 }
 
+#[test]
+fn from_manifest_version_14_a_long_text_displaces_no_other() {
+    for person in [None, Some(("who", 256))] {
+        let count_windows = |row_account: bool| {
+            let spec = DataSpec { row_account, ..spec(2, person) };
+            let mut table = CsvTable::new(&b"who,says\na,abcdef\nb,gh\n"[..], b',').unwrap();
+            let mut kept = 0;
+            let keep = |_: &TypedRow| {
+                kept += 1;
+                true
+            };
+            let (text, limit) = (spec.text.as_ref().unwrap(), (ReadMode::Tolerant, 3));
+            let omissions = &mut Omissions::default();
+            read_table(&mut table, &spec, text, limit, &Assets::none(), omissions, keep).unwrap();
+            kept
+        };
+        assert_eq!([false, true].map(count_windows), [3, 6]);
+    }
+}
+
 proptest! {
     #[test]
     fn a_persons_windows_are_independent_of_other_persons(

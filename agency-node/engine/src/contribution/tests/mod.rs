@@ -21,6 +21,8 @@ fn planned_float_error_covers_every_summation_order() {
     let records = MAX_RECORDS_PER_NODE as usize;
     assert!(tributary_training::table_float_error(records) <= FLOAT_ERROR);
     assert!(records <= tributary_training::trainer::MAX_RECORDS);
+    let documents = tributary_job::plan::MAX_DOCUMENTS_PER_NODE as usize;
+    assert!(tributary_training::document_float_error(documents) <= FLOAT_ERROR);
     // Text windows are summed one by one within a chunk, and then over chunks.
     let windows = MAX_WINDOWS_PER_NODE as f64;
     // The standard bound on summation error: the longest chain of additions times the unit roundoff.

@@ -194,3 +194,20 @@ fn fine_tuning_job_of_an_older_client_stays_below_version_13() {
     spec.secure_aggregation.keep_attempts_of_version_12();
     assert!(Version::newest_for(&spec, &[1000; 5], false) < Version::THIRTEEN);
 }
+
+#[test]
+fn private_job_is_refused_if_declared_documents_could_displace_each_other() {
+    let text = include_str!("../../family/transformers/llama-8b.toml");
+    let mut spec = JobSpec::from_toml(text).unwrap();
+    let is_refused = |spec: &JobSpec, documents: u64| {
+        let plan = Plan::derive(spec, &[5, documents, 5], Version::FOURTEEN, false, [0; 32]);
+        plan.is_err_and(|error| error.to_string().contains("b declares"))
+    };
+    let limit = crate::plan::MAX_DOCUMENTS_PER_NODE;
+    spec.data.row_account = true;
+    assert!(!is_refused(&spec, limit + 1));
+    (spec.privacy.mode, spec.privacy.noise_multiplier) = (PrivacyMode::Record, Some(1.0));
+    assert!(is_refused(&spec, limit + 1) && !is_refused(&spec, limit));
+    spec.data.row_account = false;
+    assert!(!is_refused(&spec, limit + 1));
+}
