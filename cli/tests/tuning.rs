@@ -386,6 +386,10 @@ fn second_stage_starts_from_the_first_and_its_card_adds_up_epsilon() {
     fs::write(&start, vec![0; fs::read(&start).unwrap().len()]).unwrap();
     assert!(refusal("verify --run second").contains("not those of the manifest"));
 
+    // A merged model would drop the first stage from the card.
+    output_text(&run("tributary model export first --merged --out merged"));
+    assert!(refusal("new notes.csv --base merged --out merged-job").contains("release or results"));
+
     // An adapter alone is refused, and the files that the message asks for suffice.
     fs::create_dir(folder.join("adapter")).unwrap();
     let copy = |names: [&str; 2]| {

@@ -110,11 +110,10 @@ impl Release {
     }
 }
 
-/// Returns the hash of the job whose adapters were merged into the pretrained model in `folder`, if any.
+/// Returns the hash of the job that the model card in `folder` names, if there is a card.
 #[must_use]
-pub fn merged_job(folder: &Path) -> Option<String> {
-    let card = read_card(folder).filter(|card| card.model.base.is_some())?;
-    folder.join(hugging_face::FILE).is_file().then_some(card.job_hash)
+pub fn job_on_card(folder: &Path) -> Option<String> {
+    read_card(folder).map(|card| card.job_hash)
 }
 
 fn read_card(folder: &Path) -> Option<ModelCard> {

@@ -47,7 +47,6 @@ impl Stages {
     /// up and cover every stage. `job_hashes` are the jobs of the lineage, newest first.
     pub(crate) fn agree_with(&self, job_hashes: &[&String], epsilon: Option<f64>) -> bool {
         let (Some(first), Some(last)) = (self.jobs.first(), self.jobs.last()) else { return false };
-        let is_same = |one: Value, other: Value| first_difference(&one, &other, "").is_none();
         let is_sum = |total: &DatasetTotal| {
             is_same(json!(total.composed), json!(compose(&self.jobs, &total.stages)))
         };
@@ -60,6 +59,11 @@ impl Stages {
             && (1..).take(self.jobs.len()).all(is_counted)
     }
 
+    /// Whether the totals are those of `stages`, which name their agencies.
+    pub(crate) fn has_totals_of(&self, stages: &[Stage]) -> bool {
+        is_same(json!(self.datasets), json!(totals_by_dataset(stages)))
+    }
+
     /// Returns one line for each total.
     #[must_use]
     pub fn summary_lines(&self) -> Vec<String> {
@@ -67,7 +71,20 @@ impl Stages {
             let [dataset, agencies, stages, composed] = total_cells(total);
             format!("dataset {dataset} (agencies: {agencies}; stages: {stages}): {composed}")
         };
-        self.datasets.iter().map(line).collect()
+        let overall = self.overall_cells().map(|[subject, _, stages, composed]| {
+            format!("{subject} (stages: {stages}): {composed}")
+        });
+        self.datasets.iter().map(line).chain(overall).collect()
+    }
+
+    /// Returns the total of all stages, unless a dataset has it. Datasets and agencies are known only by name, so
+    /// the same records may be behind different totals.
+    fn overall_cells(&self) -> Option<[String; 4]> {
+        let stages: Vec<u32> = (1..).take(self.jobs.len()).collect();
+        self.datasets.iter().all(|total| total.stages != stages).then(|| {
+            let (dataset, composed) = (IN_EVERY_STAGE.to_owned(), compose(&self.jobs, &stages));
+            total_cells(&DatasetTotal { dataset, agencies: None, stages, composed })
+        })
     }
 
     /// Verification compares stored cards with this text, so its wording must not change.
@@ -106,12 +123,17 @@ impl Stages {
             .paragraph(
                 "For an agency's dataset, the epsilons and deltas of the stages that read it add up. The sum holds \
                  against an adversary that all these stages' modes protect against. If the same record or person is in \
-                 several datasets or at several agencies, add up all stages that read it. Other jobs on these datasets \
-                 are not counted.",
+                 several datasets or at several agencies, add up all stages that read it. Datasets are known only by \
+                 name, so a stage on a renamed copy may also have trained on held-out records. Other jobs on these \
+                 datasets are not counted.",
             )
-            .table(totals.rows(self.datasets.iter().map(total_cells)))
+            .table(totals.rows(self.datasets.iter().map(total_cells).chain(self.overall_cells())))
             .warn(warnings.into_iter().flatten())
     }
+}
+
+fn is_same(one: Value, other: Value) -> bool {
+    first_difference(&one, &other, "").is_none()
 }
 
 fn total_cells(total: &DatasetTotal) -> [String; 4] {
@@ -129,6 +151,7 @@ fn total_cells(total: &DatasetTotal) -> [String; 4] {
 }
 
 const NOT_STATED: &str = "not stated";
+const IN_EVERY_STAGE: &str = "any record that every stage read";
 
 fn dataset_name(name: &str) -> String {
     if name.is_empty() { NOT_STATED } else { name }.to_owned()
@@ -169,6 +192,12 @@ mod tests {
         assert!(
             stages.summary_lines()[0].ends_with("epsilon 4.0000 at delta 2.00e-6 for a record")
         );
+        assert_eq!(stages.summary_lines().len(), 1);
+        let mut renamed = stages.clone();
+        renamed.jobs[1].dataset = "notes-2027".into();
+        renamed.datasets = totals_by_dataset(&renamed.jobs);
+        let overall = "any record that every stage read (stages: 1, 2): epsilon 4.0000 at delta 2.00e-6 for a record";
+        assert_eq!(renamed.summary_lines()[2], overall);
         let lineage: Vec<&String> = hashes.iter().collect();
         assert!(stages.agree_with(&lineage, Some(2.0)) && !stages.agree_with(&lineage, Some(3.0)));
         let changes: [fn(&mut Stages); 4] = [

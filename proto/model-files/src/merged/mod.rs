@@ -26,6 +26,9 @@ use crate::{ModelDescription, card, hugging_face};
 
 const TOKENIZER: &str = "tokenizer.json";
 
+/// The keys in the header of a merged weight file.
+const HEADER_KEYS: [&str; 3] = [KEY_JOB, KEY_SIMULATION, "format"];
+
 /// The list of a sharded model's weight files.
 const INDEX: &str = "model.safetensors.index.json";
 
@@ -118,7 +121,7 @@ impl TunedModel {
             .map_err(|problem| MergeError::content(base, problem))?;
         fs::create_dir_all(out).map_err(ExportError::io(out))?;
         let mut metadata = self.file.metadata.clone();
-        metadata.retain(|key, _| [KEY_JOB, KEY_SIMULATION].contains(&key.as_str()));
+        metadata.retain(|key, _| HEADER_KEYS.contains(&key.as_str()));
         metadata.insert("format".to_owned(), "pt".to_owned());
         let mut total_bytes = 0;
         for shard in &shards {
@@ -160,6 +163,20 @@ impl TunedModel {
         }
         Ok(())
     }
+}
+
+/// Returns the hash of the job whose adapters were merged into the pretrained model in `folder`, if any. The weight files
+/// state it, so a copy without the model card is recognised too.
+#[must_use]
+pub fn merged_job(folder: &Path) -> Option<String> {
+    let files = fs::read_dir(folder).ok()?;
+    let names = files.filter_map(|file| file.ok()?.file_name().into_string().ok());
+    names.filter(|name| name.ends_with(".safetensors")).find_map(|name| {
+        let mut metadata = Shard::open(folder, &name).ok()?.metadata;
+        // The model file of a job also describes the model.
+        let is_merged = metadata.keys().all(|key| HEADER_KEYS.contains(&key.as_str()));
+        metadata.remove(KEY_JOB).filter(|_| is_merged)
+    })
 }
 
 /// Checks that the folder for a merged model is empty or does not exist.

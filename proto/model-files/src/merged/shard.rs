@@ -21,6 +21,8 @@ pub(super) struct Shard {
     /// The position of the first tensor in the file.
     data_start: u64,
     tensors: BTreeMap<String, TensorInfo>,
+    /// The texts in the file's header.
+    pub(super) metadata: BTreeMap<String, String>,
 }
 
 impl Shard {
@@ -40,7 +42,9 @@ impl Shard {
         })?;
         let tensors =
             metadata.tensors().into_iter().map(|(name, info)| (name, info.clone())).collect();
-        Ok(Self { name: name.to_owned(), path, data_start: 8 + header.len() as u64, tensors })
+        let metadata = metadata.metadata().clone().unwrap_or_default().into_iter().collect();
+        let data_start = 8 + header.len() as u64;
+        Ok(Self { name: name.to_owned(), path, data_start, tensors, metadata })
     }
 
     /// Returns the file's name.

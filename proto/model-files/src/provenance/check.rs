@@ -9,12 +9,13 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tributary_job::catalogue::card_digest;
+use tributary_job::spec::stage::Stage;
 
 use super::in_toto::{self, Envelope};
 use super::signature::{self, Bundle};
 use super::{BOM, FILES, FORMAT, IN_TOTO, KEY, LINEAGE, MODEL, PROV, SIGNATURE};
 use super::{Lineage, PRIVACY_STATEMENT, Verify, bom, documents_version, prov, sha256};
-use crate::card::{self, Fairness, ModelCard, first_difference};
+use crate::card::{self, Fairness, ModelCard, Stages, first_difference};
 use crate::description::{KEY_FROM_JOB, KEY_JOB, ModelDescription};
 use crate::export::{ExportError, Files, metadata};
 use crate::hugging_face;
@@ -29,6 +30,8 @@ pub struct ReleaseReport {
     pub same_documents_version: bool,
     /// The stated release time, in RFC 3339 format.
     pub released_at: Option<String>,
+    /// Whether the totals of the card's stages were recomputed, for which the lineage must name all their agencies.
+    pub has_recomputed_totals: bool,
     /// All problems found.
     pub findings: Vec<Finding>,
 }
@@ -60,7 +63,10 @@ pub fn check(files: &BTreeMap<String, Vec<u8>>, verify: Verify<'_>) -> ReleaseRe
         release.check_lineage(lineage);
         release.check_model(lineage);
     }
+    let mut has_recomputed_totals = false;
     if let (Some(lineage), Some(card)) = (&lineage, &card) {
+        has_recomputed_totals =
+            card.stages.as_ref().is_some_and(|stages| release.recompute_totals(lineage, stages));
         release.check_card(lineage, card, same_documents_version);
         if let (Some(statement), Some(model)) = (&statement, files.get(MODEL)) {
             let (model, release_time) =
@@ -87,7 +93,13 @@ pub fn check(files: &BTreeMap<String, Vec<u8>>, verify: Verify<'_>) -> ReleaseRe
         release.check_other_files();
     }
     let released_at = stated(in_toto::TIME_POINTER).map(str::to_owned);
-    ReleaseReport { lineage, same_documents_version, released_at, findings: release.findings }
+    ReleaseReport {
+        lineage,
+        same_documents_version,
+        released_at,
+        has_recomputed_totals,
+        findings: release.findings,
+    }
 }
 
 /// Regenerates the companion files for other libraries from the model's bytes.
@@ -232,6 +244,22 @@ impl ReleaseChecker<'_> {
             }
             Some(_) => {}
         }
+    }
+
+    /// Compares the totals of the card's stages with those for the lineage's datasets and agencies. Returns false if
+    /// the lineage does not name the agencies of every stage.
+    fn recompute_totals(&mut self, lineage: &Lineage, stages: &Stages) -> bool {
+        let with_names = |(stage, job): (&Stage, &Lineage)| {
+            let dataset = job.datasets.first().filter(|_| !job.hides_agencies)?.dataset.clone();
+            let agencies = job.datasets.iter().map(|used| used.agency.clone()).collect();
+            Some(Stage { dataset, agencies, ..stage.clone() })
+        };
+        let newest_first = stages.jobs.iter().rev().zip(lineage.jobs()).map(with_names);
+        let Some(mut named) = newest_first.collect::<Option<Vec<Stage>>>() else { return false };
+        named.reverse();
+        let problem = format!("its totals are not those of the datasets and agencies in {LINEAGE}");
+        self.require(stages.has_totals_of(&named), card::JSON, problem);
+        true
     }
 
     /// Checks the remaining files, which must be companion files that can be regenerated from the model. Any other file

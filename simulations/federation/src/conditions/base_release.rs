@@ -10,7 +10,8 @@ use tributary_job::{Job, Start, StartModel};
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::release::Release;
 
-pub use tributary_model_files::release::merged_job;
+pub use tributary_model_files::merged::merged_job;
+pub use tributary_model_files::release::job_on_card;
 
 /// A release, prepared for a simulation.
 #[derive(Clone, PartialEq)]

@@ -77,9 +77,7 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     let stated =
         files.get(card::FILE).and_then(|text| serde_json::from_slice::<ModelCard>(text).ok());
     let card_epsilon = stated.as_ref().and_then(|card| card.privacy.epsilon);
-    for stages in stated.iter().filter_map(|card| card.stages.as_ref()) {
-        stages.summary_lines().into_iter().for_each(|line| verdict.record_check("stages", line));
-    }
+    let stages = stated.as_ref().and_then(|card| card.stages.clone());
     if let Some(fairness) = stated.and_then(|card| card.fairness) {
         verdict.record_check("groups", fairness.summary_line());
     }
@@ -93,6 +91,12 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
         Some(stated) => proof::check(request, stated, &mut verdict)?,
         None => None,
     };
+    // The evidence of the release's own job has its manifest, from which the card was recomputed.
+    let is_recomputed = checked.has_recomputed_totals || aggregator.is_some();
+    let prefix = if is_recomputed { "" } else { "as stated, NOT recomputed: " };
+    for line in stages.iter().flat_map(|stages| stages.summary_lines()) {
+        verdict.record_check("stages", format!("{prefix}{line}"));
+    }
     // A confirmed roster covers the aggregator's key in the evidence.
     let confirmed_key = request.roster.and(aggregator).map(|key| key.to_string());
     match key::check(&files, request.aggregator_key.or(confirmed_key.as_deref()), aggregator) {

@@ -75,7 +75,7 @@ pub fn find(
         return Ok(Some(ResolvedJob { text, folder, description, release: None }));
     }
     let Some(named) = name_of_base(&table).map(str::to_owned) else { return Ok(None) };
-    let release = release::resolve(&mut table, &job_folder.join(&named), on_note)
+    let release = release::resolve(&mut table, &job_folder.join(&named))
         .map_err(|problem| refuse(format!("model.base: {problem}")))?;
     if let Some(earlier) = release.as_ref().filter(|_| name_of_base(&table).is_none()) {
         let folder = release::assets(&table, earlier, on_note).map_err(refuse)?;
@@ -108,6 +108,8 @@ pub fn find(
         release.as_ref().map(|_| format!("{named} needs the model that it was tuned from: "));
     let subject = subject.unwrap_or_default();
     let model = found.map_err(|error| refuse(format!("model.base: {subject}{error}")))?;
+    release::check_public_base(&table, &model.folder, on_note)
+        .map_err(|problem| refuse(format!("model.base: {problem}")))?;
     let description = complete(&mut table, &model, &name_or_path, &inspector, on_note)
         .map_err(|problem| refuse(format!("model.base: {problem}")))?;
     let text = toml::to_string(&table).map_err(|error| refuse(error.to_string()))?;

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
-use tributary_federation::conditions::base_release::{BaseRelease, merged_job};
+use tributary_federation::conditions::base_release::{BaseRelease, job_on_card, merged_job};
 use tributary_federation::evidence::recorded_assets;
 use tributary_federation::tables::data::ASSETS;
 use tributary_hub_client::download_folder;
@@ -19,21 +19,9 @@ const RESUBMIT: &str =
 const FREE_SETTINGS: [&str; 1] = ["microbatch"];
 
 /// If `folder` holds a release, rewrites the job to continue it, and returns the release.
-pub(super) fn resolve(
-    job: &mut Table,
-    folder: &Path,
-    on_note: &mut dyn FnMut(&str),
-) -> Result<Option<BaseRelease>, String> {
+pub(super) fn resolve(job: &mut Table, folder: &Path) -> Result<Option<BaseRelease>, String> {
     let shown = folder.display();
-    let Some(release) = BaseRelease::open(folder)? else {
-        if let Some(hash) = merged_job(folder) {
-            on_note(&format!(
-                "{shown} is the merged model of job {hash:.12}. It is used like a public model, so the new card will omit \
-                 that job and its privacy cost. To keep both, name that job or its release as the base"
-            ));
-        }
-        return Ok(None);
-    };
+    let Some(release) = BaseRelease::open(folder)? else { return Ok(None) };
     let description = &release.description;
     if !description.personal.is_empty() {
         return Err(format!(
@@ -57,6 +45,33 @@ pub(super) fn resolve(
     }
     job.insert("model".into(), model.into());
     Ok(Some(release))
+}
+
+/// Checks the files in `folder`, which a job uses as a public model. If a job trained them, the new card would omit that
+/// job's privacy cost. A merged model is refused, because its release keeps the cost. Any model may be evaluated.
+pub(super) fn check_public_base(
+    job: &Table,
+    folder: &Path,
+    on_note: &mut dyn FnMut(&str),
+) -> Result<(), String> {
+    let rounds = job.get("training").and_then(|training| training.get("rounds")?.as_integer());
+    if rounds == Some(0) {
+        return Ok(());
+    }
+    let shown = folder.display();
+    if let Some(hash) = merged_job(folder) {
+        return Err(format!(
+            "{shown} is the merged model of job {hash:.12}, so the new card would omit that job's privacy cost. Name the \
+             folder of that job's release or results as the base instead"
+        ));
+    }
+    if let Some(hash) = job_on_card(folder) {
+        on_note(&format!(
+            "{shown} is the model of job {hash:.12}. It is used like a public model, so the new card will omit that job \
+             and its privacy cost"
+        ));
+    }
+    Ok(())
 }
 
 /// Returns the folder with the public files of a release whose `[model]` section does not name a pretrained model.

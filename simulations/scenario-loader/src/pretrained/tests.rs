@@ -54,6 +54,17 @@ fn gpt2() -> Json {
 }
 
 #[test]
+fn a_merged_model_may_be_evaluated_but_not_tuned() {
+    let folder = folder_with_base_model(&gpt2());
+    let header = r#"{"__metadata__":{"format":"pt","tributary.job_hash":"0123456789abcdef"}}"#;
+    let weights = [&(header.len() as u64).to_le_bytes()[..], header.as_bytes()].concat();
+    std::fs::write(folder.path().join("base/model.safetensors"), weights).unwrap();
+    let error = pin(folder.path(), JOB).unwrap_err();
+    assert!(error.contains("merged model of job 0123456789ab, so"), "{error}");
+    pin(folder.path(), &format!("{JOB}[training]\nrounds = 0\n")).unwrap();
+}
+
+#[test]
 fn base_name_resolves_to_sizes_hashes_tokenizer_and_adapters() {
     let job = resolve_job(&gpt2(), JOB).unwrap();
     let ModelSpec::Pretrained(model) = &job.model else { panic!("{:?}", job.model) };

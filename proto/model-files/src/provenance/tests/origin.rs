@@ -175,6 +175,46 @@ fn continued_model_inherits_its_predecessors_lineage() {
     assert!(Lineage::from_rounds(&first, 1, &rounds, &[], &no_withdrawals, Some(earlier)).is_err());
 }
 
+#[test]
+fn totals_of_stages_are_recomputed_if_the_lineage_names_the_agencies() {
+    use tributary_job::spec::stage::{DatasetTotal, compose, totals_by_dataset};
+
+    for names_agencies in [false, true] {
+        let stage = |start: Option<Start>| {
+            job(|manifest| {
+                manifest.spec.card.get_or_insert_default().name_agencies = names_agencies;
+                manifest.start = start;
+            })
+        };
+        let first = stage(None);
+        let (job, state_hash) = (first.hash().to_string(), "cd".repeat(32));
+        let second = stage(Some(Start { job, state_hash, stages: Vec::new() }));
+        let rounds = [(0, survivors(&["north", "east", "south", "west"]))];
+        let lineage = |job: &Job, earlier| {
+            Lineage::from_rounds(job, 1, &rounds, &[], &BTreeMap::new(), earlier).unwrap()
+        };
+        let lineage = lineage(&second, Some(lineage(&first, None)));
+        let jobs = [first.stages().unwrap(), second.stages().unwrap()].concat();
+        let is_noticed = |datasets: Vec<DatasetTotal>| {
+            let mut card = ModelCard::from_state(&second, &second.initial_state(), []).unwrap();
+            card.stages = Some(card::Stages { jobs: jobs.clone(), datasets, holdout_seen: false });
+            let model = vec![(MODEL.to_owned(), golden()[MODEL].clone())];
+            let files = release_files(&lineage, &card, model, &FreshSigner::new(), RELEASED_AT);
+            let report = check(&files.unwrap().into_iter().collect(), &verify);
+            assert_eq!(report.has_recomputed_totals, names_agencies);
+            report.findings.iter().any(|finding| finding.problem.contains("totals"))
+        };
+        let totals = totals_by_dataset(&jobs);
+        let alone = |number: u32| DatasetTotal {
+            stages: vec![number],
+            composed: compose(&jobs, &[number]),
+            ..totals[0].clone()
+        };
+        assert!(!is_noticed(totals.clone()));
+        assert_eq!(is_noticed(vec![alone(1), alone(2)]), names_agencies);
+    }
+}
+
 /// Simulates a model that a new job continues every night, so that its lineage has hundreds of predecessors.
 #[test]
 fn a_release_after_hundreds_of_jobs_is_written_and_read() {
