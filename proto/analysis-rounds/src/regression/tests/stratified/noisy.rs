@@ -31,7 +31,7 @@ fn changed(rows: &Table, change: impl Fn(&mut [f64])) -> Table {
 }
 
 /// Returns the sums of a small weighted fit, its setup and its rows.
-fn weighted_fit() -> (Vec<crate::PublishedSum>, Setup, Table) {
+fn weighted_fit() -> (Vec<PublishedSum>, Setup, Table) {
     let (mut random, mut setup) = (Random(4), SITES.setup(false));
     setup.model.weight = Some("w".into());
     let rows = SITES.draw(400, &mut random);
