@@ -159,3 +159,21 @@ fn tables_are_read_as_the_run_of_the_model_read_its_own() {
     // As an age, -9 would be clamped to that of the youngest, whose label is the other one.
     assert!(accuracy("") > 0.95 && accuracy(" --missing=-8") < 0.8);
 }
+
+#[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
+fn intervals_without_noise_are_those_of_the_persons_if_their_rows_are_alike() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    // Each of 90 persons has 10 equal rows.
+    let row = |person: u32| {
+        format!("p{person},{},{}\n", person % 2, ["no", "yes"][usize::from(person % 3 == 0)])
+    };
+    write_tables(folder, "who,x,y", &(0..900).map(|at| row(at / 10)).collect::<Vec<_>>());
+    tributary(folder, "new t.csv --target y --person who --epsilon none --out job", true);
+    tributary(folder, "run job/scenario.toml --rounds 5 --out trees --no-comparisons", true);
+    let result = evaluate(folder, "--model trees --holdout 1 --epsilon none");
+    let [accuracy, low, _] = figure(&result, 0, "accuracy", "interval");
+    let of_persons = 1.96 * (accuracy * (1.0 - accuracy) / 90.0).sqrt();
+    assert!((accuracy - low - of_persons).abs() < 0.002, "{result}");
+}

@@ -336,10 +336,14 @@ fn second_stage_starts_from_the_first_and_its_card_adds_up_epsilon() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     write_base_model(&folder.join("small"));
-    let rows =
-        (0..90).map(|row| format!("kind {row},note is always {}\n", ["one", "two"][row % 2]));
-    fs::write(folder.join("notes.csv"), format!("question,answer\n{}", rows.collect::<String>()))
-        .unwrap();
+    let rows = (0..90).map(|row| {
+        format!("kind {row},note is always {},site{}\n", ["one", "two"][row % 2], row % 3)
+    });
+    fs::write(
+        folder.join("notes.csv"),
+        format!("question,answer,place\n{}", rows.collect::<String>()),
+    )
+    .unwrap();
     let run = |line: &str| simulate(folder, &line.split(' ').collect::<Vec<_>>());
     let refusal = |line: &str| {
         let output = run(line);
@@ -360,16 +364,18 @@ fn second_stage_starts_from_the_first_and_its_card_adds_up_epsilon() {
     };
     let first = tune("first", "--base small --prompt= --epsilon 2");
     assert!(first.get("stages").is_none());
-    let second = tune("second", "--base first --epsilon 3");
+    // The same rows are now divided among other agencies.
+    let second = tune("second", "--base first --site place --epsilon 3");
     let epsilon = |card: &Value| card["privacy"]["epsilon"].as_f64().unwrap();
     let stages = &second["stages"];
     assert_eq!([0, 1].map(|at| &stages["jobs"][at]["content"]), ["documents", "answers"]);
+    assert_eq!(stages["datasets"].as_array().unwrap().len(), 1, "{stages}");
     let total = stages["datasets"][0]["composed"]["guarantee"]["epsilon"].as_f64().unwrap();
     assert!((total - epsilon(&first) - epsilon(&second)).abs() < 1e-9, "{stages}");
     assert!(output_text(&run("verify --run second")).contains("stages: 1, 2): epsilon"));
 
     // With the same texts, a stage begins at the loss at which the one before it ended.
-    let third = tune("third", "--base second --epsilon none");
+    let third = tune("third", "--base second --site place --epsilon none");
     let curve = |name: &str| {
         read(&format!("{name}/summary.json"))["learning_curve"].as_array().unwrap().clone()
     };

@@ -13,6 +13,7 @@ use tributary_store::Store;
 use tributary_value::calendar::format_utc_date;
 
 use crate::audit::{Actor, AuditEvent};
+use crate::catalogue::wide_columns;
 use crate::error::{OperationError, invalid};
 use crate::jobs::job_names::find_by_id;
 use crate::jobs::resource_estimate::ResourceEstimate;
@@ -168,6 +169,13 @@ pub async fn preview(
     }
     let entries = catalogue::dataset_entries(view, &spec.dataset).await?;
     notes.extend(learning_warning(spec, &entries));
+    refusals.extend(wide_columns::picture_refusals(spec, &entries));
+    if let Some(parent_job) = from_job {
+        let earlier = predecessor::codebooks(store, parent_job).await?;
+        notes.extend(
+            wide_columns::change_warnings(spec, &earlier, &entries).into_iter().take(MAX_WARNINGS),
+        );
+    }
     let findings = forecast::findings(spec, &plan, &entries, &allowances(view, spec).await?);
     refusals
         .extend(forecast::format_findings(findings.iter().filter(|finding| finding.is_certain)));

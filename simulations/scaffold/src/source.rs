@@ -125,15 +125,52 @@ impl<'a> Source<'a> {
     /// If a row cannot be read.
     pub fn count(
         &self,
+        table: TextTable<'_>,
+        names: &[String],
+    ) -> Result<Columns, SimulationError> {
+        self.count_with(table, names, |builder| builder)
+    }
+
+    /// Like [`Self::count`], for the table that `open` returns. Codes of the column `label` that are equal as numbers stay
+    /// different values, unless the card describes that column. They show only after the last row, so such a table is read
+    /// twice.
+    ///
+    /// # Errors
+    /// If the table cannot be read.
+    pub fn count_with_label<'t>(
+        &self,
+        open: impl Fn() -> Result<TextTable<'t>, SimulationError>,
+        names: &[String],
+        label: Option<&str>,
+    ) -> Result<Columns, SimulationError> {
+        let columns = self.count(open()?, names)?;
+        let is_described =
+            |name: &&str| self.card.column(name).is_some_and(|(_, card)| card.has_type());
+        let label = label.filter(|name| !is_described(name));
+        let Some(label) = columns.all.iter().find(|column| Some(column.name.as_str()) == label)
+        else {
+            return Ok(columns);
+        };
+        let codes = label.profile.numerically_equal_codes();
+        if codes.is_empty() {
+            return Ok(columns);
+        }
+        self.count_with(open()?, names, |builder| builder.with_codes(&label.name, &codes))
+    }
+
+    fn count_with(
+        &self,
         mut table: TextTable<'_>,
         names: &[String],
+        prepare: impl FnOnce(ColumnsBuilder) -> ColumnsBuilder,
     ) -> Result<Columns, SimulationError> {
         let position = |wanted: &String| names.iter().position(|name| name == wanted);
         let person = self.resolved.person.as_ref().and_then(position);
         let categories = self.resolved.category.iter().chain(&self.resolved.site);
         let categories: Vec<usize> = categories.filter_map(position).collect();
-        let mut builder =
-            ColumnsBuilder::new(names, person, &categories, table.table()).with_card(&self.card);
+        let mut builder = prepare(
+            ColumnsBuilder::new(names, person, &categories, table.table()).with_card(&self.card),
+        );
         while let Some(row) = table.next()? {
             builder.add(row);
         }

@@ -208,6 +208,10 @@ fn agencies_build_a_second_stage_on_a_release_and_transformers_runs_the_merged_m
         let page = fs::read_to_string(ada.file("model-card.md")).unwrap();
         if page.contains("were withdrawn") { Ok(()) } else { Err(page) }
     });
+    let lineage = ada.run("model lineage merged").ok();
+    assert!(lineage.contains(&second) && lineage.contains("withdr"), "{lineage}");
+    let uses = ada.run("model lineage --dataset north/notes").ok();
+    assert!(uses.contains("is in 2 models"), "{uses}");
     let outdated = verify();
     assert!(outdated.stdout.contains("were withdrawn on"), "{}", outdated.stdout);
     outdated.refused(&["NOT VERIFIED"]);

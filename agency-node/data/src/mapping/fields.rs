@@ -99,6 +99,9 @@ pub(super) struct DetectedFormat {
     /// Whether a workbook's rows are skipped if one of their formulas summarises its own column, as AutoSum's does.
     #[serde(default)]
     pub skip_declared_rows: bool,
+    /// Whether pictures are read as viewers show them: upright, and on white where they are transparent. Without it, their
+    /// orientation and transparency are ignored.
+    pub pictures_as_shown: Option<bool>,
     /// The columns of a folder of Parquet files.
     pub columns: Option<Vec<String>>,
     /// The table's location in a workbook or archive.

@@ -38,7 +38,8 @@ pub use self::table::MappedTable;
 pub use crate::error::MappingError;
 use crate::source::column_format::ColumnFormat;
 use crate::source::{
-    ColumnTypes, CsvDialect, Format, Layout, Part, Quoting, ReadOptions, Shape, Zone, column_key,
+    Appearance, ColumnTypes, CsvDialect, Format, Layout, Part, Quoting, ReadOptions, Shape, Zone,
+    column_key,
 };
 use tributary_value::matching::fold;
 
@@ -215,6 +216,7 @@ impl Mapping {
             encoding: self.encoding,
             zone: self.zone(),
             shape: self.image_shape,
+            appearance: self.appearance().unwrap_or(Appearance::Stored),
             types: self.types.clone(),
             stored_encoding: self.stored_encoding,
             folder_columns: self.folder_columns.clone().or_else(|| self.detected.columns.clone()),
@@ -318,6 +320,12 @@ impl Mapping {
             &self.detected;
         let has_csv_dialect = lines_above.is_some() || multiline.is_some() || quoting.is_some();
         has_csv_dialect || encoding.is_some() || columns.is_some()
+    }
+
+    /// Returns how pictures are decoded, if that was stored at registration.
+    pub(crate) fn appearance(&self) -> Option<Appearance> {
+        let is_shown = self.detected.pictures_as_shown?;
+        Some(if is_shown { Appearance::Shown } else { Appearance::Stored })
     }
 
     /// Returns whether the column types were stored at registration.

@@ -9,6 +9,7 @@ mod changes;
 mod columns;
 mod inspection;
 mod non_records;
+mod pictures;
 mod pushdown;
 mod registration;
 
@@ -275,6 +276,7 @@ impl Records {
 
     fn open_for_job(&self, spec: &DataSpec) -> Result<MappedTable<'_>, DataError> {
         self.mapping.check(spec)?;
+        self.check_pixel_count(spec)?;
         let table = MappedTable::new(self.open()?, &self.mapping);
         Ok(table.with_person_column(spec.person_column.as_deref()))
     }

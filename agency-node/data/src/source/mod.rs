@@ -48,7 +48,7 @@ pub use format::container::{Container, Unpacked, open_unpacked};
 pub use format::csv::{CsvDialect, CsvTable, OpenEnds, QuoteEvidence, Quoting, TextRule};
 pub use format::fixed_width::{Field, Layout, PositionEvidence, Positions};
 pub(crate) use format::folder::record_file_name;
-pub use format::folder::{Content, Folder, Shape};
+pub use format::folder::{Appearance, Content, Folder, Shape};
 pub use format::json::JsonLines;
 pub use format::parquet::{
     EMBEDDED_CARD_KEY, ParquetFolder, ParquetTable, embedded_card, parquet_parts,
@@ -133,6 +133,8 @@ pub struct ReadOptions {
     pub zone: Zone,
     /// The shape to which the images of a folder are converted.
     pub shape: Option<Shape>,
+    /// How those images are decoded.
+    pub appearance: Appearance,
     /// The column types that were stored at registration.
     pub types: ColumnTypes,
     /// Whether CSV rows whose cells are all empty are kept. Prediction keeps them; nodes skip them when they read data
@@ -172,6 +174,7 @@ impl ReadOptions {
             encoding: None,
             zone,
             shape: None,
+            appearance: Appearance::Shown,
             types,
             keeps_blank_rows: false,
             stored_encoding: None,
@@ -220,7 +223,7 @@ pub fn open(path: &Path, options: ReadOptions) -> Result<Box<dyn Table>, DataErr
         }
         (Format::Texts, _) => Folder::new(path, Content::Texts).map(|t| Box::new(t) as _),
         (Format::Images, Some(shape)) => {
-            Folder::new(path, Content::Images(shape)).map(|t| Box::new(t) as _)
+            Folder::new(path, Content::Images(shape, options.appearance)).map(|t| Box::new(t) as _)
         }
         (Format::Images, None) => {
             let problem = "a folder of images needs this setting, such as { width = 28, height = 28, channels = 1 }";

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use tributary_data::Persons;
 use tributary_dp::Unit;
-use tributary_job::evaluation::{Bins, ScoredModels};
+use tributary_job::evaluation::{Bins, ScoredModels, measures_person_rows, person_rows_value};
 use tributary_job::{OperationPlan, Plan};
 use tributary_training::scoring::{per_record, quality};
 
@@ -28,7 +28,7 @@ impl Contribution for Evaluation {
             None => held_out.chunks(1).collect(),
             Some(persons) => held_out.iter().map(|person| rows_of(persons, *person)).collect(),
         };
-        // The vector holds two histograms of equal size, followed by the loss.
+        // The vector holds two histograms of equal size, followed by the loss and at most one more value.
         let bin_count = (operation.vector_len as usize).saturating_sub(1) / 2;
         let bins = match input.trainer.outputs() {
             1 if operation.version.counts_by_log_odds() => Bins::LogOdds,
@@ -36,7 +36,7 @@ impl Contribution for Evaluation {
             _ => Bins::Confidence,
         };
         let normalisation = &state.normalisation;
-        let sum = quality::contribution(
+        let mut sum = quality::contribution(
             input.trainer,
             full_parameters,
             data,
@@ -45,6 +45,10 @@ impl Contribution for Evaluation {
             (bins, bin_count),
             scale.map(|scale| scale.rows).or(operation.counts_once.then_some(1.0)),
         )?;
+        if input.job.is_some_and(|(job, _)| measures_person_rows(job.spec(), operation.version)) {
+            let persons = data.persons().ok_or(ContributionError::MissingPersonColumn)?;
+            sum.push(sum_person_rows(persons, &held_out));
+        }
         let values = if operation.unit == Unit::Silo { mean(sum, held_out.len()) } else { sum };
         Ok(LocalSum { values, ..LocalSum::default() })
     }
@@ -69,6 +73,14 @@ impl Contribution for Evaluation {
             operation.vector_len, plan.schedule.evaluations, operation.attempts
         )
     }
+}
+
+/// Sums [`person_rows_value`] over the persons of the rows `held_out`.
+fn sum_person_rows(persons: &Persons, held_out: &[u32]) -> f64 {
+    let held_out: HashSet<&u32> = held_out.iter().collect();
+    let rows =
+        |person| persons.all_rows_of(person).iter().filter(|row| held_out.contains(row)).count();
+    (0..persons.len() as u32).map(rows).map(person_rows_value).sum()
 }
 
 /// Computes the vector of a language model's evaluation in which each text or person counts once.

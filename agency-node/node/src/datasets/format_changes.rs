@@ -12,6 +12,9 @@ use tributary_data::source::non_records::Depth;
 
 use crate::datasets::records::Records;
 
+/// Maximum number of files that a warning names.
+const MAX_NAMED_PICTURES: usize = 5;
+
 /// Returns a warning that lists the differences from the stored format (`changed`) and the command that accepts them,
 /// or `None` if there are none.
 pub fn warning(dataset: &str, changed: &[String]) -> Option<String> {
@@ -30,7 +33,20 @@ pub fn warnings(dataset: &str, records: &Records, extent: Extent) -> Vec<String>
     let FormatChanges { changed, outliers } = records.format_changes(extent);
     let depth = if extent == Extent::Full { Depth::AllRows } else { Depth::Bounded };
     let rows = row_warnings(dataset, records, depth);
-    warning(dataset, &changed).into_iter().chain(rows).chain(outliers).collect()
+    let pictures = picture_warning(dataset, records);
+    warning(dataset, &changed).into_iter().chain(rows).chain(outliers).chain(pictures).collect()
+}
+
+/// Returns a warning that names pictures whose orientation or transparency the dataset's registration ignores.
+fn picture_warning(dataset: &str, records: &Records) -> Option<String> {
+    let mut files = records.misread_pictures();
+    files.truncate(MAX_NAMED_PICTURES);
+    (!files.is_empty()).then(|| {
+        format!(
+            "pictures such as {files:?} are read without their orientation or transparency, as when the dataset was \
+             registered. To read them as viewers show them: `tributary node dataset map {dataset} --redetect`"
+        )
+    })
 }
 
 /// Returns warnings about rows that jobs read as records although they look like totals, notes or headers, and about

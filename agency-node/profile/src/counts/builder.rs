@@ -82,6 +82,17 @@ impl ColumnsBuilder {
         self
     }
 
+    /// Counts these spellings of numbers as different values of the column `name`.
+    #[must_use]
+    pub fn with_codes(mut self, name: &str, codes: &[String]) -> Self {
+        for (column, _) in self.columns.iter_mut().filter(|(column, _)| column.name == name) {
+            column
+                .distinct_spellings
+                .extend(codes.iter().map(|code| (code.as_bytes().into(), None)));
+        }
+        self
+    }
+
     /// Adds a row.
     pub fn add(&mut self, row: &Row) {
         let Self { columns, rows, sample_rows, hasher, scratch, .. } = self;

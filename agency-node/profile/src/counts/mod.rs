@@ -61,6 +61,8 @@ pub struct Value {
     pub persons: u64,
     /// The value's index among its column's distinct values. Sampled cells refer to the value by this index.
     pub code: u32,
+    /// Whether other spellings of the same number are different values, as `345.1` is beside `345.10`.
+    pub is_known_by_spelling: bool,
     person_hashes: Vec<u64>,
 }
 
@@ -94,7 +96,7 @@ pub struct Column {
     pub sample: Vec<SampledCell>,
     values: Vec<Value>,
     number_codes: HashMap<u64, u32>,
-    /// The spellings of one number that the card lists as different values, each with its code once it has occurred.
+    /// The spellings of one number that are different values, each with its code once it has occurred.
     distinct_spellings: HashMap<Box<[u8]>, Option<u32>>,
     spelling_codes: HashMap<Box<[u8]>, u32>,
     word_codes: HashMap<String, u32>,
@@ -294,7 +296,7 @@ impl Column {
         SampledCell { code, number }
     }
 
-    /// Returns the code of a number's spelling, if the card lists it beside another spelling of that number.
+    /// Returns the code of a number's spelling, if it is a value of its own.
     fn distinct_spelling_code(&mut self, text: &[u8], number: f64) -> Option<u32> {
         if let Some(code) = *self.distinct_spellings.get(text)? {
             return Some(code);
@@ -361,6 +363,7 @@ impl Column {
         let code = self.values.len() as u32;
         let (spellings, person_hashes) = (Vec::new(), Vec::new());
         self.values.push(Value {
+            is_known_by_spelling: self.distinct_spellings.contains_key(text.as_bytes()),
             text,
             spellings,
             content,

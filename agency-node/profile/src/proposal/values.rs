@@ -1,8 +1,11 @@
 //! Derives from a profile the facts that the rules need: its distinct values, and what kinds of cells it mixes.
 
+use std::collections::BTreeMap;
+
+use tributary_value::matching::{canonical_key, exact_number};
 use tributary_value::spellings::merge_value_lists;
 
-use crate::rules::codes::are_decimal_codes;
+use crate::rules::codes::{are_decimal_codes, is_zero_padded};
 use crate::rules::missing_markers::is_real_value;
 use crate::rules::words::{FEW_NUMBERS, FEW_WORDS, Mix, Word};
 use crate::survey::{Dates, Profile};
@@ -49,6 +52,24 @@ impl Profile {
         let is_in_range =
             self.numbers.count > 0 && self.numbers.min() >= 0.0 && self.numbers.max() < 1000.0;
         is_in_range && self.texts.iter().flatten().any(|texts| are_decimal_codes(texts))
+    }
+
+    /// Returns the codes that equal another code as numbers, as `345.1` and `345.10` or `01` and `1` do.
+    pub fn numerically_equal_codes(&self) -> Vec<String> {
+        let mut by_number: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for value in self.values().into_iter().flatten().filter(|text| exact_number(text).is_some())
+        {
+            by_number.entry(canonical_key(&value)).or_default().push(value);
+        }
+        let has_decimal_codes = self.has_decimal_codes();
+        let are_codes = |texts: &Vec<String>| {
+            has_decimal_codes || texts.iter().any(|text| is_zero_padded(text))
+        };
+        by_number
+            .into_values()
+            .filter(|texts| texts.len() > 1 && are_codes(texts))
+            .flatten()
+            .collect()
     }
 
     /// Returns the dates. In a column with dates, numbers count as dates if all of them are valid dates.

@@ -58,6 +58,15 @@ pub(super) fn propose(
     );
     let classes = merged.unwrap_or_else(|| values.iter().map(|value| vec![*value]).collect());
     let classes = drop_rare_classes(column, classes, request, plan)?;
+    let spelled: Vec<&Value> = column.values().filter(|value| value.is_known_by_spelling).collect();
+    if !spelled.is_empty() {
+        let text = format!(
+            "Column {name:?} has the codes {}, some of which are equal as numbers. They are different classes; if that is \
+             not meant, write them alike in the table.",
+            quote_values(spelled)
+        );
+        plan.decisions.push(Decision::new(Topic::Classes, name, text).warn_if(true));
+    }
     let mut names: Vec<String> = classes.iter().map(|class| class[0].text.clone()).collect();
     let requested = request.options.positive_value().filter(|_| names.len() > 2);
     // The draft refuses a requested value that is none of the classes.

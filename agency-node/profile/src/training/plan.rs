@@ -75,9 +75,22 @@ pub fn literal(text: &str) -> String {
 
 /// The expression that is true if a cell of `column` is one of `values`, in any of their spellings.
 pub(super) fn is_one_of<'a>(column: &str, values: impl IntoIterator<Item = &'a Value>) -> String {
-    let literals: Vec<String> =
-        values.into_iter().flat_map(Value::all_spellings).map(literal).collect();
-    format!("in({}, {})", reference(column), literals.join(", "))
+    let (spelled, others): (Vec<&Value>, Vec<&Value>) =
+        values.into_iter().partition(|value| value.is_known_by_spelling);
+    let is_in = |cell: String, prefix: &str, values: &[&Value]| {
+        let spellings = values.iter().flat_map(|value| value.all_spellings());
+        let literals: Vec<String> =
+            spellings.map(|text| literal(&format!("{prefix}{text}"))).collect();
+        format!("in({cell}, {})", literals.join(", "))
+    };
+    let by_value = || is_in(reference(column), "", &others);
+    // `in` compares numbers by their value, and a prefix makes them texts.
+    let by_spelling = || is_in(format!("concat('#', {})", reference(column)), "#", &spelled);
+    match (spelled.is_empty(), others.is_empty()) {
+        (true, _) => by_value(),
+        (false, true) => by_spelling(),
+        (false, false) => format!("({} or {})", by_value(), by_spelling()),
+    }
 }
 
 /// The expression that is true if a cell of `column` has a value.

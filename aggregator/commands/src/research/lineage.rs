@@ -11,6 +11,7 @@ use tributary_control_plane::models::lineage::{DatasetUses, LineageReport, text}
 use tributary_control_plane::text::sanitize_json;
 use tributary_daemon::waiting::{Progress, wait_until};
 use tributary_model_files::export::read_description;
+use tributary_model_files::merged::merged_job;
 use tributary_model_files::provenance::sha256;
 use tributary_wire::control::{CatalogueSearch, JobName, LineageSubject};
 
@@ -38,6 +39,10 @@ pub struct LineageArgs {
 impl LineageArgs {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let Self { target, what: model_or_job, dataset, output, wait } = self;
+        // A merged model names its job, but is not a file that the aggregator exported.
+        let model_or_job = model_or_job
+            .as_ref()
+            .map(|name| merged_job(Path::new(name)).unwrap_or_else(|| name.clone()));
         let file = model_or_job.as_deref().map(Path::new).filter(|path| path.is_file());
         let subject = match (&model_or_job, dataset) {
             (_, Some(dataset)) => match CatalogueSearch::parse_dataset(&dataset) {

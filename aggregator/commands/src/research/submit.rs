@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context, ensure};
 use serde_json::json;
 use tributary_arguments::{Output, SharedOption as _, Wait};
+use tributary_control_plane::catalogue::wide_columns::picture_refusals;
 use tributary_control_plane::jobs::omitted_settings;
 use tributary_control_plane::planning::forecast;
 use tributary_control_plane::submission::{describe_plan, learning_warning, provisional_plan};
@@ -116,7 +117,8 @@ async fn print_plan(client: &mut Client, mut spec: JobSpec, output: Output) -> a
     let plan = provisional_plan(&spec, spec.from_job.is_some())?;
     learning_warning(&spec, &entries).iter().for_each(|warning| eprintln!("{warning}"));
     let findings = forecast::findings(&spec, &plan, &entries, &[]);
-    let refusals = forecast::format_findings(findings.iter().filter(|one| one.is_certain));
+    let mut refusals = forecast::format_findings(findings.iter().filter(|one| one.is_certain));
+    refusals.extend(picture_refusals(&spec, &entries));
     let warnings = forecast::format_findings(findings.iter().filter(|one| !one.is_certain));
     if output.is_json() {
         let cost = plan.epsilon()?;

@@ -10,6 +10,7 @@ pub mod limits;
 pub mod search;
 #[cfg(test)]
 mod tests;
+pub mod wide_columns;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,6 +3,7 @@
 //! `tributary-job` decides whether the two jobs are compatible, and every agency checks that again.
 
 use bytes::Bytes;
+use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_job::check_continuation;
 use tributary_job::{Job, JobSpec, Manifest, Predecessor, Start, StartError, StartModel};
 use tributary_store::{JobState, Store};
@@ -78,6 +79,18 @@ pub async fn warnings(
         ));
     }
     Ok(warnings)
+}
+
+/// Returns the descriptions of columns on the cards that the agencies had when they accepted the job `id`.
+///
+/// # Errors
+/// From the store.
+pub async fn codebooks(store: &Store, id: &str) -> Result<Vec<Codebook>, OperationError> {
+    let cards = lineage::sources::load_statements(store, id)
+        .await?
+        .into_iter()
+        .filter_map(|source| source.card);
+    Ok(cards.filter_map(|card| Some(DatasetCard::from_canonical(&card).ok()?.codebook())).collect())
 }
 
 impl StoredPredecessor {

@@ -21,6 +21,7 @@ mod calibration_sum;
 mod counts;
 mod interval;
 mod per_record;
+mod person_rows;
 mod quality;
 mod regression;
 mod stopping;
@@ -38,6 +39,8 @@ pub use interval::{EvaluationMetrics, Interval, Reading, SumProperties, optimism
 pub use per_record::{
     PER_RECORD_LEN, PairedIntervals, RowScore, ScoreSums, ScoredModels, ScoredRow, unit_vector,
 };
+pub(crate) use person_rows::take_variance_factor;
+pub use person_rows::{measures_person_rows, person_rows_value};
 pub use quality::Quality;
 pub use regression::{RegressionMetrics, regression_contribution};
 pub use stopping::{SelectionRules, StoppingState};
@@ -68,8 +71,13 @@ pub const EXPLAINED_DEVIANCE: &str = "explained deviance";
 
 impl EvaluationSpec {
     /// Returns the evaluation vector's length: two counts per bin plus the loss, [`TOKENS_LEN`] for language models, or
-    /// [`REGRESSION_LEN`] for numeric and count labels.
+    /// [`REGRESSION_LEN`] for numeric and count labels. A job that [measures its persons' rows](measures_person_rows) has
+    /// one more value.
     pub fn vector_len(&self, spec: &JobSpec, version: Version) -> usize {
+        self.metrics_len(spec, version) + usize::from(measures_person_rows(spec, version))
+    }
+
+    fn metrics_len(&self, spec: &JobSpec, version: Version) -> usize {
         if self.is_per_record() {
             return PER_RECORD_LEN;
         }

@@ -31,6 +31,10 @@ pub struct SelectionRules {
     /// Standard deviation of the noise in each value of a sum over all agencies, in records. With dropouts there is
     /// less noise, so the progress threshold is then slightly too high.
     pub sigma: f64,
+    /// Whether a sum ends with the value that [measures the persons' rows](super::measures_person_rows), which no rule
+    /// reads. It is derived from values that the job's hash covers.
+    #[serde(skip)]
+    pub measures_person_rows: bool,
 }
 
 fn as_binary<S: serde::Serializer>(bins: &Bins, serializer: S) -> Result<S::Ok, S::Error> {
@@ -84,7 +88,8 @@ impl SelectionRules {
     /// Converts the sum's values to units of records.
     #[must_use]
     pub fn in_records(&self, sum: &[i64]) -> Vec<f64> {
-        sum.iter().map(|v| *v as f64 / self.scale).collect()
+        let length = sum.len().saturating_sub(usize::from(self.measures_person_rows));
+        sum.iter().take(length).map(|v| *v as f64 / self.scale).collect()
     }
 
     /// Computes the metric from a sum; `None` if the sum is dominated by noise, implausible or of the wrong length.
@@ -171,6 +176,7 @@ mod tests {
             bins: Bins::Probability,
             scale: 10.0,
             sigma,
+            measures_person_rows: false,
         }
     }
 

@@ -266,6 +266,15 @@ impl ModelSpec {
         }
     }
 
+    /// Returns the size of the pictures that the model reads, if it states one.
+    pub fn image(&self) -> Option<ImageShape> {
+        match self {
+            Self::Cnn(model) => Some(model.image),
+            Self::Transformers(model) => model.image,
+            _ => None,
+        }
+    }
+
     /// The base model's name, commit, licence and files, for the families that pin a whole model folder.
     pub fn base_files(&self) -> Option<pretrained::BaseFiles<'_>> {
         let (name, revision, licence, files) = match self {

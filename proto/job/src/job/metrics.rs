@@ -5,7 +5,7 @@ use tributary_dp::Unit;
 use super::Job;
 use crate::evaluation::{
     Bins, Calibration, EvaluationMetrics, Quality, ScoreSums, ScoredModels, SumProperties,
-    smoothed_auc, z_score,
+    measures_person_rows, smoothed_auc, take_variance_factor, z_score,
 };
 use crate::model::label_scale::LabelScale;
 use crate::model::state::{ModelState, Normalisation};
@@ -29,7 +29,7 @@ impl Job {
         // With this z-score, the confidence intervals hold for all of the job's evaluations simultaneously.
         let simultaneous_z = z_score(plan.schedule.evaluations);
         let point = |(round, lanes): (u32, &[u8])| {
-            let values = decode_sum(operation, lanes).unwrap_or_default();
+            let (values, source) = self.read_sum(lanes, source).unwrap_or((Vec::new(), source));
             let metrics = |deviations: f64| {
                 let mut metrics = EvaluationMetrics::from_sum(&values, &source, deviations)?;
                 if smooths_auc(operation, &source) {
@@ -68,8 +68,8 @@ impl Job {
     pub fn quality(&self, sum: &[u8], survivors: usize) -> Option<Quality> {
         let operation = self.plan.evaluation()?;
         let sigma = noise_bound(operation, survivors);
-        let values = decode_sum(operation, sum)?;
-        let source = SumProperties { sigma, ..self.evaluation_source()? };
+        let (values, source) =
+            self.read_sum(sum, SumProperties { sigma, ..self.evaluation_source()? })?;
         let mut quality = Quality::from_sum(&values, &source)?;
         if smooths_auc(operation, &source) {
             let auc = smoothed_auc(&values, &source, z_score(1));
@@ -90,8 +90,8 @@ impl Job {
     /// noise. Returns `None` for other jobs, and if noise dominates the sum.
     #[must_use]
     pub fn score_sums(&self, sum: &[u8]) -> Option<ScoreSums> {
-        let values = decode_sum(self.plan.evaluation()?, sum)?;
-        ScoreSums::from_sum(&values, self.evaluation_source()?.sigma)
+        let (values, source) = self.read_sum(sum, self.evaluation_source()?)?;
+        ScoreSums::from_sum(&values, source.sigma)
     }
 
     /// Whether the job's evaluations also score the pretrained model without its adapters.
@@ -107,9 +107,21 @@ impl Job {
     /// `None`.
     #[must_use]
     pub fn calibration(&self, sum: &[u8], norm: &Normalisation) -> Option<Calibration> {
-        let (data, values) = (&self.spec().data, decode_sum(self.plan.evaluation()?, sum)?);
+        let (values, source) = self.read_sum(sum, self.evaluation_source()?)?;
+        let data = &self.spec().data;
         let scale = LabelScale::from_data(data, norm);
-        Calibration::from_sum(&values, &self.evaluation_source()?, &data.label, scale)
+        Calibration::from_sum(&values, &source, &data.label, scale)
+    }
+
+    /// Returns the values of a packed sum from which metrics are computed, and their properties. These are those of
+    /// `source`, with the weight of a person if the sum measures it.
+    fn read_sum(&self, sum: &[u8], mut source: SumProperties) -> Option<(Vec<f64>, SumProperties)> {
+        let operation = self.plan.evaluation()?;
+        let mut values = decode_sum(operation, sum)?;
+        if measures_person_rows(self.spec(), operation.version) {
+            source.weight = take_variance_factor(&mut values, &source)?;
+        }
+        Some((values, source))
     }
 
     /// Returns the binning and noise of evaluation sums, assuming that every agency of the job added noise; `None` if
@@ -158,6 +170,37 @@ fn decode_sum(operation: &OperationPlan, lanes: &[u8]) -> Option<Vec<f64>> {
 mod tests {
     use crate::plan::tests::{JOB, manifest};
     use crate::{Job, Manifest};
+
+    #[test]
+    fn intervals_without_noise_allow_for_the_measured_rows_of_persons() {
+        let text = format!("{JOB}[evaluation]\nevery = 5\n")
+            .replace("mode = \"record\"\nepsilon = 2.0\n", "mode = \"none\"\n")
+            .replace("[data]\n", "[data]\nperson_column = \"who\"\n");
+        let job = |version| Job::new(Manifest { version, ..manifest(&text) }).unwrap();
+        let (old, job) = (job(13), job(14));
+        let operation = job.plan().evaluation().unwrap();
+        let length = old.plan().evaluation().unwrap().vector_len as usize;
+        assert_eq!(operation.vector_len as usize, length + 1);
+        // Of 900 rows, 450 negatives and 450 positives are in the lowest bin, so the accuracy is one half.
+        let margin = |rows_per_person: usize| {
+            let mut values = vec![0.0; length + 1];
+            (values[0], values[length / 2]) = (450.0, 450.0);
+            values[length] = (900 / rows_per_person) as f64
+                * crate::evaluation::person_rows_value(rows_per_person);
+            let counts: Vec<i64> =
+                values.iter().map(|value| (value * operation.scale()).round() as i64).collect();
+            assert!(job.plan().rules.unwrap().reading(&counts).is_some());
+            let sum = operation.pack(&operation.to_lanes(&counts));
+            job.quality(&sum, 5).unwrap().accuracy_within.unwrap()
+        };
+        for (rows, persons) in [(1, 900.0_f64), (30, 30.0)] {
+            assert!(
+                (margin(rows) - 1.96 * (0.25 / persons).sqrt()).abs() < 1e-3,
+                "{}",
+                margin(rows)
+            );
+        }
+    }
 
     #[test]
     fn accuracy_interval_allows_for_clustered_records_from_version_13() {

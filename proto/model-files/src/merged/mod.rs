@@ -109,10 +109,12 @@ impl TunedModel {
     /// configuration is written last, so an interrupted call leaves nothing that loads.
     ///
     /// # Errors
-    /// If `out` is not empty, or the base model's files differ from those that were tuned.
+    /// If `out` is not empty, those documents belong to another job, or the base model's files differ from those that
+    /// were tuned.
     pub fn write_merged(&self, base: &Path, out: &Path) -> Result<(), MergeError> {
         check_output_folder(out)?;
         self.check_base(base)?;
+        self.check_documents()?;
         let mut config = read_json(&base.join(hugging_face::FILE))?;
         let weights = self.base()?.files.iter().filter(|file| file.is_weights());
         let shards =
@@ -143,6 +145,20 @@ impl TunedModel {
         write_json(&out.join(hugging_face::FILE), &config)
     }
 
+    /// Checks that the documents beside the model file name its job. A later export into the same folder replaces them.
+    fn check_documents(&self) -> Result<(), MergeError> {
+        for (name, pointer) in [(card::JSON, "/job_hash"), (PRIVACY_STATEMENT, "/about/job_hash")] {
+            let path = self.path.with_file_name(name);
+            let document = read_json(&path).unwrap_or_default();
+            let stated = document.pointer(pointer).and_then(Value::as_str);
+            if stated.is_some() && stated != self.description.job.as_deref() {
+                let problem = "describes the model of another job: export the model again, into a folder of its own";
+                return Err(MergeError::content(&path, problem));
+            }
+        }
+        Ok(())
+    }
+
     /// Checks the hashes of the base model's configuration, weights and tokenizer.
     fn check_base(&self, base: &Path) -> Result<(), MergeError> {
         let tokenizer =
@@ -165,18 +181,21 @@ impl TunedModel {
     }
 }
 
-/// Returns the hash of the job whose adapters were merged into the pretrained model in `folder`, if any. The weight files
-/// state it, so a copy without the model card is recognised too.
+/// Returns the hash of the job whose adapters were merged into a pretrained model, if any. `path` is the model's folder or
+/// one of its weight files. These files state the hash, so a copy without the model card is recognised too.
 #[must_use]
-pub fn merged_job(folder: &Path) -> Option<String> {
-    let files = fs::read_dir(folder).ok()?;
-    let names = files.filter_map(|file| file.ok()?.file_name().into_string().ok());
-    names.filter(|name| name.ends_with(".safetensors")).find_map(|name| {
-        let mut metadata = Shard::open(folder, &name).ok()?.metadata;
+pub fn merged_job(path: &Path) -> Option<String> {
+    let of_file = |file: &Path| {
+        let name = file.file_name()?.to_str().filter(|name| name.ends_with(".safetensors"))?;
+        let mut metadata = Shard::open(file.parent()?, name).ok()?.metadata;
         // The model file of a job also describes the model.
         let is_merged = metadata.keys().all(|key| HEADER_KEYS.contains(&key.as_str()));
         metadata.remove(KEY_JOB).filter(|_| is_merged)
-    })
+    };
+    if path.is_file() {
+        return of_file(path);
+    }
+    fs::read_dir(path).ok()?.find_map(|file| of_file(&file.ok()?.path()))
 }
 
 /// Checks that the folder for a merged model is empty or does not exist.

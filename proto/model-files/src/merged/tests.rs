@@ -110,3 +110,25 @@ fn a_missing_layer_or_another_base_is_refused_before_anything_is_written() {
     );
     assert!(!folder.path().join("out").exists());
 }
+
+#[test]
+fn the_documents_of_another_job_are_refused_and_the_merged_files_name_the_job() {
+    let (folder, mut model) = tuned("llama", [2, 3], &["model.layers.0.q_proj.weight"]);
+    model.description.job = Some("own".to_owned());
+    model.file.metadata.insert(KEY_JOB.to_owned(), "own".to_owned());
+    let write = |name: &str, job: &str| {
+        let document = json!({ "job_hash": job, "about": { "job_hash": job } });
+        write_json(&folder.path().join(name), &document).unwrap();
+    };
+    for name in [card::JSON, PRIVACY_STATEMENT] {
+        write(name, "other");
+        let error = merge(&folder, &model).unwrap_err();
+        assert!(error.contains(name) && error.contains("another job"), "{error}");
+        write(name, "own");
+    }
+    merge(&folder, &model).unwrap();
+    for path in ["out", "out/part.safetensors"] {
+        assert_eq!(merged_job(&folder.path().join(path)).as_deref(), Some("own"));
+    }
+    assert_eq!(merged_job(&folder.path().join("part.safetensors")), None);
+}

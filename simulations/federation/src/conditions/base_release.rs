@@ -37,13 +37,17 @@ impl BaseRelease {
         let Some(release) = Release::open(folder).map_err(|e| e.to_string())? else {
             return Ok(None);
         };
-        // Unlike the card, the manifest names the agencies, so that a new member is not charged for earlier stages.
+        // Unlike the card, the manifest names each stage's dataset and held-out records.
         let manifest = RunDir::find(folder).and_then(|run| run.read_manifest()).ok();
         let job = manifest.and_then(|text| Job::from_canonical(text.trim_end()).ok());
-        let stages = match job.filter(|job| job.hash().to_string() == release.job_hash) {
+        let mut stages = match job.filter(|job| job.hash().to_string() == release.job_hash) {
             Some(job) => job.stages().map_err(|e| e.to_string())?,
             None => release.stages_on_card().map_err(|e| e.to_string())?,
         };
+        // A simulation may divide the same rows among agencies of other names, so every stage counts for every agency.
+        for stage in &mut stages {
+            stage.agencies.clear();
+        }
         let Release { folder, job_hash, description, parameters, is_simulated } = release;
         if !parameters.iter().all(|value| value.is_finite()) {
             let problem = "its training diverged: repeat it with a lower learning rate";

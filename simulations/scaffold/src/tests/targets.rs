@@ -245,3 +245,20 @@ fn decisions_report_the_classes_and_merged_sites_and_survey_codes() {
     );
     assert!(drafted.decision(Topic::Bounds, "school").text.contains("-9 in 50 rows"));
 }
+
+#[test]
+fn codes_that_are_equal_as_numbers_are_different_classes() {
+    for codes in [["250.1", "250.10", "401.9"], ["01", "1", "2"]] {
+        let drafted =
+            run_new(&table_with_target(300, |row, _| codes[row % 3].to_owned()), "--kind classes");
+        assert_eq!((drafted.classes(), drafted.rows_used()), (&codes.map(str::to_owned)[..], 300));
+        assert!(drafted.printed.contains("equal as numbers"), "{}", drafted.printed);
+    }
+    // Leaving out a rare code keeps the rows of its common twin.
+    let rare = |row: usize, _: &mut Random| {
+        if row == 0 { "250.10" } else { ["250.1", "401.9"][row % 2] }.to_owned()
+    };
+    assert_eq!(run_new(&table_with_target(300, rare), "--kind classes").rows_used(), 299);
+    let numbers = table_with_target(400, |row, _| ["1", "1.0", "2", "3"][row % 4].to_owned());
+    assert_eq!(run_new(&numbers, "--kind classes").classes().len(), 3);
+}

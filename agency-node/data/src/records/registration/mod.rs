@@ -156,7 +156,7 @@ impl Records {
 
     fn register_findings(&self, examined: Registration) -> Result<Registration, RegistrationError> {
         if !self.has_inferred_formats() {
-            return Ok(examined);
+            return Ok(Registration { stored: self.picture_settings().to_owned(), ..examined });
         }
         let Registration { mut findings, remarks, .. } = examined;
         let mut missing_settings = MissingSettings::default();

@@ -24,7 +24,7 @@ pub struct DatasetUses {
     pub withdrawn: Option<String>,
     /// Models, the oldest first.
     pub models: Vec<DatasetUse>,
-    /// Answers to queries, the oldest first.
+    /// Answers to queries, and evaluations, the oldest first.
     pub answers: Vec<DatasetUse>,
 }
 
@@ -86,9 +86,12 @@ pub async fn find_uses(
     for job in &jobs {
         let predecessor_of = |job: &&StoredJob| by_id.get(job.from_job.as_deref()?).copied();
         let mut ancestry = successors(Some(job), predecessor_of);
-        let Some(source_job) = ancestry.find(|job| direct_job_ids.contains(job.id.as_str())) else {
-            continue;
+        // An evaluation makes no model. Its figures are an answer about the dataset that it read itself.
+        let is_source = |other: &&StoredJob| {
+            direct_job_ids.contains(other.id.as_str())
+                && (other.id == job.id || !(only_evaluates(job) || only_evaluates(other)))
         };
+        let Some(source_job) = ancestry.find(is_source) else { continue };
         let through = (source_job.id != job.id).then(|| source_job.id.clone());
         // A job that continues another job's model counts only once it has a certified round, because until then it
         // has no model of its own.
@@ -99,7 +102,11 @@ pub async fn find_uses(
             continue;
         }
         let exports = exports.remove(&job.id).unwrap_or_default();
-        let list = if job.is_known_query() { &mut uses.answers } else { &mut uses.models };
+        let list = if job.is_known_query() || only_evaluates(job) {
+            &mut uses.answers
+        } else {
+            &mut uses.models
+        };
         list.push(DatasetUse { job: job.id.clone(), through, given: exports });
     }
     Ok(uses)
@@ -133,6 +140,10 @@ pub(super) async fn find_uses_of_known(
         "{name} is not offered, and no job has ever used it{suggestion} (`tributary catalogue search` lists the \
          available datasets)"
     )))
+}
+
+fn only_evaluates(job: &StoredJob) -> bool {
+    job.spec().is_ok_and(JobSpec::only_evaluates)
 }
 
 /// Returns whether a job has started and names this agency and dataset.

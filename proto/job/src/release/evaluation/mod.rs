@@ -8,6 +8,7 @@ use super::outline::{PlanInputs, PlanResult};
 use super::{Operation, OperationKind, Round, StateAccess};
 use crate::evaluation::{
     Bins, EvaluationMetrics, Keep, Metric, RECORD_NORM, ScoredModels, SelectionRules,
+    measures_person_rows,
 };
 use crate::model::history::BestEvaluation;
 use crate::model::state::{ModelState, StateError};
@@ -229,6 +230,7 @@ pub(crate) fn rules(spec: &JobSpec, operation: &OperationPlan, n: u16) -> Option
         bins: operation.bins(spec),
         scale: operation.scale(),
         sigma: operation.noise_in_units(usize::from(n)),
+        measures_person_rows: measures_person_rows(spec, operation.version),
     })
 }
 

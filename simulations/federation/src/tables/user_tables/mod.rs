@@ -259,6 +259,7 @@ impl TableFormat {
         let codebook = card.as_ref().map(|card| &card.codebook).or(self.card.as_ref());
         if read_options.format == Format::Images {
             read_options.shape = Some(self.picture_shape(path, codebook)?);
+            read_options.appearance = tributary_data::source::Appearance::Shown;
         }
         let mapping = mapping.with_card_rules(codebook.map(CardRules::new).unwrap_or_default());
         Ok(TableFile::new(path, read_options, mapping).with_card(card))

@@ -41,12 +41,7 @@ impl TableFormat {
     /// Converts pictures to the size that a model reads, unless the settings state a size.
     #[must_use]
     pub fn with_picture_of(self, model: &ModelSpec) -> Self {
-        let image = match model {
-            ModelSpec::Cnn(model) => Some(model.image),
-            ModelSpec::Transformers(model) => model.image,
-            _ => None,
-        };
-        let of_model = image.map(to_shape).filter(|shape| shape.check().is_ok());
+        let of_model = model.image().map(to_shape).filter(|shape| shape.check().is_ok());
         Self { picture: self.picture.or(of_model), ..self }
     }
 

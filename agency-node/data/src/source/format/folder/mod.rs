@@ -11,7 +11,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-pub use self::image::Shape;
+pub use self::image::{Appearance, Shape};
 use crate::error::DataError;
 use crate::source::row::{Defect, Row};
 use crate::source::{Table, decode};
@@ -23,7 +23,7 @@ const MAX_FILE_BYTES: u64 = 64 << 20;
 /// Maximum nesting depth of sub-folders. Deeper sub-folders are skipped without an error.
 const MAX_DEPTH: usize = 16;
 
-/// Number of files from which the typical shape of a folder's images is judged.
+/// Number of files from which a folder's images are judged.
 const SAMPLED_IMAGES: usize = 50;
 
 /// A table of the text or image files in a folder.
@@ -44,7 +44,7 @@ pub enum Content {
     /// Text in UTF-8.
     Texts,
     /// PNG or JPEG images, resized to one shape.
-    Images(Shape),
+    Images(Shape, Appearance),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -81,12 +81,23 @@ impl Folder {
     /// Returns the median size of a sample of the images, with three channels if one of them has colours. Returns `None`
     /// if no sampled file is an image. The result depends on the records, so a node must not use it.
     pub fn typical_shape(&self) -> Option<Shape> {
-        let sample = self.files.iter().step_by(self.files.len().div_ceil(SAMPLED_IMAGES).max(1));
         let shape_of = |file: &PathBuf| Shape::from_image(&read_file(&self.root.join(file)).ok()?);
-        let mut shapes: Vec<Shape> = sample.filter_map(shape_of).collect();
+        let mut shapes: Vec<Shape> = self.sample().filter_map(shape_of).collect();
         let channels = shapes.iter().map(|shape| shape.channels).max()?;
         shapes.sort_by_key(|shape| shape.width * shape.height);
         shapes.get(shapes.len() / 2).map(|median| Shape { channels, ..*median })
+    }
+
+    /// Returns those of a sample of the images that viewers show differently than their pixels are stored.
+    pub(crate) fn images_with_two_appearances(&self) -> Vec<&PathBuf> {
+        let differs = |file: &&PathBuf| {
+            read_file(&self.root.join(file)).is_ok_and(|bytes| image::has_two_appearances(&bytes))
+        };
+        self.sample().filter(differs).collect()
+    }
+
+    fn sample(&self) -> impl Iterator<Item = &PathBuf> {
+        self.files.iter().step_by(self.files.len().div_ceil(SAMPLED_IMAGES).max(1))
     }
 
     fn column(&self, name: &str) -> Option<Column> {
@@ -94,7 +105,7 @@ impl Folder {
             ("file", _) => Some(Column::File),
             ("label", _) => Some(Column::Label),
             ("text", Content::Texts) => Some(Column::Text),
-            (name, Content::Images(shape)) => {
+            (name, Content::Images(shape, _)) => {
                 let digits = name.strip_prefix('p')?;
                 let index: usize = digits.parse().ok()?;
                 let is_canonical_index = index.to_string() == digits && index < shape.value_count();
@@ -143,7 +154,9 @@ impl Folder {
             }
         }
         let pixels = match self.content {
-            Content::Images(shape) if needs_content => shape.pixels(&bytes)?,
+            Content::Images(shape, appearance) if needs_content => {
+                shape.pixels(&bytes, appearance)?
+            }
             _ => Vec::new(),
         };
         for (at, column) in self.columns.iter().enumerate() {
@@ -193,7 +206,7 @@ impl Table for Folder {
         let mut names = vec!["file".to_owned(), "label".to_owned()];
         match self.content {
             Content::Texts => names.push("text".to_owned()),
-            Content::Images(shape) => {
+            Content::Images(shape, _) => {
                 names.extend((0..shape.value_count()).map(|index| format!("p{index}")));
             }
         }

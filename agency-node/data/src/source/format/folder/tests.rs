@@ -5,8 +5,9 @@ use tributary_job::Normalisation;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec};
 
 use super::*;
-use crate::source::Cell;
+use crate::records::{Records, Source};
 use crate::source::survey::bad_files;
+use crate::source::{Cell, Format};
 use crate::{Assets, Dataset};
 
 fn write(root: &Path, name: &str, bytes: &[u8]) {
@@ -104,7 +105,7 @@ fn images_are_resized_and_invalid_files_are_skipped() {
     write(dir.path(), "top/d.gif", b"GIF89a");
     write(dir.path(), "top/e.png", &png[..png.len() / 2]);
     write(dir.path(), "top/f.png", b"");
-    let table = || Folder::new(dir.path(), Content::Images(shape)).unwrap();
+    let table = || Folder::new(dir.path(), Content::Images(shape, Appearance::Shown)).unwrap();
     assert_eq!(table().names().unwrap(), ["file", "label", "p0", "p1", "p2", "p3"]);
     let found = rows(table(), &["label", "p0", "p1", "p2", "p3"]);
     assert_eq!(found[0], "left|0|255|0|255");
@@ -144,7 +145,7 @@ fn folder_without_a_usable_image_is_rejected() {
     write(dir.path(), "left/a.webp", b"RIFF");
     write(dir.path(), "left/b.heic", b"ftyp");
     let shape = Shape { width: 2, height: 2, channels: 1 };
-    let mut table = Folder::new(dir.path(), Content::Images(shape)).unwrap();
+    let mut table = Folder::new(dir.path(), Content::Images(shape, Appearance::Shown)).unwrap();
     let error = bad_files(&mut table).unwrap_err().to_string();
     assert!(error.starts_with("\"left/a.webp\": is neither PNG nor JPEG, and no other"), "{error}");
 }
@@ -156,9 +157,10 @@ fn colour_channels_are_interleaved() {
     write(dir.path(), "x/a.png", &bytes);
     let shape = Shape { width: 2, height: 1, channels: 3 };
     let columns = ["p0", "p1", "p2", "p3", "p4", "p5"];
-    let table = Folder::new(dir.path(), Content::Images(shape)).unwrap();
+    let table = Folder::new(dir.path(), Content::Images(shape, Appearance::Shown)).unwrap();
     assert_eq!(rows(table, &columns), ["1|2|3|4|5|6"]);
-    let mut label_only = Folder::new(dir.path(), Content::Images(shape)).unwrap();
+    let mut label_only =
+        Folder::new(dir.path(), Content::Images(shape, Appearance::Shown)).unwrap();
     label_only.select(&["label".into()]).unwrap();
     let mut row = Row::default();
     assert!(label_only.next(&mut row).unwrap());
@@ -190,9 +192,78 @@ fn every_kind_of_png_is_read() {
         (Rgb, BitDepth::Sixteen, &sixteen_bit_values, 151, [255, 128, 0]),
     ] {
         let file = png((1, 1), colours, depth, values);
-        assert_eq!(single_pixel_shape(1).pixels(&file).unwrap(), [grey], "{colours:?} {depth:?}");
-        assert_eq!(single_pixel_shape(3).pixels(&file).unwrap(), coloured, "{colours:?} {depth:?}");
+        assert_eq!(
+            single_pixel_shape(1).pixels(&file, Appearance::Stored).unwrap(),
+            [grey],
+            "{colours:?} {depth:?}"
+        );
+        assert_eq!(
+            single_pixel_shape(3).pixels(&file, Appearance::Stored).unwrap(),
+            coloured,
+            "{colours:?} {depth:?}"
+        );
     }
+}
+
+#[test]
+fn pictures_are_shown_upright_and_on_white() {
+    let drawing = png((3, 1), ColorType::GrayscaleAlpha, BitDepth::Eight, &[0, 0, 0, 255, 55, 51]);
+    let shape = Shape { width: 3, height: 1, channels: 1 };
+    assert_eq!(shape.pixels(&drawing, Appearance::Shown).unwrap(), [255, 0, 215]);
+    assert_eq!(shape.pixels(&drawing, Appearance::Stored).unwrap(), [0, 0, 55]);
+
+    // The orientation 6 turns the picture clockwise, so its bright upper half becomes the right one.
+    let jpeg = hex::decode(HALVES).unwrap();
+    let exif =
+        b"\xff\xe1\0\x22Exif\0\0MM\0\x2a\0\0\0\x08\0\x01\x01\x12\0\x03\0\0\0\x01\0\x06\0\0\0\0\0\0";
+    let photo = [&jpeg[..2], exif.as_slice(), &jpeg[2..]].concat();
+    let is_bright = |appearance| {
+        let pixels = Shape { width: 2, height: 2, channels: 1 }.pixels(&photo, appearance).unwrap();
+        pixels.iter().map(|level| *level > 150).collect::<Vec<_>>()
+    };
+    assert_eq!(is_bright(Appearance::Shown), [false, true, false, true]);
+    assert_eq!(is_bright(Appearance::Stored), [true, true, false, false]);
+    assert_eq!(Shape::from_image(&photo), Some(Shape { width: 20, height: 40, channels: 1 }));
+}
+
+/// Returns the records of a folder with one black, fully transparent picture, which are read as 2 by 1 pixels.
+fn transparent_records(dir: &Path, detected: &str) -> Records {
+    write(dir, "a/clear.png", &png((1, 1), ColorType::GrayscaleAlpha, BitDepth::Eight, &[0, 0]));
+    let mapping = format!("[file]\npicture = {{ width = 2, height = 1 }}\n{detected}");
+    Records::new(dir.to_owned(), Source::Format(Format::Images), Some(&mapping)).unwrap()
+}
+
+#[test]
+fn only_a_new_registration_reads_pictures_as_shown_and_an_older_one_names_the_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let first_pixel = |records: &Records| {
+        let (mut table, mut row) = (records.open_mapped().unwrap(), Row::default());
+        table.select(&["p0".to_owned()]).unwrap();
+        assert!(table.next(&mut row).unwrap());
+        row.cell(0).text(&mut Vec::new()).to_vec()
+    };
+    let older = transparent_records(dir.path(), "");
+    assert_eq!(first_pixel(&older), b"0");
+    assert_eq!(older.misread_pictures(), [Path::new("a/clear.png")]);
+    let new = transparent_records(dir.path(), &older.register().unwrap().stored);
+    assert_eq!(first_pixel(&new), b"255");
+    assert!(new.misread_pictures().is_empty() && new.register().unwrap().stored.is_empty());
+}
+
+#[test]
+fn a_job_of_version_14_reads_no_part_of_a_picture() {
+    let dir = tempfile::tempdir().unwrap();
+    let records = transparent_records(dir.path(), "");
+    let load = |count, row_account| {
+        let pixels = FeatureSpec::Block { prefix: "p".into(), count, min: 0.0, max: 255.0 };
+        let spec = DataSpec {
+            row_account,
+            ..DataSpec::new(LabelSpec::binary("label", "a", "b"), vec![pixels])
+        };
+        records.load(&spec, &Assets::none()).map(drop).map_err(|error| error.to_string())
+    };
+    assert!(load(1, true).unwrap_err().contains("2x1x1"));
+    assert_eq!([load(2, true), load(1, false)], [Ok(()), Ok(())]);
 }
 
 /// The expected grey levels come from Pillow 13's `convert("L")`.
@@ -213,14 +284,19 @@ fn greyscale_conversion_matches_pillow() {
     let wanted: Vec<u8> = colours.iter().map(|(_, shade)| *shade).collect();
     let width = colours.len() as u32;
     let file = png((width, 1), ColorType::Rgb, BitDepth::Eight, &pixels);
-    assert_eq!(Shape { width, height: 1, channels: 1 }.pixels(&file).unwrap(), wanted);
+    assert_eq!(
+        Shape { width, height: 1, channels: 1 }.pixels(&file, Appearance::Stored).unwrap(),
+        wanted
+    );
 }
 
 #[test]
 fn downscaling_averages_and_upscaling_keeps_edge_values() {
     let values: Vec<u8> = (0..64).map(|i| if i % 8 < 4 { 40 } else { 200 }).collect();
     let file = png((8, 8), ColorType::Grayscale, BitDepth::Eight, &values);
-    let pixels = |width, height| Shape { width, height, channels: 1 }.pixels(&file).unwrap();
+    let pixels = |width, height| {
+        Shape { width, height, channels: 1 }.pixels(&file, Appearance::Stored).unwrap()
+    };
     assert_eq!(pixels(1, 1), [120]);
     let larger = pixels(32, 8);
     assert!(larger[..8].iter().all(|v| *v == 40) && larger[24..32].iter().all(|v| *v == 200));

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use tributary_data::source::Shape;
 use tributary_job::catalogue::{
     CardError, Codebook, ColumnCard, DatasetCard, RegistrationFacts, Study, card_digest, card_path,
     pixel_feature,
@@ -314,7 +315,8 @@ fn check_against_table(card: DatasetCard, records: &Records) -> anyhow::Result<D
         let mistakes = conformance.absent.iter().map(mistake).collect();
         return Err(CardError::from_card_mistakes(mistakes).into());
     }
-    let mistakes = wrong_picture_sizes(&card, records.columns()?.as_deref());
+    let mistakes =
+        wrong_picture_sizes(&card, records.columns()?.as_deref(), records.picture_shape());
     if !mistakes.is_empty() {
         return Err(CardError::from_card_mistakes(mistakes).into());
     }
@@ -351,19 +353,28 @@ fn extreme_bound_warnings(
     warnings
 }
 
-/// Returns a mistake for each picture that has more or fewer pixel columns than the table, of which a job would read a
-/// distorted part.
-fn wrong_picture_sizes(card: &DatasetCard, header_columns: Option<&[String]>) -> Vec<SettingError> {
+/// Returns a mistake for each picture that has more or fewer pixel columns than the table, or another width or
+/// height than the folder's pictures have in the mapping (`mapped`). A job would read a distorted part of it.
+fn wrong_picture_sizes(
+    card: &DatasetCard,
+    header_columns: Option<&[String]>,
+    mapped: Option<Shape>,
+) -> Vec<SettingError> {
     let mistake = |(name, column): (&String, &ColumnCard)| {
-        let (pixels, header) = (pixel_feature(name, column.picture?), header_columns?);
+        let picture = column.picture?;
+        let (pixels, header) = (pixel_feature(name, picture), header_columns?);
+        let is_distorted =
+            mapped.is_some_and(|own| (own.width, own.height) != (picture.width, picture.height));
         let has = |index: usize| {
             let wanted = format!("{}{index}", pixels.name());
             header.iter().any(|found| found.eq_ignore_ascii_case(&wanted))
         };
         let count = pixels.width();
-        (!has(count.saturating_sub(1)) || has(count)).then(|| SettingError {
+        (is_distorted || !has(count.saturating_sub(1)) || has(count)).then(|| SettingError {
             field: format!("columns.{name}.picture"),
-            problem: format!("has {count} values, but the table's pictures do not: state the size that the dataset's mapping has"),
+            problem:
+                "differs from the table's pictures: state the size that the dataset's mapping has"
+                    .to_owned(),
         })
     };
     card.columns.iter().filter_map(mistake).collect()

@@ -278,6 +278,14 @@ fn a_picture_must_have_as_many_values_as_the_table_has_pixel_columns() {
     for (width, mistakes) in [(1, 1), (2, 0), (3, 1)] {
         let text = format!("{CARD}[columns.p0]\npicture = {{ height = 2, width = {width} }}\n");
         let card = DatasetCard::from_toml(&text, sample_facts()).unwrap();
-        assert_eq!(wrong_picture_sizes(&card, Some(&header)).len(), mistakes, "{width}");
+        for mapped in [None, Some(Shape { width: 2, height: 2, channels: 1 })] {
+            assert_eq!(
+                wrong_picture_sizes(&card, Some(&header), mapped).len(),
+                mistakes,
+                "{width}"
+            );
+        }
+        let as_many_pixels = Shape { width: 4, height: 1, channels: 1 };
+        assert_eq!(wrong_picture_sizes(&card, Some(&header), Some(as_many_pixels)).len(), 1);
     }
 }

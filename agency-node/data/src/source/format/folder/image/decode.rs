@@ -1,4 +1,4 @@
-//! Decodes PNG and JPEG files to 8 bits per channel. The alpha channel is discarded.
+//! Decodes PNG and JPEG files to 8 bits per channel.
 
 use std::io::Cursor;
 
@@ -8,7 +8,8 @@ use zune_jpeg::zune_core::bytestream::ZCursor;
 use zune_jpeg::zune_core::colorspace::ColorSpace;
 use zune_jpeg::zune_core::options::DecoderOptions;
 
-use super::Pixels;
+use super::orientation::upright;
+use super::{Appearance, Pixels};
 
 /// Maximum width and height of an image in pixels.
 const MAX_SIDE: usize = 20_000;
@@ -30,11 +31,11 @@ const BROKEN: &str = "is damaged or truncated, or an unsupported kind of PNG or 
 ///
 /// # Errors
 /// The problem, as a phrase that follows the file name: `is ...`.
-pub(super) fn decode(bytes: &[u8]) -> Result<Pixels, &'static str> {
+pub(super) fn decode(bytes: &[u8], appearance: Appearance) -> Result<Pixels, &'static str> {
     match bytes {
         [] => Err("is empty"),
-        _ if bytes.starts_with(PNG) => png(bytes),
-        _ if bytes.starts_with(JPEG) => jpeg(bytes),
+        _ if bytes.starts_with(PNG) => png(bytes, appearance),
+        _ if bytes.starts_with(JPEG) => jpeg(bytes, appearance),
         _ => Err(UNKNOWN_FORMAT),
     }
 }
@@ -45,7 +46,7 @@ fn check_size(width: usize, height: usize, bytes_per_pixel: usize) -> Result<(),
     if width <= MAX_SIDE && height <= MAX_SIDE && fits_in_memory { Ok(()) } else { Err(TOO_LARGE) }
 }
 
-fn png(bytes: &[u8]) -> Result<Pixels, &'static str> {
+fn png(bytes: &[u8], appearance: Appearance) -> Result<Pixels, &'static str> {
     let problem = |error: DecodingError| match error {
         DecodingError::LimitsExceeded => TOO_LARGE,
         _ => BROKEN,
@@ -71,14 +72,28 @@ fn png(bytes: &[u8]) -> Result<Pixels, &'static str> {
         ColorType::Grayscale | ColorType::GrayscaleAlpha => 1,
         _ => 3,
     };
+    let is_shown = appearance == Appearance::Shown;
     if samples != channels {
+        if is_shown {
+            values.chunks_exact_mut(samples).for_each(put_on_white);
+        }
         values =
             values.chunks_exact(samples).flat_map(|pixel| &pixel[..channels]).copied().collect();
     }
-    Ok(Pixels { width, height, channels, values })
+    let exif = reader.info().exif_metadata.as_deref().filter(|_| is_shown);
+    Ok(upright(Pixels { width, height, channels, values }, exif))
 }
 
-fn jpeg(bytes: &[u8]) -> Result<Pixels, &'static str> {
+/// Blends a pixel whose last value is its opacity with a white background.
+fn put_on_white(pixel: &mut [u8]) {
+    let Some((opacity, colour)) = pixel.split_last_mut() else { return };
+    for value in colour {
+        let darkness = u32::from(u8::MAX - *value) * u32::from(*opacity);
+        *value = u8::MAX - ((darkness + 127) / 255) as u8;
+    }
+}
+
+fn jpeg(bytes: &[u8], appearance: Appearance) -> Result<Pixels, &'static str> {
     // Give the decoder the JPEG format's own maximum side length, so that an oversized image is reported by the size
     // check below and not as a decoding error.
     let max_side = usize::from(u16::MAX);
@@ -95,7 +110,8 @@ fn jpeg(bytes: &[u8]) -> Result<Pixels, &'static str> {
     decoder.set_options(options.jpeg_set_out_colorspace(colours));
     let values = decoder.decode().map_err(|_| BROKEN)?;
     if values.len() == width * height * channels {
-        Ok(Pixels { width, height, channels, values })
+        let exif = decoder.exif().map(Vec::as_slice).filter(|_| appearance == Appearance::Shown);
+        Ok(upright(Pixels { width, height, channels, values }, exif))
     } else {
         Err(BROKEN)
     }

@@ -1,6 +1,7 @@
 //! Decodes an image and converts it to a fixed size and number of channels.
 
 mod decode;
+mod orientation;
 mod resize;
 
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,21 @@ pub struct Shape {
     pub channels: u32,
 }
 
+/// How a picture's file is turned into pixels.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Appearance {
+    /// As viewers show it: upright, and on white where it is transparent.
+    Shown,
+    /// As its pixels are stored, without orientation and transparency. Datasets that were registered before version 0.5.0
+    /// are read in this way.
+    Stored,
+}
+
+/// Whether the two appearances of an image differ.
+pub(super) fn has_two_appearances(bytes: &[u8]) -> bool {
+    decode(bytes, Appearance::Shown) != decode(bytes, Appearance::Stored)
+}
+
 fn one() -> u32 {
     1
 }
@@ -36,7 +52,7 @@ impl Shape {
 
     /// Returns the shape of an image, or `None` if it cannot be decoded.
     pub(super) fn from_image(bytes: &[u8]) -> Option<Self> {
-        let Pixels { width, height, channels, .. } = decode(bytes).ok()?;
+        let Pixels { width, height, channels, .. } = decode(bytes, Appearance::Shown).ok()?;
         Some(Self { width: width as u32, height: height as u32, channels: channels as u32 })
     }
 
@@ -60,8 +76,12 @@ impl Shape {
     ///
     /// # Errors
     /// The problem, as a phrase that follows the file name: `is ...`.
-    pub(super) fn pixels(self, bytes: &[u8]) -> Result<Vec<u8>, &'static str> {
-        let image = decode(bytes)?;
+    pub(super) fn pixels(
+        self,
+        bytes: &[u8],
+        appearance: Appearance,
+    ) -> Result<Vec<u8>, &'static str> {
+        let image = decode(bytes, appearance)?;
         let image = if self.channels == 1 { image.into_grey() } else { image.into_rgb() };
         let (width, height) = (self.width as usize, self.height as usize);
         Ok(if (image.width, image.height) == (width, height) {
@@ -73,6 +93,7 @@ impl Shape {
 }
 
 /// An image: 8 bits for each channel of each pixel, row by row.
+#[derive(PartialEq, Eq)]
 struct Pixels {
     width: usize,
     height: usize,

@@ -1,0 +1,53 @@
+//! Folders of pictures as datasets: the size and appearance in which their pictures are read.
+
+use std::path::PathBuf;
+
+use tributary_job::spec::{DataSpec, FeatureSpec};
+
+use super::Records;
+use crate::mapping::MappingError;
+use crate::source::{Content, Folder, Format, Shape};
+
+impl Records {
+    /// Returns the size to which pictures are converted, if the records are a folder of pictures.
+    pub fn picture_shape(&self) -> Option<Shape> {
+        let options = self.read_options();
+        options.shape.filter(|_| options.format == Format::Images && !self.is_external())
+    }
+
+    /// Returns those of a sample of the pictures that are not read as viewers show them, because an earlier release
+    /// registered the dataset. The names must not leave the agency.
+    pub fn misread_pictures(&self) -> Vec<PathBuf> {
+        if !self.lacks_appearance() {
+            return Vec::new();
+        }
+        let Ok(folder) = Folder::new(&self.path, Content::Texts) else { return Vec::new() };
+        folder.images_with_two_appearances().into_iter().cloned().collect()
+    }
+
+    /// Returns the TOML that a registration appends to the mapping. It does not depend on any picture.
+    pub(super) fn picture_settings(&self) -> &'static str {
+        if self.lacks_appearance() { "[found]\npictures_as_shown = true\n" } else { "" }
+    }
+
+    fn lacks_appearance(&self) -> bool {
+        self.picture_shape().is_some() && self.mapping.appearance().is_none()
+    }
+
+    /// Checks that a job reads all of a picture's pixels, and not its top rows. Only jobs of manifest version 14 have
+    /// `row_account`, so earlier ones run as they did.
+    pub(super) fn check_pixel_count(&self, spec: &DataSpec) -> Result<(), MappingError> {
+        let Some(shape) = self.picture_shape().filter(|_| spec.row_account) else { return Ok(()) };
+        let reads_other_count = |feature: &&FeatureSpec| {
+            let is_pixels = matches!(feature, FeatureSpec::Block { prefix, .. } if prefix.eq_ignore_ascii_case("p"));
+            is_pixels && feature.width() != shape.value_count()
+        };
+        let Some(pixels) = spec.features.iter().find(reads_other_count) else { return Ok(()) };
+        let Shape { width, height, channels } = shape;
+        let problem = format!(
+            "the pictures are read as {width}x{height}x{channels}, but the job reads {} pixel values: state the job's size",
+            pixels.width()
+        );
+        Err(MappingError::new("file.picture", problem))
+    }
+}
