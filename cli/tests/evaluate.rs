@@ -167,7 +167,11 @@ fn intervals_without_noise_are_those_of_the_persons_if_their_rows_are_alike() {
     let folder = folder.path();
     // Each of 90 persons has 10 equal rows.
     let row = |person: u32| {
-        format!("p{person},{},{}\n", person % 2, ["no", "yes"][usize::from(person % 3 == 0)])
+        format!(
+            "p{person},{},{}\n",
+            person % 2,
+            ["no", "yes"][usize::from(person.is_multiple_of(3))]
+        )
     };
     write_tables(folder, "who,x,y", &(0..900).map(|at| row(at / 10)).collect::<Vec<_>>());
     tributary(folder, "new t.csv --target y --person who --epsilon none --out job", true);
