@@ -20,7 +20,16 @@ const MAX_TIED_SHARE: f64 = 0.5;
 /// A bin's hazard is stated at the mean position of its events, but at least this far from the bin's ends.
 const MIN_PIVOT: f64 = 0.1;
 
-/// The events of a bin count as rounded up by at most this multiple of the median over all bins.
+/// Without rounding, the mean position of a bin's events is about this far from its middle.
+const POSITION_SPREAD: f64 = 0.1;
+
+/// A bin with so few events that the noise in this position exceeds this standard deviation says nothing about rounding.
+const MAX_POSITION_NOISE: f64 = 0.27;
+
+/// Times count as rounded up if their mean shift exceeds this many standard errors.
+const MIN_SHIFT_DEVIATIONS: f64 = 2.5;
+
+/// The events of a bin count as rounded up by at most this multiple of the mean shift.
 const MAX_RELATIVE_DELAY: f64 = 2.0;
 
 /// Bins of time, with the course of the hazard within each.
@@ -107,7 +116,7 @@ impl TimeAxis {
         let less_tied = |(a, b): (Bin, Bin)| if b.tied_share < a.tied_share { b } else { a };
         let bins: Vec<Bin> = in_time.into_iter().zip(in_person_time).map(less_tied).collect();
         let shrinkage = life_table::binning_error(&bins, &counts, noise).shrinkage;
-        let (tilts, delays) = (vec![Tilt::new(0.0); bins.len()], delays(&grid, &bins, noise));
+        let (tilts, delays) = (vec![Tilt::new(0.0); bins.len()], delays(&grid, &bins, events));
         Self { grid, bins, tilts, delays, shrinkage }
     }
 
@@ -191,18 +200,22 @@ impl TimeAxis {
 }
 
 /// Returns the distance by which each bin's events are moved back. Times that were rounded up, such as whole years, show as
-/// a mean position beyond the middle. Rounding shifts all bins by the same time, whereas a rise of the hazard or of the rows
-/// at risk can shift a single wide bin by far more.
-fn delays(grid: &TimeGrid, bins: &[Bin], noise: f64) -> Vec<f64> {
-    let with_widths = || bins.iter().zip(grid.edges.windows(2).map(|ends| ends[1] - ends[0]));
-    let visible = with_widths().filter(|(bin, _)| bin.events > 2.0 * noise);
-    let mut shifts: Vec<f64> =
-        visible.map(|(bin, width)| (bin.event_position - 0.5) * width).collect();
-    shifts.sort_by(f64::total_cmp);
-    let median = shifts.get(shifts.len().saturating_sub(1) / 2).copied().unwrap_or(0.0);
+/// a mean position beyond the middle. Rounding shifts all bins by the same time, which narrow bins measure best. A wide bin
+/// is shifted far more by noise, and by a rise of the hazard or of the rows at risk.
+fn delays(grid: &TimeGrid, bins: &[Bin], events: &[BinEvents]) -> Vec<f64> {
+    let widths = || grid.edges.windows(2).map(|ends| ends[1] - ends[0]);
+    let (mut total, mut precision) = (0.0, 0.0);
+    for (bin, width) in
+        events.iter().zip(widths()).filter(|(bin, _)| bin.position_noise < MAX_POSITION_NOISE)
+    {
+        let error = width * libm::hypot(bin.position_noise, POSITION_SPREAD);
+        total += (bin.position - 0.5) * width / (error * error);
+        precision += 1.0 / (error * error);
+    }
+    let is_rounded = total > MIN_SHIFT_DEVIATIONS * precision.sqrt();
+    let limit = if is_rounded { MAX_RELATIVE_DELAY * total / precision } else { 0.0 };
     let delay = |(bin, width): (&Bin, f64)| {
-        let shift = (bin.event_position - 0.5).min(MAX_RELATIVE_DELAY * median / width);
-        shift.max(0.0) * 2.0 * (1.0 - bin.event_share)
+        (bin.event_position - 0.5).min(limit / width).max(0.0) * 2.0 * (1.0 - bin.event_share)
     };
-    with_widths().map(delay).collect()
+    bins.iter().zip(widths()).map(delay).collect()
 }

@@ -18,7 +18,7 @@ use crate::regression::scores::Point;
 const MIN_BIN_DEVIATIONS: f64 = 2.0;
 const MIN_CELL_DEVIATIONS: f64 = 2.5;
 
-/// A cell has its full weight if sampling error is at least this share of the variance that it adds to the score.
+/// A bin or cell has its full weight if sampling error is at least this share of the variance that it adds to the score.
 const FULL_WEIGHT_SHARE: f64 = 0.8;
 
 /// The number of sweeps of iterative proportional fitting that give the first hazards.
@@ -69,6 +69,8 @@ pub(super) struct Surface {
     /// The noisy number of events of each cell, and the cell's weight in the score.
     pub cell_events: Vec<f64>,
     pub cell_weights: Vec<f64>,
+    /// The weight of each bin. A step has the product of its bin's and its cell's weights.
+    pub bin_weights: Vec<f64>,
     solver: Solver,
 }
 
@@ -91,15 +93,23 @@ impl Surface {
             |factor: f64| if factor > 0.0 { sizes.noise / (SQRT_2 * factor) } else { 0.0 };
         let mean_noise = |divisor: &f64| remaining(scales.cells.deviation) / divisor;
         let mean_noise: Vec<f64> = solver.divisors.cells.iter().map(mean_noise).collect();
-        // A cell's weight is the share of sampling error in its variance. It depends on no row's terms, so it causes no
-        // bias if the coefficients are the same in all strata. Each event adds `units / events` to a whitened variance.
-        let weight = |(events, mean_noise): (&f64, &f64)| {
-            let sampling = events * sizes.units / sizes.events;
-            let product = remaining(scales.cells.residual) * mean_noise;
-            let share = sampling / (sampling + product * product);
-            if *events > 0.0 { (share / FULL_WEIGHT_SHARE).min(1.0) } else { 0.0 }
+        // The weight of a bin or cell is the share of sampling error in its variance. It depends on no row's terms, so it
+        // causes no bias if the coefficients are the same at all times and in all strata. Each event adds `units / events`
+        // to a whitened variance.
+        let weights = |events: &[f64], divisors: &[f64], factors: Factors| -> Vec<f64> {
+            let weight = |(events, divisor): (&f64, &f64)| {
+                let sampling = events * sizes.units / sizes.events;
+                let product = remaining(factors.residual) * remaining(factors.deviation) / divisor;
+                let share = sampling / (sampling + product * product);
+                if *events > 0.0 { (share / FULL_WEIGHT_SHARE).min(1.0) } else { 0.0 }
+            };
+            events.iter().zip(divisors).map(weight).collect()
         };
-        let cell_weights = solver.events.cells.iter().zip(&mean_noise).map(weight).collect();
+        let cell_weights = weights(&solver.events.cells, &solver.divisors.cells, scales.cells);
+        let mut bin_weights = weights(&solver.events.bins, &solver.divisors.bins, scales.bins);
+        // Only the ratios of the bins' weights matter, and the limits on a unit's score assume weights of up to 1.
+        let largest = bin_weights.iter().copied().fold(f64::MIN_POSITIVE, f64::max);
+        bin_weights.iter_mut().for_each(|weight| *weight /= largest);
         let effects = hazards.zip_with(&hazards, |hazard, _| Effect {
             log_hazard: libm::log(*hazard),
             mean: vec![0.0; sizes.term_count],
@@ -115,14 +125,23 @@ impl Surface {
             events,
             cell_events,
             cell_weights,
+            bin_weights,
             solver,
         }
     }
 
-    /// Returns the events of each step, times the weight of its cell.
+    /// Returns the events of each step, times its weight.
     pub fn weighted_events(&self) -> Vec<f64> {
-        let steps = self.events.iter().zip(&self.cells.of_step);
-        steps.map(|(events, cell)| events * self.cell_weights[*cell]).collect()
+        self.events
+            .iter()
+            .zip(self.step_weights())
+            .map(|(events, weight)| events * weight)
+            .collect()
+    }
+
+    fn step_weights(&self) -> impl Iterator<Item = f64> {
+        let steps = self.bin_weights.iter().cycle().zip(&self.cells.of_step);
+        steps.map(|(weight, cell)| weight * self.cell_weights[*cell])
     }
 
     /// Corrects the estimates by the sum of a residual round that was evaluated at `point`.
@@ -202,17 +221,17 @@ impl Surface {
             bin.log_hazard += libm::log(axis.mean_over_pivot(index));
         }
         let steps = bins.iter().cycle().zip(&self.cells.of_step).zip(&self.events);
-        let step = |((bin, cell), events): ((&Effect, &usize), &f64)| {
+        let step = |(((bin, cell), events), weight): (((&Effect, &usize), &f64), f64)| {
             let (own, mut centre) = (&evaluated.cells[*cell], bin.mean.clone());
             add_scaled(&mut centre, 1.0, &own.mean);
-            let weight = if is_weighted { self.cell_weights[*cell] } else { 1.0 };
+            let weight = if is_weighted { weight } else { 1.0 };
             Step {
                 weight: if *events > 0.0 { weight } else { 0.0 },
                 hazard: libm::exp(bin.log_hazard + own.log_hazard),
                 centre,
             }
         };
-        Centring::new(axis, &steps.map(step).collect::<Vec<_>>())
+        Centring::new(axis, &steps.zip(self.step_weights()).map(step).collect::<Vec<_>>())
     }
 }
 
