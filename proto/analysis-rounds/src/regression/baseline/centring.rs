@@ -89,14 +89,20 @@ impl Centring {
 
     /// Returns the mean whitened terms in one bin of a stratum.
     #[inline]
-    pub fn centre(&self, stratum: usize, bin: usize) -> &[f64] {
+    fn centre(&self, stratum: usize, bin: usize) -> &[f64] {
         self.step(stratum, bin).1[0]
     }
 
-    /// Returns the weighted baseline hazard to which a row is exposed in one bin.
+    /// Iterates over all bins of a row's stratum. Each has the weighted baseline hazard to which the row is exposed, and
+    /// the mean whitened terms.
     #[inline]
-    pub fn hazard(&self, span: Span, bin: usize) -> f64 {
-        span.share(bin) * self.step(span.stratum, bin).0.hazard
+    pub fn along(&self, span: Span) -> impl Iterator<Item = (f64, &[f64])> {
+        let (bins, size) = (self.axis.bin_count(), self.size);
+        let totals = &self.totals[span.stratum * bins..][..bins];
+        let vectors = &self.vectors[3 * size * span.stratum * bins..];
+        (0..bins).map(move |bin| {
+            (span.share(bin) * totals[bin].hazard, &vectors[3 * size * bin..][..size])
+        })
     }
 
     #[inline]

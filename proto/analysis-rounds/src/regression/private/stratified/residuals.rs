@@ -106,19 +106,19 @@ impl RoundProgram for ResidualRound {
                     by_cell.resize(strata.len() * block_length, 0.0);
                     strata.len() - 1
                 });
-            for (bin, in_bin) in by_bin.chunks_exact_mut(width).enumerate() {
+            let whitened = &row.whitened[..width];
+            for (bin, (hazard, centre)) in centring.along(span).enumerate() {
+                let (in_bin, centre) = (&mut by_bin[bin * width..][..width], &centre[..width]);
                 let start = block * block_length + (cells[bin] - cells[0]) * width;
                 let in_cell = &mut by_cell[start..][..width];
-                let expected = row.risk * centring.hazard(span, bin);
+                let expected = row.risk * hazard;
                 let residual = f64::from(bin == span.last) * row.event - expected;
                 in_bin[0] += residual;
                 in_cell[0] += residual;
-                let distances = row.whitened.iter().zip(centring.centre(span.stratum, bin));
-                let targets = in_bin[1..].iter_mut().zip(&mut in_cell[1..]);
-                for ((in_bin, in_cell), (value, centre)) in targets.zip(distances) {
-                    let deviation = expected * (value - centre);
-                    *in_bin += deviation;
-                    *in_cell += deviation;
+                for column in 1..width {
+                    let deviation = expected * (whitened[column - 1] - centre[column - 1]);
+                    in_bin[column] += deviation;
+                    in_cell[column] += deviation;
                 }
             }
         }

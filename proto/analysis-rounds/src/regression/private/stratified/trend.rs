@@ -158,10 +158,11 @@ impl RoundProgram for TrendRound {
             centring.centre_at_entry(row.span, centred);
             let factor =
                 self.limit.as_ref().map_or(1.0, |limit| limit.row_factor(row.weight, centred));
-            for (bin, time_factor) in self.time_factors.iter().enumerate() {
+            for (bin, (hazard, centre)) in centring.along(row.span).enumerate() {
+                let time_factor = self.time_factors[bin];
                 centred.copy_from_slice(row.whitened);
-                add_scaled(centred, -1.0, centring.centre(row.span.stratum, bin));
-                let expected = factor * row.risk * centring.hazard(row.span, bin);
+                add_scaled(centred, -1.0, centre);
+                let expected = factor * row.risk * hazard;
                 if self.slopes.is_some() {
                     let residual = f64::from(bin == row.span.last) * factor * row.event - expected;
                     add_scaled(ordinary, residual, centred);
