@@ -6,13 +6,18 @@ use tributary_job::spec::{DataSpec, FeatureSpec};
 
 use super::Records;
 use crate::mapping::MappingError;
-use crate::source::{Content, Folder, Format, Shape};
+use crate::source::{Appearance, Content, Folder, Format, Shape};
 
 impl Records {
     /// Returns the size to which pictures are converted, if the records are a folder of pictures.
     pub fn picture_shape(&self) -> Option<Shape> {
         let options = self.read_options();
         options.shape.filter(|_| options.format == Format::Images && !self.is_external())
+    }
+
+    /// Whether the records are pictures that are read as viewers show them.
+    pub fn reads_pictures_as_shown(&self) -> bool {
+        self.picture_shape().is_some() && self.read_options().appearance == Appearance::Shown
     }
 
     /// Returns those of a sample of the pictures that are not read as viewers show them, because an earlier release

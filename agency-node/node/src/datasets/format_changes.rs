@@ -49,6 +49,18 @@ fn picture_warning(dataset: &str, records: &Records) -> Option<String> {
     })
 }
 
+/// Returns a warning if a new mapping reads pictures as viewers show them, and the `earlier` one gave other pixels.
+pub fn appearance_change(earlier: &Records, new: &Records) -> Option<String> {
+    let mut files = earlier.misread_pictures();
+    files.truncate(MAX_NAMED_PICTURES);
+    (!files.is_empty() && new.reads_pictures_as_shown()).then(|| {
+        format!(
+            "pictures such as {files:?} are now read upright and on white, so earlier models were trained on other \
+             pixels. To keep those pixels, set pictures_as_shown = false under [found] of the mapping"
+        )
+    })
+}
+
 /// Returns warnings about rows that jobs read as records although they look like totals, notes or headers, and about
 /// rows that may be misread.
 pub fn row_warnings(dataset: &str, records: &Records, depth: Depth) -> Vec<String> {

@@ -184,6 +184,12 @@ pub(super) async fn store_mapping(
         reading.record(&storage, &at, change).await?;
     }
     println!("{name}: {}, {rows} rows", records.description());
+    let earlier = before.records().ok();
+    if let Some(warning) =
+        earlier.and_then(|earlier| format_changes::appearance_change(&earlier, &records))
+    {
+        eprintln!("warning: {warning}");
+    }
     if let Some(text) = storage.cards().await?.get(name) {
         let warnings =
             super::exposure::exposure_warnings(&DatasetCard::from_canonical(text)?, &records)?;

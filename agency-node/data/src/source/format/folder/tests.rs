@@ -247,6 +247,9 @@ fn only_a_new_registration_reads_pictures_as_shown_and_an_older_one_names_the_fi
     assert_eq!(older.misread_pictures(), [Path::new("a/clear.png")]);
     let new = transparent_records(dir.path(), &older.register().unwrap().stored);
     assert_eq!(first_pixel(&new), b"255");
+    let kept = transparent_records(dir.path(), "[found]\npictures_as_shown = false");
+    assert!(first_pixel(&kept) == b"0" && kept.register().unwrap().stored.is_empty());
+    assert_eq!([&older, &new, &kept].map(Records::reads_pictures_as_shown), [false, true, false]);
     assert!(new.misread_pictures().is_empty() && new.register().unwrap().stored.is_empty());
 }
 
