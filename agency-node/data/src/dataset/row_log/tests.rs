@@ -168,3 +168,13 @@ fn rounds_draw_from_all_windows_of_a_long_document() {
     let sampled = |is_private| count(&data.row_account(&spec, is_private).changed, Change::Sampled);
     assert_eq!((sampled(true), sampled(false)), (1.0, 0.0));
 }
+
+#[test]
+fn only_a_row_whose_answer_does_not_fit_has_a_cut_text() {
+    let mut spec = text_spec(LabelSpec::next_token(), Some("{k}:"));
+    spec.text.iter_mut().for_each(|text| text.context = 16);
+    let long = "o".repeat(40);
+    let rows = [format!("a,1,{long},r"), format!("a,1,ok,{long}"), "a,1,ok,r".to_owned()];
+    let data = read(&spec, rows.into_iter());
+    assert_eq!([0, 1, 2].map(|record| data.is_text_cut(record)), [true, false, false]);
+}
