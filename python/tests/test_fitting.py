@@ -219,6 +219,9 @@ class Fitting(unittest.TestCase):
                 self.assertAlmostEqual(saved.score(frame), model.score(frame))
             Path(folder, "config.json").write_text("{}")
             self.assertRaisesRegex(ValueError, "pretrained or merged model", model.save, folder)
+            # A built-in transformer's own export has a configuration too.
+            Path(folder, target, "config.json").write_text("{}")
+            model.save(Path(folder, target))
             frame.assign(income=frame["income"].where(frame.index > 0)).to_csv(file, index=False)
             with self.assertRaisesRegex(ValueError, "missing values"):
                 model.score(file)

@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 #: Element types of the format that numpy has, too.
 TYPES = {"F64": "<f8", "F32": "<f4", "F16": "<f2", "I64": "<i8", "I32": "<i4", "U8": "|u1"}
 
+#: The format's limit on the size of a header.
+MAX_HEADER_BYTES = 100_000_000
+
 #: The parts of a date column that a feature can read.
 DATE_PARTS = ("decimal_year", "month", "weekday", "hour")
 
@@ -252,8 +255,15 @@ def load_model(path: Union[str, os.PathLike[str]]) -> Model:
 
 
 def check_holds_no_pretrained_model(folder: Path) -> None:
-    """Raises ``ValueError`` if saving a model into a folder would replace the weights of a model for transformers."""
-    if (folder / "config.json").is_file():
+    """Raises ``ValueError`` if a folder has a model for transformers, other than a job's own, which saving would replace."""
+    if not (folder / "config.json").is_file():
+        return
+    try:
+        with (folder / "model.safetensors").open("rb") as file:
+            header = file.read(min(int.from_bytes(file.read(8), "little"), MAX_HEADER_BYTES))
+    except OSError:
+        header = b""
+    if b'"tributary.format"' not in header:
         raise ValueError(f"{folder} holds a pretrained or merged model, which saving would replace: give another folder")
 
 

@@ -126,8 +126,7 @@ class TrainedModel:
         if merged:
             with tempfile.TemporaryDirectory(prefix="tributary-") as files:
                 return save_merged(self.save(files), path)
-        if "config.json" not in self._files:
-            check_holds_no_pretrained_model(path)
+        check_holds_no_pretrained_model(path)
         path.mkdir(parents=True, exist_ok=True)
         for name, content in self._files.items():
             (path / name).write_bytes(content)
