@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::Method;
 use crate::account::{Fate, Item, Omission};
-use crate::descriptive::{Rates, Summary, Survival};
+use crate::descriptive::{Characteristic, Factor, Rates, Summary, Survival};
 use crate::marginals::Marginals;
-use crate::regression::Regression;
+use crate::regression::{Regression, Transformation};
 use crate::subgroups::Subgroups;
 
 /// The analysis that a job asks for, with its settings. It is part of the signed manifest.
@@ -33,6 +33,36 @@ impl Analysis {
         match self {
             Self::Regression(model) | Self::Subgroups(Subgroups { model, .. }) => Some(model),
             _ => None,
+        }
+    }
+
+    /// Returns the largest number of powers and logarithms that reading one row takes.
+    pub fn count_slow_calls(&self) -> usize {
+        let count = Transformation::count_slow_calls;
+        let count_factors = |factors: &[Factor]| -> usize {
+            factors.iter().map(|factor| count(&factor.operations)).sum()
+        };
+        match self {
+            Self::Regression(model) => model.count_slow_calls(),
+            Self::Subgroups(Subgroups { model, by }) => {
+                model.count_slow_calls().saturating_add(count_factors(by))
+            }
+            Self::Survival(survival) => {
+                count(&survival.time_operations) + count_factors(&survival.groups)
+            }
+            Self::Rates(rates) => {
+                let entry = rates.entry.as_ref().map_or(0, |entry| count(&entry.operations));
+                entry + count(&rates.exit.operations) + count_factors(&rates.groups)
+            }
+            Self::Summary(summary) => {
+                let calls =
+                    summary.characteristics.iter().map(|characteristic| match characteristic {
+                        Characteristic::Category(factor) => count(&factor.operations),
+                        Characteristic::Number { .. } => 0,
+                    });
+                calls.sum::<usize>() + count_factors(&summary.groups)
+            }
+            Self::Marginals(_) => 0,
         }
     }
 

@@ -194,16 +194,23 @@ impl Reader {
     }
 }
 
-impl Regression {
-    /// Returns the largest number of powers and logarithms that reading one row takes. A square is only a product, and
-    /// each column of a spline reads its variable again.
-    pub fn count_slow_calls(&self) -> usize {
-        let is_slow = |operation: &&Transformation| match operation {
-            Transformation::Power(exponent) => *exponent != 2.0,
-            Transformation::Log | Transformation::Log2 | Transformation::Log10 => true,
+impl Transformation {
+    /// Returns the number of powers and logarithms among `operations`. A square is only a product.
+    pub(crate) fn count_slow_calls(operations: &[Self]) -> usize {
+        let is_slow = |operation: &&Self| match operation {
+            Self::Power(exponent) => *exponent != 2.0,
+            Self::Log | Self::Log2 | Self::Log10 => true,
             _ => false,
         };
-        let count = |quantity: &Quantity| quantity.operations.iter().filter(is_slow).count();
+        operations.iter().filter(is_slow).count()
+    }
+}
+
+impl Regression {
+    /// Returns the largest number of powers and logarithms that reading one row takes. Each column of a spline reads
+    /// its variable again.
+    pub fn count_slow_calls(&self) -> usize {
+        let count = |quantity: &Quantity| Transformation::count_slow_calls(&quantity.operations);
         let (outcome, duration) = self.response.quantities();
         let others = duration.into_iter().chain([outcome]).chain(self.cox.quantities()).map(count);
         let inputs = self.inputs.iter().map(|input| {

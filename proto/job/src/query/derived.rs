@@ -153,19 +153,19 @@ impl QuerySpec {
         self.check_slow_calls(&program)
     }
 
-    /// Applies [`MAX_SLOW_CALLS`] to the derived variables, the propensity model and the regression together. An
+    /// Applies [`MAX_SLOW_CALLS`] to the derived variables, the propensity model and the analysis together. An
     /// analysis without noise makes no promise about its running time.
     fn check_slow_calls(&self, program: &Program) -> Result<(), SpecError> {
         if !self.methods.is_14() || self.is_exact_analysis() {
             return Ok(());
         }
-        let propensity = self.derived.overlap.iter().map(|overlap| &overlap.model);
-        let models = propensity.chain(self.analysis.as_ref().and_then(Analysis::regression));
-        let calls = models
-            .map(|model| model.count_slow_calls())
+        let propensity =
+            self.derived.overlap.iter().map(|overlap| overlap.model.count_slow_calls());
+        let calls = propensity
+            .chain(self.analysis.as_ref().map(Analysis::count_slow_calls))
             .fold(program.count_slow_calls(), usize::saturating_add);
         let problem = format!(
-            "the formula, derived variables and propensity model take {calls} powers, exponentials and logarithms for \
+            "its terms, groups and derived variables take {calls} powers, exponentials and logarithms for \
              each row, but at most {MAX_SLOW_CALLS} are possible with noise; remove some, or ask the agencies to store \
              the transformed columns"
         );
@@ -212,6 +212,7 @@ fn to_spec_error(error: AnalysisError) -> SpecError {
 #[cfg(test)]
 mod tests {
     use tributary_analysis_rounds::derived::Overlap;
+    use tributary_analysis_rounds::descriptive::{self, Characteristic, Summary};
     use tributary_analysis_rounds::regression::{
         CoxOptions, Factor, Input, Quantity, Regression, Response, Transformation,
     };
@@ -269,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn both_models_count_towards_the_limit_on_powers_and_logarithms() {
+    fn analyses_and_propensity_models_count_towards_the_limit_on_powers_and_logarithms() {
         let regression = |powers| Some(Analysis::Regression(model_with_powers(powers)));
         let weighted = |propensity_powers: usize| {
             let mut spec = QuerySpec { analysis: regression(20), ..deriving("log(a) + exp(b)") };
@@ -282,7 +283,17 @@ mod tests {
         };
         weighted(17).check_derived().unwrap();
         let plain = QuerySpec { analysis: regression(40), methods: Methods::Version14, ..spec() };
-        for spec in [&weighted(18), &plain] {
+        let operations = vec![Transformation::Power(1.1); 8];
+        let factor = descriptive::Factor { column: "x".into(), numbers: vec![1.0], operations };
+        let summary = Summary {
+            groups: vec![factor.clone()],
+            characteristics: vec![Characteristic::Category(factor); 4],
+            weight: None,
+            quartiles: Vec::new(),
+            unweighted: false,
+        };
+        let table = QuerySpec { analysis: Some(Analysis::Summary(summary)), ..plain.clone() };
+        for spec in [&weighted(18), &plain, &table] {
             let error = spec.check_derived().unwrap_err().to_string();
             assert!(error.contains("take 40 powers"), "{error}");
         }

@@ -66,7 +66,7 @@ impl Plan {
         let limit = max_records_per_node(spec, version);
         if let Some((agency, n)) = spec.agencies.iter().zip(declared).find(|(_, n)| **n > limit) {
             return Err(PlanError::Size(format!(
-                "{agency} declares {n} records; at most {limit} are supported"
+                "{agency} declares {n} records; at most {limit} are supported: ask it to split the dataset"
             )));
         }
         let total: u64 = declared.iter().sum();
@@ -152,7 +152,12 @@ fn max_records_per_node(spec: &JobSpec, version: Version) -> u64 {
             (1 << 31) - 1
         }
         // A table with more documents could lose windows, and one of its documents could then displace others.
-        Some(_) if spec.data.keeps_all_windows() && spec.privacy.mode.is_private() => {
+        // With a person column, the declared count is one of windows, which says little about the number of persons.
+        Some(_)
+            if spec.data.keeps_all_windows()
+                && spec.data.person_column.is_none()
+                && spec.privacy.mode.is_private() =>
+        {
             MAX_DOCUMENTS_PER_NODE
         }
         Some(_) => MAX_WINDOWS_PER_NODE,

@@ -208,6 +208,10 @@ fn private_job_is_refused_if_declared_documents_could_displace_each_other() {
     assert!(!is_refused(&spec, limit + 1));
     (spec.privacy.mode, spec.privacy.noise_multiplier) = (PrivacyMode::Record, Some(1.0));
     assert!(is_refused(&spec, limit + 1) && !is_refused(&spec, limit));
+    let mut by_person = spec.clone();
+    (by_person.privacy.mode, by_person.data.person_column) =
+        (PrivacyMode::Person, Some("who".into()));
+    assert!(!is_refused(&by_person, limit + 1));
     spec.data.row_account = false;
     assert!(!is_refused(&spec, limit + 1));
 }

@@ -39,7 +39,7 @@ fn weighted_fit() -> (Vec<PublishedSum>, Setup, Table) {
 }
 
 #[test]
-fn an_unusable_row_goes_through_the_bins_and_adds_nothing() {
+fn an_unusable_row_adds_nothing() {
     let (sums, setup, rows) = weighted_fit();
     let unusable = changed(&rows, |row| row[3] = f64::NAN);
     // The round of moments, which follows that of the weights, counts the units without a usable row.
