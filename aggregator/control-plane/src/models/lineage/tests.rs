@@ -33,6 +33,17 @@ pub(crate) async fn add_job_with_rounds(
     from: Option<(&str, &Planned)>,
     rounds: &[&[&str]],
 ) -> Planned {
+    add_submitted_job(store, JOB, id, from, rounds).await
+}
+
+/// Like [`add_job_with_rounds`], for a job that was submitted as `text`. Its manifest is always that of the toy job.
+async fn add_submitted_job(
+    store: &Store,
+    text: &str,
+    id: &str,
+    from: Option<(&str, &Planned)>,
+    rounds: &[&[&str]],
+) -> Planned {
     let spec = JobSpec::from_toml(JOB).unwrap();
     let entry = |(i, agency): (u8, &String)| RosterEntry {
         agency: agency.clone(),
@@ -50,7 +61,7 @@ pub(crate) async fn add_job_with_rounds(
     let manifest = Manifest { version, spec, roster, aggregator_key, nonce: "00".into(), start };
     let job = Planned::new(manifest).unwrap();
     let at = store.jobs().await.unwrap().len() as i64;
-    store.submit(id, "toy", JOB, "local", at, from.map(|(id, _)| id)).await.unwrap();
+    store.submit(id, "toy", text, "local", at, from.map(|(id, _)| id)).await.unwrap();
     let (mut chain, signer) = (Chain::new(), key(99));
     for (round, survivors) in (0..).zip(rounds) {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
@@ -148,6 +159,19 @@ async fn lineage_by_hash_has_each_agencys_rounds_statement_and_card() {
             .to_string()
             .contains("has not begun")
     );
+}
+
+#[tokio::test]
+async fn an_evaluation_is_an_answer_about_the_data_that_it_read_and_no_model() {
+    let (_dir, store) = store().await;
+    let evaluation = JOB.replace("rounds = 40", "rounds = 0") + "\n[evaluation]\n";
+    let model = add_job_with_rounds(&store, "model", None, &[&["north"]]).await;
+    add_submitted_job(&store, &evaluation, "figures", Some(("model", &model)), &[&["east"]]).await;
+    let view = View::unrestricted(&store);
+    for (agency, expected) in [("north", (1, 0)), ("east", (0, 1))] {
+        let uses = find_uses(&view, agency, "toy").await.unwrap();
+        assert_eq!((uses.models.len(), uses.answers.len()), expected, "{agency}");
+    }
 }
 
 #[tokio::test]
