@@ -143,20 +143,21 @@ def compare_curve(
     knots: list[float],
     weights: Floats,
 ) -> None:
-    """Judges the other terms, and three points of the curve. The fit without noise uses the result's knots."""
+    """Judges the other terms, and three points of the curve. The fit without noise uses the result's knots. The
+    intercept is left out, because it depends on the basis."""
     spline = result["splines"][0]
-    columns = {
-        f"basis{index}": column
-        for index, column in enumerate(
-            spline_basis(design.cells["level"], spline["knots"]).T
-        )
-    }
+    basis = spline_basis(design.cells["level"], spline["knots"])
+    # Truncated powers have huge coefficients, which the reference's limited steps would not reach.
+    whitening = np.linalg.inv(np.linalg.cholesky(np.cov(basis.T))).T
+    whitened = (basis - basis.mean(axis=0)) @ whitening
+    columns = {f"basis{index}": column for index, column in enumerate(whitened.T)}
     terms, truth = (
         {**design.terms, **columns},
         {**design.truth, **dict.fromkeys(columns, 0.0)},
     )
     exact = reference.fit(replace(design, terms=terms, truth=truth))
-    coefficients = np.array([exact.pop(name) for name in columns])
+    coefficients = whitening @ [exact.pop(name) for name in columns]
+    exact.pop(INTERCEPT, None)
     curve, shown = spline["curve"], list(result["terms"])
     points = curve["points"]
     for share in (0.0, 0.7, 1.0):
