@@ -149,9 +149,11 @@ fn vectors_predict_numbers_and_times_to_an_event() {
     let folder = folder.path();
     let risk = |at: usize| (at as f64).sin();
     let row = |at: usize| {
-        let days = (200.0 - 150.0 * risk(at)).round() + (at % 40) as f64;
+        // Exponential times, which are censored at 200 days.
+        let uniform = ((at * 37 % 101) as f64 + 0.5) / 101.0;
+        let days = (-400.0 * uniform.ln() / risk(at).exp()).ceil();
         let vector = [risk(at), (at as f64).cos(), 0.5];
-        json!({ "v": vector, "cost": 50.0 + 20.0 * risk(at), "days": days, "died": u8::from(!at.is_multiple_of(4)) })
+        json!({ "v": vector, "cost": 50.0 + 20.0 * risk(at), "days": days.min(200.0), "died": u8::from(days < 200.0) })
     };
     write_lines(&folder.join("t.jsonl"), (0..2000).map(row));
     let fit = |options: &str| {

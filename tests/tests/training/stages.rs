@@ -189,12 +189,15 @@ fn agencies_build_a_second_stage_on_a_release_and_transformers_runs_the_merged_m
     ada.run(&format!("model export {second} --merged --out merged")).ok();
     println!("{}", script(&["check", "base", "second", "merged", &second]));
 
-    let compared = ada.run(&format!("evaluate notes --model base --model {first} --model {second} --target answer --context 48 --epsilon 1 --json"));
+    // Noise would dominate the 40 records that the second stage held out.
+    let compared = ada.run(&format!("evaluate notes --model base --model {first} --model {second} --target answer --context 48 --holdout 1 --epsilon 1 --json"));
     let compared: Value = serde_json::from_str(&compared.ok()).unwrap();
     assert_eq!(compared["models"].as_array().unwrap().len(), 3, "{compared}");
     for stage in [1, 2] {
         let metrics = compared["models"][stage]["metrics"].as_array().unwrap();
-        let loss = metrics.iter().find(|metric| metric["name"] == "bits_per_token").unwrap();
+        let loss = metrics.iter().find(|metric| metric["name"] == "bits_per_token");
+        assert!(loss.is_some(), "{compared}");
+        let loss = loss.unwrap();
         let [low, high] = ["low", "high"].map(|end| loss["difference"][end].as_f64().unwrap());
         assert!(low < high, "{compared}");
     }
