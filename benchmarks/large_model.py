@@ -1,6 +1,6 @@
 """A large model with real agencies on this machine: the most memory of the aggregator and of a node, and a round's time.
 
-    python large_model.py PROGRAMS [--parameters 10000000] [--agencies 10] [--rounds 3] [--adam]
+    python large_model.py PROGRAMS [--parameters 10000000] [--agencies 10] [--rounds 3] [--adam] [--bare-sum]
 
 PROGRAMS is the folder of `aggregator` and `agency-node`. The model is a network with two hidden layers, trained with
 noise on a few made-up records a round, so that its size is what counts. One JSON object on standard output. Linux alone.
@@ -13,6 +13,7 @@ import json
 import math
 import os
 import signal
+import statistics
 import sys
 import tempfile
 from pathlib import Path
@@ -21,8 +22,12 @@ from questions import Failure, Federation, write_table
 
 ROWS = 200
 
-# What deploy/systemd/aggregator.service sets.
+# What the units in deploy/systemd set.
 ONE_HEAP = "glibc.malloc.arena_max=1:glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_threshold=67108864"
+NODE_HEAP = (
+    "glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=33554432:"
+    "glibc.malloc.trim_threshold=268435456:glibc.malloc.top_pad=16777216"
+)
 
 POLICY = """
 datasets = ["stays"]
@@ -79,8 +84,8 @@ class Trainers(Federation):
 
     def serve(self, name: str, program: str, *args: str) -> None:
         common = self.environment
-        if program == "aggregator" and "GLIBC_TUNABLES" in common:
-            self.environment = common | {"GLIBC_TUNABLES": ONE_HEAP}
+        if "GLIBC_TUNABLES" in common:
+            self.environment = common | {"GLIBC_TUNABLES": ONE_HEAP if program == "aggregator" else NODE_HEAP}
         super().serve(name, program, *args)
         self.environment = common
 
@@ -122,7 +127,7 @@ def measure(options: argparse.Namespace, folder: Path) -> dict[str, object]:
     finally:
         federation.stop()
     peak = federation.peaks["aggregator"]
-    return {
+    figures: dict[str, object] = {
         "agencies": options.agencies,
         "optimiser": optimiser,
         "model_bytes": model,
@@ -132,20 +137,27 @@ def measure(options: argparse.Namespace, folder: Path) -> dict[str, object]:
         "node_peak_rss_over_model": round(max(federation.peaks[name] for name in federation.names) / model, 2),
         "rounds_s": seconds,
     }
+    if options.bare_sum:
+        size = ("--nodes", options.agencies, "--dim", model // 4, "--rounds", options.rounds)
+        bare = json.loads(federation.call("secagg-bench", "round", *size)[0])["round_s"]["median"]
+        figures |= {"bare_sum_s": round(bare, 3), "round_over_bare_sum": round(statistics.median(seconds) / bare, 2)}
+    return figures
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("programs", type=lambda text: Path(text).resolve(), help="folder with aggregator and agency-node")
-    add("--parameters", type=int, default=10_000_000, help="about so many; every node takes 70 bytes for each")
+    add("--parameters", type=int, default=10_000_000, help="about so many; every node takes 30 bytes for each")
     add("--agencies", type=int, default=10, help="3 to 100")
     add("--rounds", type=int, default=3, help="of training")
     add("--adam", action="store_true", help="with a third vector in the state")
+    add("--bare-sum", action="store_true", help="then time secagg-bench at the same size, and compare")
     add("--default-allocator", action="store_true", help="without the GLIBC_TUNABLES of the service units")
     options = parser.parse_args()
-    if not all(os.access(options.programs / name, os.X_OK) for name in ("aggregator", "agency-node")):
-        parser.error(f"{options.programs} lacks aggregator or agency-node")
+    for name in ["aggregator", "agency-node"] + ["secagg-bench"] * options.bare_sum:
+        if not os.access(options.programs / name, os.X_OK):
+            parser.error(f"{options.programs} lacks {name}")
     if not 3 <= options.agencies <= 100 or options.parameters < 100 or options.rounds < 1:
         parser.error("3 to 100 agencies, at least 100 parameters and one round")
     # What was started ends then, too.

@@ -81,7 +81,7 @@ max_epsilon = 0.5
 max_rounds = 1
 """
 
-# What the service units in deploy/systemd set.
+# The allocator settings of simulations, which retain freed memory.
 ALLOCATOR = (
     "glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:"
     "glibc.malloc.trim_threshold=268435456:glibc.malloc.top_pad=67108864"

@@ -57,19 +57,22 @@ fn units_are_valid_and_expose_no_more_than_the_guides_say() {
     }
 }
 
-/// The node's unit and `cargo xtask bench` must use the allocator settings of simulations. The aggregator's unit has
-/// its own settings, which `large_model.py` must use too.
+/// `large_model.py` must use the allocator settings of both units, the launcher those of the aggregator's unit, and
+/// `cargo xtask bench` those of simulations.
 #[test]
 fn units_and_benchmarks_use_matching_allocator_settings() {
     let (name, value) = tributary_process::ALLOCATOR;
     let root = tributary_tests::root();
-    let aggregator = tributary_launcher::AGGREGATOR_ALLOCATOR.1;
-    for ((unit, ..), value) in UNITS.into_iter().zip([value, aggregator]) {
-        let text = fs::read_to_string(root.join("deploy/systemd").join(unit)).unwrap();
-        assert!(text.contains(&format!("\nEnvironment={name}={value}\n")), "{unit}");
-    }
     let script = fs::read_to_string(root.join("benchmarks/large_model.py")).unwrap();
-    assert!(script.contains(aggregator), "large_model.py uses different allocator settings");
+    let [_, aggregator] = UNITS.map(|(unit, ..)| {
+        let text = fs::read_to_string(root.join("deploy/systemd").join(unit)).unwrap();
+        let (_, rest) = text.split_once(&format!("\nEnvironment={name}=")).expect(unit);
+        let settings = rest.lines().next().unwrap();
+        let joined: String = script.split("\"\n    \"").collect();
+        assert!(joined.contains(&format!("\"{settings}\"")), "large_model.py differs from {unit}");
+        settings.to_owned()
+    });
+    assert_eq!(aggregator, tributary_launcher::AGGREGATOR_ALLOCATOR.1);
     let text = fs::read_to_string(root.join("xtask/src/bench/build.rs")).unwrap();
     let joined: String = text.split("\\\n").map(str::trim_start).collect();
     assert!(joined.contains(value), "cargo xtask bench uses different allocator settings");

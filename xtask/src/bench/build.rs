@@ -10,8 +10,7 @@ use crate::setup::{self, Plan};
 use crate::support::command::{self, cargo, executable};
 use crate::support::repo::Repo;
 
-/// The allocator setting of the node's systemd unit, so that benchmarks allocate as a deployed node does. It makes
-/// glibc retain freed vector memory and use huge pages.
+/// The allocator setting of simulations. It makes glibc retain freed vector memory and use huge pages.
 const ALLOCATOR: (&str, &str) = (
     "GLIBC_TUNABLES",
     "glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:\

@@ -1,7 +1,7 @@
 {{- define "tributary.directoryVariable" }}TRIBUTARY_NODE_DIR{{ end }}
 
 {{- define "tributary.allocator" -}}
-glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:glibc.malloc.trim_threshold=268435456:glibc.malloc.top_pad=67108864
+glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=268435456:glibc.malloc.top_pad=16777216
 {{- end }}
 
 {{- define "tributary.variables" }}{{ end }}
