@@ -57,6 +57,12 @@ fn a_tuned_model_is_compared_with_its_base() {
     write_base_model(&folder.join("small"));
     let rows: Vec<String> = (0..300).map(|row| format!("kind {row},the same text\n")).collect();
     write_tables(folder, "question,answer", &rows);
+    for agency in ["a", "b", "c"] {
+        let amounts = format!("question,answer\n{}", "How many?,\"1,250\"\n".repeat(5));
+        fs::write(folder.join("tables").join(agency).join("amounts.csv"), amounts).unwrap();
+    }
+    // Answers that look like numbers need no decimal mark.
+    tributary(folder, "evaluate --data tables amounts --model small --epsilon none", true);
     tributary(folder, "new t.csv --base small --epsilon none --out job", true);
     let job = fs::read_to_string(folder.join("job/job.toml")).unwrap();
     fs::write(folder.join("job/job.toml"), job + "[training]\nlearning_rate = 0.02\n").unwrap();

@@ -105,8 +105,9 @@ fn draft(args: &EvaluateArgs, base: &str, table: &Path, site: &str) -> Result<Jo
         #[command(flatten)]
         options: tributary_scaffold::Options,
     }
-    let defaults =
-        New::try_parse_from(["new", POOLED_TABLE, "--base", "base", "--replace"])?.options;
+    // A language model reads no numbers, so the decimal mark only keeps `new` from asking for one.
+    let words = ["new", POOLED_TABLE, "--base", "base", "--replace", "--decimal", "."];
+    let defaults = New::try_parse_from(words)?.options;
     let out = table.with_file_name("draft");
     let options = tributary_scaffold::Options {
         table: table.to_owned(),
