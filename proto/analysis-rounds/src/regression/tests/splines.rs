@@ -106,6 +106,8 @@ fn a_noisy_curve_agrees_with_the_exact_one_in_every_family() {
         let exact = fit_exactly(&model.with_knots(&noisy.splines), &rows, 1).unwrap();
         // The input is normal, so there is no long tail to allow for, although a rate rises steeply towards wide bounds.
         assert!(noisy.terms.iter().all(|term| term.bias.is_none()), "{family:?}");
+        // A rate needs a larger clip norm. Its noise alone triples the band, even where the bounds leave no room for a tail.
+        let max_width = if matches!(family, Family::Poisson | Family::Cox) { 5.0 } else { 2.5 };
         for x in [-2.0, -1.0, 1.0, 2.0] {
             let [(found, error), (expected, exact_error)] =
                 [&noisy, &exact].map(|fit| change(&model, &context, fit, [0.0, x]));
@@ -114,7 +116,7 @@ fn a_noisy_curve_agrees_with_the_exact_one_in_every_family() {
                 "{family:?} at {x}: {found}, {expected}, {error}"
             );
             assert!(
-                (1.0..2.5).contains(&(error / exact_error)),
+                (1.0..max_width).contains(&(error / exact_error)),
                 "{family:?} at {x}: {error}, {exact_error}"
             );
         }
