@@ -10,11 +10,9 @@ extra `transformers`, pandas, Pillow and scikit-learn. The defaults were chosen 
 import argparse
 import gzip
 import random
-import statistics
 import tempfile
-import time
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy
 import pandas
@@ -22,12 +20,21 @@ import PIL.Image
 import torch
 import transformers
 import tributary
+from sklearn.dummy import DummyClassifier
 from sklearn.linear_model import LogisticRegression
+from sklearn.metrics import log_loss
 
 BASES = {"texts": "sentence-transformers/all-MiniLM-L6-v2", "pictures": "facebook/dinov2-small"}
 #: ImageNet's mean and standard deviation of each channel, with which DINOv2 normalises its input.
 MEAN, DEVIATION = torch.tensor([[0.485, 0.456, 0.406], [0.229, 0.224, 0.225]])[:, :, None, None]
 BATCH = 50
+
+
+class Score(NamedTuple):
+    """A model's accuracy in percent and its log loss in nats, on the held-out records."""
+
+    accuracy: float
+    log_loss: float
 
 
 def definitions(folder: Path, count: int) -> tuple[list[Any], list[str]]:
@@ -67,11 +74,17 @@ def embed(kind: str, records: list[Any], side: int) -> Any:
     return vectors
 
 
-def pooled_accuracy(vectors: Any, labels: list[str], train: int) -> float:
-    """The best test accuracy of logistic regression over three penalties, which favours this baseline."""
+def baselines(vectors: Any, labels: list[str], train: int) -> dict[str, Score]:
+    """Scores the classes' frequencies, and the most accurate of three logistic regressions, which favours that baseline."""
     unit = vectors / numpy.linalg.norm(vectors, axis=1, keepdims=True)
-    models = (LogisticRegression(C=c, max_iter=1000).fit(unit[:train], labels[:train]) for c in (3, 30, 300))
-    return max(float(model.score(unit[train:], labels[train:])) for model in models)
+
+    def score(model: Any) -> Score:
+        probabilities = model.fit(unit[:train], labels[:train]).predict_proba(unit[train:])
+        loss = log_loss(labels[train:], probabilities, labels=model.classes_)
+        return Score(100 * float(model.score(unit[train:], labels[train:])), float(loss))
+
+    pooled = max(score(LogisticRegression(C=c, max_iter=1000)) for c in (3, 30, 300))
+    return {"pooled": pooled, "class frequencies": score(DummyClassifier())}
 
 
 def write(path: Path, records: list[Any], labels: list[str]) -> Path:
@@ -96,36 +109,41 @@ def main() -> None:
     parser.add_argument("--seeds", type=int, default=1)
     parser.add_argument("--vectors", action="store_true", help="give the federation the embeddings as a column of vectors")
     parser.add_argument("--side", type=int, default=224, help="with --vectors, the side at which pictures are embedded")
+    parser.add_argument(
+        "--centre", type=int, default=0, metavar="N",
+        help="with --vectors, subtract the mean embedding of N further records, which stand for public examples",
+    )
     parser.add_argument("--cache", type=Path, help="a folder that keeps the embeddings between runs")
     options = parser.parse_args()
-    if options.side != 224 and not options.vectors:
-        parser.error("--side needs --vectors")
+    if (options.side != 224 or options.centre) and not options.vectors:
+        parser.error("--side and --centre need --vectors")
 
     train, count = options.records, options.records + options.test_records
-    records, labels = (definitions if options.kind == "texts" else clothes)(options.folder, count)
+    records, labels = (definitions if options.kind == "texts" else clothes)(options.folder, count + options.centre)
+    records, labels, examples = records[:count], labels[:count], records[count:]
     with tempfile.TemporaryDirectory() as temporary:
         cached = (options.cache or Path(temporary)) / f"{options.kind}-{count}-{options.side}.npy"
         if not cached.exists():
             cached.parent.mkdir(parents=True, exist_ok=True)
             numpy.save(cached, embed(options.kind, records, options.side))
         vectors = numpy.load(cached)
+        if examples:
+            vectors -= embed(options.kind, examples, options.side).mean(axis=0)
         given = list(vectors) if options.vectors else records
         table = write(Path(temporary, "train"), given[:train], labels[:train])
         # Every class is kept, so that both models are tested on the same records.
         test = {"partition.test": str(write(Path(temporary, "test"), given[train:], labels[train:]))}
         arguments = {"target": "label", "keep": "label", "epsilon": options.epsilon, "settings": test, "progress": False}
-        accuracies, start = [], time.monotonic()
+        scores = []
         for seed in range(1, options.seeds + 1):
             if options.vectors:
                 run = tributary.fit(table, seed=seed, no_comparisons=True, **arguments).run
             else:
                 run = tributary.tune(table, BASES[options.kind], seed=seed, **arguments).run
-            accuracies.append(100 * run.summary["test_accuracy"])
-        seconds = (time.monotonic() - start) / options.seeds
-    private, pooled = statistics.mean(accuracies), 100 * pooled_accuracy(vectors, labels, train)
-    print(f"private: {private:.1f} % ({min(accuracies):.1f} to {max(accuracies):.1f}), {seconds:.0f} s a run")
-    print(f"pooled: {pooled:.1f} %; difference: {pooled - private:.1f} points")
-    print(f"most frequent class: {100 * labels[train:].count(statistics.mode(labels[:train])) / (count - train):.2f} %")
+            scores.append(Score(100 * run.summary["test_accuracy"], run.summary["test_log_loss"]))
+    print("accuracy by seed:", ", ".join(f"{score.accuracy:.2f}" for score in scores))
+    for name, score in {"private": Score(*numpy.mean(scores, axis=0)), **baselines(vectors, labels, train)}.items():
+        print(f"{name}: accuracy {score.accuracy:.2f} %, log loss {score.log_loss:.3f}")
 
 
 if __name__ == "__main__":
