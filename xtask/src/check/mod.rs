@@ -39,7 +39,7 @@ pub struct TestArgs {
     #[arg(long)]
     no_torch: bool,
     /// Also run the long tests: all sizes and seeds of the adversarial protocol tests, fault injection, the privacy
-    /// audit, and the comparison with opendp's samplers.
+    /// audit, and the comparison with opendp's samplers. Also build the crates' documentation.
     #[arg(long, conflicts_with = "no_torch")]
     all: bool,
     /// Run only the formatting check, the lints, and the tests of changed crates and of the crates that depend on them.
@@ -123,10 +123,10 @@ fn build_and_test(repo: &Repo, args: &TestArgs, timings: &mut Timings) -> Result
     Ok(summary)
 }
 
-/// Builds the crates' documentation and runs the checks that need further tools.
+/// Runs the checks that are slow or need further tools.
 fn check_after_tests(repo: &Repo, args: &TestArgs, timings: &mut Timings) -> Result<()> {
     if args.quick {
-        println!("\n== other tests, documentation and licences: skipped (run `cargo xtask test`)");
+        println!("\n== other tests and licences: skipped (run `cargo xtask test`)");
         return Ok(());
     }
     for step in steps_after_tests(repo, args) {
@@ -212,27 +212,26 @@ fn all_programs(repo: &Repo, no_torch: bool) -> Command {
     workspace(repo, no_torch, &["build", "--bins", "--tests", messages], &[])
 }
 
+/// Returns the slow checks that follow the tests. Only `--all` has any.
 fn steps_after_tests(repo: &Repo, args: &TestArgs) -> Vec<Step> {
+    if !args.all {
+        return Vec::new();
+    }
     let mut doc = workspace(repo, args.no_torch, &["doc", "--no-deps"], &[]);
     doc.env("RUSTDOCFLAGS", "-D warnings");
     reuse_clippy_artefacts(&mut doc);
+    // opendp, the oracle for samplers and conversions, has its own workspace. The target folder is shared with
+    // `bench dp`, so opendp is built once.
+    let oracle = ["test", "--locked", "--manifest-path", "dp/oracle/Cargo.toml"];
+    let oracle = oracle.into_iter().chain(["--target-dir", "target/oracle"]);
+    let schema = ["run", "--locked", "--manifest-path", "proto/wire/generate/Cargo.toml"];
+    let schema = schema.into_iter().chain(["--", "--check"]);
     // There is no step for doc tests, because an architecture test ensures that comments contain none.
-    let mut steps = vec![Step { title: "documentation", command: doc }];
-    if args.all {
-        // opendp, the oracle for samplers and conversions, has its own workspace. The target folder is shared with
-        // `bench dp`, so opendp is built once.
-        let oracle_arguments = ["test", "--locked", "--manifest-path", "dp/oracle/Cargo.toml"];
-        let oracle_arguments =
-            oracle_arguments.into_iter().chain(["--target-dir", "target/oracle"]);
-        steps.push(Step {
-            title: "samplers against opendp",
-            command: cargo(repo, oracle_arguments),
-        });
-        let schema = ["run", "--locked", "--manifest-path", "proto/wire/generate/Cargo.toml"];
-        let schema = schema.into_iter().chain(["--", "--check"]);
-        steps.push(Step { title: "generated protobuf code", command: cargo(repo, schema) });
-    }
-    steps
+    vec![
+        Step { title: "documentation", command: doc },
+        Step { title: "samplers against opendp", command: cargo(repo, oracle) },
+        Step { title: "generated protobuf code", command: cargo(repo, schema) },
+    ]
 }
 
 /// Makes `cargo doc` reuse clippy's artefacts. Cargo keys them by the linter's path, so without that path it would
