@@ -332,6 +332,8 @@ class OtherFamilies(Family):
         tokenizer = make_tokenizer("bytes", "$A", TURNS)
         linear = {"linear_key_head_dim": 8, "linear_value_head_dim": 8, "linear_num_key_heads": 2, "linear_num_value_heads": 2}
         text = {**DECODER, **token_settings(tokenizer), **linear, "layer_types": ["linear_attention", "full_attention"]}
+        # With larger weights, linear attention amplifies 32-bit rounding to 1e-4 in the logits, also after PEFT's own merge.
+        text["initializer_range"] = 0.1
         vision = {"depth": 1, "hidden_size": 16, "intermediate_size": 16, "num_heads": 2, "out_hidden_size": 32}
         config = transformers.Qwen3_5Config(text_config=text, vision_config=vision)
         self.publish(transformers.Qwen3_5ForConditionalGeneration(config), tokenizer)
