@@ -11,52 +11,23 @@ from __future__ import annotations
 
 import argparse
 import json
-import math
 import pathlib
 import random
-import re
 import time
-from typing import Any, Iterable
+from typing import Any
 
+import answers
 import pandas
 import peft
 import torch
 import transformers
 
-# Tokens of a prompt, and those of its answer.
-Record = tuple[list[int], list[int]]
 
-
-def records(table: pathlib.Path, text: dict[str, Any], tokenizer: Any) -> list[Record]:
-    """The records of a table as the job has them: a space at the prompt's end belongs to the answer."""
-    frame = pandas.read_csv(table, dtype=str, keep_default_na=False)
-    prompt, context = text["prompt"], text["context"]
-    space = " " if prompt.endswith(" ") else ""
-    found = []
-    for row in frame.to_dict("records"):
-        if not row[text["column"]]:
-            continue
-        asked = re.sub(r"\{([^{}]+)\}", lambda name: str(row[name.group(1)]), prompt.removesuffix(" "))
-        answer = tokenizer(space + row[text["column"]])["input_ids"] + [tokenizer.eos_token_id]
-        answer = answer[:context]
-        found.append((tokenizer(asked)["input_ids"][-(context + 1 - len(answer)):], answer))
-    return found
-
-
-def losses(model: Any, record: Record) -> torch.Tensor:
-    """Cross-entropies of an answer's tokens."""
-    asked, answer = record
-    tokens = torch.tensor([asked + answer])
-    logits = model(input_ids=tokens[:, :-1]).logits[0, len(asked) - 1:]
-    return torch.nn.functional.cross_entropy(logits, torch.tensor(answer), reduction="none")
-
-
-def perplexity(model: Any, held_out: Iterable[Record]) -> float:
-    """Of the answers' tokens."""
-    model.eval()
-    with torch.no_grad():
-        all_losses = torch.cat([losses(model, record) for record in held_out])
-    return math.exp(all_losses.mean().item())
+def records(table: pathlib.Path, text: dict[str, Any], tokenizer: Any) -> list[answers.Record]:
+    """The records of a table, cut to the job's context."""
+    frame, context = pandas.read_csv(table, dtype=str, keep_default_na=False), text["context"]
+    whole = answers.tokenize(frame[frame[text["column"]] != ""], tokenizer, text["prompt"], text["column"])
+    return [answers.Record(asked[-max(context + 1 - len(answer), 1):], answer[:context]) for asked, answer in whole]
 
 
 def main() -> None:
@@ -81,9 +52,9 @@ def main() -> None:
     found: dict[str, Any] = {"texts": len(pooled), "held_out": len(held_out), "steps": steps, "batch": batch}
 
     model: Any = transformers.AutoModelForCausalLM.from_pretrained(name, dtype=torch.float32)
-    found["base"] = perplexity(model, held_out)
+    found["base"] = answers.evaluate(model, held_out)["perplexity"]
     federated = peft.AutoPeftModelForCausalLM.from_pretrained(args.results, dtype=torch.float32)
-    found["federated"] = perplexity(federated, held_out)
+    found["federated"] = answers.evaluate(federated, held_out)["perplexity"]
     torch.manual_seed(args.seed)
     rank = args.rank or lora["rank"]
     alpha = lora["alpha"] * rank / lora["rank"]
@@ -100,10 +71,10 @@ def main() -> None:
         optimiser.param_groups[0]["lr"] = first + (last - first) * step / max(steps - 1, 1)
         optimiser.zero_grad()
         for record in draw.sample(pooled, min(batch, len(pooled))):
-            (losses(model, record).sum() / text["context"] / batch).backward()
+            (answers.summed_loss(model, [record]) / text["context"] / batch).backward()
         optimiser.step()
     found["seconds"] = time.perf_counter() - begun
-    found["pooled"] = perplexity(model, held_out)
+    found["pooled"] = answers.evaluate(model, held_out)["perplexity"]
     print(json.dumps({key: round(value, 2) for key, value in found.items()}))
 
 
