@@ -48,7 +48,7 @@ def score(model: Model, table: Any, y: Any, classes: NDArray[Any] | None, option
     truth = targets(table, model._labels(table, options) if is_from_file else y, label["column"], len(answers))
     if not is_from_file:
         reject_markers(model, truth, options.get("missing"))
-    is_answered = ~numpy.isnan(answers.reshape(len(answers), -1)).any(axis=1)
+    is_answered = ~numpy.asarray(numpy.isnan(answers.reshape(len(answers), -1)).any(axis=1))
     if not is_answered.any():
         raise ValueError("no row has a usable text or vector, so there is nothing to score")
     if not is_answered.all():
