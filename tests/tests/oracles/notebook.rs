@@ -62,6 +62,7 @@ fn statistics_of_public_tables_are_those_of_pandas_and_statsmodels() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
 fn estimators_conform_to_the_scikit_learn_api() {
     run_python_tests(&["test_estimators.py"], INTEROP);
 }
