@@ -4,6 +4,7 @@ mod blocks;
 
 use blocks::Blocks;
 
+use crate::linear_algebra::sum_squares;
 use crate::{Table, Unit};
 
 /// Number of privacy units that are summed before their subtotal is added to the total. Short chains of additions keep
@@ -201,18 +202,6 @@ fn sum_and_count(
     // running time does not depend on the filter.
     std::hint::black_box(discarded);
     RoundSum { values: total, clipped_rows }
-}
-
-/// Uses eight partial sums, which lets the compiler vectorise the loop.
-fn sum_squares(values: &[f64]) -> f64 {
-    let (chunks, rest) = values.as_chunks::<8>();
-    let mut partial = [0.0; 8];
-    for chunk in chunks {
-        for (sum, value) in partial.iter_mut().zip(chunk) {
-            *sum += value * value;
-        }
-    }
-    partial.iter().sum::<f64>() + rest.iter().map(|value| value * value).sum::<f64>()
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! others, which can reverse the exposure's effect. A factor that depends only on a row's terms and sampling weight
 //! treats both alike, so the estimating equation stays unbiased wherever the model holds.
 
-use crate::linear_algebra::dot;
+use crate::linear_algebra::sum_squares;
 
 /// The limit on a row's leverage: its sampling weight times the norm of its whitened terms.
 #[derive(Debug, Clone)]
@@ -35,7 +35,7 @@ impl LeverageLimit {
     /// Returns the factor, at most 1, that keeps a row within the limit.
     #[inline]
     pub fn row_factor(&self, weight: f64, whitened: &[f64]) -> f64 {
-        let leverage = weight * (dot(whitened, whitened) + self.baseline_squared_norm).sqrt();
+        let leverage = weight * (sum_squares(whitened) + self.baseline_squared_norm).sqrt();
         (self.max_leverage / leverage).min(1.0)
     }
 

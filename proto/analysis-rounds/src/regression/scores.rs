@@ -5,13 +5,13 @@
 //! `W`, a unit's score is `g = Σ w r W u` and its information is `Σ w v (W u)(W u)'`, both summed over its rows before
 //! any clipping. Its meat, the middle factor of the sandwich covariance, is `g g'`. A unit is a record or a person.
 
-use super::baseline::{Baseline, Centring};
+use super::baseline::{Baseline, Centring, Interval};
 use super::design::{Design, Observation, Standardisation};
 use super::extremes::Extremes;
 use super::leverage::{ExtremeTerm, LeverageLimit};
 use super::spec::Family;
 use super::triangle::{self, LowerTriangle};
-use crate::linear_algebra::{Matrix, add_scaled, dot};
+use crate::linear_algebra::{Matrix, add_scaled, dot, sum_squares};
 use crate::{Contribution, RoundProgram, Unit};
 
 /// The index, in a round's vector, of the sum of squared residuals.
@@ -35,6 +35,14 @@ pub(super) const MAX_LOG_RISK: f64 = 30.0;
 /// Returns the length of a round's vector for `size` parameters.
 pub(super) fn length(size: usize) -> usize {
     SCORE + size + triangle::length(size)
+}
+
+/// Removes from a round's vector for `sent` parameters the values of all but the first `size`, which
+/// [`Point::padded`] has appended.
+pub(super) fn without_padding(values: &[f64], sent: usize, size: usize) -> Vec<f64> {
+    let in_matrix = (0..sent).flat_map(|row| (row..sent).map(|column| column < size));
+    let mut is_kept = (0..SCORE + sent).map(|index| index < SCORE + size).chain(in_matrix);
+    values.iter().copied().filter(|_| is_kept.next().unwrap_or(true)).collect()
 }
 
 /// Returns the upper end of a histogram bin of score norms, as a multiple of the clip norm. The ends start at 1/4 and
@@ -86,6 +94,19 @@ pub(super) struct Point {
     pub offset: f64,
 }
 
+impl Point {
+    /// Appends parameters that no row uses, up to `size` in all. Their score and information are 0.
+    pub fn padded(&self, size: usize) -> Self {
+        let own = self.parameters.len();
+        let mut parameters = self.parameters.clone();
+        parameters.resize(size, 0.0);
+        let whitening = Matrix::from_fn(size, |row, column| {
+            if row.max(column) < own { self.whitening[(row, column)] } else { 0.0 }
+        });
+        Self { parameters, whitening, ..self.clone() }
+    }
+}
+
 /// Computes the units' scores at one point.
 pub(super) struct Scorer {
     design: Design,
@@ -94,10 +115,8 @@ pub(super) struct Scorer {
     baseline: Option<Baseline>,
     /// The risk sets of a stratified Cox model, which has an intercept instead of a `baseline`.
     centring: Option<Centring>,
-    /// `exp` of each baseline parameter.
-    hazards: Vec<f64>,
-    /// The last rows and columns of `W`, transposed: row `k` is the whitened indicator of interval `k`.
-    whitened_intervals: Matrix,
+    /// The intervals of the `baseline` at this point.
+    intervals: Vec<Interval>,
     leverage_limit: Option<LeverageLimit>,
 }
 
@@ -121,19 +140,16 @@ struct Totals {
 
 impl Scorer {
     pub fn new(design: &Design, point: &Point, baseline: Option<&Baseline>) -> Self {
-        let count = design.terms.len();
-        let hazards: Vec<f64> =
-            point.parameters[count..].iter().map(|value| libm::exp(*value)).collect();
+        let intervals = baseline.map(|baseline| {
+            Interval::all(&baseline.widths, &point.parameters, design.terms.len(), &point.whitening)
+        });
         Self {
             design: design.clone(),
             point: point.clone(),
             whitening: LowerTriangle::new(&point.whitening),
             baseline: baseline.cloned(),
             centring: None,
-            whitened_intervals: Matrix::from_fn(hazards.len(), |k, row| {
-                point.whitening[(count + row, count + k)]
-            }),
-            hazards,
+            intervals: intervals.unwrap_or_default(),
             leverage_limit: None,
         }
     }
@@ -153,7 +169,7 @@ impl Scorer {
     }
 
     fn scratch_length(&self) -> usize {
-        self.design.inputs.len() + 4 * self.size() + self.hazards.len()
+        self.design.inputs.len() + 4 * self.size()
     }
 
     /// Adds the unit's score to `score`, and `factor` times its information to `information`. Pass an empty
@@ -171,9 +187,10 @@ impl Scorer {
         let (inputs, scratch) = scratch.split_at_mut(self.design.inputs.len());
         let (terms, scratch) = scratch.split_at_mut(self.size());
         let (whitened, scratch) = scratch.split_at_mut(self.size());
-        let (row_score, scratch) = scratch.split_at_mut(self.size());
-        let (removed_score, scratch) = scratch.split_at_mut(self.size());
+        let (row_score, removed_score) = scratch.split_at_mut(self.size());
         let term_count = self.design.terms.len();
+        // The intervals' indicators are added after the whitening.
+        let terms = if self.baseline.is_some() { &mut terms[..term_count] } else { terms };
         let mut totals = Totals::default();
         for row in unit.rows() {
             let Some(observation) = self.design.read(row, unit.agency, inputs) else {
@@ -186,7 +203,7 @@ impl Scorer {
             };
             self.design.encode(inputs, &self.point.standardisation, terms);
             if let Some(intercept) = terms.get_mut(term_count) {
-                *intercept = f64::from(self.baseline.is_none());
+                *intercept = 1.0;
             }
             let predictor = dot(terms, &self.point.parameters) + self.point.offset;
             let weight = observation.weight * self.point.weight_factor;
@@ -207,49 +224,25 @@ impl Scorer {
             let score = if row_factor < 1.0 { &mut *row_score } else { &mut *unit_score };
             let (residual, variance) = if let Some(baseline) = &self.baseline {
                 // Cox model: over the intervals in which a record is at risk, `W u` varies only in its last entries.
-                // The record's information is `Σ e_k (m m' + (z_k - m)(z_k - m)')`, where `z_k` is `W u` in interval
-                // `k`, `e_k` is the weighted number of events expected there, and `m = Σ e_k z_k / Σ e_k`. The
-                // predictor is capped to prevent overflow.
-                let (last, last_exposure) = baseline.locate(observation);
-                let expected = |k: usize| {
-                    self.hazards[k] * if k == last { last_exposure } else { baseline.widths[k] }
-                };
-                let cumulative_hazard =
-                    (0..=last).map(expected).sum::<f64>().max(f64::MIN_POSITIVE);
-                let risk = weight * libm::exp(predictor.min(MAX_LOG_RISK));
-                let mean = &mut terms[term_count..];
-                (0..=last).for_each(|k| {
-                    add_scaled(
-                        mean,
-                        expected(k) / cumulative_hazard,
-                        self.whitened_intervals.row(k),
-                    )
-                });
-                add_scaled(&mut whitened[term_count..], 1.0, mean);
-                // The baseline's block of the information matrix is the end of the packed triangle.
-                let baseline_block_start =
-                    information.len().saturating_sub(triangle::length(mean.len()));
-                for k in 0..=last {
-                    scratch.copy_from_slice(self.whitened_intervals.row(k));
-                    add_scaled(scratch, -1.0, mean);
-                    totals.trace += information_factor * risk * expected(k) * dot(scratch, scratch);
-                    triangle::add_outer(
-                        &mut information[baseline_block_start..],
-                        factor * risk * expected(k),
-                        scratch,
-                    );
-                }
-                // After the loop, `scratch` holds `z_k - m` for the record's last interval.
-                add_scaled(&mut score[term_count..], weight * observation.outcome, scratch);
-                mean.fill(0.0);
-                (weight * observation.outcome - risk * cumulative_hazard, risk * cumulative_hazard)
+                // The record's information is that of their mean, plus their scatter around it. The predictor is capped
+                // to prevent overflow.
+                let (last, width) = baseline.locate(observation);
+                let exposure = self.intervals[last].exposure(width);
+                let (event, risk) =
+                    (weight * observation.outcome, weight * libm::exp(predictor.min(MAX_LOG_RISK)));
+                exposure.add_mean(&mut whitened[term_count..]);
+                exposure.add_scatter(information, factor * risk);
+                totals.trace += information_factor * risk * exposure.scatter_trace();
+                exposure.add_deviation(&mut score[term_count..], event);
+                let expected = risk * exposure.cumulative_hazard;
+                (event - expected, expected)
             } else if let Some((centring, span)) = centring {
                 // The information is that of the mean centred terms, plus that of their trend over the row's time.
                 let (event, trend) = (weight * observation.outcome, &mut *terms);
                 let exposure = centring.centre_on_exposure(span, event, whitened, score, trend);
                 let expected = weight * libm::exp(predictor.min(MAX_LOG_RISK)) * exposure.hazard;
                 triangle::add_outer(information, factor * expected, trend);
-                totals.trace += information_factor * expected * dot(trend, trend);
+                totals.trace += information_factor * expected * sum_squares(trend);
                 totals.limited_rows += u64::from(!centring.uses(span.stratum));
                 // A unit without exposure has a Pearson residual of 0, and not 0 / 0.
                 (event * exposure.event_weight - expected, expected.max(1e-100))
@@ -266,7 +259,7 @@ impl Scorer {
             };
             add_scaled(score, residual, whitened);
             triangle::add_outer(information, factor * variance, whitened);
-            totals.trace += information_factor * variance * dot(whitened, whitened);
+            totals.trace += information_factor * variance * sum_squares(whitened);
             totals.residual += residual;
             totals.squared_residual += residual * residual;
             totals.variance += variance;
@@ -279,7 +272,7 @@ impl Scorer {
             }
         }
         add_scaled(removed_score, 1.0, unit_score);
-        totals.unlimited_norm = dot(removed_score, removed_score).sqrt();
+        totals.unlimited_norm = sum_squares(removed_score).sqrt();
         totals
     }
 }
@@ -342,7 +335,7 @@ impl RoundProgram for ScoreRound {
         match self.bounds {
             _ if totals.rows == 0 => return,
             Bounds::Clipped { score: clip_norm, trace, dispersion, extremes } => {
-                clip_factor = clip_norm / dot(score, score).sqrt().max(clip_norm);
+                clip_factor = clip_norm / sum_squares(score).sqrt().max(clip_norm);
                 if totals.trace > trace {
                     matrix.iter_mut().for_each(|value| *value *= trace / totals.trace);
                 }

@@ -3,8 +3,8 @@
 //! The running time must not reveal the rows' groups, so work that would differ is done anyway and discarded:
 //!
 //! - A row in no group is computed like any other.
-//! - The groups' programs may differ in size, as Cox models do in their numbers of intervals. Every row is computed by
-//!   one program of each size.
+//! - The groups' programs may differ in size, as histograms of times do. Every row is computed by one program of each
+//!   size. The costly rounds of a Cox model are padded to one size instead.
 //! - A person's rows are computed in one batch for each group. The numbers of batches and of rows are padded to values
 //!   that depend only on the person's number of rows.
 

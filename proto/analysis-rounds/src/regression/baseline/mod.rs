@@ -12,6 +12,7 @@
 
 mod axis;
 mod centring;
+mod exposure;
 mod fixed;
 mod histogram;
 mod intervals;
@@ -22,6 +23,7 @@ mod tilt;
 
 pub(super) use axis::{BinEvents, MAX_FIRST_BINS, Span, TimeAxis};
 pub(super) use centring::{Centring, Step};
+pub(super) use exposure::Interval;
 
 use super::design::{Design, Observation};
 use super::fit::Fit;

@@ -114,6 +114,14 @@ fn unstratified_shape(design: &Design) -> Shape {
     Shape { rounds: schedule(design).len() as u32, length }
 }
 
+/// Returns the number of parameters in the vectors of a model that has `size`. The subgroups of a Cox model differ in
+/// their numbers of intervals. Each sends the maximum, so that the work for a row does not reveal its group.
+fn sent_parameters(design: &Design, size: usize) -> usize {
+    let is_padded =
+        design.family == Family::Cox && !design.cox.is_stratified && design.cox.other_subgroups > 0;
+    if is_padded { design.terms.len() + baseline::MAX_INTERVALS } else { size }
+}
+
 /// Newton's method, with the rounds that it has pooled so far.
 struct Progress {
     newton: Newton,
@@ -144,20 +152,22 @@ impl Progress {
     /// Processes the sum of one round.
     fn advance(&mut self, design: &Design, phase: Phase, sum: &PublishedSum) {
         let Self { newton, pooled, extra_steps } = self;
-        let shares = shares(phase, newton);
+        let (shares, size) = (shares(phase, newton), newton.point.parameters.len());
+        let scores = || scores::without_padding(&sum.values, sent_parameters(design, size), size);
         match phase {
             Phase::Moments | Phase::Times => {}
             Phase::Approach => {
+                let values = scores();
                 if design.methods.is_14() {
-                    newton.note_extremes(&sum.values, sum.noise);
+                    newton.note_extremes(&values, sum.noise);
                 }
-                newton.step(shares, &sum.values, sum.noise, 1.0);
+                newton.step(shares, &values, sum.noise, 1.0);
                 newton.whiten();
             }
             Phase::Norms => newton.raise_clip_norm(&sum.values, sum.noise),
             Phase::Pooled(_) => {
                 let measurement =
-                    newton.step(shares, &sum.values, sum.noise, pooled.len() as f64 + 1.0);
+                    newton.step(shares, &scores(), sum.noise, pooled.len() as f64 + 1.0);
                 if pooled.is_empty()
                     && *extra_steps < MAX_EXTRA_STEPS
                     && newton.has_moved_far(&measurement)
@@ -219,7 +229,9 @@ pub(super) fn round(mut design: Design, earlier: &[PublishedSum]) -> Option<Box<
         Phase::Approach | Phase::Norms | Phase::Pooled(_) => {}
     }
     let State { baseline, progress, .. } = replay(&design, earlier)?;
-    Some(progress.round(Scorer::new(&design, &progress.newton.point, baseline.as_ref()), phase))
+    let point = &progress.newton.point;
+    let point = point.padded(sent_parameters(&design, point.parameters.len()));
+    Some(progress.round(Scorer::new(&design, &point, baseline.as_ref()), phase))
 }
 
 /// Computes the result from the sums of all rounds.
