@@ -231,6 +231,12 @@ class Simulations(unittest.TestCase):
 
         self.assert_predictions(rows, model.predict_proba(self.folder / "scans")[:, 1].tolist(), model.run.model, states)
 
+        # A private job centres the embeddings in the trainer, and releases a head for the embeddings as they are.
+        options = {"positive": "down", "epsilon": 20, "rounds": 30, "seed": 1, "progress": False}
+        private = tributary.tune(self.folder / "scans", base, **options)
+        found = private.predict_proba(self.folder / "scans")[:, 1].tolist()
+        self.assert_predictions(rows, found, private.run.model, states)
+
     def test_a_head_on_vit_learns_small_grey_images(self):
         draw, base = random.Random(1), "google/vit-base-patch16-224"
         stripes = [[200 * (place % 2) for place in range(16)], [200 * (place // 4 % 2) for place in range(16)]]

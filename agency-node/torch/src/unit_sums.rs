@@ -27,7 +27,7 @@ use crate::workers::{fold, sum_vectors};
 /// A network with its parameters.
 #[derive(Debug)]
 pub struct TrainerCore<N> {
-    network: N,
+    pub(crate) network: N,
     pub(crate) parameters: Parameters,
     /// Number of rows that are computed at a time.
     microbatch: usize,

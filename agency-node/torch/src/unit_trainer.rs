@@ -6,6 +6,7 @@
 
 use std::fmt::Debug;
 
+use tributary_job::Centre;
 use tributary_training::cache::CacheStatus;
 use tributary_training::trainer::{check_call, check_parameters};
 use tributary_training::{
@@ -37,6 +38,9 @@ pub trait Family: Debug + Send {
     fn inputs_use_parameters(&self) -> bool {
         false
     }
+
+    /// Makes the network's passes apply [`Batch::centre`], or stop doing so.
+    fn set_centre(_network: &mut Self::Network, _centre: Option<&Centre>) {}
 
     /// Returns a few distinct rows for the independence probe, which checks that a row's gradient does not depend on
     /// other rows.
@@ -113,7 +117,19 @@ impl<F: Family> UnitTrainer<F> {
         self.load_parameters(parameters)
     }
 
+    /// Prepares a sum of gradients, and returns its inputs.
+    fn prepare_sum(
+        &mut self,
+        parameters: &[f32],
+        batch: &Batch<'_>,
+    ) -> Result<Inputs, TrainerError> {
+        self.prepare_call(parameters, batch.rows())?;
+        F::set_centre(&mut self.core.network, batch.centre());
+        Ok(self.family.inputs(batch, parameters))
+    }
+
     fn load_parameters(&mut self, parameters: &[f32]) -> Result<(), TrainerError> {
+        F::set_centre(&mut self.core.network, None);
         self.core.parameters.set_flat(parameters).map_err(backend_error)
     }
 }
@@ -147,8 +163,7 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         batch: &Batch<'_>,
         clip_norm: f64,
     ) -> Result<ClippedSum, TrainerError> {
-        self.prepare_call(parameters, batch.rows())?;
-        let inputs = self.family.inputs(batch, parameters);
+        let inputs = self.prepare_sum(parameters, batch)?;
         self.core.clipped_gradient_sum(&inputs, clip_norm, || self.family.probe_inputs())
     }
 
@@ -157,8 +172,8 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         parameters: &[f32],
         batch: &Batch<'_>,
     ) -> Result<Vec<f64>, TrainerError> {
-        self.prepare_call(parameters, batch.rows())?;
-        self.core.gradient_sum(&self.family.inputs(batch, parameters))
+        let inputs = self.prepare_sum(parameters, batch)?;
+        self.core.gradient_sum(&inputs)
     }
 
     fn try_local_sgd(

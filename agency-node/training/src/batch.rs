@@ -4,6 +4,7 @@
 
 use std::ops::Range;
 
+use tributary_job::Centre;
 use tributary_job::model::label_scale::MAX_LABELS;
 
 pub use tributary_data::sums::{MICROBATCH, SUM_GROUP_ROWS};
@@ -28,6 +29,7 @@ pub struct Batch<'a> {
     rows: Rows<'a>,
     labels: &'a [f32],
     units: Option<&'a [u32]>,
+    centre: Option<&'a Centre>,
 }
 
 /// Iterator over the microbatches of a batch. Each holds as many whole consecutive units as fit.
@@ -84,7 +86,7 @@ impl<'a> Batch<'a> {
         if rows.len() != labels.len() && rows.len() * MAX_LABELS != labels.len() {
             return Err(TrainerError::LabelCount { rows: rows.len(), labels: labels.len() });
         }
-        Ok(Self { rows, labels, units: None })
+        Ok(Self { rows, labels, units: None, centre: None })
     }
 
     /// Rows with their labels, where unit i is the next `lengths[i]` rows.
@@ -105,6 +107,28 @@ impl<'a> Batch<'a> {
             return Err(TrainerError::Units { rows: rows.len(), units: lengths.len() });
         }
         Ok(Self { units: Some(lengths), ..batch })
+    }
+
+    /// Asks for the gradients of a linear classifier whose input, the row or its scaled embedding, is first centred.
+    #[must_use]
+    pub fn with_centre(self, centre: Option<&'a Centre>) -> Self {
+        Self { centre, ..self }
+    }
+
+    /// The map to apply to the input of the model's only trained layer, if any.
+    pub fn centre(&self) -> Option<&'a Centre> {
+        self.centre
+    }
+
+    /// Applies the centre to the rows themselves, for a model whose layer reads them. `buffer` holds the new rows.
+    pub(crate) fn centre_rows<'b>(self, buffer: &'b mut Vec<f32>) -> Batch<'b>
+    where
+        'a: 'b,
+    {
+        let (Some(centre), Rows { values, width }) = (self.centre, self.rows) else { return self };
+        values.clone_into(buffer);
+        buffer.chunks_exact_mut(width).for_each(|row| centre.apply(row));
+        Batch { rows: Rows { values: buffer, width }, centre: None, ..self }
     }
 
     /// The feature rows.
@@ -160,7 +184,7 @@ impl<'a> Iterator for Microbatches<'a> {
 
     fn next(&mut self) -> Option<Batch<'a>> {
         let (label_width, records) = (self.rest.label_width(), self.rest.len());
-        let Batch { rows, labels, units } = self.rest;
+        let Batch { rows, labels, units, centre } = self.rest;
         if labels.is_empty() {
             return None;
         }
@@ -182,9 +206,10 @@ impl<'a> Iterator for Microbatches<'a> {
             rows: Rows { values: other_values, width },
             labels: other_labels,
             units: units.map(|lengths| &lengths[unit_count..]),
+            centre,
         };
         let units = units.map(|lengths| &lengths[..unit_count]);
-        Some(Batch { rows: Rows { values, width }, labels, units })
+        Some(Batch { rows: Rows { values, width }, labels, units, centre })
     }
 }
 

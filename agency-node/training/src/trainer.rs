@@ -30,6 +30,8 @@ pub const WINDOW_BATCH_SIZE: usize = 16;
 ///   cross-entropy divided by the maximum number of masked tokens per window.
 /// * A convolutional network reads a row as an image. A survival model has the loss of [`crate::survival::cox`]. A
 ///   model that predicts values of the row itself has their mean squared error as its loss, and ignores labels.
+/// * If a batch has a [centre](Batch::with_centre), gradient sums apply it to the input of the model's only trained
+///   layer. Only linear classifiers on rows or on a frozen encoder get such a batch.
 /// * Clipping applies to a privacy unit (see [`Batch`]): the sum of its records' gradients.
 /// * A record's gradient and its unit's clip factor depend, bit for bit, only on that unit and the parameters, not on
 ///   other units or on the position in the batch. The sensitivity bound relies on this. (The order in which a unit's

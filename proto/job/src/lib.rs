@@ -39,6 +39,7 @@ pub use job::start::{
 };
 pub use job::{Job, SpooledState, StepError};
 pub use manifest::{JobHash, Manifest, RosterEntry, Start};
+pub use model::centring::{Centre, Centring};
 pub use model::history::Evaluations;
 pub use model::label_scale::{LabelRange, LabelScale};
 pub use model::state::{ModelState, Normalisation};

@@ -90,7 +90,7 @@ impl Subject {
         let mut job = self.job.clone();
         // Recalibration is not possible with compact encoding.
         (job.privacy.compact, job.training.calibration_rounds) = (Some(Compact { resolution }), 0);
-        job.training.tail_rounds = None;
+        (job.training.tail_rounds, job.training.centring_rounds) = (None, None);
         Self::new(&job, &self.declared, self.trainer)
     }
 
@@ -201,7 +201,7 @@ impl Setting {
         (job.evaluation, job.fairness, job.repair) = (None, None, None);
         (job.data.person_column, job.data.max_records_per_person) = (None, None);
         (job.privacy.mode, job.training.calibration_rounds) = (PrivacyMode::Record, 0);
-        job.training.tail_rounds = None;
+        (job.training.tail_rounds, job.training.centring_rounds) = (None, None);
         job.data.groups.clear();
         job.privacy.epsilon = None;
         job.privacy.noise_multiplier = Some(noise_multiplier);

@@ -1,11 +1,12 @@
 //! The sum of clipped gradients over a sample of any size.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use rand_core::RngCore as _;
 use tributary_data::{Dataset, Persons};
 use tributary_dp::SecretRng;
-use tributary_job::{ModelState, OperationPlan};
+use tributary_job::{Centre, ModelState, OperationPlan};
 use tributary_training::batch::SUM_GROUP_ROWS;
 use tributary_training::{Batch, ClippedSum, Rows, SelectedUnits, Trainer};
 
@@ -48,6 +49,27 @@ pub(crate) fn clipped_gradients_within(
     sum_chunks(operation, data, trainer, state, chunks)
 }
 
+/// Where a round takes its gradients, which is at the state's model unless the job has [centring](tributary_job::Centring).
+struct GradientPoint<'a> {
+    parameters: Cow<'a, [f32]>,
+    centre: Option<Centre>,
+    /// Whether every record counts as one of the first class.
+    ignores_labels: bool,
+}
+
+impl<'a> GradientPoint<'a> {
+    fn new(operation: &OperationPlan, state: &'a ModelState) -> Self {
+        let is_measuring = operation.centring.is_some_and(|centring| centring.is_measuring(state));
+        let centre = operation.centring.and_then(|centring| centring.centre(state));
+        let parameters = match &centre {
+            Some(centre) => centre.centred_parameters(&state.parameters).into(),
+            None if is_measuring => vec![0.0; state.parameters.len()].into(),
+            None => state.parameters.as_slice().into(),
+        };
+        Self { parameters, centre, ignores_labels: is_measuring }
+    }
+}
+
 /// Sums the clipped gradients of a sample that is already split into chunks.
 ///
 /// # Errors
@@ -57,7 +79,7 @@ pub(super) fn sum_chunks(
     data: &Dataset,
     trainer: &mut dyn Trainer,
     state: &ModelState,
-    chunks: Vec<UnitChunk>,
+    mut chunks: Vec<UnitChunk>,
 ) -> Result<LocalSum, ContributionError> {
     let clip_norm = operation.clip_norm_at(state);
     let mut selected = SelectedUnits::default();
@@ -76,19 +98,28 @@ pub(super) fn sum_chunks(
             ..LocalSum::default()
         });
     }
+    // A call to a trainer program takes time even without rows, so omitting it would reveal an empty sample.
+    if chunks.is_empty() {
+        chunks.push(UnitChunk { rows: Vec::new(), lengths: None });
+    }
+    let point = GradientPoint::new(operation, state);
     // The first chunk's sum becomes the total, which saves a vector of twice the model's size.
     let mut total: Option<Vec<f64>> = None;
     let (mut non_finite, mut unclipped, mut units) = (0, 0, 0);
     let mut features = Vec::new();
     for chunk in chunks {
         data.features(&chunk.rows, &state.normalisation, &mut features);
-        let labels = data.training_targets(&chunk.rows, &state.normalisation);
+        let mut labels = data.training_targets(&chunk.rows, &state.normalisation);
+        if point.ignores_labels {
+            labels.fill(0.0);
+        }
         let rows = Rows::new(&features, data.input_width())?;
         let batch = match &chunk.lengths {
             None => Batch::new(rows, &labels),
             Some(lengths) => Batch::with_units(rows, &labels, lengths),
         };
-        let clipped = trainer.clipped_gradient_sum(&state.parameters, &batch?, clip_norm)?;
+        let batch = batch?.with_centre(point.centre.as_ref());
+        let clipped = trainer.clipped_gradient_sum(&point.parameters, &batch, clip_norm)?;
         if clipped.sum.len() != trainer.sum_len() {
             return Err(ContributionError::GradientLength);
         }
@@ -100,7 +131,7 @@ pub(super) fn sum_chunks(
         unclipped += clipped.unclipped;
         units += chunk.unit_count();
     }
-    let values = total.unwrap_or_else(|| vec![0.0; trainer.sum_len()]);
+    let values = total.unwrap_or_default();
     let count = centred_count(unclipped, units);
     Ok(LocalSum { values, centred_unclipped_count: count, non_finite, ..LocalSum::default() })
 }

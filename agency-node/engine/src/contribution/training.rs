@@ -65,8 +65,11 @@ impl Contribution for Training {
             }
             None => "",
         };
+        let centring = operation
+            .centring
+            .map_or("", |_| "; the first rounds sum the embeddings, to centre them");
         format!(
-            "one masked vector of {} numbers per training round, at most {} vectors in total{content}",
+            "one masked vector of {} numbers per training round, at most {} vectors in total{centring}{content}",
             operation.vector_len, operation.attempts
         )
     }

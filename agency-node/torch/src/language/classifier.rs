@@ -165,6 +165,10 @@ impl Family for ClassifierFamily {
         self.texts(batch.rows(), Some(batch.labels())).with_units_of(batch)
     }
 
+    fn set_centre(network: &mut EncoderClassifier, centre: Option<&tributary_job::Centre>) {
+        network.centre = centre.cloned();
+    }
+
     fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
         Ok(texts::probe_inputs(self.context, self.vocabulary_size, self.outputs, self.pairs))
     }

@@ -104,7 +104,7 @@ fn rows(count: usize) -> Vec<f32> {
 }
 
 #[test]
-fn a_scaled_head_predicts_as_in_the_built_in_trainer() {
+fn a_scaled_head_trains_and_predicts_as_in_the_built_in_trainer() {
     let folder = tempfile::tempdir().unwrap();
     let mut model = write_base(folder.path(), |_, _, _| true);
     model.lora.iter_mut().for_each(|lora| lora.layers = Some(0));
@@ -114,6 +114,17 @@ fn a_scaled_head_predicts_as_in_the_built_in_trainer() {
     let mut built_in = text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
     let head: Vec<f32> = (0..trainer.dimension()).map(|at| 0.1 * (at as f32).sin()).collect();
     let view = || Rows::new(&values, CONTEXT).unwrap();
+    let mean = (0..model.width).map(|at| (at as f32).cos()).collect();
+    let centre = tributary_job::Centre { mean, scale: 2.0 };
+    let batch =
+        Batch::new(view(), &[0.0, 1.0, 1.0, 0.0, 0.0, 1.0]).unwrap().with_centre(Some(&centre));
+    let found = trainer.clipped_gradient_sum(&head, &batch, 1.0).unwrap().sum;
+    let expected = built_in.clipped_gradient_sum(&head, &batch, 1.0).unwrap().sum;
+    assert!(
+        found.iter().zip(&expected).all(|(a, b)| (a - b).abs() < 1e-4),
+        "{found:?} {expected:?}"
+    );
+    // A prediction does not use the centre of the call before it.
     let (found, expected) =
         (trainer.predict(&head, view()).unwrap(), built_in.predict(&head, view()).unwrap());
     assert!(

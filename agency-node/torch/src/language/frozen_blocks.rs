@@ -5,6 +5,7 @@
 //! shapes, `B` is the batch size and `T` the number of token positions.
 
 use tch::{Kind, Tensor, no_grad};
+use tributary_job::Centre;
 
 use crate::frozen_cache::FrozenCache;
 use crate::private::encoder::Encoder;
@@ -21,6 +22,8 @@ pub struct EncoderClassifier {
     cache: FrozenCache,
     /// The L2 norm to which the head's input is scaled, if it is scaled.
     embedding_norm: Option<f64>,
+    /// The map from a scaled embedding to the head's input, in the current call.
+    pub(super) centre: Option<Centre>,
 }
 
 impl EncoderClassifier {
@@ -28,7 +31,7 @@ impl EncoderClassifier {
     /// frozen blocks' output depends on.
     pub(super) fn new(encoder: Encoder, head: Linear, base: &str, frozen_blocks: usize) -> Self {
         let cache = FrozenCache::shared(format!("{base} {frozen_blocks}"));
-        Self { encoder, head, frozen_blocks, cache, embedding_norm: None }
+        Self { encoder, head, frozen_blocks, cache, embedding_norm: None, centre: None }
     }
 
     /// Sets the L2 norm to which each text's embedding is scaled before the head reads it.
@@ -36,13 +39,16 @@ impl EncoderClassifier {
         Self { embedding_norm, ..self }
     }
 
-    /// Scales each row of `[B, width]` as [`tributary_job::spec::scale_to_norm`] does.
+    /// Scales each row of `[B, width]` as [`tributary_job::spec::scale_to_norm`] does, and then centres it.
     fn scaled(&self, embeddings: Tensor) -> Result<Tensor, PerSampleError> {
         let Some(norm) = self.embedding_norm else { return Ok(embeddings) };
         let squares = embeddings.f_square()?.f_sum_dim_intlist(1, true, None::<Kind>)?;
         // The lower limit keeps the zeros of a padding row, and its derivative, finite.
         let found = squares.f_clamp_min(1e-20)?.f_sqrt()?;
-        Ok(embeddings.f_div(&found)?.f_mul_scalar(norm)?)
+        let scaled = embeddings.f_div(&found)?.f_mul_scalar(norm)?;
+        let Some(Centre { mean, scale }) = &self.centre else { return Ok(scaled) };
+        let mean = Tensor::f_from_slice(mean)?.f_to(scaled.device())?.f_to_kind(scaled.kind())?;
+        Ok(scaled.f_sub(&mean)?.f_mul_scalar(f64::from(*scale))?)
     }
 
     /// The mean of the encoder's outputs over each text's tokens, `[B, width]`.

@@ -117,7 +117,8 @@ impl ReferenceTrainer {
             let (rows, labels) = (batch.len(), batch.labels().len());
             return Err(TrainerError::LabelCount { rows, labels });
         }
-        let microbatches: Vec<_> = batch.microbatches().collect();
+        let mut centred_rows = Vec::new();
+        let microbatches: Vec<_> = batch.centre_rows(&mut centred_rows).microbatches().collect();
         if microbatches.is_empty() {
             return Ok(ClippedSum::zeros(self.shape.dimension()));
         }

@@ -6,8 +6,8 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use tributary_job::json;
 use tributary_job::spec::ModelSpec;
+use tributary_job::{Centre, json};
 
 use super::adapters::AdapterRequest;
 use super::confinement::Confinement;
@@ -88,6 +88,8 @@ pub(super) struct Call {
     pub(super) batched: bool,
     /// Whether the call may add records to the trainer's cache. This is set per call, because jobs can share a trainer.
     pub(super) writes_cache: bool,
+    /// The [centre](crate::Batch::centre) of a batch.
+    pub(super) centre: Option<Centre>,
     /// Overrides [`Compute::threads`] for this call.
     pub(super) threads: Option<NonZeroUsize>,
     /// Length of the f32 array of parameters.

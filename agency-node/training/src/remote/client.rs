@@ -7,9 +7,9 @@ use std::io::{self, ErrorKind, Read};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use tributary_job::ParameterLayout;
 use tributary_job::family::transformers;
 use tributary_job::spec::ModelSpec;
+use tributary_job::{Centre, ParameterLayout};
 
 use crate::batch::{Batch, Rows};
 use crate::cache::CacheStatus;
@@ -53,6 +53,7 @@ struct Arguments<'a> {
     labels: &'a [f32],
     /// The number of rows of each privacy unit or, for `Method::Descend`, of each batch.
     units: Option<&'a [u32]>,
+    centre: Option<&'a Centre>,
     batched: bool,
 }
 
@@ -118,12 +119,13 @@ impl RemoteTrainer {
     }
 
     fn call(&mut self, arguments: Arguments<'_>) -> Result<Response, TrainerError> {
-        let Arguments { method, parameters, rows, labels, units, batched } = arguments;
+        let Arguments { method, parameters, rows, labels, units, centre, batched } = arguments;
         let call = |threads: Option<NonZeroUsize>| Call {
             network: self.network.clone(),
             method,
             batched,
             writes_cache: self.writes_cache,
+            centre: centre.cloned(),
             threads,
             parameters: parameters.len(),
             values: rows.values().len(),
@@ -235,12 +237,12 @@ impl RemoteTrainer {
 
 impl<'a> Arguments<'a> {
     fn from_rows(method: Method, parameters: &'a [f32], rows: Rows<'a>) -> Self {
-        Self { method, parameters, rows, labels: &[], units: None, batched: false }
+        Self { method, parameters, rows, labels: &[], units: None, centre: None, batched: false }
     }
 
     fn from_batch(method: Method, parameters: &'a [f32], batch: &Batch<'a>) -> Self {
         let (rows, labels, units) = (batch.rows(), batch.labels(), batch.units());
-        Self { method, parameters, rows, labels, units, batched: false }
+        Self { method, parameters, rows, labels, units, centre: batch.centre(), batched: false }
     }
 }
 
@@ -331,7 +333,7 @@ impl Trainer for RemoteTrainer {
                 let method = Method::Descend { learning_rate };
                 let (labels, units) = (&labels[..], Some(&lengths[..]));
                 let arguments =
-                    Arguments { method, parameters, rows, labels, units, batched: false };
+                    Arguments { labels, units, ..Arguments::from_rows(method, parameters, rows) };
                 match self.call(arguments)? {
                     Response::Numbers(updated) if updated.len() == parameters.len() => {
                         parameters.copy_from_slice(&updated);

@@ -143,9 +143,12 @@ impl Arguments {
     ) -> Result<(Answer, ResponsePayload), TrainerError> {
         let parameters = &self.parameters;
         let rows = Rows::new(&self.values, call.width)?;
-        let batch = || match &self.units {
-            None => Batch::new(rows, &self.labels),
-            Some(lengths) => Batch::with_units(rows, &self.labels, lengths),
+        let batch = || {
+            let batch = match &self.units {
+                None => Batch::new(rows, &self.labels),
+                Some(lengths) => Batch::with_units(rows, &self.labels, lengths),
+            };
+            batch.map(|batch| batch.with_centre(call.centre.as_ref()))
         };
         let f32_response = |values: Vec<f32>| {
             (Answer::Numbers { length: values.len() }, ResponsePayload::Single(values))

@@ -53,7 +53,7 @@ impl<T: Trainer> SplitTrainer<T> {
                 Some(_) => Batch::with_units(rows, &shard.labels, &shard.lengths)?,
                 None => Batch::new(rows, &shard.labels)?,
             };
-            sum(trainer, &sub_batch)
+            sum(trainer, &sub_batch.with_centre(batch.centre()))
         };
         let results: Vec<_> = std::thread::scope(|scope| {
             let start = |(trainer, shard)| scope.spawn(move || compute(trainer, shard));

@@ -34,6 +34,7 @@ pub fn state_without_parameters(
         evaluations,
         kept_sums: plan.gate.as_ref().map(|_| decode_sums(plan, fairness_round_sums)),
         row_counts: None,
+        centring_sums: None,
     }
 }
 

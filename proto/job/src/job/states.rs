@@ -5,7 +5,8 @@ use tributary_secagg::ResultQc;
 
 use super::Job;
 use crate::model::history::Evaluations;
-use crate::model::state::{ModelState, StateError, fixed_len, group_sums, row_counts};
+use crate::model::state::sections::{CENTRING_SUMS, ROW_COUNTS};
+use crate::model::state::{ModelState, StateError, fixed_len, group_sums};
 use crate::plan::Plan;
 use crate::spec::TrainingSpec;
 
@@ -83,7 +84,8 @@ impl Plan {
         let keeps_sums = self.gate.is_some() || self.is_analysis || self.measures_tails();
         let sums = if keeps_sums { group_sums::max_bytes(&self.stored_sum_lengths()) } else { 0 };
         let counts = self.row_count_plan().map(|(_, counts)| counts.count_len());
-        let counts = counts.map_or(0, row_counts::encoded_len);
+        let counts =
+            ROW_COUNTS.encoded_len(counts) + CENTRING_SUMS.encoded_len(self.centring_len());
         (min_bytes, min_bytes + clip_factor_bytes + counts + sums + evaluations)
     }
 
@@ -108,7 +110,17 @@ impl Plan {
         {
             return Err(StateError("the counts of rows do not match the job".to_owned()));
         }
+        if state.centring_sums.as_ref().map(Vec::len) != self.centring_len() {
+            return Err(StateError(
+                "the sums of the centring rounds do not match the job".to_owned(),
+            ));
+        }
         Ok(state)
+    }
+
+    /// Returns the length of a state's centring sums, if the job has any.
+    pub(crate) fn centring_len(&self) -> Option<usize> {
+        self.main().centring.map(|centring| centring.stored_len())
     }
 }
 

@@ -1,5 +1,6 @@
 //! The model that a job trains: its shared state, and the server's update rules.
 
+pub mod centring;
 pub mod history;
 pub mod label_scale;
 pub mod person_sizes;

@@ -227,6 +227,7 @@ impl Plan {
             grower.initialise(&mut state.parameters);
         }
         state.evaluations = self.rules.map(|_| Evaluations::default());
+        state.centring_sums = self.centring_len().map(|length| vec![0; length]);
         state.kept_sums = (self.gate.is_some() || self.is_analysis).then(Vec::new);
         if self.tail_rounds.is_some() {
             state.kept_sums = Some(TailRounds::STORED_LENGTHS.map(|len| vec![0; len]).to_vec());

@@ -11,6 +11,7 @@ use tributary_secagg::{CHUNK_LANES, LaneBits, Lanes};
 
 use crate::evaluation::ScoredModels;
 use crate::family::layout::personal::Personal;
+use crate::model::centring::Centring;
 use crate::model::state::{ModelState, Noise};
 use crate::operation::Operation;
 use crate::plan::row_counts::RowCountPlan;
@@ -61,6 +62,10 @@ pub struct OperationPlan {
     /// covers.
     #[serde(skip)]
     pub row_counts: Option<RowCountPlan>,
+    /// The centring of the model's inputs in training rounds, if the job has it. It is derived from values that the job's
+    /// hash covers.
+    #[serde(skip)]
+    pub centring: Option<Centring>,
     /// The job's hash, which seeds the rotations in compact encoding. It is not serialised, because the secure
     /// aggregation context (the hash that identifies an attempt) already covers it.
     #[serde(skip)]

@@ -253,6 +253,7 @@ impl PlanInputs<'_> {
             personal: None,
             room: None,
             row_counts: None,
+            centring: None,
             rotation_key: None,
             version: self.version,
             attempts,

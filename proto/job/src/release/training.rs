@@ -6,6 +6,7 @@ use super::outline::{PlanInputs, PlanResult};
 use super::{OperationKind, Round, StateAccess};
 use crate::calibration::TAIL_LEN;
 use crate::family::trees::Step;
+use crate::model::centring::Centring;
 use crate::model::scaffold;
 use crate::model::state::ModelState;
 use crate::operation::Operation;
@@ -20,7 +21,9 @@ impl OperationKind for Training {
     }
 
     fn state_access(&self, plan: &Plan) -> StateAccess {
-        if plan.forest_grower.is_some() || plan.calibration.is_some() || plan.measures_tails() {
+        let measures =
+            plan.calibration.is_some() || plan.measures_tails() || plan.main.centring.is_some();
+        if plan.forest_grower.is_some() || measures {
             StateAccess::Whole
         } else {
             StateAccess::Coordinates
@@ -69,10 +72,30 @@ impl OperationKind for Training {
             next.completed += 1;
             return;
         }
+        if let Some(centring) = &operation.centring {
+            return apply_with_centring(round, centring, next);
+        }
         let sum = sum.iter().copied();
         step(round, sum.clone(), unrotate(round, sum).as_deref(), next);
         adapt_clip(round, next);
     }
+}
+
+/// Applies a centring round, or a later round's gradient of the centred parameters.
+fn apply_with_centring(round: &Round<'_>, centring: &Centring, next: &mut ModelState) {
+    let Round { operation, state, sum, survivors, .. } = *round;
+    let mut values: Vec<f64> = sum.iter().map(|v| *v as f64).collect();
+    if centring.is_measuring(state) {
+        let clip_norm = operation.clip_norm();
+        values.iter_mut().for_each(|value| *value /= operation.scale() * clip_norm);
+        centring.accumulate(&values, operation.noise_in_units(survivors) / clip_norm, next);
+        next.completed += 1;
+        return;
+    }
+    if let Some(centre) = centring.centre(state) {
+        centre.uncentre_step(&mut values);
+    }
+    step(round, sum.iter().copied(), Some(&values), next);
 }
 
 /// Plans training with `privacy.noise_multiplier` or, if that is unset, with a multiplier calibrated to the target
@@ -83,6 +106,7 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
     let has_tail_rounds = training.tail_round_count() > 0;
     // The gradient of a very small model is padded with zeros to the length of a tail round's histogram.
     let sum_len = if has_tail_rounds { sum_len.max(TAIL_LEN) } else { sum_len };
+    let centring = Centring::from_job(job.spec, job.parameters);
     let dimension = sum_len + usize::from(privacy.adaptive_clip.is_some());
     let base_parameters =
         job.wide_parameters(dimension, privacy.clip_norm, privacy.noise_multiplier.unwrap_or(1.0));
@@ -94,11 +118,13 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
         count_noise: privacy.adaptive_clip.map(|rule| rule.count_noise.unwrap_or(job.batch / 20.0)),
         compact: privacy.compact,
         // `room` is the magnitude that one coordinate must hold without clamping. In a round that calibrates the
-        // model's predictions, every sampled record may add the clip norm to the same coordinate.
-        room: (training.calibration_rounds > 0 || has_tail_rounds).then(|| {
-            let records = job.max_records as f64;
-            privacy.clip_norm * sample_size_bound(privacy.sampling_rate * records).min(records)
-        }),
+        // model's predictions or centres its inputs, every sampled record may add the clip norm to the same coordinate.
+        room: (training.calibration_rounds > 0 || has_tail_rounds || centring.is_some()).then(
+            || {
+                let records = job.max_records as f64;
+                privacy.clip_norm * sample_size_bound(privacy.sampling_rate * records).min(records)
+            },
+        ),
         // The integer width of compact encoding depends on the sample size, which is derived from the largest record
         // count that any agency has declared.
         max_units_per_node: match (privacy.compact, job.spec.unit()) {
@@ -119,6 +145,7 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
         local: training.local,
         local_steps: scaffold_settings.map(|local| local_step_count(&local, job.sampled_records)),
         personal: job.personal.cloned(),
+        centring,
         rotation_key: privacy.compact.map(|_| job.rotation_key),
         ..job.plan(Operation::Training, &parameters, attempts)?
     })
@@ -137,7 +164,9 @@ pub(crate) fn skip(plan: &Plan, state: &mut ModelState) {
 /// Returns whether the round after `state`, if it is a training round, consists of [`step`] and [`adapt_clip`].
 pub(crate) fn is_optimiser_step(plan: &Plan, state: &ModelState) -> bool {
     let training_round = plan.schedule.training_rounds_in(state.completed);
-    plan.forest_grower.is_none() && plan.measurement(training_round, state).is_none()
+    plan.forest_grower.is_none()
+        && plan.main.centring.is_none()
+        && plan.measurement(training_round, state).is_none()
 }
 
 /// Inverts the rotation of compact encoding, if any. This needs the whole sum and cannot be chunked.
@@ -150,22 +179,23 @@ pub(crate) fn unrotate(round: &Round<'_>, sum: impl Iterator<Item = i64>) -> Opt
 }
 
 /// Updates the vectors of `next` and increments its number of completed rounds. The vectors may be just a chunk of the
-/// model, provided that `sum` and `unrotated` start at that chunk's offset. The sum in `round` is not read.
+/// model, provided that `sum` and `mapped` start at that chunk's offset. `mapped` is the sum in the model's own
+/// coordinates, if the agencies rotated or centred theirs. The sum in `round` is not read.
 pub(crate) fn step(
     round: &Round<'_>,
     sum: impl Iterator<Item = i64> + Clone,
-    unrotated: Option<&[f64]>,
+    mapped: Option<&[f64]>,
     next: &mut ModelState,
 ) {
     let Round { plan, spec, operation, state, survivors, .. } = *round;
     let training_round = plan.schedule.training_rounds_in(state.completed);
     let scale = operation.scale_at(state);
     let sum_values = || sum.clone().map(|v| v as f64);
-    if let Some(unrotated) = unrotated {
+    if let Some(mapped) = mapped {
         next.apply_training(
             &spec.training,
             training_round,
-            unrotated.iter().copied(),
+            mapped.iter().copied(),
             scale,
             plan.batch,
         );

@@ -329,6 +329,7 @@ impl JobSpec {
             errors.check(fairness::check(self));
             errors.check(training::calibration::check(self));
             errors.check(training::tail_rounds::check(self));
+            errors.check(training::centring_rounds::check(self));
         }
         if let Some(trees) = self.model.family().forest().filter(|_| is_model_valid_for_data) {
             errors.check(trees::check(self, trees));

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 import torch
 
@@ -13,6 +13,13 @@ from .language import made_up_tokens, read_tokens
 
 #: What an entry of the cache takes besides its values: the key, and Python's objects.
 ENTRY_BYTES = 200
+
+
+class Centre(NamedTuple):
+    """The map from a scaled embedding ``x`` to the head's input, ``scale * (x - mean)``."""
+
+    mean: torch.Tensor
+    scale: float
 
 
 class OutputCache:
@@ -55,11 +62,17 @@ class ClassificationTask:
         self._image, self._pixels, self._alphabet = request["image"], request["pixels"], request["alphabet"]
         self.cache = None if request["maps"] else OutputCache(request["cache_bytes"])
         self._embedding_norm = request.get("embedding_norm")
+        self._centre: Centre | None = None
         self._vocabulary = 0
         if self._alphabet:
             self._vocabulary = len(self._alphabet["tokens"])
         elif not self._image:
             self._vocabulary = model.base.get_input_embeddings().weight.shape[0]
+
+    def set_centre(self, centre: Mapping[str, Any] | None) -> None:
+        """Sets the centre that the current call's gradients apply, if the call has one."""
+        device = self.model.device.name
+        self._centre = Centre(torch.tensor(centre["mean"], dtype=torch.float32, device=device), centre["scale"]) if centre else None
 
     def made_up_records(self) -> list[tuple[torch.Tensor, float]]:
         """A short record, one that takes the most memory, and two very short ones. Images all have one size."""
@@ -76,6 +89,8 @@ class ClassificationTask:
         mean = self._mean_output(row)
         if mean is None or not (label.is_integer() and 0 <= label < max(len(bias), 2)):
             return None
+        if self._centre:
+            mean = self._centre.scale * (mean - self._centre.mean)
         logits = torch.nn.functional.linear(mean, weight, bias)
         by_logits = _probabilities(logits.detach())
         if len(bias) == 1:

@@ -101,6 +101,8 @@ class Server:
             return {"Usage": self._device.peak_memory()}, b""
         if cache:
             cache.is_writable = call.header["writes_cache"]
+        if isinstance(task, ClassificationTask):
+            task.set_centre(call.header.get("centre"))
         task.model.values.copy_(call.parameters)
         if method == "Sum" or (isinstance(method, dict) and "Clipped" in method):
             result = clipped_sum(isolated, call.units(), math.inf if method == "Sum" else method["Clipped"]["clip_norm"])

@@ -10,8 +10,8 @@ use tributary_training::{Compute, TrainerKind, evaluate, trainers};
 use super::*;
 use crate::engine::unmasked::{Agency, UnmaskedJob};
 
-const AGENCIES: usize = 3;
-const RECORD_PRIVACY: &str = "mode = \"record\", epsilon = 2.0, delta = 1e-6";
+pub(super) const AGENCIES: usize = 3;
+pub(super) const RECORD_PRIVACY: &str = "mode = \"record\", epsilon = 2.0, delta = 1e-6";
 const NO_PRIVACY: &str = "mode = \"none\"";
 const TREES: &str = "family = \"trees\"";
 const NETWORK: &str = "family = \"mlp\", hidden = [8]";
@@ -61,8 +61,13 @@ fn job(model: &str, label: &str, privacy: &str, extra_settings: &str, records: u
          values = [\"w0\", \"w1\", \"w2\", \"w3\", \"w4\"] }}]\n{extra_settings}",
         ["a", "b", "c"].map(numeric_feature).join(", ")
     );
+    job_from_text(&text, records)
+}
+
+/// Returns the job of a file for agencies of `records` records each.
+pub(super) fn job_from_text(text: &str, records: usize) -> Job {
     let spec =
-        JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&[records as u64; AGENCIES]);
+        JobSpec::from_toml(text).unwrap().with_resolved_defaults(&[records as u64; AGENCIES]);
     let entry = |(index, agency): (usize, &String)| RosterEntry {
         agency: agency.clone(),
         signing_key: format!("{:02x}", index + 1).repeat(32),
@@ -77,7 +82,7 @@ fn table(job: &Job, rows: &str) -> Dataset {
     Dataset::read_csv(format!("{HEADER}{rows}").as_bytes(), &job.spec().data).unwrap()
 }
 
-fn trainer(job: &Job) -> Box<dyn Trainer> {
+pub(super) fn trainer(job: &Job) -> Box<dyn Trainer> {
     let (model, program) = ((&job.spec().model, &job.spec().data), || {
         panic!("the reference trainer needs no external program")
     });
@@ -92,9 +97,18 @@ fn trainer(job: &Job) -> Box<dyn Trainer> {
 }
 
 /// Runs a job on tables of `records` records each. `watch` receives the state before every round.
-fn run(job: &Job, records: usize, mut watch: impl FnMut(&ModelState)) -> ModelState {
+fn run(job: &Job, records: usize, watch: impl FnMut(&ModelState)) -> ModelState {
     let tables: Vec<Dataset> =
         (0..AGENCIES).map(|index| table(job, &rows(records, index as u8))).collect();
+    run_on(job, &tables, watch)
+}
+
+/// Runs a job on the agencies' tables.
+pub(super) fn run_on(
+    job: &Job,
+    tables: &[Dataset],
+    mut watch: impl FnMut(&ModelState),
+) -> ModelState {
     let (unmasked, identity) =
         (UnmaskedJob::new(job.clone()).unwrap(), crate::fixtures::identity(0));
     let (mut trainer, mut state, mut seeds) =
@@ -222,6 +236,27 @@ fn greedy_trees_predict_the_right_mean_and_find_an_interaction() {
 
 /// Compares the vectors computed from tables that differ by one privacy unit, in every round of a job: statistics,
 /// training and calibration.
+/// Returns the largest distance, in clip norms, of a table's sum from the first table's in the round after `state`.
+pub(super) fn largest_change(job: &Job, state: &ModelState, tables: &[Dataset; 3]) -> f64 {
+    let (planned, mut trainer) = (job.plan().next(state).unwrap(), trainer(job));
+    // A large quantisation scale makes rounding negligible. The privacy accountant bounds rounding separately.
+    let (clip_norm, scale) = (planned.clip_norm(), 1e7);
+    let mechanism =
+        Mechanism::Plain(Encoding { clip_norm, scale, clamp: 1 << 40, ..NOISE_FREE_ENCODING });
+    let operation = &OperationPlan { max_records: 100, mechanism, ..planned.clone() };
+    let round = job.plan().schedule.training_rounds_in(state.completed);
+    let [base, neighbours @ ..] = tables.each_ref().map(|data| {
+        let attempt = AttemptContext { job: Some((job, 0)), ..(operation, round).into() };
+        let mut rng = SecretRng::danger_deterministic([1; 32]);
+        compute_vector(attempt, data, trainer.as_mut(), state, None, None, &mut rng).unwrap().values
+    });
+    let distance = |other: &Vec<_>| {
+        let squares = base.iter().zip(other).map(|(a, b)| ((a - b) as f64).powi(2));
+        squares.sum::<f64>().sqrt() / (scale * clip_norm)
+    };
+    neighbours.iter().map(distance).fold(0.0, f64::max)
+}
+
 #[test]
 fn no_unit_moves_a_sum_by_more_than_the_clip_norm() {
     // Two rows of a new person `p`, with extreme features and with labels that contradict those features.
@@ -235,43 +270,15 @@ fn no_unit_moves_a_sum_by_more_than_the_clip_norm() {
             let job = job(&model, label, &format!("{privacy}, sampling_rate = 1.0"), &training, 60);
             let neighbours = ["", outliers[0], outliers[1]]
                 .map(|row| table(&job, &(rows(60, 5) + &row.repeat(copies))));
-            let (mut trainer, mut max_relative_change) = (trainer(&job), 0.0f64);
+            let mut max_relative_change = 0.0f64;
             run(&job, 60, |state| {
-                let operation_plan = job.plan().next(state).unwrap();
-                // A large quantisation scale makes rounding negligible. The privacy accountant bounds rounding
-                // separately.
-                let (clip_norm, scale) = (operation_plan.clip_norm(), 1e7);
-                let mechanism = Mechanism::Plain(Encoding {
-                    clip_norm,
-                    scale,
-                    clamp: 1 << 40,
-                    ..NOISE_FREE_ENCODING
-                });
-                let operation =
-                    &OperationPlan { max_records: 100, mechanism, ..operation_plan.clone() };
-                let [base, neighbours @ ..] = neighbours.each_ref().map(|data| {
-                    let training_rounds_before =
-                        job.plan().schedule.training_rounds_in(state.completed);
-                    let attempt = AttemptContext {
-                        job: Some((&job, 0)),
-                        ..(operation, training_rounds_before).into()
-                    };
-                    let mut rng = SecretRng::danger_deterministic([1; 32]);
-                    compute_vector(attempt, data, trainer.as_mut(), state, None, None, &mut rng)
-                        .unwrap()
-                        .values
-                });
-                for other in neighbours {
-                    let squares = base.iter().zip(other).map(|(a, b)| ((a - b) as f64).powi(2));
-                    let relative_change =
-                        squares.sum::<f64>().sqrt() / (operation.scale() * operation.clip_norm());
-                    assert!(
-                        relative_change <= 1.000_01,
-                        "{model}, {label}, round {}: {relative_change}",
-                        state.completed
-                    );
-                    max_relative_change = max_relative_change.max(relative_change);
-                }
+                let change = largest_change(&job, state, &neighbours);
+                assert!(
+                    change <= 1.000_01,
+                    "{model}, {label}, round {}: {change}",
+                    state.completed
+                );
+                max_relative_change = max_relative_change.max(change);
             });
             assert!(
                 max_relative_change > 0.9,

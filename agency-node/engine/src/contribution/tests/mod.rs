@@ -1,5 +1,6 @@
 //! Tests of the sampling, grouping and clipping of records and persons.
 
+mod centring;
 mod learning;
 
 use super::*;
@@ -92,6 +93,7 @@ fn operation(layout: &ParameterLayout) -> OperationPlan {
         local: None,
         room: None,
         row_counts: None,
+        centring: None,
         rotation_key: None,
         attempts: 1,
         local_steps: None,

@@ -9,6 +9,8 @@ mod gradient;
 use std::fmt;
 use std::num::NonZeroUsize;
 
+use tributary_job::Centre;
+
 use super::threads::run_in_parallel;
 use crate::batch::{Batch, MICROBATCH, Rows};
 use crate::cache::CacheStatus;
@@ -38,6 +40,9 @@ pub(super) trait Network: Send + Sync {
     fn matrices(&self) -> Vec<[usize; 2]>;
 
     fn weights(&self, parameters: &[f32]) -> Self::Weights;
+
+    /// Makes passes with these weights apply [`Batch::centre`].
+    fn set_centre(_weights: &mut Self::Weights, _centre: Option<&Centre>) {}
 
     /// Allocates the buffers for one record's forward and backward pass.
     fn pass(&self) -> Self::Pass;
@@ -140,7 +145,8 @@ impl<N: Network> RecordTrainer<N> {
         let threads = self.threads.get().min(microbatches.len());
         self.ensure_workers(threads);
         let Self { network, workers, .. } = self;
-        let weights = network.weights(parameters);
+        let mut weights = network.weights(parameters);
+        N::set_centre(&mut weights, batch.centre());
         let mut total = Gradient::new(&network.matrices());
         for microbatches in microbatches.chunks(threads) {
             let pieces = workers.iter_mut().zip(microbatches);

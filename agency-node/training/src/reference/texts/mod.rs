@@ -13,6 +13,7 @@ mod weights;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use tributary_job::Centre;
 use tributary_job::family::{Encoder, Family as _, LoraSpec};
 use tributary_job::spec::scale_to_norm;
 
@@ -194,6 +195,10 @@ impl Network for TextClassifier {
         weights
     }
 
+    fn set_centre(weights: &mut Weights, centre: Option<&Centre>) {
+        weights.centre = centre.cloned();
+    }
+
     fn pass(&self) -> Pass {
         let (width, outputs) = (self.base.width, self.sizes.outputs);
         Pass {
@@ -231,6 +236,9 @@ impl Network for TextClassifier {
                 let mut embedding = vec![0.0; self.base.width];
                 pass.mean.read_row(0, &mut embedding);
                 scale_to_norm(&mut embedding, norm);
+                if let Some(centre) = &weights.centre {
+                    centre.apply(&mut embedding);
+                }
                 pass.mean.write_row(0, &embedding);
             }
         }

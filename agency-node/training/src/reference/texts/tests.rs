@@ -234,4 +234,12 @@ fn a_scaled_head_reads_embeddings_of_the_stated_norm() {
     let factor = 9.0 / plain.iter().map(|value| value * value).sum::<f64>().sqrt();
     assert!((factor - 1.0).abs() > 0.1, "{factor}");
     assert!(plain.iter().zip(&scaled).all(|(a, b)| (a * factor - b).abs() < 1e-5), "{scaled:?}");
+
+    let model = Encoder { embedding_norm: Some(9.0), ..model };
+    let mut trainer = text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
+    let centre = Centre { mean: vec![0.5; scaled.len()], scale: 3.0 };
+    let batch = Batch::new(rows, &[0.0]).unwrap().with_centre(Some(&centre));
+    let centred = trainer.gradient_sum(&vec![0.0; scaled.len() + 1], &batch).unwrap();
+    let is_centred = |(x, gradient): (&f64, &f64)| (3.0 * (x - 0.5) - 2.0 * gradient).abs() < 1e-4;
+    assert!(scaled.iter().zip(&centred).all(is_centred), "{centred:?}");
 }

@@ -3,6 +3,7 @@
 //! An adapted layer computes `W x + B (s A x)` with `s = alpha / rank`, so all trainers share the frozen `W` without
 //! copying it.
 
+use tributary_job::Centre;
 use tributary_job::family::LoraSpec;
 
 use super::base::{Base, LINEAR_LAYERS, Linear};
@@ -30,6 +31,8 @@ pub(super) type Adapters = [Option<Adapter>; 6];
 pub(super) struct Weights {
     pub(super) blocks: Vec<Adapters>,
     pub(super) head: Linear,
+    /// The map from a scaled embedding to the head's input.
+    pub(super) centre: Option<Centre>,
     /// The parameters in the order of the flat vector.
     pub(super) flat: Vec<f32>,
 }
@@ -128,7 +131,7 @@ impl Weights {
             backward: Panels::new(outputs, base.width),
             bias: Panels::new(1, outputs),
         };
-        Self { blocks, head, flat: Vec::new() }
+        Self { blocks, head, centre: None, flat: Vec::new() }
     }
 
     /// Updates adapters and head from `flat`.

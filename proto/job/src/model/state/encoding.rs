@@ -7,7 +7,8 @@
 
 use tributary_secagg::{Digest, Hasher};
 
-use super::{MAGIC, MAGIC_ADAM, MAGIC_SCAFFOLD, ModelState, group_sums, row_counts};
+use super::sections::{CENTRING_SUMS, ROW_COUNTS};
+use super::{MAGIC, MAGIC_ADAM, MAGIC_SCAFFOLD, ModelState, group_sums};
 use crate::manifest::JobHash;
 
 /// Floats converted per chunk, few enough to stay in the processor's cache.
@@ -50,7 +51,7 @@ impl ModelState {
     }
 
     /// Encodes the short values that follow the model-sized vectors: the normalisation, the clip factor, the row counts,
-    /// the fairness or analysis sums, and the evaluation history.
+    /// the centring sums, the fairness or analysis sums, and the evaluation history.
     pub(crate) fn short_values(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for values in [&self.normalisation.mean, &self.normalisation.inverse_sd] {
@@ -59,9 +60,8 @@ impl ModelState {
         if let Some(factor) = self.clip_factor {
             out.extend_from_slice(&factor.to_le_bytes());
         }
-        if let Some(counts) = &self.row_counts {
-            row_counts::encode_into(counts, &mut out);
-        }
+        ROW_COUNTS.encode_into(self.row_counts.as_deref(), &mut out);
+        CENTRING_SUMS.encode_into(self.centring_sums.as_deref(), &mut out);
         if let Some(sums) = &self.kept_sums {
             group_sums::encode_into(sums, &mut out);
         }

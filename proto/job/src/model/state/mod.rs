@@ -6,8 +6,9 @@
 
 pub(crate) mod encoding;
 pub(crate) mod group_sums;
-pub(crate) mod row_counts;
+pub(crate) mod sections;
 
+use self::sections::{CENTRING_SUMS, ROW_COUNTS};
 use crate::arithmetic::power;
 use crate::family::layout::ParameterLayout;
 use crate::model::history::{Evaluations, TAG};
@@ -39,6 +40,8 @@ pub struct ModelState {
     pub kept_sums: Option<Vec<Vec<i64>>>,
     /// The certified fixed-point counts of rows from the statistics round; absent until then, and in jobs without them.
     pub row_counts: Option<Vec<i64>>,
+    /// What the centring rounds have measured so far; absent in jobs without them. [`crate::Centring`] reads it.
+    pub centring_sums: Option<Vec<i64>>,
 }
 
 /// Standardisation of numeric features. `u` is a feature value scaled to `[-1, 1]` by its public bounds.
@@ -156,6 +159,7 @@ impl ModelState {
             evaluations: None,
             kept_sums: None,
             row_counts: None,
+            centring_sums: None,
         }
     }
 
@@ -277,10 +281,11 @@ impl ModelState {
         let expected = fixed_len(parameters, adam || scaffold, features);
         let length_error = || StateError(format!("{} bytes, expected {expected}", bytes.len()));
         let (bytes, rest) = bytes.split_at_checked(expected).ok_or_else(length_error)?;
-        // Four optional sections follow: the clip factor, which has no tag, and then the row counts, the stored sums and
-        // the evaluations, which each begin with an 8-byte tag.
+        // Five optional sections follow: the clip factor, which has no tag, and then the row counts, the centring sums,
+        // the stored sums and the evaluations, which each begin with an 8-byte tag.
+        let tags = [TAG, group_sums::TAG, ROW_COUNTS.0, CENTRING_SUMS.0];
         let (clip_factor, rest) = match rest.split_first_chunk() {
-            Some((factor, rest)) if ![TAG, group_sums::TAG, row_counts::TAG].contains(&factor) => {
+            Some((factor, rest)) if !tags.contains(&factor) => {
                 (Some(f64::from_le_bytes(*factor)), rest)
             }
             _ => (None, rest),
@@ -288,7 +293,8 @@ impl ModelState {
         if clip_factor.is_some_and(|f| !(1e-3..=1e3).contains(&f)) {
             return Err(StateError("the adaptive clip norm is out of bounds".into()));
         }
-        let (row_counts, rest) = row_counts::decode(rest).ok_or_else(length_error)?;
+        let (row_counts, rest) = ROW_COUNTS.decode(rest).ok_or_else(length_error)?;
+        let (centring_sums, rest) = CENTRING_SUMS.decode(rest).ok_or_else(length_error)?;
         let (kept_sums, rest) = if rest.starts_with(group_sums::TAG) {
             group_sums::decode(rest, stored_sum_lengths).map(|(sums, rest)| (Some(sums), rest))
         } else {
@@ -329,6 +335,7 @@ impl ModelState {
             evaluations,
             kept_sums,
             row_counts,
+            centring_sums,
         })
     }
 }
@@ -428,6 +435,7 @@ mod tests {
             personal: Vec::new(),
             calibration_rounds: 0,
             tail_rounds: None,
+            centring_rounds: None,
         };
         let mut s = state();
         let before = s.parameters[0];
@@ -458,6 +466,7 @@ mod tests {
             personal: Vec::new(),
             calibration_rounds: 0,
             tail_rounds: None,
+            centring_rounds: None,
         };
         let mut s = state();
         let d = s.parameters.len();
@@ -489,6 +498,7 @@ mod tests {
             personal: Vec::new(),
             calibration_rounds: 0,
             tail_rounds: None,
+            centring_rounds: None,
         };
         let mut s = state().with_optimiser(OptimiserKind::Adam);
         let d = s.parameters.len();

@@ -8,7 +8,7 @@ use tributary_dp::Unit;
 use super::{JobSpec, ModelSpec};
 use crate::data::DEFAULT_EMBEDDING_NORM;
 use crate::family::trees::{BUCKETS, Method};
-use crate::spec::training::tail_rounds;
+use crate::spec::training::{centring_rounds, tail_rounds};
 
 /// A job with at least this many default calibration rounds gives some of them to its final tail rounds.
 const AMPLE_CALIBRATION_ROUNDS: u32 = 10;
@@ -73,6 +73,10 @@ pub(super) fn fill_dependent(job: &mut JobSpec) {
             job.training.calibration_rounds -= job.training.tail_round_count();
         }
     }
+    // Centring changes the effect of a learning rate and a clip norm, so it is not added to explicit ones.
+    if job.training.centring_rounds.is_none() && job.open.optimiser && job.open.clip_norm {
+        job.training.centring_rounds = centring_rounds::default_rounds(job);
+    }
     let ModelSpec::Trees(trees) = &mut job.model else { return };
     if trees.method == Method::Centred && job.data.label.exposure.is_some() {
         job.data.balance_exposures.get_or_insert(true);
@@ -98,6 +102,7 @@ pub(super) fn take_from(job: &mut JobSpec, resolved: &JobSpec) {
     job.data.balance_exposures = job.data.balance_exposures.or(resolved.data.balance_exposures);
     let (training, chosen) = (&mut job.training, &resolved.training);
     training.tail_rounds = training.tail_rounds.or(chosen.tail_rounds);
+    training.centring_rounds = training.centring_rounds.or(chosen.centring_rounds);
     if let Some((evaluation, chosen)) = job.evaluation.as_mut().zip(resolved.evaluation) {
         evaluation.single_attempt = evaluation.single_attempt.or(chosen.single_attempt);
         evaluation.per_record = evaluation.per_record.or(chosen.per_record);

@@ -34,7 +34,7 @@ const CLASSES: HeadDefaults = HeadDefaults { clip: 0.25, noise: 2.0, max_step: 3
 const NUMBERS: HeadDefaults = HeadDefaults { clip: 1.0, noise: 0.6, max_step: 25.0, rate: 25.0 };
 
 /// Returns the typical L2 norm of the layer's input, including the 1 of its bias, or `None` for any other model.
-pub(super) fn input_norm(job: &JobSpec) -> Option<f64> {
+pub(in crate::spec) fn input_norm(job: &JobSpec) -> Option<f64> {
     let square = |feature: &FeatureSpec| match feature {
         FeatureSpec::Vector { norm, .. } => norm * norm,
         FeatureSpec::Category { .. } => 1.0,

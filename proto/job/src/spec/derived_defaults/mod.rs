@@ -6,7 +6,7 @@
 //! [`PLACEHOLDER_RECORDS`], so every setting always has a value. Manifests and older nodes see only explicit values.
 
 mod fourteen;
-mod heads;
+pub(super) mod heads;
 mod measurements;
 mod networks;
 mod tree_sizes;
@@ -332,6 +332,8 @@ impl JobSpec {
         // The learning rate and the clip norm suit only this norm.
         let norm = self.model.embedding_norm().filter(|_| self.open.optimiser);
         values.extend(norm.map(|norm| format!("embedding_norm = {norm:?}")));
+        let centring = training.centring_rounds.filter(|_| self.open.optimiser);
+        values.extend(centring.map(|rounds| format!("centring_rounds = {rounds}")));
         let reason = "(chosen by default for this model, privacy setting and number of records)";
         (!values.is_empty()).then(|| format!("{} {reason}", values.join(", ")))
     }

@@ -168,6 +168,18 @@ fn a_head_is_scaled_unless_its_steps_are_set_or_something_older_needs_the_plain_
     assert_eq!((head("").model.embedding_norm(), scaled.model.embedding_norm()), (None, Some(4.0)));
     assert_eq!(resolved(head("[training]\nlearning_rate = 1.0")).model.embedding_norm(), None);
 
+    let centring = |more: &str| resolved(head(more)).training.centring_rounds;
+    assert_eq!(centring("[training]\nrounds = 112"), Some(4));
+    assert_eq!(centring("[training]\ncentring_rounds = 0"), Some(0));
+    for unsuitable in ["rounds = 8", "learning_rate = 1.0", "optimiser = \"adam\""] {
+        assert_eq!(centring(&format!("[training]\n{unsuitable}")), None, "{unsuitable}");
+    }
+    for (refused, reason) in [("learning_rate = 1.0", "embedding_norm"), ("rounds = 8", "half")] {
+        let job = resolved(head(&format!("[training]\ncentring_rounds = 5\n{refused}")));
+        let error = job.validate_simulated().unwrap_err().to_string();
+        assert!(error.contains("centring_rounds") && error.contains(reason), "{error}");
+    }
+
     let mut with_older_agency = head("");
     with_older_agency.avoid_version_14();
     let plain = resolved(with_older_agency);

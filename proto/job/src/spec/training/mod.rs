@@ -3,6 +3,7 @@
 //! This module holds only the settings and their limits. The arithmetic is in [`crate::model::state`] and in the node.
 
 pub(crate) mod calibration;
+pub(crate) mod centring_rounds;
 pub(super) mod personal;
 pub(crate) mod scaffold;
 pub mod server_rule;
@@ -37,6 +38,12 @@ pub struct TrainingSpec {
     /// besides the calibration rounds, and 1 with at least 8. Needs manifest version 14.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tail_rounds: Option<u32>,
+    /// Number of first rounds, included in `rounds`, that measure the mean embedding of a private classifier on a frozen
+    /// encoder or on a column of vectors. Later rounds subtract it before clipping, so that noise harms the model less.
+    /// The default is 4 % of the rounds, in a job that sets neither the clip norm nor the optimiser's settings and has at
+    /// least 12 rounds besides the calibration rounds. 0 turns it off. Needs manifest version 14.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub centring_rounds: Option<u32>,
     /// Learning rate of the first round. The default depends on the model, epsilon and the declared records. If the job
     /// omits all of `learning_rate`, `final_learning_rate`, `momentum`, `optimiser`, `server` and `local`, then the
     /// optimiser, momentum and final learning rate also get derived defaults.

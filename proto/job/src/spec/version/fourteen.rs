@@ -42,6 +42,12 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot scale an encoder's embeddings",
     },
     Feature {
+        is_used_by: |spec| spec.training.centring_rounds.is_some(),
+        field: "training.centring_rounds",
+        name: "centring rounds",
+        outdated_message: "the installed version cannot centre a classifier's embeddings",
+    },
+    Feature {
         is_used_by: |spec| spec.data.has_vectors(),
         field: "data.features",
         name: "a column of vectors",

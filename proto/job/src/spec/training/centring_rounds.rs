@@ -1,0 +1,63 @@
+//! `training.centring_rounds`: which jobs can measure the mean of their embeddings, and for how many rounds by default.
+//! The computation is in [`crate::model::centring`].
+
+use super::calibration::Response;
+use crate::family::ModelSpec;
+use crate::spec::JobSpec;
+use crate::spec::derived_defaults::heads;
+use crate::validation::{SpecError, require};
+
+/// One in this many rounds measures the mean by default. Shares from 2 to 10 % gave the same accuracy.
+const ROUNDS_PER_CENTRING_ROUND: u32 = 25;
+
+/// A shorter job needs all its rounds for steps.
+const MIN_ROUNDS: u32 = 12;
+
+/// Returns the default of `training.centring_rounds`; `None` if the job is too short or cannot have such rounds.
+pub(crate) fn default_rounds(spec: &JobSpec) -> Option<u32> {
+    let rounds = spec.training.fitting_rounds();
+    (rounds >= MIN_ROUNDS && check_support(spec).is_ok())
+        .then(|| rounds.div_ceil(ROUNDS_PER_CENTRING_ROUND))
+}
+
+/// Checks `training.centring_rounds` against the rest of the job.
+pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
+    let field = "training.centring_rounds";
+    // The rounds and the embeddings' norm are unknown until the defaults have been chosen.
+    let rounds = spec.training.centring_rounds.unwrap_or(0);
+    if rounds == 0 || spec.gets_defaults_of_version_14() {
+        return Ok(());
+    }
+    check_support(spec)
+        .map_err(|reason| SpecError::new(field, format!("{reason}: omit this setting")))?;
+    let problem = "must be at most half of the rounds that are not calibration rounds";
+    require(rounds <= spec.training.fitting_rounds() / 2, field, problem)
+}
+
+/// Returns the typical norm of the classifier's input with the 1 of its bias, or the reason why it cannot be centred.
+pub(crate) fn check_support(spec: &JobSpec) -> Result<f64, &'static str> {
+    let (privacy, training) = (&spec.privacy, &spec.training);
+    if !privacy.mode.is_private() {
+        return Err("centring serves only training with differential privacy");
+    }
+    // Fairness attribution linearises training in the model's own parameters.
+    let has_attribution = spec.fairness.as_ref().is_some_and(|fairness| fairness.attribution);
+    let has_own_steps = training.local.is_some() || training.has_second_moment();
+    if has_own_steps
+        || has_attribution
+        || privacy.adaptive_clip.is_some()
+        || privacy.compact.is_some()
+    {
+        return Err(
+            "centring needs the optimiser sgd, and is not possible with training.local, privacy.adaptive_clip, \
+             privacy.compact or fairness.attribution",
+        );
+    }
+    let has_classes =
+        matches!(Response::from_job(spec), Some(Response::Binary | Response::Classes(_)));
+    let has_pairs = matches!(&spec.model, ModelSpec::Encoder(model) if model.pairs);
+    heads::input_norm(spec).filter(|_| has_classes && !has_pairs).ok_or(
+        "only a classifier without hidden layers on a column of vectors, or on a frozen encoder with \
+         model.embedding_norm, can be centred",
+    )
+}
