@@ -109,31 +109,29 @@ def main() -> None:
     parser.add_argument("--seeds", type=int, default=1)
     parser.add_argument("--vectors", action="store_true", help="give the federation the embeddings as a column of vectors")
     parser.add_argument("--side", type=int, default=224, help="with --vectors, the side at which pictures are embedded")
-    parser.add_argument(
-        "--centre", type=int, default=0, metavar="N",
-        help="with --vectors, subtract the mean embedding of N further records, which stand for public examples",
-    )
+    parser.add_argument("--no-centring", action="store_true", help="turn the centring rounds off, to show their effect")
+    parser.add_argument("--skip", type=int, default=0, metavar="N", help="leave out the first N records, to get another sample")
     parser.add_argument("--cache", type=Path, help="a folder that keeps the embeddings between runs")
     options = parser.parse_args()
-    if (options.side != 224 or options.centre) and not options.vectors:
-        parser.error("--side and --centre need --vectors")
+    if options.side != 224 and not options.vectors:
+        parser.error("--side needs --vectors")
 
     train, count = options.records, options.records + options.test_records
-    records, labels = (definitions if options.kind == "texts" else clothes)(options.folder, count + options.centre)
-    records, labels, examples = records[:count], labels[:count], records[count:]
+    records, labels = (definitions if options.kind == "texts" else clothes)(options.folder, options.skip + count)
+    records, labels = records[options.skip :], labels[options.skip :]
     with tempfile.TemporaryDirectory() as temporary:
-        cached = (options.cache or Path(temporary)) / f"{options.kind}-{count}-{options.side}.npy"
+        cached = (options.cache or Path(temporary)) / f"{options.kind}-{options.skip}-{count}-{options.side}.npy"
         if not cached.exists():
             cached.parent.mkdir(parents=True, exist_ok=True)
             numpy.save(cached, embed(options.kind, records, options.side))
         vectors = numpy.load(cached)
-        if examples:
-            vectors -= embed(options.kind, examples, options.side).mean(axis=0)
         given = list(vectors) if options.vectors else records
         table = write(Path(temporary, "train"), given[:train], labels[:train])
         # Every class is kept, so that both models are tested on the same records.
-        test = {"partition.test": str(write(Path(temporary, "test"), given[train:], labels[train:]))}
-        arguments = {"target": "label", "keep": "label", "epsilon": options.epsilon, "settings": test, "progress": False}
+        settings: dict[str, Any] = {"partition.test": str(write(Path(temporary, "test"), given[train:], labels[train:]))}
+        if options.no_centring:
+            settings["training.centring_rounds"] = 0
+        arguments = {"target": "label", "keep": "label", "epsilon": options.epsilon, "settings": settings, "progress": False}
         scores = []
         for seed in range(1, options.seeds + 1):
             if options.vectors:

@@ -53,20 +53,20 @@ pub(crate) fn clipped_gradients_within(
 struct GradientPoint<'a> {
     parameters: Cow<'a, [f32]>,
     centre: Option<Centre>,
-    /// Whether every record counts as one of the first class.
-    ignores_labels: bool,
+    /// The label that replaces those of all records.
+    label: Option<f32>,
 }
 
 impl<'a> GradientPoint<'a> {
     fn new(operation: &OperationPlan, state: &'a ModelState) -> Self {
-        let is_measuring = operation.centring.is_some_and(|centring| centring.is_measuring(state));
+        let measuring = operation.centring.filter(|centring| centring.is_measuring(state));
         let centre = operation.centring.and_then(|centring| centring.centre(state));
         let parameters = match &centre {
             Some(centre) => centre.centred_parameters(&state.parameters).into(),
-            None if is_measuring => vec![0.0; state.parameters.len()].into(),
+            None if measuring.is_some() => vec![0.0; state.parameters.len()].into(),
             None => state.parameters.as_slice().into(),
         };
-        Self { parameters, centre, ignores_labels: is_measuring }
+        Self { parameters, centre, label: measuring.map(|centring| centring.label()) }
     }
 }
 
@@ -110,8 +110,8 @@ pub(super) fn sum_chunks(
     for chunk in chunks {
         data.features(&chunk.rows, &state.normalisation, &mut features);
         let mut labels = data.training_targets(&chunk.rows, &state.normalisation);
-        if point.ignores_labels {
-            labels.fill(0.0);
+        if let Some(label) = point.label {
+            labels.fill(label);
         }
         let rows = Rows::new(&features, data.input_width())?;
         let batch = match &chunk.lengths {

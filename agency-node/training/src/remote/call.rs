@@ -17,7 +17,7 @@ use crate::trainer::TrainerError;
 
 /// The version of the trainer protocol, which changes with every incompatible change. The caller and the trainer
 /// program are installed together, and a version mismatch is an error.
-pub(super) const VERSION: u32 = 5;
+pub(super) const VERSION: u32 = 6;
 
 /// The first frame that a trainer process receives.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

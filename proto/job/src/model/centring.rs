@@ -6,7 +6,7 @@
 //! export know nothing of `m`.
 //!
 //! **Privacy.** A centring round is an ordinary sum of clipped gradients, at weights of 0 and with every label set to
-//! the first class. All records then have the same residuals, so the first output's sums are proportional to `Σ x` and
+//! one class. All records then have the same residuals, so the sums of that class's output are proportional to `Σ x` and
 //! to the count. The sampling, clipping, noise and cost are those of any training round, and `m` and `s` depend only on
 //! published sums.
 
@@ -35,6 +35,8 @@ pub struct Centring {
     rounds: u32,
     inputs: usize,
     outputs: usize,
+    /// The class with the largest weight, whose gradients use the most of the clip norm.
+    class: usize,
     /// The typical squared norm of `x`.
     squared_norm: f64,
 }
@@ -54,13 +56,20 @@ impl Centring {
         let rounds = spec.training.centring_rounds.filter(|rounds| *rounds > 0)?;
         let (norm, outputs) = (check_support(spec).ok()?, spec.data.output_width());
         let inputs = parameters.checked_div(outputs)?.checked_sub(1)?;
+        let class = spec.data.label.weights().iter().position(|weight| *weight >= 1.0).unwrap_or(0);
         // The norm includes the 1 of the bias.
-        Some(Self { rounds, inputs, outputs, squared_norm: norm * norm - 1.0 })
+        Some(Self { rounds, inputs, outputs, class, squared_norm: norm * norm - 1.0 })
     }
 
     /// Returns the number of values that the state stores.
     pub(crate) fn stored_len(&self) -> usize {
         HEADER_LEN + self.inputs
+    }
+
+    /// Returns the label that every record has in a centring round.
+    #[must_use]
+    pub fn label(&self) -> f32 {
+        self.class as f32
     }
 
     /// Whether the next sum of gradients measures the mean. A lost round is made up for by the next one.
@@ -78,8 +87,11 @@ impl Centring {
             return;
         };
         *measured += 1;
-        let count = sum.get(self.outputs * self.inputs).copied().unwrap_or(0.0);
-        let values = [noise * noise, count].into_iter().chain(sum.iter().copied());
+        // The two classes of a binary model share one output.
+        let output = self.class % self.outputs;
+        let count = sum.get(self.outputs * self.inputs + output).copied().unwrap_or(0.0);
+        let inputs = sum.iter().skip(output * self.inputs).copied();
+        let values = [noise * noise, count].into_iter().chain(inputs);
         for (total, value) in stored.iter_mut().zip(values) {
             *total = total.saturating_add((value * RESOLUTION) as i64);
         }
@@ -155,13 +167,14 @@ mod tests {
     use super::*;
     use crate::plan::tests::{JOB, job};
 
-    const CENTRING: Centring = Centring { rounds: 2, inputs: 2, outputs: 3, squared_norm: 16.0 };
+    const CENTRING: Centring =
+        Centring { rounds: 2, inputs: 2, outputs: 3, class: 1, squared_norm: 16.0 };
 
-    /// Returns the centre after rounds whose first output sums `count` times `mean`, with this stated noise.
+    /// Returns the centre after rounds whose second output sums `count` times `mean`, with this stated noise.
     fn centre(rounds: usize, count: f64, mean: [f64; 2], noise: f64) -> Option<Centre> {
         let centring_sums = Some(vec![0; CENTRING.stored_len()]);
         let mut state = ModelState { centring_sums, ..job(JOB).initial_state() };
-        let sum = [count * mean[0], count * mean[1], 9.0, 9.0, 9.0, 9.0, count, 9.0, 9.0];
+        let sum = [9.0, 9.0, count * mean[0], count * mean[1], 9.0, 9.0, 9.0, count, 9.0];
         (0..rounds).for_each(|_| CENTRING.accumulate(&sum, noise, &mut state));
         assert_eq!(CENTRING.is_measuring(&state), rounds < 2);
         CENTRING.centre(&state)
@@ -170,7 +183,7 @@ mod tests {
     #[test]
     fn the_centre_is_the_mean_and_its_scale_restores_the_norm() {
         let expected = Centre { mean: vec![-1.0, 11_f32.sqrt()], scale: 2.0 };
-        // The first output's residual is positive in a binary model, and otherwise negative.
+        // The residual is positive for the negative class of a binary model, and otherwise negative.
         for count in [500.0, -500.0] {
             let found = centre(2, count, [-1.0, 11_f64.sqrt()], 0.0).unwrap();
             assert!((found.scale - expected.scale).abs() < 1e-5, "{found:?}");

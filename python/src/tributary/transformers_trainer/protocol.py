@@ -10,7 +10,7 @@ import socket
 import struct
 from typing import Any
 
-VERSION = 5
+VERSION = 6
 
 
 class Refusal(Exception):

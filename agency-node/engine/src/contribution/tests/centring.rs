@@ -67,6 +67,17 @@ fn default_jobs_measure_the_mean_and_gain_from_it() {
 }
 
 #[test]
+fn class_weights_do_not_weaken_the_measurement() {
+    for (label, classes) in [(BINARY, 2), (CLASSES, 4)] {
+        let label = format!("{label}, class_weights = {{ 1 = 100.0 }}");
+        let job = job(&label, RECORD_PRIVACY, "[training]\nrounds = 12", 500);
+        let state = run_on(&job, &tables(&job, 500, classes), |_| {});
+        let centre = job.plan().main().centring.unwrap().centre(&state).unwrap();
+        assert!(centre.scale > 2.0 && centre.mean.iter().all(|mean| *mean > 0.2), "{centre:?}");
+    }
+}
+
+#[test]
 fn no_unit_moves_a_centring_round_or_a_centred_one_by_more_than_the_clip_norm() {
     // The first vector is opposite to the mean, so centring lengthens it the most.
     let outliers = [-1.0, 1.0].map(|value| format!("p,1,\"{:?}\"\n", [value; LENGTH]));

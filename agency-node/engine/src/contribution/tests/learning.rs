@@ -234,8 +234,6 @@ fn greedy_trees_predict_the_right_mean_and_find_an_interaction() {
     assert!(quality.as_ref().unwrap().accuracy.unwrap() > 0.98, "{quality:?}");
 }
 
-/// Compares the vectors computed from tables that differ by one privacy unit, in every round of a job: statistics,
-/// training and calibration.
 /// Returns the largest distance, in clip norms, of a table's sum from the first table's in the round after `state`.
 pub(super) fn largest_change(job: &Job, state: &ModelState, tables: &[Dataset; 3]) -> f64 {
     let (planned, mut trainer) = (job.plan().next(state).unwrap(), trainer(job));
@@ -257,6 +255,8 @@ pub(super) fn largest_change(job: &Job, state: &ModelState, tables: &[Dataset; 3
     neighbours.iter().map(distance).fold(0.0, f64::max)
 }
 
+/// Compares the vectors computed from tables that differ by one privacy unit, in every round of a job: statistics,
+/// training and calibration.
 #[test]
 fn no_unit_moves_a_sum_by_more_than_the_clip_norm() {
     // Two rows of a new person `p`, with extreme features and with labels that contradict those features.

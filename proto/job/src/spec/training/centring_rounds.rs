@@ -16,8 +16,8 @@ const MIN_ROUNDS: u32 = 12;
 /// Returns the default of `training.centring_rounds`; `None` if the job is too short or cannot have such rounds.
 pub(crate) fn default_rounds(spec: &JobSpec) -> Option<u32> {
     let rounds = spec.training.fitting_rounds();
-    (rounds >= MIN_ROUNDS && check_support(spec).is_ok())
-        .then(|| rounds.div_ceil(ROUNDS_PER_CENTRING_ROUND))
+    let default = rounds.div_ceil(ROUNDS_PER_CENTRING_ROUND).min(max_rounds(spec));
+    (rounds >= MIN_ROUNDS && default > 0 && check_support(spec).is_ok()).then_some(default)
 }
 
 /// Checks `training.centring_rounds` against the rest of the job.
@@ -30,8 +30,16 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     }
     check_support(spec)
         .map_err(|reason| SpecError::new(field, format!("{reason}: omit this setting")))?;
-    let problem = "must be at most half of the rounds that are not calibration rounds";
-    require(rounds <= spec.training.fitting_rounds() / 2, field, problem)
+    let problem = "must be at most half of the rounds that are not calibration rounds, and less than evaluation.every if \
+                   the job may stop early";
+    require(rounds <= max_rounds(spec), field, problem)
+}
+
+/// Centring rounds do not change the model, so an evaluation among them would count towards an early stop.
+fn max_rounds(spec: &JobSpec) -> u32 {
+    let stopping = spec.evaluation.filter(|evaluation| evaluation.stopping.is_some());
+    let first_evaluation = stopping.and_then(|evaluation| evaluation.every).unwrap_or(u32::MAX);
+    (spec.training.fitting_rounds() / 2).min(first_evaluation.saturating_sub(1))
 }
 
 /// Returns the typical norm of the classifier's input with the 1 of its bias, or the reason why it cannot be centred.

@@ -41,7 +41,7 @@ pub struct TrainingSpec {
     /// Number of first rounds, included in `rounds`, that measure the mean embedding of a private classifier on a frozen
     /// encoder or on a column of vectors. Later rounds subtract it before clipping, so that noise harms the model less.
     /// The default is 4 % of the rounds, in a job that sets neither the clip norm nor the optimiser's settings and has at
-    /// least 12 rounds besides the calibration rounds. 0 turns it off. Needs manifest version 14.
+    /// least 12 rounds besides the calibration rounds. With early stopping it is less than `evaluation.every`. 0 turns it off. Needs manifest version 14.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub centring_rounds: Option<u32>,
     /// Learning rate of the first round. The default depends on the model, epsilon and the declared records. If the job
