@@ -206,7 +206,7 @@ mod tests {
         for mean in [[0.0, 4.0], [1e3, -1e3], [f64::INFINITY, f64::NAN]] {
             let Centre { mean, scale } = centre(2, 500.0, mean, 1.0).unwrap();
             assert!(
-                mean[0].hypot(mean[1]) <= 4.0 && (1.0..=4.0).contains(&scale),
+                mean[0] * mean[0] + mean[1] * mean[1] <= 16.0 && (1.0..=4.0).contains(&scale),
                 "{mean:?} {scale}"
             );
         }

@@ -171,7 +171,10 @@ fn a_head_is_scaled_unless_its_steps_are_set_or_something_older_needs_the_plain_
     let centring = |more: &str| resolved(head(more)).training.centring_rounds;
     assert_eq!(centring("[training]\nrounds = 112"), Some(4));
     assert_eq!(centring("[training]\ncentring_rounds = 0"), Some(0));
-    assert_eq!(centring("[evaluation]\nevery = 3\nstopping = { patience = 2 }"), Some(2));
+    assert_eq!(
+        centring("[evaluation]\nevery = 3\nstopping = { metric = \"accuracy\", patience = 2 }"),
+        Some(2)
+    );
     for unsuitable in ["rounds = 8", "learning_rate = 1.0", "optimiser = \"adam\""] {
         assert_eq!(centring(&format!("[training]\n{unsuitable}")), None, "{unsuitable}");
     }
