@@ -1,6 +1,6 @@
 """Compares the intervals of six subgroups in one `regress --by` with those of six fits that each have the whole epsilon.
 
-    python -m benchmarks.hard_designs.features.widths PROGRAMS [--repeats 16] [--epsilon 1]
+    python -m benchmarks.hard_designs.features.widths PROGRAMS [--repeats 16] [--epsilon 1] [--case NAME]
 
 Widths depend on the noise, so each is the geometric mean over the repeats. The largest ratio still includes some of that
 chance. The subgroups are samples of one population, so a term's mean over them shows a real loss more precisely. The exit
@@ -111,6 +111,7 @@ def main() -> int:
     parser.add_argument("programs", type=Path)
     parser.add_argument("--repeats", type=int, default=16)
     parser.add_argument("--epsilon", default="1")
+    parser.add_argument("--case", action="append", choices=list(CASES), help="run only these models")
     options = parser.parse_args()
     program, is_met = Program(options.programs.resolve() / "tributary", None), True
     print(
@@ -118,6 +119,8 @@ def main() -> int:
     )
     print("|---" * 6 + "|")
     for number, (name, (family, groups_per_person)) in enumerate(CASES.items()):
+        if options.case and name not in options.case:
+            continue
         with tempfile.TemporaryDirectory() as folder:
             by_term, cost = measure(
                 program,

@@ -79,7 +79,7 @@ pub(super) fn sum_chunks(
     data: &Dataset,
     trainer: &mut dyn Trainer,
     state: &ModelState,
-    mut chunks: Vec<UnitChunk>,
+    chunks: Vec<UnitChunk>,
 ) -> Result<LocalSum, ContributionError> {
     let clip_norm = operation.clip_norm_at(state);
     let mut selected = SelectedUnits::default();
@@ -97,10 +97,6 @@ pub(super) fn sum_chunks(
             non_finite,
             ..LocalSum::default()
         });
-    }
-    // A call to a trainer program takes time even without rows, so omitting it would reveal an empty sample.
-    if chunks.is_empty() {
-        chunks.push(UnitChunk { rows: Vec::new(), lengths: None });
     }
     let point = GradientPoint::new(operation, state);
     // The first chunk's sum becomes the total, which saves a vector of twice the model's size.
@@ -131,7 +127,7 @@ pub(super) fn sum_chunks(
         unclipped += clipped.unclipped;
         units += chunk.unit_count();
     }
-    let values = total.unwrap_or_default();
+    let values = total.unwrap_or_else(|| vec![0.0; trainer.sum_len()]);
     let count = centred_count(unclipped, units);
     Ok(LocalSum { values, centred_unclipped_count: count, non_finite, ..LocalSum::default() })
 }
@@ -186,6 +182,10 @@ pub(super) fn draw_chunks(
     sample: &[u32],
     rng: &mut SecretRng,
 ) -> Vec<UnitChunk> {
+    // A call to a trainer program takes time even without rows, so omitting it would reveal an empty sample.
+    if sample.is_empty() {
+        return vec![UnitChunk { rows: Vec::new(), lengths: None }];
+    }
     let Some(persons) = persons else { return chunk_units(None, sample) };
     chunk_persons(sample.iter().map(|person| persons.draw_rows(*person, || rng.next_u64())))
 }

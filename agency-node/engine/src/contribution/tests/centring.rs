@@ -70,7 +70,7 @@ fn default_jobs_measure_the_mean_and_gain_from_it() {
 fn class_weights_do_not_weaken_the_measurement() {
     for (label, classes) in [(BINARY, 2), (CLASSES, 4)] {
         let label = format!("{label}, class_weights = {{ 1 = 100.0 }}");
-        let job = job(&label, RECORD_PRIVACY, "[training]\nrounds = 12", 500);
+        let job = job(&label, RECORD_PRIVACY, "[training]\nrounds = 16", 500);
         let state = run_on(&job, &tables(&job, 500, classes), |_| {});
         let centre = job.plan().main().centring.unwrap().centre(&state).unwrap();
         assert!(centre.scale > 2.0 && centre.mean.iter().all(|mean| *mean > 0.2), "{centre:?}");

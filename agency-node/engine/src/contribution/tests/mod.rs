@@ -15,7 +15,7 @@ use tributary_job::{ParameterLayout, Version};
 use tributary_training::batch::SUM_GROUP_ROWS;
 use tributary_training::{Batch, ClippedSum, MICROBATCH, ReferenceTrainer, Rows, TrainerError};
 
-use super::gradients::chunk_units;
+use super::gradients::{chunk_units, draw_chunks, sum_chunks};
 
 #[test]
 fn planned_float_error_covers_every_summation_order() {
@@ -162,6 +162,10 @@ fn large_batch_is_chunked_and_gives_the_same_sum() {
         (empty_sum.values, empty_sum.centred_unclipped_count),
         (vec![0.0; layout.total()], 0.0)
     );
+    // A training round calls the trainer even then, so that it takes as long as with a sample.
+    let chunks = draw_chunks(None, &[], &mut SecretRng::danger_deterministic([1; 32]));
+    let empty_sum = sum_chunks(&operation, &data, &mut trainer, &state, chunks).unwrap();
+    assert_eq!((empty_sum.values, &trainer.1[3..]), (vec![0.0; layout.total()], &[0][..]));
 }
 
 /// Returns a table of 600 persons with 1 to 16 records each: the CSV input has up to 20 per person, and the reader
