@@ -188,6 +188,7 @@ impl JobSpec {
     /// Chooses the open settings from the declared records and returns a description of the choices. Explicit settings
     /// are unchanged.
     pub fn resolve_defaults(&mut self, declared: &[u64]) -> Option<String> {
+        let omits_centring = self.training.centring_rounds.is_none();
         if self.gets_defaults_of_version_14() {
             fourteen::fill(self);
         }
@@ -195,7 +196,7 @@ impl JobSpec {
         if self.gets_defaults_of_version_14() {
             fourteen::fill_dependent(self);
         }
-        let chosen = self.describe_defaults();
+        let chosen = self.describe_defaults(omits_centring);
         self.open = OmittedSettings::default();
         chosen
     }
@@ -306,7 +307,7 @@ impl JobSpec {
     }
 
     /// Describes the chosen defaults in job file syntax.
-    fn describe_defaults(&self) -> Option<String> {
+    fn describe_defaults(&self, omits_centring: bool) -> Option<String> {
         let (training, privacy) = (&self.training, &self.privacy);
         let value = |(_, name): (&str, &str)| match name {
             "rounds" => Some(format!("rounds = {}", training.rounds)),
@@ -332,7 +333,7 @@ impl JobSpec {
         // The learning rate and the clip norm suit only this norm.
         let norm = self.model.embedding_norm().filter(|_| self.open.optimiser);
         values.extend(norm.map(|norm| format!("embedding_norm = {norm:?}")));
-        let centring = training.centring_rounds.filter(|_| self.open.optimiser);
+        let centring = training.centring_rounds.filter(|_| omits_centring);
         values.extend(centring.map(|rounds| format!("centring_rounds = {rounds}")));
         let reason = "(chosen by default for this model, privacy setting and number of records)";
         (!values.is_empty()).then(|| format!("{} {reason}", values.join(", ")))

@@ -176,20 +176,23 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
     defaults
 }
 
-/// Raises the default clip norm of a private tabular classifier, and lowers its learning rate by the same factor.
+/// Raises the default clip norm of a private classifier of tables or embeddings, and lowers its learning rate by the same factor.
 ///
 /// Gradients of a rare class have norms well above 1, so clipping at 1 makes the model underestimate that class's
 /// probability severalfold. Calibration rounds correct the remaining bias, so a job that has such rounds gets a smaller
-/// increase of the clip norm, and less noise.
+/// increase of the clip norm, and less noise. The defaults of a head on embeddings already assume such rounds.
 pub(super) fn widen_clip_norm(job: &mut JobSpec) {
     let uses_defaults =
         job.open.clip_norm && job.open.learning_rate && job.training.local.is_none();
     let is_clipped = job.privacy.mode.is_private() && job.privacy.adaptive_clip.is_none();
-    let is_classifier = matches!(job.model, ModelSpec::Mlp(_)) && !job.data.label.is_number();
-    if !(uses_defaults && is_clipped && is_classifier) || heads::input_norm(job).is_some() {
+    let is_head = heads::input_norm(job).is_some();
+    let is_classifier =
+        (is_head || matches!(job.model, ModelSpec::Mlp(_))) && !job.data.label.is_number();
+    let is_calibrated = job.training.calibration_rounds > 0;
+    if !(uses_defaults && is_clipped && is_classifier) || (is_head && is_calibrated) {
         return;
     }
-    let factor = if job.training.calibration_rounds > 0 { 2.0 } else { 4.0 };
+    let factor = if is_calibrated { 2.0 } else { 4.0 };
     job.privacy.clip_norm *= f64::from(factor);
     // An adaptive optimiser normalises the gradient, so its learning rate need not offset the larger clip norm.
     if !job.training.has_second_moment() {

@@ -168,6 +168,12 @@ fn a_head_is_scaled_unless_its_steps_are_set_or_something_older_needs_the_plain_
     assert_eq!((head("").model.embedding_norm(), scaled.model.embedding_norm()), (None, Some(4.0)));
     assert_eq!(resolved(head("[training]\nlearning_rate = 1.0")).model.embedding_norm(), None);
 
+    // Without calibration rounds, a narrow clip would leave the probabilities too extreme.
+    let uncalibrated = resolved(head("[evaluation]\nevery = 5\nkeep = \"best\""));
+    assert_eq!((scaled.privacy.clip_norm, uncalibrated.privacy.clip_norm), (1.0, 4.0));
+    let listed = |more: &str| head(more).resolve_defaults(&[1000; 3]).unwrap().contains("centring");
+    assert!(listed("") && !listed("[training]\ncentring_rounds = 2"));
+
     let centring = |more: &str| resolved(head(more)).training.centring_rounds;
     assert_eq!(centring("[training]\nrounds = 112"), Some(4));
     assert_eq!(centring("[training]\ncentring_rounds = 0"), Some(0));
