@@ -1,10 +1,11 @@
 """Compares private fine-tuning at ten agencies with the base model, with one agency alone and with pooled training.
 
-    python benchmarks/training/gains.py remarks base private:2000:4:0.0015 plain:200:4:0.002
+    python benchmarks/training/gains.py remarks plain:200:8:0.00025 private:2000:16:0.0012 base
 
 A row is `base`, or KIND:TEXTS:PASSES:RATE, which trains on the corpus's first TEXTS texts with RATE as the first learning
 rate. The kind `private` is `tributary.tune` at epsilon 8, and `plain` is PEFT without privacy. transformers evaluates all
-models on the same held-out answers. The script needs the package with its extra `transformers`.
+models on the same held-out answers, and each later row is compared with the first. The script needs the package with its
+extra `transformers`.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import answers
+import numpy
 import peft
 import torch
 import transformers
@@ -63,8 +65,9 @@ def train_plainly(model: Any, records: list[answers.Record], passes: int, rate: 
     return model
 
 
-def train_privately(corpus: answers.Corpus, size: Row, base: str, folder: Path) -> float:
-    """Writes the federation's merged model to `folder / "model"`, and returns its epsilon."""
+def train_privately(corpus: answers.Corpus, size: Row, base: str, folder: Path) -> None:
+    """Writes the federation's run to `folder / "run"`, and its merged model to `folder / "model"`."""
+    folder.mkdir(parents=True, exist_ok=True)
     corpus.training.head(size.texts).to_csv(folder / "train.csv", index=False)
     corpus.validation.head(PLAIN_BATCH).to_csv(folder / "test.csv", index=False)
     settings = {
@@ -86,7 +89,14 @@ def train_privately(corpus: answers.Corpus, size: Row, base: str, folder: Path) 
     )
     assert isinstance(tuned, tributary.Tuned)
     tuned.save(folder / "model", merged=True)
-    return float(tuned.run.summary["epsilon"])
+
+
+def ratio_interval(differences: Any, records: list[answers.Record]) -> list[float]:
+    """The 95 % interval of a ratio of perplexities, from each record's difference in nats, by the delta method."""
+    tokens = numpy.array([len(record.answer) for record in records])
+    mean = differences.sum() / tokens.sum()
+    error = numpy.linalg.norm(differences - mean * tokens) / tokens.sum()
+    return [round(float(numpy.exp(mean + side * 1.96 * error)), 3) for side in (-1, 1)]
 
 
 def main() -> None:
@@ -94,7 +104,7 @@ def main() -> None:
     answers.add_corpus_arguments(parser)
     parser.add_argument("rows", type=row, nargs="+")
     parser.add_argument("--validation", action="store_true", help="score the validation texts, in order to choose settings")
-    parser.add_argument("--out", type=Path, help="a new folder that keeps the private runs")
+    parser.add_argument("--out", type=Path, help="a folder that keeps the private runs, for use by later commands")
     options = parser.parse_args()
     tokenizer = transformers.AutoTokenizer.from_pretrained(options.base)
     corpus = answers.read_corpus(options, tokenizer)
@@ -105,18 +115,27 @@ def main() -> None:
     def load(name: Any = options.base) -> Any:
         return transformers.AutoModelForCausalLM.from_pretrained(name, dtype=torch.float32)
 
+    first_losses = None
     for each in options.rows:
         found: dict[str, Any] = each._asdict()
         if each.kind == "private":
             with tempfile.TemporaryDirectory() as temporary:
-                folder = (options.out or Path(temporary)) / f"{options.corpus}-{each.texts}-{each.passes}"
-                folder.mkdir(parents=True, exist_ok=True)
-                found["epsilon"] = train_privately(corpus, each, options.base, folder)
+                folder = (options.out or Path(temporary)) / f"{options.corpus}-{each.texts}-{each.passes}-{each.rate}"
+                folder /= options.base.replace("/", "--")
+                if not (folder / "model").exists():
+                    train_privately(corpus, each, options.base, folder)
+                found["epsilon"] = json.loads((folder / "run/summary.json").read_text(encoding="utf-8"))["epsilon"]
                 model = load(folder / "model")
         elif each.kind == "plain":
             model = train_plainly(load(), answers.tokenize(corpus.training.head(each.texts), tokenizer), each.passes, each.rate)
         else:
             model = load()
+        with torch.no_grad():
+            losses = numpy.array([answers.summed_loss(model.eval(), [record]).item() for record in scored])
+        if first_losses is None:
+            first_losses = losses
+        else:
+            found["ratio_to_first"] = ratio_interval(losses - first_losses, scored)
         print(json.dumps(found | answers.evaluate(model, scored)), flush=True)
 
 

@@ -86,7 +86,12 @@ fn no_unit_moves_a_centring_round_or_a_centred_one_by_more_than_the_clip_norm() 
     for (privacy, person_column, copies) in [records, persons] {
         for (label, classes) in [(BINARY, 2), (CLASSES, 4)] {
             let settings = format!("{person_column}[training]\nrounds = 6\ncentring_rounds = 2");
-            let job = job(label, &format!("{privacy}, sampling_rate = 1.0"), &settings, 90);
+            let job = job(
+                label,
+                &format!("{privacy}, sampling_rate = 1.0, clip_norm = 1.0"),
+                &settings,
+                90,
+            );
             let neighbours = ["", outliers[0].as_str(), outliers[1].as_str()]
                 .map(|row| table(&job, &(rows(90, classes, 5) + &row.repeat(copies))));
             let centring = job.plan().main().centring.unwrap();
