@@ -121,6 +121,21 @@ class Guards(unittest.TestCase):
         with self.assertRaises(RuntimeError):
             clipping.clipped_sum(task, [good], 0.001)
 
+    def test_a_head_takes_its_gradient_for_the_centred_embedding_and_caches_the_plain_one(self):
+        config = transformers.BertConfig(**SMALL, vocab_size=50)
+        base = architecture.model_class(config, "text_classification")(config)
+        request = {"task": "text_classification", "maps": [], "rank": 1, "alpha": 1, "checkpointing": False, "image": None}
+        request |= {"pixels": None, "alphabet": None, "cache_bytes": 10_000, "embedding_norm": 4.0}
+        task = ClassificationTask(AdaptedModel(base, request, 1, Device("cpu", "full")), request, 48)
+        task.cache.is_writable = True
+        task.set_centre({"mean": [0.5] * 32, "scale": 3.0})
+        centred = task.gradient(*text(6))
+        task.set_centre(None)
+        # With a head of zeros and the label 1, the gradient of the weights is minus half of the head's input.
+        embedding = -2 * task.gradient(*text(6))[:32]
+        self.assertAlmostEqual(float(embedding.norm()), 4, places=4)
+        self.assertTrue(torch.allclose(-2 * centred[:32], 3 * (embedding - 0.5), atol=1e-5))
+
     def test_a_configuration_cannot_name_code(self):
         named = {"auto_map": {"AutoModel": "x.Y"}, "attn_implementation": "a/kernel", "_attn_implementation_internal": "a/kernel"}
         config = architecture.read_config(json.dumps({"model_type": "llama", **SMALL, **named}))
