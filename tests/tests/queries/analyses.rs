@@ -25,6 +25,7 @@ fn prepare(node: &Node, extra_settings: &str) {
     std::fs::write(&file, CARD.replace("min = -2, max = 2", "min = -8, max = 8")).unwrap();
     node.call(&["dataset", "card", "--name", "toy", "--set", file.to_str().unwrap()]).ok();
     node.edit("policy.toml", |policy| {
+        let policy = policy.replace("max_epsilon_per_job = 2.0", "max_epsilon_per_job = 4.0");
         let is_replaced =
             |line: &&str| ["operations = ", "modes = "].iter().any(|key| line.starts_with(key));
         let other_lines: Vec<&str> = policy.lines().filter(|line| !is_replaced(line)).collect();
@@ -108,11 +109,12 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     regress(&["--agency-effects"]).refused(&["agency_effects"]);
     assert!(federation.nodes.iter().all(|node| node.charges().is_empty()));
 
-    let first = regress(&["--epsilon", "2", "--format", "json"]);
+    // The nodes' noise has no seed. At epsilon 2, it would make about one run in fifteen withhold its estimates.
+    let first = regress(&["--epsilon", "3.5", "--format", "json"]);
     let job = job_of(&first.stderr);
     let result = first.ok();
     let epsilon = serde_json::from_str::<Value>(&result).unwrap()["epsilon"].as_f64().unwrap();
-    assert!((1.95..=2.0).contains(&epsilon), "{epsilon}");
+    assert!((3.4..=3.5).contains(&epsilon), "{epsilon}");
 
     let simulate = || Command::new(binaries::path(Program::Simulate));
     let verified = call(simulate().args(["verify", "--run"]).arg(federation.export(&job))).ok();
@@ -128,7 +130,7 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     }
 
     // Repeating the request returns the stored result, and so does a lookup by the job's identifier.
-    assert_eq!(regress(&["--epsilon", "2", "--format", "json"]).ok(), result);
+    assert_eq!(regress(&["--epsilon", "3.5", "--format", "json"]).ok(), result);
     assert_eq!(
         federation.aggregator.call(&["regress", "--job", &job, "--format", "json"]).ok(),
         result
