@@ -235,7 +235,8 @@ fn nodes_with_both_trainers_tune_smollm2_on_conversations_with_privacy() {
     };
     let (job, hash) =
         train_on(&mut federation, (&text, conversations), &folder, "SmolLM2-135M-Instruct");
-    assert_eq!(federation.evidence(&job).rounds.len(), 2);
+    // The row account takes one round before the two of training.
+    assert_eq!(federation.evidence(&job).rounds.len(), 3);
     let merged = federation.root().join("merged");
     let (base, out) = (folder.to_str().unwrap(), merged.to_str().unwrap());
     federation
