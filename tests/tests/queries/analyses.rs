@@ -114,7 +114,7 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     let job = job_of(&first.stderr);
     let result = first.ok();
     let epsilon = serde_json::from_str::<Value>(&result).unwrap()["epsilon"].as_f64().unwrap();
-    assert!((3.4..=3.5).contains(&epsilon), "{epsilon}");
+    assert!((3.45..=3.5).contains(&epsilon), "{epsilon}");
 
     let simulate = || Command::new(binaries::path(Program::Simulate));
     let verified = call(simulate().args(["verify", "--run"]).arg(federation.export(&job))).ok();
