@@ -111,7 +111,7 @@ impl Centring {
         let signal = (square - self.inputs as f64 * error * error).min(self.squared_norm);
         (error * MIN_COUNT_DEVIATIONS < 1.0 && signal > 0.0).then(|| {
             let shrinkage = signal / square;
-            // One standard error of the count is allowed for, since too large a scale does more harm than too small a one.
+            // One standard error of the count is allowed for, because too large a scale would lengthen every step.
             let removed = (signal * (shrinkage - 2.0 * error)).max(0.0);
             let scale = (self.squared_norm / (self.squared_norm - removed)).sqrt().min(MAX_SCALE);
             let mean = measured.iter().map(|value| (shrinkage * value) as f32).collect();

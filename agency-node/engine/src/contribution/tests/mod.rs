@@ -162,7 +162,7 @@ fn large_batch_is_chunked_and_gives_the_same_sum() {
         (empty_sum.values, empty_sum.centred_unclipped_count),
         (vec![0.0; layout.total()], 0.0)
     );
-    // A training round calls the trainer even then, so that it takes as long as with a sample.
+    // A training round calls the trainer even then, so that a missing call does not reveal the empty sample.
     let chunks = draw_chunks(None, &[], &mut SecretRng::danger_deterministic([1; 32]));
     let empty_sum = sum_chunks(&operation, &data, &mut trainer, &state, chunks).unwrap();
     assert_eq!((empty_sum.values, &trainer.1[3..]), (vec![0.0; layout.total()], &[0][..]));

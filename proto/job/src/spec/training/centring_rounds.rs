@@ -7,7 +7,7 @@ use crate::spec::JobSpec;
 use crate::spec::derived_defaults::heads;
 use crate::validation::{SpecError, require};
 
-/// One in this many rounds measures the mean by default. Shares from 2 to 10 % gave the same accuracy.
+/// One in this many rounds measures the mean by default. The steps lose the same share of the budget.
 const ROUNDS_PER_CENTRING_ROUND: u32 = 25;
 
 /// A shorter job needs all its rounds for steps.
