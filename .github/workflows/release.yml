@@ -12,13 +12,7 @@ permissions:
 
 jobs:
   test:
-    runs-on: ubuntu-24.04
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      - run: rustup update stable
-      - run: .ci/run
+    uses: ./.github/workflows/ci.yml
 
   slow:
     uses: ./.github/workflows/weekly.yml

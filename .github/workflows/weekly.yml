@@ -1,4 +1,4 @@
-# Runs the slow tests and the checks against transformers and PEFT, every week and before a release.
+# Runs the parts of `cargo xtask test --all` that CI leaves out, every week and before a release.
 name: weekly
 
 on:
@@ -11,11 +11,24 @@ permissions:
   contents: read
 
 jobs:
-  all:
+  part:
+    # Each part has its own runner, because they do not fit one runner's disk together.
+    strategy:
+      fail-fast: false
+      matrix:
+        part:
+          - oracles
+          - web
+          - transformers
+          - packages
+          - installation
+          - deployment
+          - training
+          - references
     runs-on: ubuntu-24.04
     # As root on Debian, `cargo xtask test` installs the databases, the browser and the other programs that tests start.
     container: rust:bookworm
-    timeout-minutes: 360
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
         with:
@@ -24,15 +37,6 @@ jobs:
       - run: apt-get update && apt-get install -y --no-install-recommends python3-pip python3-venv
       - run: rustup component add clippy rustfmt
       - uses: mamba-org/setup-micromamba@v2
-      - run: cargo xtask test --all
-
-  transformers:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 360
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      - run: rustup update stable
-      - run: cargo xtask setup
-      - run: cargo xtask check-hf
+      - run: cargo xtask test --part "$PART"
+        env:
+          PART: ${{ matrix.part }}

@@ -1,6 +1,6 @@
 """Runs the example notebook as readers have it: ``python test_notebook.py``.
 
-With nbclient and ipykernel in a kernel, as people do; without them its cells in order, with fewer runs.
+With ``TRIBUTARY_ALL`` in a kernel, as people do; without it its cells in order, with fewer runs.
 """
 
 import ast
@@ -29,13 +29,12 @@ class Notebook(unittest.TestCase):
             self.assertIn(left, [([], None, {}), (None, None, {})], cell["id"])
 
     def test_its_cells_run(self):
-        try:
-            import ipykernel  # noqa: F401
-            import nbformat
-            from nbclient import NotebookClient
-        except ImportError:
+        if not os.environ.get("TRIBUTARY_ALL"):
             shown = run_cells()
         else:
+            import nbformat
+            from nbclient import NotebookClient
+
             notebook = nbformat.read(NOTEBOOK, 4)
             nbformat.validate(notebook)
             with tempfile.TemporaryDirectory() as folder:

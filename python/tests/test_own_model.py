@@ -1,19 +1,14 @@
 """Runs what the guide says about a model of one's own, with small settings: ``python test_own_model.py``.
 
-Takes the same program as ``test_run.py``, with ``tributary-trainer`` beside it. PyTorch is some gigabytes: where it is
-not installed a mock stands in for it, and the network below for what ``tributary.export`` makes of the module.
+Takes the same program as ``test_run.py``, with ``tributary-trainer`` beside it. Needs PyTorch.
 """
 
 import importlib.util
 import os
 import random
-import sys
 import tempfile
 import unittest
 from pathlib import Path
-from unittest import mock
-
-import tributary
 
 ROOT = Path(__file__).resolve().parents[2]
 GUIDES = ROOT / "docs"
@@ -27,43 +22,13 @@ def code(page, title, language):
     return [piece.split("```")[0] for piece in section.split(f"```{language}\n")[1:]]
 
 
-def exported(_module, example):
-    """The guide's first module, for as many inputs as the example has."""
-    steps = [
-        {"op": "linear", "x": 0, "weight": "first.weight", "bias": "first.bias"},
-        {"op": "map", "x": 1, "f": "relu"},
-        {"op": "linear", "x": 2, "weight": "second.weight", "bias": "second.bias"},
-        {"op": "map", "x": 3, "f": "relu"},
-        {"op": "combine", "x": 2, "f": "add", "y": 4},
-        {"op": "linear", "x": 5, "weight": "last.weight", "bias": "last.bias"},
-    ]
-    shapes = {"first": [16, example[1]], "second": [16, 16], "last": [1, 16]}
-    tensors = [
-        {"name": f"{layer}.{name}", "shape": shape[: 2 if name == "weight" else 1], "initial": {"uniform": 0.3}}
-        for layer, shape in shapes.items()
-        for name in ("weight", "bias")
-    ]
-    return tributary.Network(inputs=[{"shape": list(example)}], steps=steps, tensors=tensors)
-
-
+@unittest.skipUnless(importlib.util.find_spec("torch"), "PyTorch is not installed")
 class OwnModel(unittest.TestCase):
     def setUp(self):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.addCleanup(os.chdir, os.getcwd())
         os.chdir(folder.name)
-        if importlib.util.find_spec("torch") is None:
-            torch = mock.MagicMock(zeros=lambda *shape: shape)
-            torch.nn.Module = object
-            # Alone: `patch.dict` would forget what is imported meanwhile, and NumPy cannot be imported twice.
-            sys.modules["torch"] = torch
-            self.addCleanup(sys.modules.pop, "torch")
-            self.enter(mock.patch.object(tributary, "export", exported))
-            self.enter(mock.patch.object(tributary, "load"))
-
-    def enter(self, patch):
-        patch.start()
-        self.addCleanup(patch.stop)
 
     def test_the_guide_leads_to_its_curve(self):
         story, names = code("train/network.md", "# Train your own network", "python")[0], {}

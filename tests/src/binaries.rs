@@ -93,13 +93,7 @@ fn build_if_stale(program: Program) -> PathBuf {
 fn build(program: Program, folder: &Path) {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    // Also build one small test target, so that Cargo enables the dev-dependencies' features as it does for
-    // `cargo test`. Different features would rebuild hundreds of crates.
-    let feature_arguments = ["--workspace", "--exclude", "tributary-torch", "--test", "fuzz_smoke"];
-    command
-        .current_dir(crate::root())
-        .args(["build", "--quiet", "--bin", program.name()])
-        .args(feature_arguments);
+    command.current_dir(crate::root()).args(["build", "--quiet", "--bin", program.name()]);
     command.arg("--target-dir").arg(folder.parent().expect("a target folder"));
     if folder.ends_with("release") {
         command.arg("--release");

@@ -10,6 +10,7 @@ mod identity;
 mod notices;
 mod observe;
 mod oracles;
+mod pytorch;
 mod queries;
 mod refusals;
 mod resilience;

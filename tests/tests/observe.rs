@@ -104,9 +104,7 @@ fn metrics_health_and_readiness_follow_a_job() {
         "{remaining_epsilon} {budget}"
     );
 
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let module = "prometheus_client.openmetrics.parser";
-    if let Some(python) = python::interpreter_with(module, "metrics.txt", temporary) {
+    if let Some(python) = python::interpreter() {
         for (text, min_samples) in [(&text, 40), (&node, 20)] {
             let samples = parse_metrics(&python, text).unwrap_or_else(|e| panic!("{e}\n{text}"));
             assert!(samples.as_array().unwrap().len() >= min_samples, "{samples}");

@@ -8,7 +8,6 @@ use clap::Args;
 
 use crate::support::command::run_in_terminal;
 use crate::support::repo::Repo;
-use crate::support::venv::Venv;
 
 const CONFIG: &str = "--config-file=docs/site/mkdocs.yml";
 
@@ -51,11 +50,7 @@ impl SiteTools {
     /// Installs the pinned packages if they are missing.
     pub fn install(repo: &Repo) -> Result<Self> {
         let root = repo.root().to_owned();
-        let requirements = &[root.join("docs/site/requirements.txt")];
-        let venv =
-            Venv { name: "MkDocs", requirements, no_deps_package: None, probe: "import mkdocs" };
-        let python =
-            venv.ensure(&root.join("target/docs-venv"), |_, command| run_in_terminal(command))?;
+        let python = tributary_launcher::python::interpreter(&root)?;
         Ok(Self { root, python })
     }
 

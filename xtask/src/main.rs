@@ -1,12 +1,11 @@
 //! `cargo xtask`: the project's development tasks.
 //!
-//! `demo` runs a federation of real processes on this machine, `test` runs every check, `package` builds installable
+//! `demo` runs a federation of real processes on this machine, `test` runs the tests, `package` builds installable
 //! packages, and `bench` runs benchmarks. This crate uses Tributary's programs only through their command lines.
 
 mod bench;
 mod chaos;
 mod check;
-mod check_hf;
 mod demo;
 mod docs;
 mod package;
@@ -28,7 +27,7 @@ use support::repo::Repo;
     version,
     about = "Set-up, demo and tests of Tributary",
     after_help = "The first two commands to type:\n  cargo xtask demo    ten agencies train one model on this machine, with \
-     privacy\n  cargo xtask test    format, lints, every test, documentation\n\n\
+     privacy\n  cargo xtask test    the core tests\n\n\
      Both run the set-up that they need, and skip steps that are already done."
 )]
 struct Cli {
@@ -51,7 +50,7 @@ enum Task {
     Package(package::PackageArgs),
     /// Build the documentation site in target/site and check its links.
     Docs(docs::DocsArgs),
-    /// Run `setup`, then check formatting, lint, build, run the tests and build the documentation.
+    /// Build the programs and run the core tests. Options select other tests and the lints.
     Test(check::TestArgs),
     /// Check released models and base checkpoints against Hugging Face's transformers (downloads several gigabytes).
     CheckHf,
@@ -106,7 +105,7 @@ fn perform(cli: Cli) -> anyhow::Result<()> {
         Task::Package(args) => package::run(&repo, &args),
         Task::Docs(args) => docs::run(&repo, &args),
         Task::Test(args) => check::run(&repo, &args),
-        Task::CheckHf => check_hf::run(&repo),
+        Task::CheckHf => check::run_pytorch_parts(&repo),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Trainers that use libtorch, and clip per-record gradients without materialising them.
 //!
 //! This is the only crate that links libtorch. It implements the interface that `tributary-training` defines and passes
-//! that crate's conformance suite. It must not depend on noise, privacy budgets, files or peers, and it draws no random
+//! the conformance suite. It must not depend on noise, privacy budgets, files or peers, and it draws no random
 //! numbers.
 
 mod compute;

@@ -91,6 +91,7 @@ fn export_model(folder: &Path, model: ModelSpec, data: &DataSpec) -> Vec<f32> {
 }
 
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn released_decoder_logits_match_transformers() {
     let Some(python) = python() else { return };
     for norm in [NormKind::Rms, NormKind::Layer] {
@@ -142,6 +143,7 @@ fn texts(masked: bool) -> Vec<f32> {
 
 /// Covers encoders without adapters: a `BertForMaskedLM`, and a `BertModel` with Tributary's classification head.
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn released_encoder_outputs_match_transformers() {
     let Some(python) = python() else { return };
     let encoder = |masking| Encoder {
@@ -194,6 +196,7 @@ const SENTENCES: [&str; 4] = [
 
 /// The real all-MiniLM-L6-v2 checkpoint and its tokenizer give the same embeddings here as in Python.
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn pretrained_sentence_encoder_gives_the_same_embeddings_as_in_python() {
     let Some(python) = python() else { return };
     let Some(folder) = std::env::var_os("TRIBUTARY_MINILM").map(PathBuf::from) else {

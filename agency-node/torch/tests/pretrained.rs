@@ -68,6 +68,7 @@ fn max_difference(found: &[f32], expected: &Value) -> f64 {
 }
 
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn pretrained_decoders_and_adapters_match_transformers_and_peft() {
     let Some(python) = python() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -155,6 +156,7 @@ fn pretrained_decoders_and_adapters_match_transformers_and_peft() {
 /// Checks the assumptions of clipping: a record's gradient is independent of other records; padding and prompt tokens
 /// (the latter stored as `-2 - token`) have no loss; and an invalid record affects only itself.
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn gradients_are_per_record_and_cover_only_answer_tokens() {
     let Some(python) = python() else { return };
     let folder = tempfile::tempdir().unwrap();

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tributary_job::family::{Cnn, ImageShape, ModelSpec};
 use tributary_training::remote::{ProcessPool, Program, RemoteTrainer};
-use tributary_training::{Batch, Compute, Rows, Trainer, conformance};
+use tributary_training::{Batch, Compute, Rows, Trainer};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_tributary-trainer");
 
@@ -42,7 +42,7 @@ fn images(count: usize, inputs: usize) -> (Vec<f32>, Vec<f32>) {
 fn passes_the_conformance_suite() {
     let process = process(Path::new(PROGRAM));
     let (small, inputs) = model(6);
-    conformance::suite_with_separate_unit_path(
+    tributary_conformance::suite_with_separate_unit_path(
         &|model, inputs, outputs| {
             Box::new(RemoteTrainer::open(process.clone(), model, inputs, outputs).unwrap())
         },

@@ -26,7 +26,7 @@ use tributary_training::remote::{
     AdapterRequest, Library, Network, ProcessPool, Program, RemoteTrainer,
 };
 use tributary_training::trainers::{Footprint, transformers};
-use tributary_training::{Batch, ClippedSum, Compute, Rows, Trainer, TrainerError, conformance};
+use tributary_training::{Batch, ClippedSum, Compute, Rows, Trainer, TrainerError};
 
 use crate::hugging_face::python;
 use crate::pretrained::{TOKENS, files_in, pretrained_model, run_pretrained_script};
@@ -219,6 +219,7 @@ fn relative_error(found: &[f64], expected: &[f64]) -> f64 {
 }
 
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn both_trainers_compute_the_same_sums_losses_and_logits() {
     let Some(fixture) = fixture() else { return };
     let process = fixture.process(Compute::default());
@@ -263,6 +264,7 @@ fn both_trainers_compute_the_same_sums_losses_and_logits() {
 }
 
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn every_listed_model_type_has_the_gradient_that_peft_computes_from_the_released_files() {
     let Some(fixture) = fixture() else { return };
     let process = fixture.process(Compute::default());
@@ -356,6 +358,7 @@ impl Trainer for ShiftedTrainer {
 /// same code for every task. BEiT has no final normalisation, so large inputs saturate its logits, which the suite
 /// needs in order to construct records whose gradient is zero.
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn the_conformance_suite_holds() {
     let Some(fixture) = fixture() else { return };
     let process = fixture.process(Compute::default());
@@ -370,7 +373,7 @@ fn the_conformance_suite_holds() {
                 RemoteTrainer::open_network(process.clone(), network.clone()).unwrap(),
             ))
         };
-        conformance::suite_without_oracle(
+        tributary_conformance::suite_without_oracle(
             &make,
             &[(job.0.clone(), network.inputs, network.outputs)],
         );
@@ -378,6 +381,7 @@ fn the_conformance_suite_holds() {
 }
 
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn invalid_text_does_not_affect_other_records() {
     let Some(fixture) = fixture() else { return };
     let job = fixture.job("qwen3_moe", None);
@@ -402,6 +406,7 @@ fn invalid_text_does_not_affect_other_records() {
 }
 
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn sums_at_lower_precision_or_in_two_processes_are_near_full_precision_and_clipped() {
     let Some(fixture) = fixture() else { return };
     let job = fixture.decoder_job("qwen3");
@@ -437,6 +442,7 @@ fn sums_at_lower_precision_or_in_two_processes_are_near_full_precision_and_clipp
 }
 
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn a_job_that_misstates_its_base_is_refused_when_the_model_is_opened() {
     let Some(fixture) = fixture() else { return };
     let (process, job) = (fixture.process(Compute::default()), fixture.job("olmo2", None));
@@ -466,6 +472,7 @@ fn a_job_that_misstates_its_base_is_refused_when_the_model_is_opened() {
 }
 
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn eight_billion_parameters_at_2048_tokens_fit_the_memory_estimate_and_24_gb() {
     let Some(python) = python() else { return };
     let job = include_str!("../../../proto/job/src/family/transformers/llama-8b.toml");

@@ -1,7 +1,7 @@
 //! Computation on an agency's own records: gradients clipped per record or person, predictions and metrics.
 //!
 //! This crate depends on datasets and job types, but not on file formats, networking, protocols, noise or budgets.
-//! `tributary-data` reads the records. The [`Trainer`] trait hides the tensor library, and [`conformance::suite`] tests
+//! `tributary-data` reads the records. The [`Trainer`] trait hides the tensor library, and `tests/conformance` tests
 //! the contract that every implementation must meet.
 
 pub mod batch;
@@ -9,7 +9,6 @@ pub mod boosting;
 pub mod cache;
 pub mod checkpoint;
 pub mod compute;
-pub mod conformance;
 mod error;
 mod explainable;
 pub mod generation;

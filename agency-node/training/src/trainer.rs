@@ -42,7 +42,7 @@ pub const WINDOW_BATCH_SIZE: usize = 16;
 /// * Sums are accumulated as [`float_error`](crate::float_error()) assumes: in f64, per [`crate::MICROBATCH`], then
 ///   over microbatches.
 ///
-/// [`crate::conformance::suite`] tests this contract.
+/// The suite in `tests/conformance` tests this contract.
 pub trait Trainer: Send {
     /// Name of the implementation, such as `"torch"`, `"reference"` or `"cox"`.
     fn name(&self) -> &'static str;

@@ -16,6 +16,7 @@ mod node;
 mod person;
 mod postgres;
 mod process;
+pub mod python;
 mod s3;
 pub mod showcase;
 mod status;

@@ -242,7 +242,7 @@ fn the_real_pipeline_passes_whatever_the_seed() {
 ///
 /// `cargo test --release -p tributary-simulator --test all audit -- --ignored --nocapture`
 #[test]
-#[ignore = "300 audits: run it with --release -- --ignored"]
+#[ignore = "slow: 300 audits"]
 fn false_alarm_rate_on_a_correct_pipeline_is_low() {
     let mut false_alarms = Vec::new();
     for seed in 100..400 {

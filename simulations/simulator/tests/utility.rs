@@ -324,7 +324,7 @@ fn cnn_beats_softmax_regression_on_a_digit_subset() {
 /// Checks the benchmark's accuracy targets, as `tributary utility all --check` does. It takes minutes in a release
 /// build: `cargo test --release -p tributary-simulator --test all utility -- --ignored`.
 #[test]
-#[ignore = "takes minutes: run it with --release -- --ignored"]
+#[ignore = "slow: it runs the whole benchmark"]
 fn benchmark_accuracy_targets_are_met() {
     let Some(dir) = public_data_dir() else { return };
     let out = tempfile::tempdir().unwrap();

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod cycles;
+mod features;
 mod graph;
 mod layout;
 mod meaning;

@@ -25,6 +25,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-arguments",
             "tributary-drafting",
             "tributary-job",
+            "tributary-mixture",
             "tributary-model-files",
             "tributary-render",
             "tributary-settings",
@@ -182,6 +183,17 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "the store holds opaque bytes and is independent of the round protocol",
     ),
     ("tributary-render", &["tributary-value"], "rendering is independent of a page's subject"),
+    (
+        "tributary-mixture",
+        &["tributary-analysis-rounds"],
+        "synthetic rows come only from published counts",
+    ),
+    (
+        "tributary-conformance",
+        &["tributary-job", "tributary-training"],
+        "the suite uses a trainer only through its trait",
+    ),
+    ("tributary-features", &[], "every crate's tests depend on this crate"),
     ("tributary-flights", &[], "preparing the public tables needs no federation code"),
     (
         "tributary-launcher",
@@ -278,6 +290,7 @@ const AGGREGATOR: &[&str] = &[
     "tributary-sql",
     "tributary-drafting",
     "tributary-analysis-client",
+    "tributary-mixture",
     "tributary-store",
     "tributary-control-plane",
     "tributary-portal",
@@ -474,7 +487,9 @@ fn broken_rules(declared: &Edges, resolved: &Edges) -> Vec<String> {
         }
     }
     for (dependency, dependents, why) in RESTRICTED_CRATES {
-        let others = declared.iter().filter(|(u, _)| !dependents.contains(&u.as_str()));
+        // `tributary-features` has no code, and only selects features.
+        let is_allowed = |name: &str| name == "tributary-features" || dependents.contains(&name);
+        let others = declared.iter().filter(|(u, _)| !is_allowed(u));
         for (dependent, _) in others.filter(|(_, uses)| uses.contains(*dependency)) {
             found.push(format!(
                 "only {} may depend on {dependency}, not {dependent}: {why}",

@@ -57,6 +57,22 @@ fn has_doc_test(text: &str) -> bool {
     fences.step_by(2).any(|language| !["text", "sh", "toml", "json", "sql"].contains(&language))
 }
 
+/// The suites consist of Rust tests, so a file of Python tests runs only if one of them names it.
+#[test]
+fn every_file_of_python_tests_is_run() {
+    let root = tributary_tests::root();
+    let callers = files(&root.join("tests/tests"), "rs");
+    let code: String = callers.iter().map(|path| std::fs::read_to_string(path).unwrap()).collect();
+    for path in ["python/tests", "tests/tests"].iter().flat_map(|dir| files(&root.join(dir), "py"))
+    {
+        let name = path.file_name().unwrap().to_str().unwrap();
+        assert!(
+            !name.starts_with("test_") || code.contains(&format!("{name}\"")),
+            "no test runs {name}"
+        );
+    }
+}
+
 /// An unlisted migration would never be applied.
 #[test]
 fn every_database_migration_is_listed() {

@@ -5,7 +5,6 @@
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -16,11 +15,10 @@ use tributary_tests::call::call_within;
 use tributary_tests::{python, root, tool};
 
 #[test]
+#[ignore = "slow: it needs Helm"]
 fn the_charts_are_valid_and_their_pods_enrol_restart_and_restore() {
     let Some(helm) = tool::find("helm") else { return };
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let python = python::interpreter_with("kubernetes_validate", "kubernetes.txt", temporary);
-    let Some(python) = python else { return };
+    let Some(python) = python::interpreter() else { return };
     let mut check = Command::new(python);
     check.arg(python::folder().join("charts.py")).arg(helm);
     check.args([Program::Aggregator, Program::AgencyNode].map(binaries::path));

@@ -71,6 +71,7 @@ fn ordinary_daemons_do_not_start_where_fips_is_required() {
 }
 
 #[test]
+#[ignore = "slow: it needs the FIPS build"]
 fn fips_and_ordinary_programs_finish_secure_rounds_together() {
     let Some(fips) = fips_programs() else { return };
     let program = |program: Program, is_fips: bool| {
@@ -117,6 +118,7 @@ fn fips_and_ordinary_programs_finish_secure_rounds_together() {
 }
 
 #[test]
+#[ignore = "slow: it needs the FIPS build"]
 fn the_fips_build_names_its_module_and_refuses_tls_that_is_not_approved() {
     let Some(fips) = fips_programs() else { return };
     for name in ["aggregator", "agency-node"] {

@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
-use std::path::Path;
 use std::process::Command;
 
 use tributary_tests::binaries::{self, Program};
@@ -12,9 +11,7 @@ use tributary_tests::{python, root};
 #[test]
 #[ignore = "slow: `cargo xtask test --all` runs it"]
 fn the_schema_of_kubernetes_accepts_a_sweep() {
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let python = python::interpreter_with("kubernetes_validate", "kubernetes.txt", temporary);
-    let Some(python) = python else { return };
+    let Some(python) = python::interpreter() else { return };
     let folder = tempfile::tempdir().unwrap();
     let manifest = folder.path().join("job.yaml");
     let mut sweep = Command::new(binaries::path(Program::Simulate));

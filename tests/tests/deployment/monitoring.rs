@@ -3,16 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
 use std::ffi::OsStr;
-use std::path::Path;
 use std::process::Command;
 
 use tributary_tests::call::call;
 use tributary_tests::{python, tool};
 
 fn check(arguments: &[&OsStr]) {
-    // The script needs only Python's standard library.
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::interpreter_with("json", "metrics.txt", temporary) else { return };
+    let Some(python) = python::interpreter() else { return };
     call(Command::new(python).arg(python::folder().join("monitoring.py")).args(arguments)).ok();
 }
 
@@ -28,6 +25,7 @@ fn every_alert_has_a_remedy_test_cases_and_a_guide_entry() {
 }
 
 #[test]
+#[ignore = "slow: it needs promtool"]
 fn promtool_sees_each_alert_fire_and_stay_silent_and_reads_the_dashboards() {
     let Some(promtool) = tool::find("promtool") else { return };
     check(&[OsStr::new("promtool"), promtool.as_os_str()]);

@@ -95,9 +95,7 @@ fn installed_wheel_runs_the_demo_and_reads_its_results() {
 
     let out = run_demo(&bin, folder.path());
 
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python_with_pandas) = python::interpreter_with("pandas", "results.txt", temporary)
-    else {
+    let Some(python_with_pandas) = python::interpreter() else {
         return;
     };
     let script = tributary_tests::root().join("python/tests/test_results.py");

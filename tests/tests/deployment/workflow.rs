@@ -10,16 +10,12 @@ use tributary_tests::call::call;
 use tributary_tests::{root, tool};
 
 const WORKFLOW: &str = ".github/workflows/release.yml";
-const SCHEDULED_WORKFLOW: &str = ".github/workflows/weekly.yml";
+const WORKFLOWS: [&str; 3] = [WORKFLOW, ".github/workflows/ci.yml", ".github/workflows/weekly.yml"];
 
 #[test]
 fn actionlint_accepts_the_workflow_and_rejects_a_broken_copy() {
     let Some(actionlint) = tool::find_installed("actionlint") else { return };
-    call(
-        Command::new(&actionlint)
-            .args([WORKFLOW, SCHEDULED_WORKFLOW].map(|file| root().join(file))),
-    )
-    .ok();
+    call(Command::new(&actionlint).args(WORKFLOWS.map(|file| root().join(file)))).ok();
     let folder = tempfile::tempdir().unwrap();
     let broken = folder.path().join("release.yml");
     let text = fs::read_to_string(root().join(WORKFLOW)).unwrap();
@@ -31,10 +27,10 @@ fn actionlint_accepts_the_workflow_and_rejects_a_broken_copy() {
 #[test]
 fn the_workflows_use_existing_xtask_commands() {
     let read = |file| fs::read_to_string(root().join(file)).unwrap();
-    let text = read(WORKFLOW) + &read(SCHEDULED_WORKFLOW);
+    let text = WORKFLOWS.map(read).concat();
     let commands: Vec<&str> =
         text.lines().filter_map(|line| line.trim().strip_prefix("- run: cargo xtask ")).collect();
-    for expected in ["package --libc portable", "test --all", "check-hf"] {
+    for expected in ["package --libc portable", "test --part \"$PART\""] {
         assert!(commands.contains(&expected), "{commands:?}");
     }
     for command in commands {

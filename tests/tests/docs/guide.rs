@@ -206,9 +206,7 @@ done
 
 #[test]
 fn five_agencies_with_five_file_formats_train_and_answer_queries() {
-    let (modules, requirements) = crate::oracles::notebook::FILES;
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::interpreter_with(modules, requirements, temporary) else { return };
+    let Some(python) = python::interpreter() else { return };
     let folder = python.parent().filter(|folder| folder.is_dir());
     let path = folder.map(|folder| format!("```sh\nPATH='{}':$PATH\n```\n", folder.display()));
     let (dir, tutorial) = (tempfile::tempdir().unwrap(), page("start/first-federation.md"));

@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 use tributary_tests::binaries::{self, Program};
@@ -53,9 +52,7 @@ fn the_python_example_of_the_readme_prints_what_it_shows() {
         println!("skipped: no flights data; `cargo xtask setup` downloads it");
         return;
     }
-    // numpy is the only required dependency of the Python package `tributary`.
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::interpreter_with("numpy", "results.txt", temporary) else { return };
+    let Some(python) = python::interpreter() else { return };
     let text = fs::read_to_string(root.join("README.md")).unwrap();
     let block =
         |language: &str| text.split_once(&format!("```{language}\n"))?.1.split("```").next();

@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
-use std::path::Path;
 use std::process::Command;
 
 use tributary_tests::binaries::{self, Program};
@@ -26,8 +25,7 @@ fn guide_commands_query_local_files() {
 #[test]
 #[ignore = "slow: it runs every analysis and trains a model"]
 fn python_guide_runs_on_local_files() {
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::interpreter_with("pandas", "results.txt", temporary) else { return };
+    let Some(python) = python::interpreter() else { return };
     let (dir, guide) = (tempfile::tempdir().unwrap(), page("analyse/python.md"));
     run_script("python3 -m tributary.example", dir.path());
     let mut command = Command::new(python);

@@ -1,7 +1,6 @@
 //! Generates a documentation page and an OSCAL component definition from `controls.toml`, which lists the NIST SP
 //! 800-53 controls that the programs help to meet. Every control must cite tests that exist.
 
-use std::path::Path;
 use std::process::Command;
 
 use serde::Deserialize;
@@ -89,8 +88,7 @@ fn every_control_has_tests_that_exist() {
 #[test]
 #[ignore = "slow: `cargo xtask test --all` runs it"]
 fn trestle_reads_the_component_definition() {
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::interpreter_with("trestle", "oscal.txt", temporary) else { return };
+    let Some(python) = python::interpreter() else { return };
     let script = python::folder().join("schemas/check_oscal.py");
     call(Command::new(python).arg(script).arg(root().join(DEFINITION))).ok();
 }

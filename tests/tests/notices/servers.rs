@@ -29,12 +29,7 @@ impl Servers {
             println!("skipped: Debian's rsyslog and rsyslog-gnutls are not installed");
             return None;
         }
-        let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-        let python = python::interpreter_with(
-            "aiosmtpd, opentelemetry.proto, standardwebhooks",
-            "notices.txt",
-            temporary,
-        )?;
+        let python = python::interpreter()?;
         let folder = tempfile::tempdir().unwrap();
         let dir = folder.path();
         write_secrets(dir);

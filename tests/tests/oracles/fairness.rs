@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -27,9 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 #[test]
 #[ignore = "slow: `cargo xtask test --all` runs it"]
 fn group_metrics_match_fairlearn() {
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let python = python::interpreter_with("fairlearn", "fairness.txt", temporary);
-    let Some(python) = python else { return };
+    let Some(python) = python::interpreter() else { return };
     let (folder, scenarios) = (tempfile::tempdir().unwrap(), root().join("simulations/scenarios"));
     let mut job = fs::read_to_string(scenarios.join("states-job.toml")).unwrap();
     for (original, replacement) in CHANGES {

@@ -1,6 +1,5 @@
 //! Runs a seeded sample of the benchmark of hard designs, which compares noisy regressions with its own exact fits.
 
-use std::path::Path;
 use std::process::Command;
 
 use tributary_tests::binaries::{self, Program};
@@ -22,8 +21,7 @@ fn no_feature_of_a_study_is_far_from_the_exact_result_without_a_warning() {
 }
 
 fn run_benchmark(module: &str, designs: &[&str]) {
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::interpreter_with("numpy", "results.txt", temporary) else { return };
+    let Some(python) = python::interpreter() else { return };
     let simulate = binaries::path(Program::Simulate);
     let mut command = Command::new(python);
     command.current_dir(tributary_tests::root()).env("OMP_NUM_THREADS", "1");

@@ -5,7 +5,7 @@ mod derived;
 mod fairness;
 mod hard_designs;
 mod noise_targets;
-pub(crate) mod notebook;
+mod notebook;
 pub(crate) mod recompute_statement;
 mod release;
 mod splines;

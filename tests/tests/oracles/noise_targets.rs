@@ -7,7 +7,7 @@ use tributary_dp::account::AccountTerms;
 use tributary_dp::{Identification, JobPrivacy, PrivacyStatement, Release, Unit};
 use tributary_job::{AttemptKind, JobSpec, Plan};
 
-use crate::oracles::recompute_statement::{python, recompute};
+use crate::oracles::recompute_statement::recompute;
 
 const COUNT_QUERY: &str = r#"
 [privacy]
@@ -48,7 +48,7 @@ fn plans(sections: &str, agencies: usize) -> [Plan; 2] {
 /// Checks the plan's epsilons with dp-accounting. Also checks that they still hold if every attempt's noise is
 /// calibrated for the minimum number of survivors (`u_min`).
 fn check_with_another_accountant(plan: &Plan) {
-    let Some(python) = python() else { return };
+    let Some(python) = tributary_tests::python::interpreter() else { return };
     let recomputed = |privacy: &JobPrivacy| {
         let identification = Identification {
             unit: Unit::Record,

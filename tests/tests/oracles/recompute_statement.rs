@@ -1,13 +1,9 @@
 //! Checks privacy statements against an independent accountant, the Python library dp-accounting.
-//!
-//! The tests run only under `cargo xtask test --all`. They need `python3` and, on first use, the network to install the
-//! library into a cached virtual environment. If either is unavailable, the tests are skipped with a message, unless
-//! `TRIBUTARY_REQUIRE_PYTHON=1` is set.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::Path;
 use std::process::{Command, Output};
 
 use tributary_dp::{
@@ -15,71 +11,7 @@ use tributary_dp::{
     ReleaseParameters, ReleaseSeries, Unit,
 };
 use tributary_job::{JobSpec, Plan};
-
-fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("python")
-}
-
-/// Returns a Python interpreter with dp-accounting, or `None` if the test should be skipped. The library takes minutes
-/// to install, so only `cargo xtask test --all` uses it.
-pub(crate) fn python() -> Option<PathBuf> {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: only `cargo xtask test --all` installs dp-accounting");
-        return None;
-    }
-    match find_python() {
-        Ok(path) => Some(path),
-        Err(why) => {
-            let required = std::env::var_os("TRIBUTARY_REQUIRE_PYTHON").is_some_and(|is| is == "1");
-            assert!(!required, "TRIBUTARY_REQUIRE_PYTHON is set, but {why}");
-            println!("skipped: {why}");
-            None
-        }
-    }
-}
-
-fn find_python() -> Result<PathBuf, String> {
-    let system = PathBuf::from("python3");
-    if has_library(&system) {
-        return Ok(system);
-    }
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    fs::create_dir_all(temporary).map_err(|error| error.to_string())?;
-    // Several test programs may run this concurrently.
-    let lock = File::create(temporary.join("accounting-venv.lock")).map_err(|e| e.to_string())?;
-    lock.lock().map_err(|error| error.to_string())?;
-    let venv_dir = temporary.join("accounting-venv");
-    let venv_python =
-        venv_dir.join(if cfg!(windows) { "Scripts/python.exe" } else { "bin/python3" });
-    if !has_library(&venv_python) {
-        let mut venv = Command::new(&system);
-        run_checked(
-            venv.args(["-m", "venv"]).arg(&venv_dir),
-            "python3 failed to create a virtual environment",
-        )?;
-        let mut pip = Command::new(&venv_python);
-        pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r"]);
-        run_checked(
-            pip.arg(folder().join("requirements/accounting.txt")),
-            "pip failed to install the library",
-        )?;
-    }
-    Ok(venv_python)
-}
-
-fn has_library(python: &Path) -> bool {
-    run_checked(Command::new(python).args(["-c", "import dp_accounting.rdp"]), "").is_ok()
-}
-
-fn run_checked(command: &mut Command, failure_message: &str) -> Result<(), String> {
-    match command.output() {
-        Ok(output) if output.status.success() => Ok(()),
-        Ok(output) => {
-            Err(format!("{failure_message}: {}", String::from_utf8_lossy(&output.stderr)))
-        }
-        Err(error) => Err(format!("{failure_message}: {error}")),
-    }
-}
+use tributary_tests::python;
 
 /// Returns the privacy statement of a job of 20 agencies with statistics and training rounds. `compact` selects the
 /// compact vector encoding for training. With `Accountant::Losses` (privacy loss distributions), the job also has
@@ -136,13 +68,13 @@ fn statement_for(job: &JobPrivacy) -> PrivacyStatement {
 pub(crate) fn recompute(python: &Path, statement: &str) -> Output {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(file.path(), statement).unwrap();
-    let script = folder().join("recompute_statement.py");
+    let script = python::folder().join("recompute_statement.py");
     Command::new(python).arg(script).arg(file.path()).output().unwrap()
 }
 
 #[test]
 fn another_accountant_agrees_within_one_per_cent() {
-    let Some(python) = python() else { return };
+    let Some(python) = python::interpreter() else { return };
     for (compact, accountant) in [
         (Some(Compact { resolution: 1.0 }), Accountant::Renyi),
         (None, Accountant::Renyi),
@@ -182,7 +114,7 @@ fn recomputed_epsilon(python: &Path, job: &JobPrivacy) -> f64 {
 
 #[test]
 fn default_noise_gives_statistics_and_evaluation_their_shares_of_the_target_epsilon() {
-    let Some(python) = python() else { return };
+    let Some(python) = python::interpreter() else { return };
     let toy = include_str!("../../../simulations/scenarios/toy-job.toml");
     let (job_prefix, _) = toy.split_once("[training]").unwrap();
     for target in [0.1, 0.3, 0.5, 2.0] {

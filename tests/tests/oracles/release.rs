@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -19,9 +18,6 @@ use tributary_scenario_loader::scenario::Scenario;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, call_within};
 use tributary_tests::{python, root};
-
-/// The modules that `release.py` imports, one per required package.
-const MODULES: &str = "cyclonedx, in_toto_attestation, model_signing, prov, securesystemslib";
 
 /// Timeout for a simulation of the toy job.
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -65,8 +61,7 @@ fn verify_prints_the_lineage_or_the_defects_of_a_release() {
 #[test]
 #[ignore = "slow: `cargo xtask test --all` runs it"]
 fn reference_validators_accept_a_release() {
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::interpreter_with(MODULES, "release.txt", temporary) else { return };
+    let Some(python) = python::interpreter() else { return };
     let folder = tempfile::tempdir().unwrap();
     let (out, release) = (folder.path().join("toy"), folder.path().join("release"));
     let scenario = root().join("simulations/scenarios/toy.toml");

@@ -1,6 +1,5 @@
 //! Checks that released trees give the same predictions in XGBoost.
 
-use std::path::Path;
 use std::process::Command;
 
 use tributary_tests::binaries::{self, Program};
@@ -9,8 +8,7 @@ use tributary_tests::python;
 
 #[test]
 fn released_trees_predict_the_same_in_xgboost() {
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::interpreter_with("xgboost", "interop.txt", temporary) else {
+    let Some(python) = python::interpreter() else {
         return;
     };
     let script = python::folder().join("load_xgboost.py");

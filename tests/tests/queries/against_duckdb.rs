@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
-use std::path::Path;
 use std::process::Command;
 
 use tributary_tests::binaries::{self, Program};
@@ -20,8 +19,7 @@ fn an_answer_does_not_depend_on_how_agencies_write_their_values() {
 }
 
 fn assert_no_disagreement(script: &str) {
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::interpreter_with("duckdb", "duckdb.txt", temporary) else { return };
+    let Some(python) = python::interpreter() else { return };
     let script = python::folder().join(script);
     let mut command = Command::new(python);
     let outcome =

@@ -19,18 +19,17 @@ use super::rehearsal;
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 const FORMULA: &str = "x1 ~ kind";
 
-/// Publishes a dataset card and allows queries. `extra_settings` is added to the policy.
-fn prepare(node: &Node, extra_settings: &str) {
+/// Publishes a dataset card and allows queries.
+fn prepare(node: &Node) {
     let file = node.dir().join("card.toml");
     std::fs::write(&file, CARD.replace("min = -2, max = 2", "min = -8, max = 8")).unwrap();
     node.call(&["dataset", "card", "--name", "toy", "--set", file.to_str().unwrap()]).ok();
     node.edit("policy.toml", |policy| {
-        let policy = policy.replace("max_epsilon_per_job = 2.0", "max_epsilon_per_job = 4.0");
         let is_replaced =
             |line: &&str| ["operations = ", "modes = "].iter().any(|key| line.starts_with(key));
         let other_lines: Vec<&str> = policy.lines().filter(|line| !is_replaced(line)).collect();
         format!(
-            "operations = [\"query\"]\nmodes = [\"record\", \"person\", \"none\"]\n{extra_settings}\n{}\n",
+            "operations = [\"query\"]\nmodes = [\"record\", \"person\", \"none\"]\n{}\n",
             other_lines.join("\n")
         )
     });
@@ -65,12 +64,13 @@ fn derived_variables_and_overlap_weights_run_at_the_nodes(federation: &Federatio
     .unwrap();
     let table = ["table1", "toy", "--columns=x1", "--overlap", fit.to_str().unwrap()];
     let exact: Value = serde_json::from_str(&local(&table)).unwrap();
-    let noisy = federation.aggregator.call(&[&table[..], &["--json"]].concat()).ok();
-    expect_words("table1", &noisy, &["overlap population", "treated = x1 > 0"]);
-    let noisy: Value = serde_json::from_str(&noisy).unwrap();
+    let real =
+        federation.aggregator.call(&[&table[..], &["--epsilon", "none", "--json"]].concat()).ok();
+    expect_words("table1", &real, &["overlap population", "treated = x1 > 0"]);
+    let real: Value = serde_json::from_str(&real).unwrap();
     for sizes in ["groups", "groups_unweighted"] {
         let size = |result: &Value| result[sizes][0]["n"].as_f64().unwrap();
-        assert!((size(&noisy) - size(&exact)).abs() < 250.0, "{noisy} against {exact}");
+        assert!((size(&real) - size(&exact)).abs() < 1e-3, "{real} against {exact}");
     }
     let query = ["query", "SELECT COUNT(*) FROM toy WHERE treated", treated, "--plan"];
     expect_words(
@@ -83,21 +83,24 @@ fn derived_variables_and_overlap_weights_run_at_the_nodes(federation: &Federatio
 #[test]
 fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     let mut federation = Federation::enrolled(&AGENCIES);
-    federation.nodes.iter().for_each(|node| prepare(node, ""));
+    federation.nodes.iter().for_each(prepare);
     rehearsal::register(&federation);
     federation.serve_nodes();
     let regress = |extra_arguments: &[&str]| {
         federation.aggregator.call(&[&["regress", FORMULA, "toy"][..], extra_arguments].concat())
     };
-    eventually("every agency is available for queries", SHORT_TIMEOUT, || {
-        let plan = regress(&["--plan"]);
-        // The command prints "without" for each agency that it has to leave out.
-        if plan.code == Some(0) && !plan.stderr.contains("without") {
-            Ok(())
-        } else {
-            Err(plan.stderr)
-        }
-    });
+    let wait_for_all_agencies = |epsilon: &str| {
+        eventually("every agency is available for queries", SHORT_TIMEOUT, || {
+            let plan = regress(&["--plan", "--epsilon", epsilon]);
+            // The command prints "without" for each agency that it has to leave out.
+            if plan.code == Some(0) && !plan.stderr.contains("without") {
+                Ok(())
+            } else {
+                Err(plan.stderr)
+            }
+        });
+    };
+    wait_for_all_agencies("2");
 
     // No budget is spent on a formula that does not match the dataset cards, or on an analysis that the agencies'
     // policies do not allow.
@@ -109,12 +112,12 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     regress(&["--agency-effects"]).refused(&["agency_effects"]);
     assert!(federation.nodes.iter().all(|node| node.charges().is_empty()));
 
-    // The nodes' noise has no seed. At epsilon 2, it would make about one run in fifteen withhold its estimates.
-    let first = regress(&["--epsilon", "3.5", "--format", "json"]);
+    // The nodes' noise has no seed and may withhold estimates, so only the results without noise are compared below.
+    let first = regress(&["--epsilon", "2", "--format", "json"]);
     let job = job_of(&first.stderr);
     let result = first.ok();
     let epsilon = serde_json::from_str::<Value>(&result).unwrap()["epsilon"].as_f64().unwrap();
-    assert!((3.45..=3.5).contains(&epsilon), "{epsilon}");
+    assert!((1.95..=2.0).contains(&epsilon), "{epsilon}");
 
     let simulate = || Command::new(binaries::path(Program::Simulate));
     let verified = call(simulate().args(["verify", "--run"]).arg(federation.export(&job))).ok();
@@ -130,7 +133,7 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     }
 
     // Repeating the request returns the stored result, and so does a lookup by the job's identifier.
-    assert_eq!(regress(&["--epsilon", "3.5", "--format", "json"]).ok(), result);
+    assert_eq!(regress(&["--epsilon", "2", "--format", "json"]).ok(), result);
     assert_eq!(
         federation.aggregator.call(&["regress", "--job", &job, "--format", "json"]).ok(),
         result
@@ -154,10 +157,18 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
         "--data",
     ];
     let exact = estimates_and_errors(&call(simulate().args(local).arg(&data)).ok());
-    let noisy = estimates_and_errors(&result);
+    for node in &federation.nodes {
+        node.edit("policy.toml", |policy| format!("exact_analyses = true\n{policy}"));
+    }
+    wait_for_all_agencies("none");
+    let real = estimates_and_errors(&regress(&["--epsilon", "none", "--format", "json"]).ok());
+    assert_eq!(real.len(), 3);
     // The two results list their last two terms in opposite order, because the dataset card lists green before blue.
-    for ((estimate, error), (truth, _)) in noisy.iter().zip([exact[0], exact[2], exact[1]]) {
-        assert!((estimate - truth).abs() < 6.0 * error, "{noisy:?} against {exact:?}");
+    for (found, expected) in real.iter().zip([exact[0], exact[2], exact[1]]) {
+        assert!(
+            (found.0 - expected.0).abs().max((found.1 - expected.1).abs()) < 1e-6,
+            "{real:?} against {exact:?}"
+        );
     }
 
     derived_variables_and_overlap_weights_run_at_the_nodes(&federation);

@@ -119,23 +119,16 @@ fn assert_valid_dcat(file: &Path) {
         println!("skipped in part: there is no DCAT-US schema at {}", schema.display());
         return;
     }
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::interpreter_with("jsonschema", "dcat.txt", temporary) else {
+    let Some(python) = python::interpreter() else {
         return;
     };
     let script = python::folder().join("schemas/check_dcat.py");
     call(Command::new(python).arg(script).arg(schema).arg(file)).ok();
 }
 
-/// Validates a dataset description in Croissant format with the reference library `mlcroissant`, whose dependencies
-/// take minutes to install.
+/// Validates a dataset description in Croissant format with the reference library `mlcroissant`.
 fn assert_valid_croissant(file: &Path) {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped in part: only `cargo xtask test --all` installs mlcroissant");
-        return;
-    }
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::interpreter_with("mlcroissant", "croissant.txt", temporary) else {
+    let Some(python) = python::interpreter() else {
         return;
     };
     call(Command::new(python).arg(python::folder().join("schemas/check_croissant.py")).arg(file))

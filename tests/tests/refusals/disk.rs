@@ -2,7 +2,6 @@
 //! with its remedy, and the job resumes after the repair. One job's storage failure does not affect other jobs.
 
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
@@ -89,8 +88,7 @@ fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
 /// A database trigger simulates a write failure that affects only one job.
 #[test]
 fn storage_failure_of_one_job_fails_only_that_job() {
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::interpreter_with("sqlite3", "accounting.txt", temporary) else {
+    let Some(python) = python::interpreter() else {
         return;
     };
     let mut federation = Federation::start(&AGENCIES);

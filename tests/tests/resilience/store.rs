@@ -252,6 +252,7 @@ fn check_wrong_credentials_are_refused(federation: &Federation, settings: &str) 
 }
 
 #[test]
+#[ignore = "slow: it needs an S3 server"]
 fn a_job_trains_with_its_models_in_a_bucket() {
     let Some(server) = S3::start().unwrap() else { return };
     let objects =

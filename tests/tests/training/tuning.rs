@@ -203,6 +203,7 @@ fn conversations(seed: usize) -> String {
 /// transformers trainer in bfloat16. A round takes longer than `train_seconds`, so the job completes only if the nodes'
 /// reports of progress renew the deadline.
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn nodes_with_both_trainers_tune_smollm2_on_conversations_with_privacy() {
     let Some(trainer) =
         std::env::var("TRIBUTARY_TRANSFORMERS_TRAINER").ok().filter(|_| trainer_is_built())

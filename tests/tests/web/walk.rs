@@ -4,7 +4,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 use std::{env, fs};
@@ -12,9 +12,6 @@ use std::{env, fs};
 use serde_json::Value;
 use tributary_tests::call::call_within;
 use tributary_tests::python;
-
-/// The modules that the scripts import, one per required package.
-const MODULES: &str = "axe_playwright_python, playwright";
 
 /// Environment variable with the path of the browser to use. If it is unset, the PATH is searched for [`BROWSERS`].
 const BROWSER: &str = "TRIBUTARY_CHROMIUM";
@@ -41,8 +38,7 @@ pub fn prepare() -> Option<BrowserDriver> {
         println!("skipped: there is no Chromium on the PATH, and {BROWSER} names none");
         return None;
     };
-    let python =
-        python::interpreter_with(MODULES, "portal.txt", Path::new(env!("CARGO_TARGET_TMPDIR")))?;
+    let python = python::interpreter()?;
     Some(BrowserDriver { browser, python })
 }
 

@@ -5,10 +5,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use tributary_launcher::python::Venv;
 
 use super::child;
 use crate::support::repo::Repo;
-use crate::support::venv::Venv;
 
 /// Timeout for an installation. PyTorch and its libraries take several gigabytes.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(60 * 60);
@@ -56,8 +56,8 @@ pub const OPACUS: Peer = Peer {
 impl Peer {
     /// Creates the virtual environment in `out` unless a complete one exists, and returns its Python interpreter.
     pub fn install(&self, repo: &Repo, out: &Path) -> Result<PathBuf> {
-        let requirements = &[self.scripts(repo).join(self.requirements)];
-        let venv = Venv { name: self.name, requirements, no_deps_package: None, probe: self.probe };
+        let requirements = &self.scripts(repo).join(self.requirements);
+        let venv = Venv { name: self.name, requirements, pip_options: &[], probe: self.probe };
         venv.ensure(&out.join(self.venv), |step, command| {
             let name = format!("{}-{step}", self.venv);
             let result = child::run(command, &out.join("logs"), &name, INSTALL_TIMEOUT);
@@ -86,8 +86,9 @@ impl Peer {
 mod tests {
     use std::fs;
 
+    use tributary_launcher::python::STAMP;
+
     use super::*;
-    use crate::support::venv::STAMP;
 
     fn requirements(peer: &Peer) -> String {
         let benchmarks_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../benchmarks");

@@ -19,6 +19,17 @@ pub struct Program {
     pub folder: PathBuf,
 }
 
+/// One test.
+#[derive(Debug)]
+pub struct Test<'a> {
+    /// The program that contains it.
+    pub program: &'a Program,
+    /// Its module path and name.
+    pub name: String,
+    /// Whether it is marked `#[ignore]`.
+    pub is_ignored: bool,
+}
+
 impl Program {
     /// Returns a command that runs the program in the same folder and environment as cargo does.
     pub fn command(&self) -> Command {
@@ -27,11 +38,21 @@ impl Program {
         command
     }
 
-    /// Lists the names of the program's tests.
-    pub fn tests(&self) -> Result<Vec<String>> {
-        let list = capture(self.command().args(["--list", "--format", "terse"]))?;
+    fn test_names(&self, options: &[&str]) -> Result<Vec<String>> {
+        let list = capture(self.command().args(["--list", "--format", "terse"]).args(options))?;
         Ok(list.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
     }
+}
+
+/// Lists the tests of all programs.
+pub fn list_tests(programs: &[Program]) -> Result<Vec<Test<'_>>> {
+    let mut tests = Vec::new();
+    for program in programs {
+        let ignored = program.test_names(&["--ignored"])?;
+        let names = program.test_names(&[])?.into_iter();
+        tests.extend(names.map(|name| Test { program, is_ignored: ignored.contains(&name), name }));
+    }
+    Ok(tests)
 }
 
 /// The test programs in the messages that `cargo build --tests` writes with `--message-format=json`.

@@ -6,23 +6,17 @@ use std::process::Command;
 use anyhow::Result;
 use tributary_flights::files;
 
-use super::Step;
-use crate::support::command::{capture, run_in_terminal};
+use super::steps::Step;
+use crate::support::command::capture;
 use crate::support::repo::Repo;
-use crate::support::venv::Venv;
 
 /// The file that lists the legacy files exempt from these checks, one per line.
 const UNCHECKED: &str = "tests/python/unchecked.txt";
 
-const REQUIREMENTS: &str = "tests/python/requirements/lint.txt";
-
 /// Installs ruff and mypy if they are missing, and returns the steps that run them.
 pub(super) fn steps(repo: &Repo) -> Result<Vec<Step>> {
     let root = repo.root();
-    let (requirements, probe) = (&[root.join(REQUIREMENTS)], "import mypy, ruff");
-    let venv = Venv { name: "ruff and mypy", requirements, no_deps_package: None, probe };
-    let python =
-        venv.ensure(&root.join("target/lint-venv"), |_, command| run_in_terminal(command))?;
+    let python = tributary_launcher::python::interpreter(root)?;
     let listing = ["ls-files", "--cached", "--others", "--exclude-standard", "*.py"];
     let all = capture(Command::new("git").args(listing).current_dir(root))?;
     let checked = checked_files(&all, &files::read_text(&root.join(UNCHECKED))?);

@@ -13,22 +13,30 @@ use crate::support::ui;
 #[derive(Debug, Default)]
 pub(super) struct Timings {
     steps: Vec<StepTime>,
+    /// The text that precedes the titles of the current part's steps.
+    prefix: String,
 }
 
 #[derive(Debug)]
 struct StepTime {
-    title: &'static str,
+    title: String,
     elapsed: Duration,
     /// The time of all child processes that ended during the step, including installations in the background.
     processor: Duration,
 }
 
 impl Timings {
+    /// Labels the following steps with a part's name.
+    pub(super) fn begin_part(&mut self, name: &str) {
+        self.prefix = format!("{name}: ");
+    }
+
     /// Runs a step and records its times, whether or not it succeeds.
-    pub(super) fn measure<T>(&mut self, title: &'static str, step: impl FnOnce() -> T) -> T {
+    pub(super) fn measure<T>(&mut self, title: &str, step: impl FnOnce() -> T) -> T {
         let (start, processor_before) = (Instant::now(), processor_time_of_children());
         let result = step();
         let processor = processor_time_of_children().saturating_sub(processor_before);
+        let title = format!("{}{title}", self.prefix);
         self.steps.push(StepTime { title, elapsed: start.elapsed(), processor });
         result
     }
@@ -37,16 +45,16 @@ impl Timings {
 impl fmt::Display for Timings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let total = StepTime {
-            title: "total",
+            title: "total".to_owned(),
             elapsed: self.steps.iter().map(|step| step.elapsed).sum(),
             processor: self.steps.iter().map(|step| step.processor).sum(),
         };
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         writeln!(f, "Times on {cores} cores of {}:", processor_name())?;
-        write!(f, "  {:26} {:>12} {:>12}", "step", "elapsed", "processor")?;
+        write!(f, "  {:36} {:>12} {:>12}", "step", "elapsed", "processor")?;
         for StepTime { title, elapsed, processor } in self.steps.iter().chain([&total]) {
             let [elapsed, processor] = [*elapsed, *processor].map(ui::format_duration);
-            write!(f, "\n  {title:26} {elapsed:>12} {processor:>12}")?;
+            write!(f, "\n  {title:36} {elapsed:>12} {processor:>12}")?;
         }
         Ok(())
     }

@@ -10,7 +10,6 @@ use anyhow::Result;
 use tributary_flights::python::runs;
 
 use crate::support::command::capture;
-use crate::support::repo::Repo;
 
 /// Environment variable that names the browser for the web tests.
 const BROWSER_VARIABLE: &str = "TRIBUTARY_CHROMIUM";
@@ -29,13 +28,27 @@ pub fn install_faketime() {
     }
 }
 
-/// Installs the tools that only `cargo xtask test --all` needs: Node.js, QEMU, promtool, Helm, R and an S3 server.
-pub fn install_for_long_tests() {
+/// Installs Node.js for the identity provider in the sign-in tests.
+pub fn install_node() {
     if !runs("npm", &["--version"]) {
         install_if_possible(
             "Node.js, for the identity provider in the sign-in tests",
             &["nodejs", "npm"],
         );
+    }
+}
+
+/// Installs R into `target/tools/bin`.
+pub fn install_r(root: &Path) {
+    let packages = ["r-base", "r-jsonlite", "r-sandwich", "r-survival"];
+    install_from_conda(&root.join("target").join("tools"), "Rscript", "--version", &packages);
+}
+
+/// Installs QEMU and Slurm, and puts promtool, Helm and SeaweedFS into `target/tools/bin`. Debian lacks Helm and
+/// SeaweedFS, and may have promtool only in the Prometheus server's package, which would start a service if installed.
+pub fn install_infrastructure(root: &Path) {
+    if !runs("slurmctld", &["-V"]) {
+        install_if_possible("Slurm, for the test of sweeps on a cluster", &["slurm-wlm"]);
     }
     if !(runs("debootstrap", &["--version"]) && runs("qemu-system-x86_64", &["--version"])) {
         install_if_possible(
@@ -43,23 +56,8 @@ pub fn install_for_long_tests() {
             &["debootstrap", "qemu-system-x86", "e2fsprogs"],
         );
     }
-    if let Ok(repo) = Repo::locate() {
-        install_tools(repo.root());
-    }
-}
-
-/// Installs promtool, R, Helm and SeaweedFS into `target/tools/bin`, for the tests of alert rules, the R guide, Helm
-/// charts and S3 buckets. Debian lacks Helm and SeaweedFS, and may have promtool only in the Prometheus server's
-/// package, which would start a service if installed.
-fn install_tools(root: &Path) {
     let tools = root.join("target").join("tools");
     install_from_conda(&tools, "helm", "--help", &["kubernetes-helm"]);
-    install_from_conda(
-        &tools,
-        "Rscript",
-        "--version",
-        &["r-base", "r-jsonlite", "r-sandwich", "r-survival"],
-    );
     install_s3_server(root);
     if is_missing(&tools, "promtool", "--version") {
         let unpacked = unpack("promtool", &tools).or_else(|_| unpack("prometheus", &tools));

@@ -4,7 +4,6 @@ pub mod command;
 pub mod machine;
 pub mod repo;
 pub mod ui;
-pub mod venv;
 pub mod watch;
 
 pub use tributary_launcher::interrupt;

@@ -2,7 +2,7 @@
 
 use tributary_data::Assets;
 use tributary_job::family::{ImageShape, ModelSpec};
-use tributary_training::{Trainer, conformance};
+use tributary_training::Trainer;
 
 use super::*;
 
@@ -21,7 +21,7 @@ fn passes_the_conformance_suite() {
     .map(|(model, inputs, outputs)| (ModelSpec::Cnn(model), inputs, outputs));
     // `cargo xtask test --all` runs the remaining models.
     let count = if std::env::var_os("TRIBUTARY_ALL").is_some() { models.len() } else { 1 };
-    conformance::suite_with_separate_unit_path(
+    tributary_conformance::suite_with_separate_unit_path(
         &|model, inputs, outputs| crate::trainer(model, inputs, outputs, &Assets::none()).unwrap(),
         &models[..count],
     );

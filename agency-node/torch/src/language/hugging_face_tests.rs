@@ -123,6 +123,7 @@ fn compare_with_peft(python: &Path, folder: &Path, logits: &[f32]) -> Value {
 
 /// The `transformers` library writes the base models, and both the libtorch and the plain Rust trainer read them.
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn adapter_logits_match_peft_for_every_encoder_kind() {
     let Some(python) = python() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -157,6 +158,7 @@ fn adapter_logits_match_peft_for_every_encoder_kind() {
 }
 
 #[test]
+#[ignore = "slow: it needs PyTorch"]
 fn released_adapter_logits_match_peft() {
     use LoraTarget::{Down, Key, Output, Query, Up, Value as Values};
     let Some(python) = python() else { return };

@@ -300,38 +300,7 @@ impl Trainer for ReferenceTrainer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::conformance::LabelKind;
     use tributary_job::family;
-    use tributary_job::spec::LabelSpec;
-
-    #[test]
-    fn passes_the_conformance_suite() {
-        crate::conformance::suite(&|model, inputs, outputs| {
-            Box::new(ReferenceTrainer::new(model, inputs, outputs))
-        });
-    }
-
-    #[test]
-    fn passes_the_conformance_suite_for_every_label_kind() {
-        let mut weighted = LabelSpec::binary("y", "1", "0");
-        weighted.class_weights = [("1".to_owned(), 4.0)].into();
-        for (label, label_kind) in [
-            // Class weights are scaled to a maximum of 1, so negative records have the weight 1/4.
-            (weighted, LabelKind::Weighted(0.25)),
-            (LabelSpec::number("y", 0.0, 1.0), LabelKind::Number),
-            (LabelSpec::count("y", 9.0), LabelKind::Count),
-        ] {
-            let data = DataSpec::new(label, Vec::new());
-            let make = |model: &ModelSpec, inputs, outputs| -> Box<dyn Trainer> {
-                let target = Target::from_spec(&data).unwrap();
-                Box::new(ReferenceTrainer {
-                    target,
-                    ..ReferenceTrainer::new(model, inputs, outputs)
-                })
-            };
-            crate::conformance::suite_for_labels(&make, label_kind);
-        }
-    }
 
     #[test]
     fn logistic_gradient_matches_a_hand_computation() {

@@ -7,7 +7,7 @@ use std::thread;
 
 use super::*;
 use crate::batch::{Batch, Rows};
-use crate::trainer::{Trainer, TrainerError};
+use crate::trainer::{Batches, Trainer, TrainerError};
 use crate::{Compute, ReferenceTrainer};
 use tributary_data::Assets;
 use tributary_job::family;
@@ -70,12 +70,41 @@ fn serve_in_thread(assets: Assets) -> Arc<ProcessPool> {
     Arc::new(ProcessPool::connected(client_socket))
 }
 
+/// The same batch for several steps.
+struct Repeated<'a>(Batch<'a>, std::ops::Range<u32>);
+
+impl Batches for Repeated<'_> {
+    fn max_rows(&self) -> usize {
+        self.0.len()
+    }
+
+    fn next(&mut self) -> Result<Option<Batch<'_>>, TrainerError> {
+        Ok(self.1.next().map(|_| self.0))
+    }
+}
+
+/// The conformance suite covers the local trainer, and the remote one with the real trainer program.
 #[test]
-fn remote_trainer_passes_the_conformance_suite() {
-    let process = serve_in_thread(Assets::none());
-    crate::conformance::suite(&|model, inputs, outputs| {
-        Box::new(RemoteTrainer::open(process.clone(), model, inputs, outputs).unwrap())
-    });
+fn remote_trainer_returns_exactly_what_the_local_one_computes() {
+    let model = ModelSpec::Mlp(family::Mlp { hidden: vec![5] });
+    let numbers = |count: usize| (0..count).map(|index| (index as f32).sin()).collect::<Vec<_>>();
+    let values = numbers(3 * 4);
+    let rows = Rows::new(&values, 4).unwrap();
+    let records = Batch::new(rows, &[0.0, 2.0, 1.0]).unwrap();
+    let persons = Batch::with_units(rows, records.labels(), &[1, 2]).unwrap();
+    let results = |trainer: &mut dyn Trainer| {
+        let mut parameters = numbers(trainer.dimension());
+        assert!(trainer.try_local_sgd(&mut parameters, 0.1, &mut Repeated(records, 0..3)).unwrap());
+        (
+            [records, persons]
+                .map(|batch| trainer.clipped_gradient_sum(&parameters, &batch, 0.1).unwrap()),
+            trainer.gradient_sum(&parameters, &records).unwrap(),
+            trainer.predict(&parameters, rows).unwrap(),
+            trainer.predict(&parameters[1..], rows).unwrap_err(),
+        )
+    };
+    let mut remote = RemoteTrainer::open(serve_in_thread(Assets::none()), &model, 4, 3).unwrap();
+    assert_eq!(results(&mut remote), results(&mut ReferenceTrainer::new(&model, 4, 3)));
 }
 
 #[test]

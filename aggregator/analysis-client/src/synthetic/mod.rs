@@ -3,13 +3,10 @@
 
 mod card;
 mod dates;
-mod fit;
 mod folder;
 mod measurement;
-mod random;
 mod report;
 mod rows;
-mod sample;
 #[cfg(test)]
 mod tests;
 
@@ -20,13 +17,12 @@ use anyhow::{Context as _, bail, ensure};
 use tributary_analysis_rounds::Analysis;
 use tributary_analysis_rounds::marginals::{MAX_COLUMNS, MarginalColumn, Marginals};
 use tributary_arguments::SharedOption as _;
+use tributary_mixture::{Mixture, Random};
 
 use self::card::SyntheticCard;
-use self::fit::Mixture;
 use self::folder::OutputFolder;
 pub use self::folder::read_declared_sizes;
 use self::measurement::{MAX_LOCAL_LIST, Measurement};
-use self::random::Random;
 pub(crate) use self::report::summary;
 use self::report::{WrittenFile, WrittenOutput};
 use self::rows::{Layout, MAX_ROWS, RowWriter};

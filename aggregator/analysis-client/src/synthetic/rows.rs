@@ -2,14 +2,12 @@
 
 use anyhow::ensure;
 use tributary_analysis_rounds::marginals::Counts;
+use tributary_mixture::{Discrete, Mixture, Random, Sampler, Value};
 use tributary_value::spreadsheet::is_formula;
 
 use super::card::SyntheticCard;
 use super::dates::Notation;
-use super::fit::Mixture;
 use super::measurement::Measurement;
-use super::random::{Discrete, Random};
-use super::sample::{Sampler, Value};
 
 /// Maximum total number of rows over all agencies.
 pub(super) const MAX_ROWS: u32 = 10_000_000;

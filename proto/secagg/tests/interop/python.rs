@@ -1,6 +1,5 @@
 //! Locates a Python interpreter, and runs the Python implementation of the node as a child process.
 
-use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
@@ -11,58 +10,12 @@ pub fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/interop")
 }
 
-/// Returns a `python3` with the packages of `requirements.txt`, creating a virtual environment if necessary. Returns
-/// `None` if that fails, unless `TRIBUTARY_REQUIRE_PYTHON=1` makes it a test failure.
+/// Returns the interpreter of the tests' environment, or `None` if the test is skipped.
 pub fn python() -> Option<&'static Path> {
-    static FOUND: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    match FOUND.get_or_init(find_python) {
-        Ok(path) => Some(path),
-        Err(why) => {
-            let required = std::env::var_os("TRIBUTARY_REQUIRE_PYTHON").is_some_and(|is| is == "1");
-            assert!(!required, "TRIBUTARY_REQUIRE_PYTHON is set, but {why}");
-            println!("skipped: {why}");
-            None
-        }
-    }
-}
-
-fn find_python() -> Result<PathBuf, String> {
-    let system = PathBuf::from("python3");
-    if has_modules(&system) {
-        return Ok(system);
-    }
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    fs::create_dir_all(temporary).map_err(|error| error.to_string())?;
-    // Several test programs may run this concurrently.
-    let lock = File::create(temporary.join("interop-venv.lock")).map_err(|e| e.to_string())?;
-    lock.lock().map_err(|error| error.to_string())?;
-    let venv_dir = temporary.join("interop-venv");
-    let venv_python =
-        venv_dir.join(if cfg!(windows) { "Scripts/python.exe" } else { "bin/python3" });
-    if !has_modules(&venv_python) {
-        let mut venv = Command::new(&system);
-        run_checked(
-            venv.args(["-m", "venv"]).arg(&venv_dir),
-            "python3 cannot create a virtual environment",
-        )?;
-        let mut pip = Command::new(&venv_python);
-        pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r"]);
-        run_checked(pip.arg(folder().join("requirements.txt")), "pip cannot install the packages")?;
-    }
-    Ok(venv_python)
-}
-
-fn has_modules(python: &Path) -> bool {
-    let import = "import cryptography.hazmat.primitives.ciphers.aead";
-    run_checked(Command::new(python).args(["-c", import]), "").is_ok()
-}
-
-fn run_checked(command: &mut Command, error_context: &str) -> Result<(), String> {
-    match command.output() {
-        Ok(output) if output.status.success() => Ok(()),
-        Ok(output) => Err(format!("{error_context}: {}", String::from_utf8_lossy(&output.stderr))),
-        Err(error) => Err(format!("{error_context}: {error}")),
-    }
+    static FOUND: OnceLock<PathBuf> = OnceLock::new();
+    let python =
+        tributary_launcher::python::interpreter_or_skip(&folder().join("../..")).unwrap()?;
+    Some(FOUND.get_or_init(|| python))
 }
 
 pub fn program(python: &Path, script: &str) -> Command {

@@ -15,15 +15,10 @@ use super::summary::{Status, TestResult};
 use crate::check::programs::Program;
 use crate::support::{interrupt, ui};
 
-/// The start of the reason in `#[ignore = "..."]` that marks a test for `cargo xtask test --all`.
-const SLOW: &str = "slow";
-
 /// Tests of one program.
 pub(super) struct Batch<'a> {
     pub(super) program: &'a Program,
     tests: Vec<String>,
-    /// Whether tests run even if they are marked `#[ignore]`.
-    runs_ignored: bool,
 }
 
 /// What one process did.
@@ -39,24 +34,14 @@ struct Transcript {
 
 impl<'a> Batch<'a> {
     pub(super) fn new(program: &'a Program, tests: Vec<String>) -> Self {
-        Self { program, tests, runs_ignored: false }
+        Self { program, tests }
     }
 
     /// Returns exactly one result for each test.
     pub(super) fn run(&self, settings: &Settings<'_>) -> Result<Vec<TestResult>> {
         let transcript = self.execute(settings)?;
         interrupt::check()?;
-        let mut results = Vec::new();
-        for result in self.interpret(transcript, settings)? {
-            let is_slow = matches!(&result.status, Status::Skipped(why) if why.starts_with(SLOW));
-            if is_slow && settings.includes_slow && !self.runs_ignored {
-                let slow = Self { tests: vec![result.name], runs_ignored: true, ..*self };
-                results.extend(slow.run(settings)?);
-            } else {
-                results.push(result);
-            }
-        }
-        Ok(results)
+        self.interpret(transcript, settings)
     }
 
     fn interpret(
@@ -99,8 +84,8 @@ impl<'a> Batch<'a> {
     fn execute(&self, settings: &Settings<'_>) -> Result<Transcript> {
         let mut command = self.program.command();
         command.args(["--test-threads=1", "--show-output", "--exact"]).args(&self.tests);
-        command.args(self.runs_ignored.then_some("--include-ignored"));
-        command.envs(settings.variables.iter().copied()).stdin(Stdio::null());
+        command.arg("--include-ignored");
+        command.envs(settings.variables.iter().cloned()).stdin(Stdio::null());
         // Merge both streams, because a crash is reported on standard error.
         let (reader, writer) = std::io::pipe().context("cannot create a pipe")?;
         command.stdout(writer.try_clone().context("cannot duplicate a pipe")?).stderr(writer);

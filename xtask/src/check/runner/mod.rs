@@ -16,8 +16,8 @@ use std::time::Duration;
 use anyhow::Result;
 
 use self::batch::Batch;
-pub use self::summary::Summary;
-use super::programs::Program;
+pub use self::summary::{Summary, Totals};
+use super::programs::Test;
 use crate::support::interrupt;
 
 /// Maximum number of tests in a batch.
@@ -34,28 +34,24 @@ const COMPUTE_BOUND_PACKAGES: [&str; 3] = ["simulate", "tributary-simulator", "t
 /// How the tests are run.
 pub struct Settings<'a> {
     /// Environment variables of the tests.
-    pub variables: &'a [(&'a str, &'a str)],
-    /// Whether the tests marked `#[ignore = "slow"]` run too.
-    pub includes_slow: bool,
+    pub variables: &'a [(&'a str, String)],
     /// The time after which a test is killed and counted as failed.
     pub timeout: Duration,
 }
 
-/// Runs the tests that `includes` selects by package and test name. A failing test does not stop the others.
+/// Runs tests, whether or not they are marked `#[ignore]`. A failing test does not stop the others.
 ///
 /// # Errors
 /// If a test program cannot be started, or the user interrupts the run.
-pub fn run(
-    programs: &[Program],
-    settings: &Settings<'_>,
-    includes: &dyn Fn(&str, &str) -> bool,
-) -> Result<Summary> {
+pub fn run(tests: &[Test<'_>], settings: &Settings<'_>) -> Result<Summary> {
+    let is_short = |test: &Test<'_>| !test.is_ignored && test.program.package != END_TO_END_PACKAGE;
+    let groups = tests.chunk_by(|a, b| a.program == b.program && is_short(a) && is_short(b));
     let mut batches = Vec::new();
-    for program in programs {
-        let batch_size = if program.package == END_TO_END_PACKAGE { 1 } else { MAX_BATCH_SIZE };
-        let mut tests = program.tests()?;
-        tests.retain(|test| includes(&program.package, test));
-        batches.extend(tests.chunks(batch_size).map(|tests| Batch::new(program, tests.to_vec())));
+    for tests in groups.flat_map(|group| group.chunks(MAX_BATCH_SIZE)) {
+        batches.push(Batch::new(
+            tests[0].program,
+            tests.iter().map(|test| test.name.clone()).collect(),
+        ));
     }
     batches.sort_by_key(|batch| (!is_federation(batch), !is_compute_bound(batch)));
     // Use `cores + 1` workers, because federation tests often wait. One more thread, not counted in `workers`, runs

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use crate::support::ui;
 
 /// Number of slowest tests that are listed at the end.
-const SLOWEST_TESTS_SHOWN: usize = 15;
+const SLOWEST_TESTS_SHOWN: usize = 30;
 
 /// How a test ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,14 +55,17 @@ impl Summary {
         Self { tests }
     }
 
-    /// Returns the number of tests that failed.
-    pub fn failed(&self) -> usize {
-        self.count(|status| matches!(status, Status::Failed(_)))
-    }
-
-    /// Formats the totals as `N passed, N failed, N skipped`.
-    pub fn totals(&self) -> String {
-        format!("{} passed, {} failed, {} skipped", self.passed(), self.failed(), self.skipped())
+    /// Counts the results.
+    pub fn totals(&self) -> Totals {
+        let mut totals = Totals::default();
+        for test in &self.tests {
+            match &test.status {
+                Status::Passed => totals.passed += 1,
+                Status::Failed(_) => totals.failed += 1,
+                Status::Skipped(reason) => *totals.skips.entry(reason.clone()).or_default() += 1,
+            }
+        }
+        totals
     }
 
     /// Formats the slowest tests, the output of those that failed, and libtest's summary line.
@@ -76,39 +81,54 @@ impl Summary {
                 _ = writeln!(text, "\n== FAILED: {package} {name}\n{output}");
             }
         }
-        let verdict = if self.failed() == 0 { "ok" } else { "FAILED" };
+        let totals = self.totals();
+        let verdict = if totals.failed == 0 { "ok" } else { "FAILED" };
         format!(
             "{text}\ntest result: {verdict}. {} passed; {} failed; {} ignored; 0 measured; 0 filtered out; finished in \
              {:.2}s",
-            self.passed(),
-            self.failed(),
-            self.skipped(),
+            totals.passed,
+            totals.failed,
+            totals.skipped(),
             duration.as_secs_f64()
         )
     }
+}
 
-    /// Formats each reason for skipping with the number of tests that it applies to, most frequent first.
-    pub fn skip_reasons(&self) -> Vec<String> {
-        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        for test in &self.tests {
-            if let Status::Skipped(reason) = &test.status {
-                *counts.entry(reason).or_default() += 1;
-            }
+/// The numbers of tests that passed, failed and were skipped.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Totals {
+    passed: usize,
+    pub failed: usize,
+    /// The number of skipped tests for each reason.
+    skips: BTreeMap<String, usize>,
+}
+
+impl Totals {
+    /// Adds the results of further tests.
+    pub fn add(&mut self, other: &Self) {
+        self.passed += other.passed;
+        self.failed += other.failed;
+        for (reason, count) in &other.skips {
+            *self.skips.entry(reason.clone()).or_default() += count;
         }
-        let mut counts = Vec::from_iter(counts);
-        counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-        counts.into_iter().map(|(reason, count)| format!("{count:5}  {reason}")).collect()
-    }
-
-    fn passed(&self) -> usize {
-        self.count(|status| *status == Status::Passed)
     }
 
     fn skipped(&self) -> usize {
-        self.count(|status| matches!(status, Status::Skipped(_)))
+        self.skips.values().sum()
     }
+}
 
-    fn count(&self, is_counted: fn(&Status) -> bool) -> usize {
-        self.tests.iter().filter(|test| is_counted(&test.status)).count()
+impl fmt::Display for Totals {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (reason, count) in &self.skips {
+            writeln!(f, "{count} skipped: {reason}")?;
+        }
+        write!(
+            f,
+            "tests: {} passed, {} failed, {} skipped",
+            self.passed,
+            self.failed,
+            self.skipped()
+        )
     }
 }

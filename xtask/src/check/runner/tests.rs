@@ -4,6 +4,7 @@ use std::process::Command;
 
 use super::summary::Status;
 use super::*;
+use crate::check::programs::{Program, list_tests};
 
 const SAMPLE_TESTS: &str = r#"
 #[test] fn a_passes() { println!("3 rows skipped: not a reason") }
@@ -12,7 +13,6 @@ const SAMPLE_TESTS: &str = r#"
 #[test] fn d_crashes() { std::process::abort() }
 #[test] fn e_hangs() { loop { std::thread::park() } }
 #[test] #[ignore = "slow: takes minutes"] fn f_is_slow() {}
-#[test] #[ignore = "a measurement"] fn g_measures() { panic!() }
 #[test] fn h_starts_a_program() { std::process::Command::new("echo").arg("hello").status().unwrap(); }
 "#;
 
@@ -33,25 +33,32 @@ fn every_test_is_counted_once_as_passed_failed_or_skipped() {
     let folder = tempfile::tempdir().unwrap();
     let programs = [compile_sample(folder.path())];
     let timeout = Duration::from_secs(600);
-    let settings = Settings { variables: &[("WHY", "because")], includes_slow: false, timeout };
+    let settings = Settings { variables: &[("WHY", "because".into())], timeout };
+    let select = |includes: fn(&Test<'_>) -> bool| -> Vec<_> {
+        list_tests(&programs).unwrap().into_iter().filter(includes).collect()
+    };
     let has_failed_with = |summary: &Summary, name: &str, words: &str| matches!(status(summary, name), Status::Failed(output) if output.contains(words));
 
-    let summary = run(&programs, &settings, &|_, test| test != "e_hangs").unwrap();
-    assert_eq!(summary.totals(), "2 passed, 2 failed, 3 skipped");
-    assert!(has_failed_with(&summary, "d_crashes", "ended abnormally"), "{summary:?}");
+    let summary =
+        run(&select(|test| !test.is_ignored && test.name != "e_hangs"), &settings).unwrap();
     assert_eq!(
-        summary.skip_reasons(),
-        ["    1  a measurement", "    1  slow: takes minutes", "    1  there is no R"]
+        summary.totals().to_string(),
+        "1 skipped: there is no R\ntests: 2 passed, 2 failed, 1 skipped"
     );
+    assert!(has_failed_with(&summary, "d_crashes", "ended abnormally"), "{summary:?}");
+    let mut totals = summary.totals();
 
-    let settings = Settings { includes_slow: true, ..settings };
-    let summary = run(&programs, &settings, &|_, test| !test.starts_with(['d', 'e'])).unwrap();
-    assert_eq!(summary.totals(), "3 passed, 1 failed, 2 skipped");
+    let summary = run(&select(|test| !test.name.starts_with(['d', 'e'])), &settings).unwrap();
+    totals.add(&summary.totals());
+    assert_eq!(
+        totals.to_string(),
+        "2 skipped: there is no R\ntests: 5 passed, 3 failed, 2 skipped"
+    );
     assert_eq!(*status(&summary, "f_is_slow"), Status::Passed);
     assert!(has_failed_with(&summary, "c_fails", "because"), "{summary:?}");
 
     let settings = Settings { timeout: Duration::from_millis(200), ..settings };
-    let summary = run(&programs, &settings, &|_, test| test == "e_hangs").unwrap();
+    let summary = run(&select(|test| test.name == "e_hangs"), &settings).unwrap();
     assert!(has_failed_with(&summary, "e_hangs", "timed out"), "{summary:?}");
 }
 

@@ -6,7 +6,7 @@ use serde_json::json;
 use tributary_data::Assets;
 use tributary_job::family::ModelSpec;
 use tributary_job::family::graph::Graph;
-use tributary_training::{Rows, Trainer, conformance};
+use tributary_training::{Rows, Trainer};
 
 use super::{GraphTrainer, clipped_sum_of_rows, distance, graph, norm};
 
@@ -107,7 +107,7 @@ fn frozen_and_fine_tuned_bases_pass_conformance() {
     let folder = tempfile::tempdir().unwrap();
     for is_frozen in [true, false] {
         let (network, assets) = network_with_base(&folder, is_frozen);
-        conformance::suite_without_oracle(
+        tributary_conformance::suite_without_oracle(
             &|model, inputs, outputs| crate::trainer(model, inputs, outputs, &assets).unwrap(),
             &[(ModelSpec::Graph(network), WIDTH, 2)],
         );

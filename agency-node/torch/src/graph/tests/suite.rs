@@ -5,7 +5,7 @@ use serde_json::json;
 use tributary_data::Assets;
 use tributary_job::family::graph::Target;
 use tributary_job::family::{Graph, ModelSpec};
-use tributary_training::{Trainer, conformance};
+use tributary_training::Trainer;
 
 use super::{GraphTrainer, graph};
 use crate::graph::gradient_strategy;
@@ -80,7 +80,7 @@ fn passes_the_conformance_suite() {
     .map(|(model, outputs)| (ModelSpec::Graph(model), 5, outputs));
     // `cargo xtask test --all` runs the remaining models.
     let count = if std::env::var_os("TRIBUTARY_ALL").is_some() { models.len() } else { 1 };
-    conformance::suite_with_separate_unit_path(
+    tributary_conformance::suite_with_separate_unit_path(
         &|model, inputs, outputs| crate::trainer(model, inputs, outputs, &Assets::none()).unwrap(),
         &models[..count],
     );

@@ -1,31 +1,13 @@
-//! Tests of the image trainer: conformance, input validation and independence of the thread count.
+//! Tests of the image trainer: input validation and independence of the thread count.
 
-use tributary_job::family::{Family as _, ImageShape, ModelSpec};
+use tributary_job::family::{Family as _, ImageShape};
 
 use super::*;
 use crate::batch::{Batch, MICROBATCH, Rows};
-use crate::conformance;
 
 fn model(height: u32, width: u32, input_channels: u32, channels: &[u32], kernel: u32) -> Cnn {
     let image = ImageShape { height, width, channels: input_channels };
     Cnn { image, channels: channels.to_vec(), kernel, pool: 2, microbatch: 32 }
-}
-
-#[test]
-fn passes_the_conformance_suite() {
-    // Each case is (model, values per image, logits).
-    let models = [
-        (model(6, 6, 2, &[4], 3), 72, 3),
-        (model(8, 7, 1, &[3], 3), 56, 1),
-        (model(10, 9, 1, &[3, 2], 2), 90, 2),
-        (model(12, 12, 1, &[18, 5], 3), 144, 2),
-    ];
-    let models = models.map(|(model, inputs, outputs)| (ModelSpec::Cnn(model), inputs, outputs));
-    let make = |model: &ModelSpec, inputs, outputs| {
-        let ModelSpec::Cnn(model) = model else { panic!("expected a convolutional network") };
-        image_trainer(model, inputs, outputs, NonZeroUsize::MIN).unwrap()
-    };
-    conformance::suite_for_models(&make, &models);
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! Tests of the Cox trainer against worked examples, the conformance suite and the partial likelihood estimator.
+//! Tests of the Cox trainer against worked examples and the partial likelihood estimator.
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
 use tributary_job::Normalisation;
-use tributary_job::family::{Family as _, ModelSpec};
+use tributary_job::family::Family as _;
 
 use super::*;
 use crate::evaluate;
@@ -13,18 +13,6 @@ use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, Scaling, Transform};
 
 fn model(intervals: &[f64]) -> Cox {
     Cox { intervals: intervals.to_vec() }
-}
-
-#[test]
-fn cox_trainer_passes_the_conformance_suite() {
-    crate::conformance::suite_for_models(
-        &|model, inputs, _| match model {
-            ModelSpec::Cox(model) => Box::new(CoxTrainer::new(model, inputs).unwrap()),
-            other => panic!("{other:?}"),
-        },
-        &[(&[0.5, 1.0, 4.0][..], 6), (&[2.0], 3)]
-            .map(|(intervals, inputs)| (ModelSpec::Cox(model(intervals)), inputs, 1)),
-    );
 }
 
 #[test]

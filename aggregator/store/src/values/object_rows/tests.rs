@@ -125,6 +125,7 @@ async fn sweep_deletes_only_objects_unreferenced_for_a_day() {
 }
 
 #[tokio::test]
+#[ignore = "slow: it needs an S3 server"]
 async fn a_real_bucket_passes_the_conformance_suite_and_refuses_a_wrong_key() {
     let Some(mut server) = S3::start().unwrap() else { return };
     let endpoint = server.endpoint();

@@ -1,0 +1,27 @@
+# Runs the suite that every change must pass.
+name: ci
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    # As root on Debian, `cargo xtask test` installs the databases, the browser and the other programs that tests start.
+    container: rust:bookworm
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: apt-get update && apt-get install -y --no-install-recommends python3-pip python3-venv
+      - run: rustup component add clippy rustfmt
+      - uses: mamba-org/setup-micromamba@v2
+      - run: .ci/run

@@ -1,0 +1,41 @@
+//! Runs the Python package's tests that need PyTorch, in the environment that `cargo xtask check-hf` installs.
+
+use std::path::Path;
+
+use tributary_tests::python;
+
+fn run(scripts: &[&str]) {
+    match std::env::var_os("TRIBUTARY_HF_PYTHON") {
+        Some(interpreter) => python::run_package_tests(Path::new(&interpreter), scripts),
+        None => println!("skipped: `cargo xtask check-hf` runs this"),
+    }
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn custom_model_guide_produces_a_learning_curve() {
+    run(&["test_own_model.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn exported_networks_compute_what_pytorch_computes() {
+    run(&[
+        "test_export.py",
+        "test_export_base.py",
+        "test_export_jobs.py",
+        "test_export_refusals.py",
+    ]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn the_transformers_trainer_agrees_with_peft() {
+    run(&["test_transformers_trainer.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn tuned_models_agree_with_transformers() {
+    run(&["test_tuning.py"]);
+}

@@ -1,0 +1,93 @@
+//! Installs what the tests of a part need, and tells them about it through environment variables.
+
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use anyhow::Result;
+use serde::Deserialize;
+use tributary_flights::files;
+use tributary_launcher::python::{self, Venv};
+
+use crate::setup::apt;
+use crate::support::command::capture;
+use crate::support::repo::Repo;
+
+/// Environment variables of tests.
+pub(super) type Variables = Vec<(&'static str, String)>;
+
+/// Python code that downloads a sentence encoder, and prints its folder.
+const DOWNLOAD_ENCODER: &str = "from huggingface_hub import snapshot_download\n\
+    print(snapshot_download('sentence-transformers/all-MiniLM-L6-v2', \
+    allow_patterns=['config.json', 'tokenizer*.json', 'vocab.txt', 'model.safetensors']))";
+
+/// A group of third-party programs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Tool {
+    Browser,
+    Databases,
+    Infrastructure,
+    Node,
+    Pytorch,
+    R,
+    Services,
+}
+
+/// Installs the Python packages and `tools`. The returned variables make a test fail, instead of being skipped, if it
+/// does not find what has been installed.
+pub(super) fn install(repo: &Repo, tools: &[Tool]) -> Result<Variables> {
+    python::interpreter(repo.root())?;
+    let mut variables = vec![flag("TRIBUTARY_REQUIRE_PYTHON")];
+    for tool in tools {
+        match tool {
+            Tool::Browser => apt::install_browser(),
+            Tool::Databases => {
+                variables
+                    .extend(apt::install_databases().then(|| flag("TRIBUTARY_REQUIRE_POSTGRES")));
+            }
+            Tool::Infrastructure => apt::install_infrastructure(repo.root()),
+            Tool::Node => apt::install_node(),
+            Tool::Pytorch => variables.extend(install_pytorch(repo)?),
+            Tool::R => apt::install_r(repo.root()),
+            Tool::Services => {
+                apt::install_syslog();
+                apt::install_faketime();
+                apt::install_workflow_linter(repo.root());
+            }
+        }
+    }
+    Ok(variables)
+}
+
+/// Returns a variable that is set to 1.
+pub(super) fn flag(name: &'static str) -> (&'static str, String) {
+    (name, "1".to_owned())
+}
+
+/// Installs PyTorch, transformers and PEFT, and a script that starts the transformers trainer from its sources.
+fn install_pytorch(repo: &Repo) -> Result<Variables> {
+    let venv = Venv {
+        name: "PyTorch, transformers and PEFT (several gigabytes)",
+        requirements: &repo.root().join("tests/python/requirements-torch.txt"),
+        // pip's cache would hold another three gigabytes.
+        pip_options: &["--no-cache-dir"],
+        probe: "import huggingface_hub",
+    };
+    let folder = repo.root().join("target/hf-venv");
+    let python = venv.ensure(&folder, |_, command| python::run_quietly(command))?;
+    let encoder = capture(Command::new(&python).args(["-c", DOWNLOAD_ENCODER]))?;
+    let trainer = folder.join("transformers-trainer");
+    let script = format!(
+        "#!/bin/sh\nPYTHONPATH='{}' exec '{}' -m tributary.transformers_trainer \"$@\"\n",
+        repo.root().join("python/src").display(),
+        python.display()
+    );
+    files::write(&trainer, script)?;
+    std::fs::set_permissions(&trainer, PermissionsExt::from_mode(0o755))?;
+    Ok(vec![
+        flag("TRIBUTARY_REQUIRE_HF"),
+        ("TRIBUTARY_HF_PYTHON", python.display().to_string()),
+        ("TRIBUTARY_MINILM", encoder.trim().to_owned()),
+        ("TRIBUTARY_TRANSFORMERS_TRAINER", trainer.display().to_string()),
+    ])
+}
