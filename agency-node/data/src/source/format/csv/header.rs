@@ -202,15 +202,12 @@ fn find_header_candidate(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
 pub(super) fn header_delimiter(lines: &[&[u8]]) -> u8 {
     let first = lines.first().copied().unwrap_or_default();
     let first_line_delimiter = best_delimiter(first);
-    let closing_line = lines.iter().skip(1).position(|line| has_open_quote(line));
-    match closing_line.and_then(|at| lines.get(..at + 2)) {
-        Some(all)
-            if has_open_quote(first) && split_cells(first, first_line_delimiter).len() == 1 =>
-        {
-            best_delimiter(&all.join(&b'\n'))
-        }
-        _ => first_line_delimiter,
+    if !has_open_quote(first) || split_cells(first, first_line_delimiter).len() != 1 {
+        return first_line_delimiter;
     }
+    let closing_line = lines.iter().skip(1).position(|line| has_open_quote(line));
+    let header = closing_line.and_then(|at| lines.get(..at + 2));
+    header.map_or(first_line_delimiter, |all| best_delimiter(&all.join(&b'\n')))
 }
 
 /// Returns the delimiter that splits a line into the most cells.
