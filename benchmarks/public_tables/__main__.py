@@ -2,7 +2,7 @@
 
     python -m benchmarks.public_tables PROGRAMS [--half held-out] [--seed 1] [--tables 300] [--all-formats]
 
-PROGRAMS is the folder of `simulate`. Needs the packages in tests/python/requirements.txt. With `Rscript` on the PATH,
+PROGRAMS is the folder of `simulate`. Needs the packages in tests/python/requirements/dev.txt. With `Rscript` on the PATH,
 R writes its own files; otherwise they are imitated. The exit code is 1 if a target is missed.
 """
 

@@ -1,6 +1,6 @@
 """Writes `reference.csv`, the epsilons that Google's dp-accounting gives for the mechanisms of `oracle.rs`.
 
-    pip install -c tests/python/requirements.txt dp-accounting
+    pip install -c tests/python/requirements/dev.txt dp-accounting
     python dp/tests/reference.py
 """
 

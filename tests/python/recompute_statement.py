@@ -63,7 +63,8 @@ def shares(adversary, parameters):
 
 def epsilon(claims, adversary, order):
     """A unit is held out or trained on, and only releases about its own part tell of it."""
-    return max(of_unit(claims, adversary, order, part) for part in ("trained", "held-out"))
+    parts = {entry["part"] for entry in claims["releases"] if "part" in entry} or {"trained"}
+    return max(of_unit(claims, adversary, order, part) for part in parts)
 
 
 def of_unit(claims, adversary, order, part):

@@ -15,7 +15,7 @@ use crate::call::call_within;
 /// Time limit for one file of the Python package's tests.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
-/// Returns an interpreter with the packages of `tests/python/requirements.txt`, or `None` if the test is skipped.
+/// Returns an interpreter with the packages of `tests/python/requirements/dev.txt`, or `None` if the test is skipped.
 ///
 /// # Panics
 /// If they cannot be installed and `TRIBUTARY_REQUIRE_PYTHON=1` is set.

@@ -73,7 +73,7 @@ impl Venv<'_> {
 pub fn interpreter(root: &Path) -> Result<PathBuf> {
     let venv = Venv {
         name: "the Python packages for development",
-        requirements: &root.join("tests/python/requirements.txt"),
+        requirements: &root.join("tests/python/requirements/dev.txt"),
         // The file lists every dependency, and few of the installed modules are ever imported.
         pip_options: &["--no-deps", "--no-compile"],
         probe: "import pip",

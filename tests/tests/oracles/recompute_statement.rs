@@ -73,6 +73,7 @@ pub(crate) fn recompute(python: &Path, statement: &str) -> Output {
 }
 
 #[test]
+#[ignore = "slow: dp-accounting composes many privacy loss distributions"]
 fn another_accountant_agrees_within_one_per_cent() {
     let Some(python) = python::interpreter() else { return };
     for (compact, accountant) in [
@@ -88,18 +89,16 @@ fn another_accountant_agrees_within_one_per_cent() {
         // The script prints one verdict for each of the statement's four adversaries.
         assert_eq!(stdout.lines().filter(|line| line.ends_with(", agrees")).count(), 4, "{stdout}");
     }
-    let statement = statement(None, Accountant::Losses);
+    let mut understated = statement(None, Accountant::Losses);
 
     // An epsilon that is understated by 2 % is detected for each adversary.
-    for i in 0..4 {
-        let mut understated = statement.clone();
-        let claim = &mut understated.claims.as_mut().unwrap().adversaries[i];
+    for claim in &mut understated.claims.as_mut().unwrap().adversaries {
         claim.guarantee.as_mut().unwrap().epsilon.epsilon *= 0.98;
-        let output = recompute(&python, &serde_json::to_string(&understated).unwrap());
-        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-        assert_eq!(output.status.code(), Some(1), "{i}: {stdout}");
-        assert!(stdout.contains("DISAGREES"), "{i}: {stdout}");
     }
+    let output = recompute(&python, &serde_json::to_string(&understated).unwrap());
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert_eq!(output.status.code(), Some(1), "{stdout}");
+    assert_eq!(stdout.matches("DISAGREES").count(), 4, "{stdout}");
 }
 
 /// Returns dp-accounting's epsilon against an aggregator with colluding agencies, after asserting that it agrees with
@@ -113,6 +112,7 @@ fn recomputed_epsilon(python: &Path, job: &JobPrivacy) -> f64 {
 }
 
 #[test]
+#[ignore = "slow: dp-accounting composes many privacy loss distributions"]
 fn default_noise_gives_statistics_and_evaluation_their_shares_of_the_target_epsilon() {
     let Some(python) = python::interpreter() else { return };
     let toy = include_str!("../../../simulations/scenarios/toy-job.toml");

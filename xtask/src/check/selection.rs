@@ -15,6 +15,10 @@ const BUILD_FILES: [&str; 4] = ["Cargo.toml", "Cargo.lock", ".cargo", "rust-tool
 const STATIC_CHECKS: [&str; 4] =
     ["architecture", "docs::configuration", "docs::documents", "docs::readme"];
 
+/// The package of the executables. It depends on nearly every crate, and its tests run whole commands, so only a change
+/// to its own files selects it.
+const EXECUTABLES_PACKAGE: &str = "simulate";
+
 /// The folder of the end-to-end crate's test modules.
 const END_TO_END_FOLDER: &str = "tests/tests";
 
@@ -92,7 +96,8 @@ impl Workspace {
         }
         // A dev-dependency affects a crate's own tests, but not the crate's dependants.
         let affected = self.packages.iter().filter(|package| package.uses(&rebuilt, true));
-        touched.extend(affected.map(|package| package.name.as_str()));
+        let affected = affected.map(|package| package.name.as_str());
+        touched.extend(affected.filter(|name| *name != EXECUTABLES_PACKAGE));
         touched.remove(END_TO_END_PACKAGE);
         let modules = changed.iter().filter_map(|file| end_to_end_module(file));
         Selection {
@@ -154,6 +159,7 @@ mod tests {
             package("dp", "dp", "serde", None),
             package("store", "store", "job", Some("dev")),
             package("server", "server", "store", None),
+            package(EXECUTABLES_PACKAGE, "cli", "sim", None),
             package(END_TO_END_PACKAGE, "tests", "sim", None),
         ];
         let metadata = json!({ "workspace_root": "/r", "packages": packages }).to_string();
@@ -174,6 +180,7 @@ mod tests {
     #[test]
     fn changed_file_selects_its_innermost_crate_and_changed_tests_select_no_dependants() {
         assert_eq!(crates(&["sim/program/src/main.rs"]), ["program"]);
+        assert_eq!(crates(&["cli/tests/run.rs"]), [EXECUTABLES_PACKAGE]);
         assert_eq!(crates(&["dp/tests/oracle.rs"]), ["dp"]);
         assert!(crates(&["dp-notes.md", "simulations/a.rs", "README.md"]).is_empty());
     }
@@ -187,8 +194,8 @@ mod tests {
     #[test]
     fn a_changed_build_file_selects_every_crate() {
         for file in ["Cargo.lock", "Cargo.toml", ".cargo/config.toml"] {
-            // All seven crates except the end-to-end crate are selected.
-            assert_eq!(crates(&[file]).len(), 6, "{file}");
+            // All eight crates except the end-to-end crate are selected.
+            assert_eq!(crates(&[file]).len(), 7, "{file}");
         }
     }
 

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 /// The size in gigabytes of the build, the Python packages and libtorch.
-const BUILD_GIGABYTES: f64 = 8.0;
+const BUILD_GIGABYTES: f64 = 7.0;
 
 /// The space in gigabytes for the tests' temporary files.
 const SCRATCH_GIGABYTES: f64 = 2.0;

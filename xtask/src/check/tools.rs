@@ -68,7 +68,7 @@ pub(super) fn flag(name: &'static str) -> (&'static str, String) {
 fn install_pytorch(repo: &Repo) -> Result<Variables> {
     let venv = Venv {
         name: "PyTorch, transformers and PEFT (several gigabytes)",
-        requirements: &repo.root().join("tests/python/requirements-torch.txt"),
+        requirements: &repo.root().join("tests/python/requirements/torch.txt"),
         // pip's cache would hold another three gigabytes.
         pip_options: &["--no-cache-dir"],
         probe: "import huggingface_hub",

@@ -15,6 +15,10 @@ use super::summary::{Status, TestResult};
 use crate::check::programs::Program;
 use crate::support::{interrupt, ui};
 
+/// Tests already occupy every core, so the thread pools of numerical libraries must not spin while they wait.
+const THREAD_VARIABLES: [(&str, &str); 2] =
+    [("OMP_WAIT_POLICY", "PASSIVE"), ("OPENBLAS_NUM_THREADS", "1")];
+
 /// Tests of one program.
 pub(super) struct Batch<'a> {
     pub(super) program: &'a Program,
@@ -85,7 +89,10 @@ impl<'a> Batch<'a> {
         let mut command = self.program.command();
         command.args(["--test-threads=1", "--show-output", "--exact"]).args(&self.tests);
         command.arg("--include-ignored");
-        command.envs(settings.variables.iter().cloned()).stdin(Stdio::null());
+        command
+            .envs(THREAD_VARIABLES)
+            .envs(settings.variables.iter().cloned())
+            .stdin(Stdio::null());
         // Merge both streams, because a crash is reported on standard error.
         let (reader, writer) = std::io::pipe().context("cannot create a pipe")?;
         command.stdout(writer.try_clone().context("cannot duplicate a pipe")?).stderr(writer);
