@@ -13,7 +13,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    # As root on Debian, `cargo xtask test` installs the databases, the browser and the other programs that tests start.
+    # As root on Debian, the run installs the databases, the browser and the other programs that tests start.
     container: rust:bookworm
     timeout-minutes: 90
     steps:

@@ -74,6 +74,10 @@ def build_wheel(
         os.environ["TRIBUTARY_NO_RPATH"] = "1"
     arguments = os.environ.get("MATURIN_PEP517_ARGS", "")
     os.environ["MATURIN_PEP517_ARGS"] = f"--profile {profile} --locked {arguments}"
+    wrapper = ROOT / ".cargo" / "lint-while-building"
+    if not os.access(wrapper, os.X_OK):
+        # A source distribution stores no file as executable, and cargo starts the compiler through this one.
+        wrapper.chmod(0o755)
     keep_programs_in_place()
     SCRIPTS.mkdir(parents=True, exist_ok=True)
     # Another build of the same checkout must not change the programs while they are packed.

@@ -157,16 +157,12 @@ class Conformance(unittest.TestCase):
         self.assertGreater(len(results), 40)
         self.assertEqual({each["check_name"]: each["exception"] for each in results if each["status"] == "failed"}, {})
 
-    def test_without_noise_every_check_passes(self):
+    def test_every_check_passes(self):
         for estimator in (FederatedClassifier, FederatedRegressor):
             with self.subTest(estimator):
                 self.check(estimator(epsilon=None, rounds=30))
-
-    @unittest.skipUnless(os.environ.get("TRIBUTARY_ALL"), "`cargo xtask test --all` runs it")
-    def test_with_the_default_noise_every_check_passes(self):
-        for estimator in (FederatedClassifier, FederatedRegressor):
-            with self.subTest(estimator):
-                self.check(estimator())
+                if os.environ.get("TRIBUTARY_ALL"):
+                    self.check(estimator())
 
 
 if __name__ == "__main__":

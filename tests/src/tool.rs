@@ -8,7 +8,7 @@ pub fn find(name: &str) -> Option<PathBuf> {
     search(name, env::var_os("TRIBUTARY_ALL").is_some())
 }
 
-/// Finds a program on the `PATH`, or among those that every run of `cargo xtask test` installs.
+/// Finds a program on the `PATH`, or among those that `.ci/run` installs.
 pub fn find_installed(name: &str) -> Option<PathBuf> {
     search(name, true)
 }

@@ -5,12 +5,14 @@ use std::process::Command;
 
 use tributary_tests::call::call;
 
-use super::graph::{declared, metadata};
+use super::graph::{PLATFORM, declared, metadata};
 
 /// Returns each package that a build compiles, followed by its features.
 fn compiled_packages(selection: &[&str]) -> BTreeSet<String> {
     let mut tree = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     tree.args(["tree", "--locked", "--color=never", "--prefix=none", "--format={p} {f}"]);
+    // Without a target, the tree merges a build script's copy of a package with the program's copy.
+    tree.args(["--target", PLATFORM]);
     let listing = call(tree.args(selection).current_dir(tributary_tests::root())).ok();
     listing.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
 }

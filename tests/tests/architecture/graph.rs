@@ -11,7 +11,7 @@ use serde::Deserialize;
 pub type Edges = BTreeMap<String, BTreeSet<String>>;
 
 /// The platform whose dependencies are checked, so that those of other platforms need not be downloaded.
-const PLATFORM: &str = "x86_64-unknown-linux-gnu";
+pub const PLATFORM: &str = "x86_64-unknown-linux-gnu";
 
 /// The part of the `cargo metadata` output that the rules need.
 #[derive(Deserialize)]

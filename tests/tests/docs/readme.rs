@@ -57,7 +57,10 @@ fn the_python_example_of_the_readme_prints_what_it_shows() {
     let block =
         |language: &str| text.split_once(&format!("```{language}\n"))?.1.split("```").next();
     let mut command = Command::new(python);
-    command.args(["-c", block("python").unwrap()]).current_dir(&root);
+    // numpy is the only required dependency of the Python package, so the optional ones are hidden.
+    let optional = "'pandas polars pyarrow matplotlib scipy sklearn tqdm'.split()";
+    let hide = format!("import sys; sys.modules.update(dict.fromkeys({optional}))\n");
+    command.args(["-c", &(hide + block("python").unwrap())]).current_dir(&root);
     command.env("PYTHONPATH", root.join("python/src"));
     command.env("TRIBUTARY_SIMULATE", binaries::path(Program::Simulate));
     let outcome = call_within(&mut command, tributary_tests::JOB_TIMEOUT);

@@ -19,7 +19,7 @@ const HEAD: &str = "\
 
 This page lists each [guarantee](promises.md) or attack, the safeguard for it, and the tests of that safeguard. It is generated
 from [tests/tests/evidence](../../tests/tests/evidence/) by a test, which fails if a listed test no longer exists.
-Each name links to the test's crate; `cargo test NAME` in that folder runs it.
+Each name links to the test's crate; `cargo test NAME -- --include-ignored` in that folder runs it.
 ";
 
 const PARTS: [&str; 10] = [

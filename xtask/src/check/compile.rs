@@ -5,6 +5,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
+use tributary_flights::files;
 
 use super::programs::{self, Program};
 use crate::support::command::{build, capture, cargo, describe};
@@ -46,7 +47,16 @@ impl Compiler<'_> {
     /// Builds all targets, and fails if any has a warning. `.cargo/lint-while-building` runs clippy as the compiler, and
     /// cargo repeats the stored warnings of a target that is up to date.
     pub(super) fn lint(self, packages: &Packages) -> Result<()> {
-        self.build("--all-targets", packages)?;
+        for program in programs::parse_cargo_messages(&self.build("--all-targets", packages)?)? {
+            // Clippy lists its variable among the inputs of everything that it compiles.
+            ensure!(
+                files::read_text(&program.path.with_extension("d"))?
+                    .contains("env-dep:CLIPPY_ARGS"),
+                "the tests of {} were compiled without clippy: run `rustup component add clippy` and \
+                 `cargo clean --workspace`, and do not set RUSTC_WORKSPACE_WRAPPER",
+                program.package
+            );
+        }
         let mut replay =
             self.command(&["build", "--all-targets", "--message-format=json"], packages);
         ensure!(!has_warning(&capture(&mut replay)?), "lints failed; the warnings are above");
@@ -126,5 +136,7 @@ mod tests {
             }
             write(file, clean);
         }
+        write(".cargo/config.toml", "");
+        assert!(lint().unwrap_err().to_string().contains("compiled without clippy"));
     }
 }

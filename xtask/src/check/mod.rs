@@ -81,7 +81,7 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     for &part in &selected {
         match record.pass(&part.name) {
             Some(pass) if args.all && commit.as_ref() == Some(&pass.commit) => {
-                println!("Part {} has already passed at this commit.", part.name);
+                println!("Part {0} has already {pass}; `--part {0}` runs it again.", part.name);
                 totals.add(&pass.totals);
             }
             _ => pending.push(part),
@@ -131,7 +131,7 @@ fn run_quick(compiler: Compiler<'_>, base: Option<&str>) -> Result<()> {
     let mut timings = Timings::default();
     let totals = part::run_quick(compiler, base, &mut timings)?;
     println!(
-        "\n{timings}\n\nLeft to `.ci/run`: all other tests, and the documentation site.\n\n{totals}"
+        "\n{timings}\n\nLeft to `.ci/run`: all other tests and lints, and the documentation site.\n\n{totals}"
     );
     require_no_failure(totals).map(drop)
 }
@@ -148,7 +148,7 @@ fn print_parts<'a>(heading: &str, parts: impl Iterator<Item = &'a Part>, record:
         if suite.replace(part.suite) != Some(part.suite) {
             println!("\n{heading} `{}`:", part.suite.command());
         }
-        let passed = record.pass(&part.name).map(|pass| format!(" (passed at {})", pass.commit));
+        let passed = record.pass(&part.name).map(|pass| format!(" ({pass})"));
         println!("  {:13} {}{}", part.name, part.about, passed.unwrap_or_default());
     }
 }

@@ -69,7 +69,8 @@ pub(super) fn run_quick(
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         println!("{title}: {}", if names.is_empty() { "none".into() } else { names.join(", ") });
     }
-    compiler.has_torch &= selection.crates.contains(TORCH_PACKAGE);
+    // Other crates' tests start the trainer program if it exists, so it must not be stale.
+    compiler.has_torch &= selection.crates.contains(TORCH_PACKAGE) || repo.libtorch_link().exists();
     set_up(compiler, timings)?;
     if changes.files.iter().any(|file| file.extension().is_some_and(|kind| kind == "py")) {
         python::steps(repo)?.into_iter().try_for_each(|step| step.run(timings))?;
@@ -81,7 +82,7 @@ pub(super) fn run_quick(
     let programs = compiler.build_tests(&packages)?;
     let mut tests = programs::list_tests(&programs)?;
     tests.retain(|test| !test.is_ignored && selection.includes(&test.program.package, &test.name));
-    run_tests(&tests, &Variables::new(), TEST_TIMEOUT, timings)
+    run_tests(&tests, &tools::install(repo, &[])?, TEST_TIMEOUT, timings)
 }
 
 fn set_up(compiler: Compiler<'_>, timings: &mut Timings) -> Result<()> {

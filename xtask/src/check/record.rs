@@ -1,6 +1,7 @@
 //! Records at which commit each part has passed, so that `cargo xtask test --all` can resume.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -22,6 +23,12 @@ pub(super) struct Record {
 pub(super) struct Pass {
     pub commit: String,
     pub totals: Totals,
+}
+
+impl fmt::Display for Pass {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "passed at {}, {} skipped", self.commit, self.totals.skipped())
+    }
 }
 
 impl Record {

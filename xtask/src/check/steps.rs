@@ -63,8 +63,7 @@ pub(super) fn lint_rust(
     let repo = compiler.repo;
     ensure!(
         is_installed(repo, "fmt") && is_installed(repo, "clippy"),
-        "rustfmt or clippy is missing: run `rustup component add rustfmt clippy`, and then `cargo clean --workspace`, \
-         because code that is already compiled has not been linted"
+        "rustfmt or clippy is missing: run `rustup component add rustfmt clippy`"
     );
     Step { title: "format", command: cargo(repo, ["fmt", "--all", "--check"]) }.run(timings)?;
     timings.measure("all targets, with clippy", || compiler.lint(packages))

@@ -113,7 +113,8 @@ impl Totals {
         }
     }
 
-    fn skipped(&self) -> usize {
+    /// Returns the number of skipped tests.
+    pub fn skipped(&self) -> usize {
         self.skips.values().sum()
     }
 }
