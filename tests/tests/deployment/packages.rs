@@ -2,7 +2,7 @@
 //! packages in a temporary root directory or an emulated machine. `tests/guides` has the scripts that follow the guides.
 //!
 //! The packages contain this test run's programs. Without Python, pip or `dpkg`, a test that needs the missing tool is
-//! skipped with a message. With `TRIBUTARY_REQUIRE_PYTHON=1`, a missing Python or pip is a failure.
+//! skipped with a message, or fails if `TRIBUTARY_REQUIRE_PYTHON=1` is set.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -36,11 +36,7 @@ pub(super) fn has_tool(tool: &str, args: &[&str]) -> bool {
         return true;
     }
     let required = std::env::var_os("TRIBUTARY_REQUIRE_PYTHON").is_some_and(|is| is == "1");
-    assert!(
-        !(required && tool == "python3"),
-        "TRIBUTARY_REQUIRE_PYTHON is set, but `{tool} {}` fails",
-        args.join(" ")
-    );
+    assert!(!required, "TRIBUTARY_REQUIRE_PYTHON is set, but `{tool} {}` fails", args.join(" "));
     println!("skipped: `{tool} {}` fails", args.join(" "));
     false
 }
