@@ -212,6 +212,17 @@ fn person_of_the_card_is_the_default_privacy_unit() {
 }
 
 #[test]
+fn an_identifier_with_a_zero_fraction_is_the_same_person_as_at_a_node() {
+    let count = |suffix: &str| {
+        let visits = table("who,x", 4000, |row| format!("{}{},1", row / 2, ["", suffix][row % 2]));
+        let query = "SELECT COUNT(*) FROM t";
+        let options = ["query", "--seed", "1", "--format", "csv", "--person", "who", query];
+        Folder::new(&[&visits, &visits, &visits]).try_run(&options).unwrap().stdout
+    };
+    assert_eq!(count(".0"), count(""));
+}
+
+#[test]
 fn card_may_state_only_the_event_and_a_misspelt_column_is_named() {
     let status = |row: usize| if row % 4 < 1 + row / 20 * 2 { "muerto" } else { "vivo" };
     let folder =

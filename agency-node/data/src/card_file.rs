@@ -49,14 +49,17 @@ pub fn is_card_file(path: &Path) -> bool {
     path.to_string_lossy().to_lowercase().ends_with(CARD_FILE_SUFFIX)
 }
 
+/// Whether the text of a card states that it was read from the records.
+pub fn is_from_records(text: &str) -> bool {
+    let keys = text.trim_start_matches('\u{feff}').parse::<toml::Table>().unwrap_or_default();
+    keys.get(FROM_RECORDS_KEY).is_some_and(|value| value.as_bool() != Some(false))
+}
+
 fn parse(path: &Path, text: std::io::Result<String>) -> Result<CardFile, CardFileError> {
     let error = |problem: String| CardFileError { path: path.to_owned(), problem };
     let text = text.map_err(|cause| error(cause.to_string()))?;
     let codebook = Codebook::from_toml(&text).map_err(|cause| error(cause.to_string()))?;
-    let keys = text.trim_start_matches('\u{feff}').parse::<toml::Table>().unwrap_or_default();
-    let is_from_records =
-        keys.get(FROM_RECORDS_KEY).is_some_and(|value| value.as_bool() != Some(false));
-    Ok(CardFile { path: path.to_owned(), codebook, is_from_records })
+    Ok(CardFile { path: path.to_owned(), codebook, is_from_records: is_from_records(&text) })
 }
 
 #[cfg(test)]

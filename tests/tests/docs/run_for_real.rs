@@ -62,7 +62,7 @@ const AGENCIES: [Agency; 5] = [
 const ROSTER_PROMPT: &str = "The fingerprint that all agencies have confirmed";
 
 /// The prompts of `node setup` without a codebook that precede the roster confirmation, each with its answer.
-const INTERVIEW: [(&str, &str); 21] = [
+const INTERVIEW: [(&str, &str); 22] = [
     ("Path of the table file", "visits.csv"),
     ("[visits]", ""),
     // The prompt is repeated until the answer names a column.
@@ -80,6 +80,8 @@ const INTERVIEW: [(&str, &str); 21] = [
     ("Contact's email", "data@agency.example"),
     // GRU is the Data Use Ontology's code for general research use.
     ("Permitted use", "GRU"),
+    // By default, nothing is taken from a card that was read from the records.
+    ("Are all of them public knowledge [no]", ""),
     ("Column sex (values)", "female, male"),
     // This range has the wrong syntax, so the prompt is repeated.
     ("Column days (numbers)", "0-30"),
@@ -164,6 +166,11 @@ fn without_a_codebook_the_prompts_describe_persons_dates_and_spellings() {
         "visits.csv",
         "patient,sex,days,admitted\np1,F,4,2021-01-31\np1,F,5,2021-02-01\np2,M,9,2026-03-04\n",
     );
+    fixture.write(
+        "visits.card.toml",
+        "from_records = true\ncolumns.days = { about = '9 = leprosy', missing = ['leprosy'] }\n\
+         columns.sex.category = { values = ['F', 'leprosy'], codes = ['1', '2'] }\n",
+    );
     let mut terminal = Terminal::start(
         "tributary node setup a.invitation --data-dir a --no-serve",
         fixture.path(),
@@ -180,6 +187,7 @@ fn without_a_codebook_the_prompts_describe_persons_dates_and_spellings() {
         &card,
         &["person = \"patient\"", "[columns.patient]\nhidden = true", "2024-12-31"],
     );
+    assert!(!card.contains("leprosy"), "{card}");
     let checks = fixture.failed_checks("node", "a");
     assert!(
         checks.starts_with("values steward "),
@@ -235,6 +243,9 @@ fn five_differently_spelled_tables_give_the_true_count_after_eleven_commands() {
     });
     for (agency, terminal) in AGENCIES.iter().zip(&mut terminals) {
         terminal.type_line("export.csv");
+        if ["doe", "hhs"].contains(&agency.name) {
+            terminal.expect("This match was read from the records");
+        }
         for answer in agency.mapping {
             terminal.answer("Use this mapping", answer);
         }

@@ -179,3 +179,41 @@ fn every_way_to_protect_persons_answers_a_query_whatever_the_table_holds() {
     fixture.write("d.csv", "patient,sex,age\np1,?,old\n");
     assert!((count(&format!("--records-per-person 2 {women}")) - 2000.0).abs() < 400.0);
 }
+
+#[test]
+fn a_script_maps_no_column_by_its_values_until_the_agency_states_the_rule() {
+    let fixture = SetupFixture::new();
+    let _aggregator = fixture.serve();
+    fixture.write("visits.card.toml", CODEBOOK);
+    fixture.write("visits.csv", "group,age\nfemale,30\nfemale,35\nmale,41\n");
+    let options = "--codebook visits.card.toml --accept-mapping";
+    let rule = "[columns.sex]\nfrom = \"group\"";
+    let setup = fixture.setup("a", "a", &format!("{options} {PUBLISH}"));
+    expect_words("setup", &setup.stderr, &["read from the records", "NOT applied", rule]);
+    let card = "tributary node dataset card visits --data-dir a";
+    let lists_sex = || fixture.run(&format!("{card} --show")).ok().contains("columns.sex");
+    assert!(!lists_sex());
+    fixture.write("mapping.toml", rule);
+    fixture.run("tributary node dataset map visits --mapping mapping.toml --data-dir a").ok();
+    fixture.run(&format!("{card} {options}")).ok();
+    assert!(lists_sex());
+}
+
+#[test]
+fn two_spellings_of_an_identifier_are_reported_with_and_without_a_card() {
+    let fixture = SetupFixture::new();
+    let _aggregator = fixture.serve();
+    fixture.write("good.csv", "patient,x\nkq7,1\nkq7,2\nkq8,3\n");
+    let warning = "patient: 1 (33.3 %) of the identifiers differ from another only in spelling";
+    for (node, card) in [("a", ""), ("b", "--card card.toml")] {
+        fixture.write("visits.csv", "patient,x\nkq7,1\nKQ7,2\nkq8,3\n");
+        let setup = fixture.setup(node, node, &format!("--person patient {card}"));
+        expect_words("setup", &setup.stderr, &[warning]);
+        fixture
+            .run(&format!("tributary node dataset check visits --data-dir {node}"))
+            .refused(&[warning]);
+        let [fix] = &table_fixes(&fixture, node)[..] else { panic!("expected one problem") };
+        fixture.run(&fix.replace("NEW-EXPORT", "good.csv")).ok();
+        assert_eq!(table_fixes(&fixture, node), [""; 0]);
+    }
+}

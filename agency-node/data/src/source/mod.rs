@@ -38,6 +38,7 @@ pub use self::names::{Names, column_key};
 use self::non_records::{AllColumns, SkipRows, SkippingTable};
 pub use self::part::Part;
 use self::restored::TypeRestoringTable;
+pub use self::restored::restore_numbers;
 pub use self::row::{Cell, Defect, Number, Row};
 pub use self::table::{Notes, SkippedRows, Structure, Table, UnmappedCodes, WholeRow};
 pub use self::text_file::detected_part;

@@ -12,6 +12,13 @@ use super::batch::CellLayout;
 use super::{Batch, Cell, ColumnType, ColumnTypes, Number, Row, Table, Zone};
 use crate::error::DataError;
 
+/// Reads columns of an unregistered table as a node reads those that hold numbers, so that `1001.0` is `1001`.
+pub fn restore_numbers(table: Box<dyn Table>, columns: Vec<String>) -> Box<dyn Table> {
+    let types = columns.into_iter().map(|column| (column, ColumnType::Numbers)).collect();
+    let zone = table.zone();
+    Box::new(TypeRestoringTable::new(table, ColumnTypes::new(&types), zone))
+}
+
 /// A table whose text cells are read according to stored column types.
 pub(super) struct TypeRestoringTable {
     table: Box<dyn Table>,

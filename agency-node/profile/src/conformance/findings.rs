@@ -4,7 +4,7 @@ use tributary_job::catalogue::Codebook;
 use tributary_value::matching::{exact_number, fold};
 use tributary_value::number::format_thousands;
 
-use super::{ColumnCounts, Conformance, propose_values};
+use super::{ColumnCounts, Conformance, PersonCounts, propose_values};
 
 /// From this share of the rows on, unlisted values and unreadable rows are serious.
 const SERIOUS_SHARE: f64 = 0.05;
@@ -19,7 +19,7 @@ const SERIOUS_SHARE_OF_PLACEHOLDERS: f64 = 0.25;
 /// A way in which a table does not fit its codebook.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
-    /// The column, unless the finding concerns the whole table.
+    /// The column, unless only another export of the table can resolve the finding.
     pub column: Option<String>,
     /// Whether results are probably wrong until the table, its mapping or its card is corrected.
     pub is_serious: bool,
@@ -64,22 +64,43 @@ impl Conformance {
             is_serious: true,
             text: format!("{name}: the table has no such column"),
         }));
-        if let Some(person) = codebook.person.as_ref().filter(|_| self.placeholder_rows > 0) {
+        if let Some(person) = codebook.person.as_ref().filter(|_| self.persons.placeholder_rows > 0)
+        {
             findings.push(Finding {
                 column: Some(person.clone()),
-                is_serious: reaches(self.placeholder_rows, self.rows, SERIOUS_SHARE_OF_PLACEHOLDERS),
+                is_serious: reaches(self.persons.placeholder_rows, self.rows, SERIOUS_SHARE_OF_PLACEHOLDERS),
                 text: format!(
                     "{person}: {} of the rows have an identifier with far more rows than the others. They count as \
                      one person, which researchers cannot see. If it stands for \"unknown\", add it to the column's \
                      `missing` in the card",
-                    describe_part(self.placeholder_rows, self.rows)
+                    describe_part(self.persons.placeholder_rows, self.rows)
                 ),
             });
         }
+        findings.extend(codebook.person.as_ref().and_then(|name| self.persons.find_variants(name)));
         for column in self.columns.iter().filter(|_| self.rows > 0) {
             findings.extend(column.findings(codebook));
         }
         findings
+    }
+}
+
+impl PersonCounts {
+    /// Returns a finding if identifiers in the column `person` differ only in spelling. A few are not serious, because
+    /// random identifiers can coincide but for their case.
+    #[must_use]
+    pub fn find_variants(&self, person: &str) -> Option<Finding> {
+        (self.variants > 0).then(|| Finding {
+            column: None,
+            is_serious: reaches(self.variants, self.identifiers, SERIOUS_SHARE),
+            text: format!(
+                "{person}: {} of the identifiers differ from another only in spelling, such as leading zeros, case or \
+                 spaces. Each spelling counts as a person, so a person with several is protected less than epsilon \
+                 says. Export the table with one spelling for each person, or, if these are different persons, with \
+                 identifiers that differ in more than spelling",
+                describe_part(self.variants, self.identifiers)
+            ),
+        })
     }
 }
 

@@ -6,23 +6,22 @@
 
 mod counter;
 mod findings;
+mod persons;
 mod renames;
 mod spelling;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
-use std::hash::{BuildHasher as _, RandomState};
-
 use tributary_data::DataError;
 use tributary_data::mapping::MappedTable;
 use tributary_data::records::Records;
 use tributary_data::source::{Names, Row, Table as _};
-use tributary_job::account::rows_of_placeholders;
 use tributary_job::catalogue::{Codebook, ColumnCard};
 
 pub use self::counter::{ColumnCounter, ColumnCounts};
 pub use self::findings::{Finding, format_share};
+use self::persons::PersonCounter;
+pub use self::persons::{PersonCounts, count_persons};
 pub use self::renames::{Renames, propose_renames};
 pub(crate) use self::spelling::find_variants;
 pub use self::spelling::{match_spelling, propose_values};
@@ -34,12 +33,14 @@ pub struct Conformance {
     pub rows: u64,
     /// Number of malformed rows, which jobs skip.
     pub unreadable_rows: u64,
-    /// Number of rows whose person identifier is so frequent that it may be a placeholder.
-    pub placeholder_rows: u64,
+    /// The counts of the person identifiers.
+    pub persons: PersonCounts,
     /// The counts of the person column and of each column that has bounds or values, sorted by name.
     pub columns: Vec<ColumnCounts>,
     /// The columns that the codebook names and the table lacks.
     pub absent: Vec<String>,
+    /// Those of the absent columns that one more record could supply, because the table has no header.
+    pub unseen: Vec<String>,
 }
 
 /// Reads the whole table once, with its mapping and the codebook's rules, and counts the cells that do not fit.
@@ -83,8 +84,7 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
     table.select(&names).map_err(with_file)?;
     let (zone, mut row) = (table.zone(), Row::default());
     let person_at = names.iter().position(|name| Some(name.as_str()) == person);
-    let (mut person_rows, hasher, mut scratch) =
-        (HashMap::<u64, u32>::new(), RandomState::new(), Vec::new());
+    let mut persons = PersonCounter::default();
     while table.next(&mut row).map_err(with_file)? {
         if row.defect().is_some() {
             conformance.unreadable_rows += 1;
@@ -94,13 +94,11 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
         for (at, counter) in counters.iter_mut().enumerate() {
             counter.observe(&row, at, &zone);
         }
-        if let Some(at) = person_at.filter(|at| row.is_valid_identifier(*at)) {
-            let rows =
-                person_rows.entry(hasher.hash_one(row.cell(at).text(&mut scratch))).or_default();
-            *rows = rows.saturating_add(1);
+        if let Some(at) = person_at {
+            persons.observe(&row, at);
         }
     }
-    conformance.placeholder_rows = rows_of_placeholders(person_rows.into_values().collect());
+    conformance.persons = persons.finish();
     let unmapped = table.notes().unmapped;
     for mut counts in counters.into_iter().map(ColumnCounter::finish) {
         let rule = records.mapping().mapped_name(&counts.name);
@@ -110,6 +108,7 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
             counts.count_as_unlisted(codes);
         }
         if header.is_none() && conformance.rows > 0 && counts.missing == conformance.rows {
+            conformance.unseen.push(counts.name.clone());
             conformance.absent.push(counts.name);
         } else if described.get(&counts.name).is_some_and(|card| is_counted(&counts.name, card)) {
             conformance.columns.push(counts);

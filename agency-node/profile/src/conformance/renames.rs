@@ -46,6 +46,8 @@ const FILLERS: [&str; 18] = [
 pub struct Renames {
     /// The table's column for each of the codebook's columns that has one.
     pub sources: BTreeMap<String, String>,
+    /// The keys of `sources` whose match was found in the records, and would show on a card.
+    pub from_records: Vec<String>,
     /// The table's columns from which no described column is read, including the proposed ones.
     pub candidates: Vec<String>,
 }
@@ -118,8 +120,22 @@ pub fn propose_renames(
     by_values.retain(|(name, candidate)| {
         !by_name.iter().any(|(named, taken)| named == name || taken == candidate)
     });
-    let sources = unrivalled(&by_name).chain(unrivalled(&by_values)).collect();
-    Ok(Renames { sources, candidates })
+    let sources: BTreeMap<_, _> = unrivalled(&by_name).chain(unrivalled(&by_values)).collect();
+    let has_header = table.names().is_some();
+    let is_from_records = |name: &&String| {
+        if has_header {
+            return by_values.iter().any(|(matched, _)| matched == name);
+        }
+        // Without a header, the names are records too. A card then lists a column with or without a source, but names
+        // the source of a hidden one.
+        codebook.column(name).is_some_and(|(_, card)| card.hidden)
+            || reserved
+                .iter()
+                .chain(&codebook.person)
+                .any(|other| column_key(other) == column_key(name))
+    };
+    let from_records = sources.keys().filter(is_from_records).cloned().collect();
+    Ok(Renames { sources, from_records, candidates })
 }
 
 /// Returns the table's own column names. Without a header, these are the keys of the texts in the first rows.

@@ -83,7 +83,7 @@ fn a_placeholder_identifier_is_found_until_the_card_declares_it_missing() {
     let codebook = format!("{CODEBOOK}[columns.patient]\nmissing = [\"0\"]\n");
     let codebook = Codebook::from_toml(&codebook).unwrap();
     let found = with_table("t.csv", &table, "", |records| compare(records, &codebook).unwrap());
-    assert_eq!((found.placeholder_rows, found.columns[2].missing), (0, 100));
+    assert_eq!((found.persons.placeholder_rows, found.columns[2].missing), (0, 100));
 }
 
 #[test]
@@ -200,4 +200,29 @@ fn an_unlisted_code_beside_an_unused_one_suggests_shifted_codes() {
         serious(&compared("t.csv", &format!("sex\n{rows}"), "")).concat().contains("shifted")
     };
     assert!(is_suggested("0\n1\n") && !is_suggested("1\n2\n9\n"));
+}
+
+#[test]
+fn identifiers_that_differ_only_in_spelling_are_counted_and_never_quoted() {
+    for (identifiers, variants) in [
+        ("1001|001001|1001|1002", 1),
+        ("1001|1001.0|01001", 2),
+        ("ab 1001|AB 1001|ab  1001", 2),
+        ("12345678901234567890|012345678901234567890", 1),
+        ("12345678901234567890|12345678901234567891", 0),
+        ("001001|001002|001001|NA|NA", 0),
+        ("7.1|7.10|1e3|1000|0a|a|t|1", 0),
+    ] {
+        let table = format!("patient\n{}\n", identifiers.replace('|', "\n"));
+        let found = compared("t.csv", &table, "");
+        assert_eq!(found.persons.variants, variants, "{identifiers}");
+        let alone =
+            with_table("t.csv", &table, "", |records| count_persons(records, "patient").unwrap());
+        assert_eq!(alone, found.persons);
+        let text = serious(&found).concat();
+        assert_eq!(text.contains("only in spelling"), variants > 0, "{text}");
+        assert!(!text.contains("1001"), "{text}");
+    }
+    let rare = PersonCounts { identifiers: 1000, variants: 1, placeholder_rows: 0 };
+    assert!(!rare.find_variants("patient").unwrap().is_serious);
 }

@@ -376,7 +376,17 @@ impl AgencyTable {
         read: impl FnOnce(&mut dyn Table) -> Result<(T, QuerySums), DataError>,
     ) -> Result<(T, AgencyCounts), SimulationError> {
         let person = spec.person.as_ref().map(|person| person.column.as_str());
-        let open = || self.file.open().map(|table| self.wrap_strict(table, person));
+        let open = || {
+            self.file.open().map(|mut table| {
+                if let Some(person) = person {
+                    table = tributary_data::source::restore_numbers(
+                        table,
+                        self.file.mapping().inputs(person),
+                    );
+                }
+                self.wrap_strict(table, person)
+            })
+        };
         let counted = open().and_then(|mut table| {
             let (result, sums) = read(&mut table)?;
             let blank = table.notes().blank_rows;

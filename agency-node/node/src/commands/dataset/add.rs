@@ -140,7 +140,7 @@ impl AddArgs {
         }
         if self.declared_records.is_none() {
             println!(
-                "{name}: the public record count is {declared}, rounded with room for growth; \
+                "{name}: the public record count is {declared}, rounded with room for growth from the number of rows; \
                  --declared-records sets another number"
             );
         }
@@ -355,7 +355,7 @@ pub(crate) fn budget_limit(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLim
 async fn default_declared_records(dir: &DataDir, name: &str, rows: u64) -> anyhow::Result<u64> {
     let registered = dir.storage().await?.datasets().await?;
     let registered = registered.iter().find(|row| row.name == name).map(|row| row.declared_records);
-    Ok(registered.unwrap_or_else(|| declared::default_for(rows)))
+    registered.map_or_else(|| super::card::disclosure::round_row_count(rows), Ok)
 }
 
 #[cfg(test)]

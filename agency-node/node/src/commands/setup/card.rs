@@ -8,14 +8,13 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use toml::{Table, Value};
-use tributary_data::card_file::{CardFile, find_card};
 use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard, DateCard, NumberCard};
 use tributary_profile::propose_codebook;
 
 use super::Steps;
 use super::dataset::AddedDataset;
 use super::interview::Interview;
-use crate::commands::dataset::card::{self, codebook, draft_path};
+use crate::commands::dataset::card::{self, codebook, disclosure, draft_path};
 use crate::commands::dataset::fit::{self, Comparison, Confirmation};
 use crate::commands::support::context::find_dataset;
 use crate::commands::support::terminal::Terminal;
@@ -69,6 +68,7 @@ impl Steps {
                 codebook: &described,
                 hidden: &fit::hidden_columns(&described),
                 asks_for_person: true,
+                decides_card: true,
             };
             let agreement =
                 comparison.agree(Confirmation::new(self.answers.accept_mapping, self.terminal))?;
@@ -130,14 +130,13 @@ fn prompt_for_card(
     let permission = ask_required(
         "Permitted use (GRU = any research, HMB = health research, NRES = no restriction)",
     )?;
+    let stated = disclosure::offer_descriptions(Path::new(&row.path), terminal)?;
     eprintln!(
         "For each column give bounds (0..120), dates (2020-01-01..2024-12-31) or values (female, male) from public\n\
          knowledge, never from the records. `hidden` forbids the column's use, and an empty answer leaves the column off\n\
-         the card."
+         the card. A type in parentheses is a guess from the cells."
     );
     let mut described = codebook::with_person(Codebook::default(), person, &records)?;
-    // A converted file brings the labels and missing markers that its metadata declare.
-    let stated = find_card(Path::new(&row.path))?.map(declared_columns).unwrap_or_default();
     let records = records.with_codebook(&stated);
     let proposals =
         records.open_mapped().and_then(|mut table| propose_codebook(&mut table, &stated, &columns));
@@ -165,17 +164,6 @@ fn prompt_for_card(
     let terms = table([("permission", permission)]);
     card.extend(table([("contact", contact.into()), ("terms", terms.into())]));
     Ok(Some(codebook::card_text(card, &described)?))
-}
-
-/// Returns the descriptions that a prompt may offer. Of a card that was read from the records, these are only the ones
-/// that a file's metadata declare: those with codes, and those without bounds or values.
-fn declared_columns(file: CardFile) -> Codebook {
-    let CardFile { mut codebook, is_from_records, .. } = file;
-    codebook.columns.retain(|_, column| {
-        let has_codes = column.category.as_ref().is_some_and(|category| !category.codes.is_empty());
-        !is_from_records || has_codes || !column.has_type()
-    });
-    codebook
 }
 
 /// Parses an answer into the column's description. An empty answer gives `None`, which omits the column.

@@ -14,7 +14,7 @@ use super::options::Answers;
 use super::person::UnitChoice;
 use super::review::{self, PolicyChoice, Review};
 use super::table::ChosenTable;
-use crate::commands::dataset::card::{self, codebook};
+use crate::commands::dataset::card::{self, codebook, disclosure};
 use crate::commands::dataset::fit::{self, Agreement, Comparison, Confirmation};
 use crate::commands::dataset::unit;
 use crate::commands::support::context::find_dataset;
@@ -62,6 +62,7 @@ impl Steps {
                 codebook: target,
                 hidden: &fit::hidden_columns(own),
                 asks_for_person: false,
+                decides_card: shared.is_some() || !is_published || self.answers.card.is_some(),
             };
             agreement =
                 comparison.agree(Confirmation::new(self.answers.accept_mapping, self.terminal))?;
@@ -88,10 +89,14 @@ impl Steps {
         let persons = choice.person.iter().map(|column| (name.clone(), column.clone())).collect();
         self.write_policy(dir, persons).await?;
         let storage = dir.storage_unchecked().await?;
+        let datasets = storage.datasets().await?;
+        let row = find_dataset(&datasets, name)?;
+        // Publishing a card gives this warning too.
+        if !matches!(card, Some(NewCard::Confirmed(_))) && self.answers.card.is_none() {
+            fit::warn_of_person_variants(row, choice.person.as_deref());
+        }
         match &card {
             Some(NewCard::Confirmed(text)) => {
-                let datasets = storage.datasets().await?;
-                let row = find_dataset(&datasets, name)?;
                 card::publish_from_codebook(dir, &storage, row, text, target)
                     .await
                     .context("no card was published")?;
@@ -123,6 +128,7 @@ impl Steps {
             (None, None) => None,
         };
         if let Some(text) = text {
+            disclosure::check_unmarked(&text).context("--card")?;
             // Publishing a card file reports its mistakes.
             let Ok(own) = Codebook::from_toml(&text) else { return Ok(found) };
             (found.fields, found.own) = (text.trim_start_matches('\u{feff}').parse().ok(), own);
@@ -190,7 +196,9 @@ impl Steps {
                 let fields =
                     codebook::card_fields(name, shared, &or_empty(contact), &or_empty(permission));
                 // The draft keeps the columns that a pending mapping would supply.
-                let columns = if agreement.is_pending { columns_without(&[])? } else { columns };
+                let mut absent = agreement.absent.clone();
+                absent.retain(|name| !agreement.pending_columns.contains(name));
+                let columns = columns_without(&absent)?;
                 return Ok(Some(NewCard::Draft(codebook::card_text(fields, &columns)?)));
             }
             (None, Some(terminal), _) => {
@@ -208,6 +216,11 @@ impl Steps {
             policy: needs_policy.then(|| PolicyChoice::from_answers(&self.answers)),
             ledger_copy: self.answers.ledger_copy.clone(),
         };
+        if table.registered.is_none() && self.answers.declared_records.is_none() {
+            eprintln!(
+                "note: the card states your table's number of rows, rounded up; --declared-records sets another number"
+            );
+        }
         match self.terminal {
             Some(terminal) => review.confirm(terminal, &mut self.answers)?,
             None => println!(

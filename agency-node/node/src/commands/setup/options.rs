@@ -37,7 +37,8 @@ pub(super) struct Answers {
     /// Ignore the codebook that the invitation carries.
     #[arg(long)]
     pub(super) no_codebook: bool,
-    /// Accept the proposed mapping from the table's names and values to those of the codebook or the card.
+    /// Accept the proposed mapping from the table's names and values to those of the codebook or the card. A column
+    /// that only its values identify is not mapped, because the card would then depend on the records.
     #[arg(long)]
     pub(super) accept_mapping: bool,
     /// The column that identifies a person, if a person can have several rows. The budget then protects persons. If

@@ -54,7 +54,10 @@ impl Steps {
             _ if !is_open => return Ok(current),
             (None, Some(terminal)) => ask(terminal, default.unwrap_or_default(), check)?,
             (None, None) => match (default, described) {
-                (Some(column), _) => check(column).map(|()| Some(column.to_owned()))?,
+                (Some(column), _) => {
+                    check(column).context("give --person COLUMN or --no-person")?;
+                    Some(column.to_owned())
+                }
                 (None, Some(column)) => bail!(
                     "the column {column} identifies persons, but the table has no such column. Give --accept-mapping \
                      if the mapping above names it, --person COLUMN with your name for it, or --no-person if no person \
@@ -84,9 +87,11 @@ impl Steps {
             let mut names = records.source_columns(person).into_iter().chain([person.to_owned()]);
             names.any(|name| column_key(&name) == column_key(&column))
         };
+        // Without a header, only the records could show that the table has the described column.
+        let may_lack_column = default.is_none() || records.columns()?.is_none();
         let person = match described {
             Some(person) if is_read_from_column(person) => person.to_owned(),
-            Some(person) if default.is_none() || agreement.edits.sources.contains_key(person) => {
+            Some(person) if may_lack_column || agreement.edits.sources.contains_key(person) => {
                 let sources = records.source_columns(&column);
                 let [source] = &sources[..] else {
                     bail!(

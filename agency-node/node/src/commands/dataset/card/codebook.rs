@@ -249,11 +249,12 @@ pub(crate) async fn adopt(
         codebook: &shared.codebook,
         hidden: &fit::hidden_columns(&own),
         asks_for_person: true,
+        decides_card: true,
     };
-    let Agreement { edits, absent, is_pending, .. } =
+    let Agreement { edits, absent, pending_columns, .. } =
         comparison.agree(Confirmation::new(accepts_mapping, terminal))?;
     ensure!(
-        !is_pending,
+        pending_columns.is_empty(),
         "nothing was changed; to apply the codebook with this mapping, run `{}`",
         accept_command(dir, name, file)
     );

@@ -4,6 +4,7 @@
 //! not fit, and to warn about bounds that equal a column's smallest or largest value, which the card would disclose.
 
 pub(crate) mod codebook;
+pub(crate) mod disclosure;
 mod template;
 
 use std::collections::BTreeSet;
@@ -211,6 +212,7 @@ pub(crate) fn draft_card(
     facts: RegistrationFacts,
     row: &DatasetRow,
 ) -> anyhow::Result<Draft> {
+    disclosure::check_unmarked(text)?;
     check_against_table(DatasetCard::from_toml(text, facts)?, &records(row)?)
 }
 
@@ -302,17 +304,20 @@ pub(crate) async fn study_exposure_warning(
     }))
 }
 
-/// Checks a card against the table. A column of the card that the table lacks is an error. Warns about bounds that
+/// Checks a card against the table. A column of the card that the header lacks is an error. Warns about bounds that
 /// equal a column's smallest or largest value, and about hidden columns that the mapping exposes.
 fn check_against_table(card: DatasetCard, records: &Records) -> anyhow::Result<Draft> {
     if card.columns.is_empty() && card.person.is_none() {
         return Ok(Draft { card, warnings: Vec::new(), conformance: None });
     }
     let conformance = conformance::compare(records, &card.codebook())?;
-    if !conformance.absent.is_empty() {
+    // One record must not decide whether a card is published, so an unseen column is only a finding.
+    let mut absent = conformance.absent.clone();
+    absent.retain(|name| !conformance.unseen.contains(name));
+    if !absent.is_empty() {
         let header_columns = records.columns()?;
         let mistake = |name: &String| missing_column(name, header_columns.as_deref());
-        let mistakes = conformance.absent.iter().map(mistake).collect();
+        let mistakes = absent.iter().map(mistake).collect();
         return Err(CardError::from_card_mistakes(mistakes).into());
     }
     let mistakes =

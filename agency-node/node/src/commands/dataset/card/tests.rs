@@ -235,11 +235,10 @@ fn card_bound_equal_to_the_columns_minimum_or_maximum_gives_a_warning() {
     let found = warnings("t.csv", table, &age(17, 120)).unwrap();
     assert!(found.len() == 1 && found[0].contains("columns.age.number: min = 17"), "{found:?}");
     assert_eq!(warnings("t.csv", table, &age(17, 90)).unwrap().len(), 2);
-    // Without a header, the rows determine the columns.
+    // Without a header, the table may have any column.
     let lines = "{\"age\": 31}\n{\"age\": 17}\n";
     assert_eq!(warnings("t.jsonl", lines, &age(0, 31)).unwrap().len(), 1);
-    let error = warnings("t.jsonl", lines, "[columns.sex]\n").unwrap_err();
-    assert!(error.contains("columns.sex"), "{error}");
+    assert_eq!(warnings("t.jsonl", lines, "[columns.sex]\n"), Ok(Vec::new()));
 }
 
 #[tokio::test]
@@ -288,4 +287,20 @@ fn a_picture_must_have_as_many_values_as_the_table_has_pixel_columns() {
         let as_many_pixels = Shape { width: 4, height: 1, channels: 1 };
         assert_eq!(wrong_picture_sizes(&card, Some(&header), Some(as_many_pixels)).len(), 1);
     }
+}
+
+#[tokio::test]
+async fn a_card_that_was_read_from_the_records_is_refused_with_the_reason() {
+    let (root, dir) = node_with_table("age\n31\n").await;
+    let error =
+        publish_file(&root, &dir, &format!("from_records = true\n{CARD}")).await.unwrap_err();
+    assert!(error.contains("were read from the records"), "{error}");
+    assert!(published_card(&dir).await.is_none());
+}
+
+#[test]
+fn one_row_never_changes_the_default_record_count() {
+    let counts = Vec::from_iter((0..1000).map(|rows| disclosure::round_row_count(rows).ok()));
+    assert!(counts.windows(2).all(|pair| pair[0] == pair[1] || pair.contains(&None)));
+    assert_eq!(counts.iter().filter(|count| count.is_none()).count(), 8);
 }

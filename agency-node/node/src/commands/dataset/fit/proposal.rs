@@ -10,6 +10,7 @@ use tributary_profile::conformance::{
 
 use super::MappingEdits;
 use super::answers::{Corrections, SYNTAX};
+use crate::commands::dataset::card::disclosure;
 use crate::commands::support::terminal::Terminal;
 use crate::datasets::records::column_positions;
 use crate::state::storage::Source;
@@ -41,6 +42,8 @@ pub(crate) struct Comparison<'a> {
     pub(crate) hidden: &'a [String],
     /// Whether to ask for the person column if the table lacks it.
     pub(crate) asks_for_person: bool,
+    /// Whether the outcome decides which card is published, and so is subject to [`disclosure`].
+    pub(crate) decides_card: bool,
 }
 
 /// The outcome of a comparison.
@@ -52,6 +55,8 @@ pub(crate) struct Agreement {
     pub(crate) absent: Vec<String>,
     /// Whether a mapping was shown that nobody could confirm.
     pub(crate) is_pending: bool,
+    /// The absent columns that this mapping would supply.
+    pub(crate) pending_columns: Vec<String>,
     /// The open questions that nobody could be asked. They quote cells.
     pub(crate) questions: Vec<String>,
 }
@@ -75,8 +80,32 @@ impl Comparison<'_> {
     pub(crate) fn agree(&self, confirmation: Confirmation) -> anyhow::Result<Agreement> {
         let records = self.source.records(self.path).map_err(anyhow::Error::msg)?;
         let unmapped = conformance::compare(&records, self.codebook)?;
-        let renames = propose_renames(&records, self.codebook, &unmapped.absent, self.hidden)?;
-        let propose = |corrections: &Corrections| self.propose(&unmapped, &renames, corrections);
+        let mut renames = propose_renames(&records, self.codebook, &unmapped.absent, self.hidden)?;
+        if !self.decides_card {
+            return self.confirm(&unmapped, &renames, confirmation);
+        }
+        let terminal = match confirmation {
+            Confirmation::Asked(terminal) => Some(terminal),
+            Confirmation::Given | Confirmation::Unavailable => None,
+        };
+        disclosure::screen_renames(&mut renames, terminal);
+        let mut agreement = self.confirm(&unmapped, &renames, confirmation)?;
+        let mut unseen = unmapped.unseen;
+        unseen.retain(|name| agreement.absent.contains(name));
+        if !disclosure::may_omit(&unseen, terminal)? {
+            agreement.absent.retain(|name| !unseen.contains(name));
+        }
+        agreement.pending_columns.retain(|name| agreement.absent.contains(name));
+        Ok(agreement)
+    }
+
+    fn confirm(
+        &self,
+        unmapped: &Conformance,
+        renames: &Renames,
+        confirmation: Confirmation,
+    ) -> anyhow::Result<Agreement> {
+        let propose = |corrections: &Corrections| self.propose(unmapped, renames, corrections);
         let mut corrections = Corrections::default();
         let mut proposal = propose(&corrections)?;
         let declined = Agreement { absent: unmapped.absent.clone(), ..Agreement::default() };
@@ -99,6 +128,7 @@ impl Comparison<'_> {
                 );
                 return Ok(Agreement {
                     is_pending: true,
+                    pending_columns: proposal.edits.sources.into_keys().collect(),
                     questions: proposal.questions,
                     ..declined
                 });

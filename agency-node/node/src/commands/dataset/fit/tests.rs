@@ -96,3 +96,42 @@ async fn a_codebook_changes_neither_hidden_columns_nor_terms() {
     assert_eq!(hidden_columns(&card.codebook()), ["age", "gender"]);
     assert_eq!((&*card.title, &*card.terms.permission, card.person), ("t", "GRU", None));
 }
+
+#[tokio::test]
+async fn a_script_makes_the_same_card_with_and_without_one_record() {
+    let shared = "columns.age.number = { min = 0, max = 120 }\ncolumns.name.hidden = true\n\
+                  columns.illness.category.values = ['healthy', 'leprosy']\n";
+    let lines = "{\"age\": 30}\n{\"age\": 31}\n";
+    for (file, table, record, expected) in [
+        ("t.csv", "age,dx\n30,healthy\n31,healthy\n", "40,leprosy\n", "age"),
+        ("t.csv", "age,illness\n30,healthy\n31,healthy\n", "40,lepr.\n", "age illness"),
+        ("t.jsonl", lines, "{\"age\": 40, \"illness\": \"leprosy\"}\n", "age illness name"),
+        (
+            "t.jsonl",
+            lines,
+            "{\"illness_code\": \"leprosy\", \"Name_\": \"x\"}\n",
+            "age illness name",
+        ),
+    ] {
+        for (added, accepts_mapping) in [("", true), (record, true), (record, false)] {
+            // At a terminal, the command would prompt.
+            if !accepts_mapping && crate::commands::support::terminal::Terminal::open().is_some() {
+                continue;
+            }
+            let (root, dir) = crate::fixtures::enrolled_data_dir();
+            let (path, codebook_file) = (root.path().join(file), root.path().join("d.card.toml"));
+            std::fs::write(&path, format!("{table}{added}")).unwrap();
+            std::fs::write(&codebook_file, shared).unwrap();
+            AddArgs::new(&dir, "d", path, 4.0).run_with(None).await.unwrap();
+            let (storage, row) = (dir.storage().await.unwrap(), load_row(&dir).await);
+            card::publish_text(&dir, &storage, &row, FIELDS).await.unwrap();
+            codebook::adopt(&dir, &row, &codebook_file, accepts_mapping).await.unwrap();
+            let card = published_card(&storage, "d").await.unwrap().unwrap();
+            assert_eq!(
+                Vec::from_iter(card.columns.into_keys()).join(" "),
+                expected,
+                "{table}{added}"
+            );
+        }
+    }
+}

@@ -82,7 +82,10 @@ impl NodeDiagnostics<'_> {
         if !shares.is_empty() {
             report.note("columns", shares).with_subject(name);
         }
-        for finding in conformance.findings(codebook) {
+        let person = self.policy.and_then(|policy| policy.person_columns.get(name));
+        let person = person.filter(|person| Some(*person) != codebook.person.as_ref());
+        let variants = person.and_then(|person| fit::find_person_variants(row, person));
+        for finding in conformance.findings(codebook).into_iter().chain(variants) {
             let Some(column) = &finding.column else {
                 let message = format!("dataset {name}: {}", finding.text);
                 let finding = if finding.is_serious {

@@ -1,0 +1,86 @@
+//! Decides what a card may take from the records: nothing, unless the operator was told its origin and has agreed.
+//!
+//! No privacy budget covers a card. Even its list of columns can reveal a record, because the central team chooses the
+//! codebook's names and values. An option such as `--accept-mapping` is no agreement, because it precedes the facts.
+
+use std::path::Path;
+
+use anyhow::ensure;
+use tributary_data::card_file::{find_card, is_from_records};
+use tributary_job::catalogue::{Codebook, FROM_RECORDS_KEY};
+use tributary_profile::conformance::Renames;
+
+use super::{codebook, toml_key};
+use crate::commands::support::terminal::Terminal;
+use crate::datasets::declared;
+
+/// Refuses the text of a card that is marked as read from the records.
+pub(crate) fn check_unmarked(text: &str) -> anyhow::Result<()> {
+    ensure!(
+        !is_from_records(text),
+        "{FROM_RECORDS_KEY}: this card's bounds, values and labels were read from the records, so it can reveal a \
+         person. Replace them by public knowledge, and then delete this line"
+    );
+    Ok(())
+}
+
+/// Returns the descriptions in a table's own card that prompts may offer.
+pub(crate) fn offer_descriptions(table: &Path, terminal: Terminal) -> anyhow::Result<Codebook> {
+    let Some(file) = find_card(table)? else { return Ok(Codebook::default()) };
+    if file.is_from_records {
+        eprintln!(
+            "\n{} describes these columns:\n{}\nThese labels, values and bounds may have been read from the records. \
+             On the card, each can reveal a person.",
+            file.path.display(),
+            codebook::describe(&file.codebook)
+        );
+        if !terminal.confirm("Are all of them public knowledge", false)? {
+            return Ok(Codebook::default());
+        }
+    }
+    Ok(file.codebook)
+}
+
+/// Tells the operator, who is about to confirm a mapping, which of its sources were found in the records. Without a
+/// terminal, removes these sources.
+pub(crate) fn screen_renames(renames: &mut Renames, terminal: Option<Terminal>) {
+    for name in &renames.from_records {
+        let Some(source) = renames.sources.get(name) else { continue };
+        eprintln!(
+            "warning: your column {source:?} seems to be {name}. This match was read from the records, and one record \
+             can decide it, which the card would reveal. Use it only if your own documentation confirms it."
+        );
+        if terminal.is_none() {
+            eprintln!(
+                "It is NOT applied. Confirm it at a terminal without --accept-mapping, or add this rule with \
+                 `tributary node dataset map` and then run `tributary node dataset card` with --codebook:\n\
+                 [columns.{}]\nfrom = {}",
+                toml_key(name),
+                serde_json::Value::from(source.as_str())
+            );
+            renames.sources.remove(name);
+        }
+    }
+}
+
+/// Returns whether the card may omit the `unseen` columns, which no row of a table without a header has.
+pub(crate) fn may_omit(unseen: &[String], terminal: Option<Terminal>) -> anyhow::Result<bool> {
+    let Some(terminal) = terminal.filter(|_| !unseen.is_empty()) else { return Ok(false) };
+    eprintln!(
+        "\nNo row has a value for {}. This was read from the records: a card without these columns reveals it, and \
+         that some row has each of the others.",
+        unseen.join(", ")
+    );
+    terminal.confirm("Treat them as columns that your table lacks", false)
+}
+
+/// Returns the default declared count, unless the table would have another without one of its rows.
+pub(crate) fn round_row_count(rows: u64) -> anyhow::Result<u64> {
+    let count = declared::default_for(rows);
+    ensure!(
+        count == declared::default_for(rows.saturating_sub(1)),
+        "the public record count is rounded from the number of rows, and at this table's size one record decides it: \
+         give --declared-records with a number that is already public, such as the count that you expect in a year"
+    );
+    Ok(count)
+}

@@ -1,0 +1,91 @@
+//! Counts the rows of each person identifier, and the identifiers that differ from another only in spelling.
+//!
+//! Jobs compare identifiers exactly, so a person with two spellings contributes twice. Only hashes are kept.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
+
+use tributary_data::DataError;
+use tributary_data::mapping::MappedTable;
+use tributary_data::records::Records;
+use tributary_data::source::{Row, Table as _};
+use tributary_job::account::rows_of_placeholders;
+use tributary_value::matching::{canonical_key, exact_number, fold};
+
+/// Counts of a person column.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct PersonCounts {
+    /// Number of identifiers that jobs tell apart.
+    pub identifiers: u64,
+    /// Number of these that are a further spelling of another one.
+    pub variants: u64,
+    /// Number of rows whose identifier is so frequent that it may be a placeholder.
+    pub placeholder_rows: u64,
+}
+
+/// Reads only the person column of a table, as jobs read it.
+///
+/// # Errors
+/// If the table cannot be read or lacks the column.
+pub fn count_persons(records: &Records, person: &str) -> Result<PersonCounts, DataError> {
+    let mut table =
+        MappedTable::new(records.open()?, records.mapping()).with_person_column(Some(person));
+    table.select(&[person.to_owned()])?;
+    let (mut counter, mut row) = (PersonCounter::default(), Row::default());
+    while table.next(&mut row)? {
+        counter.observe(&row, 0);
+    }
+    Ok(counter.finish())
+}
+
+#[derive(Default)]
+pub(super) struct PersonCounter {
+    hasher: RandomState,
+    /// The number of rows, by the hash of an identifier.
+    rows: HashMap<u64, u32>,
+    /// The hash of each identifier's [`spelling_key`].
+    keys: Vec<u64>,
+    scratch: Vec<u8>,
+}
+
+impl PersonCounter {
+    /// Counts the identifier in cell `at` of a row.
+    pub(super) fn observe(&mut self, row: &Row, at: usize) {
+        if row.defect().is_some() || !row.is_valid_identifier(at) {
+            return;
+        }
+        let text = row.cell(at).text(&mut self.scratch);
+        let hash = self.hasher.hash_one(text);
+        let rows = self.rows.entry(hash).or_default();
+        if *rows == 0 {
+            let key = std::str::from_utf8(text).map(spelling_key);
+            self.keys.push(key.map_or(hash, |key| self.hasher.hash_one(key)));
+        }
+        *rows = rows.saturating_add(1);
+    }
+
+    pub(super) fn finish(mut self) -> PersonCounts {
+        let identifiers = self.keys.len() as u64;
+        self.keys.sort_unstable();
+        self.keys.dedup();
+        PersonCounts {
+            identifiers,
+            variants: identifiers - self.keys.len() as u64,
+            placeholder_rows: rows_of_placeholders(self.rows.into_values().collect()),
+        }
+    }
+}
+
+/// Returns the key by which categories are matched, with two exceptions. Digits may be too many for a number, and
+/// `7.1` and `7.10` may be two members of a household.
+fn spelling_key(text: &str) -> String {
+    let key = if exact_number(text).is_some_and(|number| number.fract() != 0.0) {
+        fold(text)
+    } else {
+        canonical_key(text)
+    };
+    if key.bytes().all(|byte| byte.is_ascii_digit()) {
+        return key.trim_start_matches('0').to_owned();
+    }
+    key
+}
