@@ -94,7 +94,9 @@ fn required_permissions(text: &str) -> Vec<Permission> {
             "listen" | "metrics" | "address" if !value.contains("://") => {
                 Some(Permission::Listen(value.rsplit_once(':')?.1.parse().ok()?))
             }
-            "objects" if value.starts_with('/') => Some(Permission::Write(value.to_owned())),
+            "objects" | "location" if value.starts_with('/') => {
+                Some(Permission::Write(value.to_owned()))
+            }
             "to" => value.strip_prefix("file:").map(|path| Permission::Write(path.to_owned())),
             _ => value.starts_with('/').then(|| Permission::Read(value.to_owned())),
         }
@@ -136,6 +138,7 @@ fn the_units_allow_every_port_and_path_of_the_guides() {
         Permission::Listen(7444),
         Permission::Listen(9444),
         Permission::Write("/srv/tributary".into()),
+        Permission::Write("/srv/tributary-ledger".into()),
         log,
     ] {
         assert!(all.contains(&expected), "{expected:?} was not found in the guides");

@@ -70,6 +70,42 @@ fn old_backup_and_the_copy_restore_every_charge_and_a_stale_copy_answers_nothing
 }
 
 #[test]
+fn refusals_outlast_a_restore_and_the_aggregator_ignores_a_withdrawn_dataset() {
+    let federation = ThreeAgencies::new("--ledger-copy copy");
+    let run = |line: &str| {
+        federation.fixture.run(&format!("set -e; export TRIBUTARY_NODE_DIR=a; {line}"))
+    };
+    run("tributary node backup create --with-keys --out backup.tar").ok();
+    let a = federation.start("a");
+    run("tributary node dataset withdraw visits --reason ended --yes").ok();
+    run("tributary model lineage --dataset a/visits --wait --identity ada").ok();
+    drop(a);
+    run("tributary node steward remove jane").ok();
+    run(
+        "sed -i 's/^min_survivors.*/min_survivors = 9/' a/policy.toml; tributary node policy check",
+    )
+    .ok();
+
+    let restore = "rm -r a; tributary node backup restore backup.tar";
+    run(restore).ok();
+    run("tributary node dataset retire visits --undo").refused(&["withdrawn"]);
+    assert_ne!(run("tributary node steward remove jane").code, Some(0));
+    assert!(federation.fixture.read("a/policy.toml").contains("min_survivors = 9"));
+
+    run(&format!("truncate -s 200 copy/decisions.signed; {restore}"))
+        .refused(&["truncated or altered"]);
+    // Without the file, the copy is one of release 0.5.0, and only the aggregator knows of the withdrawal.
+    assert!(run(&format!("rm copy/decisions.signed; {restore}")).ok().contains("ATTENTION"));
+    let _a = federation
+        .fixture
+        .spawn("restored", "tributary node serve --data-dir a --trainer reference");
+    federation.wait_until("tributary node health --data-dir a");
+    // When a later node's card is listed, the aggregator has also stored the offers of a.
+    let _b = federation.start("b");
+    assert!(!run("tributary catalogue show --identity ada a/visits").stdout.contains("n@"));
+}
+
+#[test]
 fn backup_that_is_as_new_as_the_copy_restores() {
     let federation = ThreeAgencies::new("--ledger-copy copy");
     let run = |line: &str| federation.fixture.run(line);

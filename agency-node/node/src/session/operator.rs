@@ -176,6 +176,7 @@ impl OperatorState {
                 let policy = content_hash(self.policy.path()).unwrap_or_default();
                 let version = env!("CARGO_PKG_VERSION").to_owned();
                 storage.append_audit(&now.0, &Event::PolicyLoaded { version, policy }).await?;
+                storage.copy_decisions().await?;
             }
             Some(Err(problem)) => {
                 let problem = format!(

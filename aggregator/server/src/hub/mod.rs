@@ -100,6 +100,8 @@ pub struct Hub {
     duplicates: duplicates::DuplicateNodes,
     ledgers: ledger_heads::LedgerHeads,
     withdrawals: withdrawals::PendingWithdrawals,
+    /// By agency, the withdrawn datasets whose withdrawal its node has forgotten. Their jobs never get its session.
+    forgotten_withdrawals: HashMap<String, HashSet<String>>,
     stored_presence: presence::StoredPresence,
     recorded_sessions: cards::RecordedSessions,
     /// The agencies' published policy limits that are not stored yet.
@@ -156,6 +158,7 @@ impl Hub {
             duplicates: Default::default(),
             ledgers: Default::default(),
             withdrawals: Default::default(),
+            forgotten_withdrawals: HashMap::new(),
             stored_presence: Default::default(),
             recorded_sessions: Default::default(),
             unwritten_limits: Default::default(),

@@ -103,13 +103,14 @@ impl Hub {
         &mut self,
         agency: &str,
         address: &str,
-        session: Session,
+        mut session: Session,
     ) -> anyhow::Result<()> {
+        let forgotten = self.remove_withdrawn(agency, &mut session.hello).await;
         let Session { hello, frames, .. } = &session;
-        let known_head = match self.known_ledger_head(agency).await {
-            Ok(known_head) => known_head,
-            Err(error) => {
-                tracing::warn!(%agency, %error, "the agency's last known ledger head cannot be read");
+        let (known_head, forgotten) = match (self.known_ledger_head(agency).await, forgotten) {
+            (Ok(known_head), Ok(forgotten)) => (known_head, forgotten),
+            (Err(error), _) | (_, Err(error)) => {
+                tracing::warn!(%agency, %error, "the agency's last known ledger head or withdrawals cannot be read");
                 let text = "the aggregator cannot read its own state now; this node will retry";
                 session.refuse(SessionRefusalCode::Busy, text);
                 return Ok(());
@@ -136,6 +137,7 @@ impl Hub {
         }
         self.send_known_head(agency, hello, known_head, frames);
         self.withdrawals.record_hello(agency, hello);
+        self.forgotten_withdrawals.insert(agency.to_owned(), forgotten);
         self.forget_limits(agency);
         let notified = match self.release_from_ended_jobs(agency, hello, frames).await {
             Ok(()) => self.notify_ended_waiting_jobs(hello, frames).await,
@@ -174,6 +176,9 @@ impl Hub {
             frame => {
                 let Some(hash) = bridge::job_of(&frame) else { return };
                 let job = self.jobs.iter_mut().find(|job| job.view().hash == Some(hash));
+                let forgotten = self.forgotten_withdrawals.get(&agency);
+                let job = job
+                    .filter(|job| forgotten.is_none_or(|names| !names.contains(&job.spec.dataset)));
                 if let Some(job) = job.filter(|job| job.has_agency(&agency)) {
                     job.send(Command::Frame { agency, frame: Box::new(frame), permit });
                 }

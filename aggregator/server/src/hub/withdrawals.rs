@@ -2,9 +2,10 @@
 //! frame that opens a node's session lists all of the agency's withdrawals, and the hub (the task that routes frames)
 //! stores the new ones on its next timer ticks.
 //!
-//! The agency's node ends the affected jobs; this module does not. Failed writes are retried.
+//! The agency's node ends the affected jobs; this module does not. Failed writes are retried. A node that has
+//! forgotten a withdrawal, as after a restore, is treated as if it lacked the dataset.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use tributary_job::source::withdrawal_digest;
 use tributary_secagg::VerifyingKey;
@@ -33,6 +34,33 @@ impl PendingWithdrawals {
 }
 
 impl Hub {
+    /// Removes the datasets that an agency has withdrawn from its hello frame. Returns those that the node offered without
+    /// knowing of their withdrawal.
+    pub(super) async fn remove_withdrawn(
+        &mut self,
+        agency: &str,
+        hello: &mut Hello,
+    ) -> Result<HashSet<String>, StoreError> {
+        // The previous session may have reported a withdrawal since the last tick.
+        self.store_withdrawals().await;
+        let reported = &hello.withdrawals;
+        hello.datasets.retain(|offered| reported.iter().all(|known| known.dataset != offered.name));
+        let mut forgotten = HashSet::new();
+        for StoredWithdrawal { agency: owner, dataset, .. } in self.store.withdrawals().await? {
+            if owner == agency
+                && hello.datasets.iter().any(|offered| offered.name.as_str() == dataset)
+            {
+                tracing::warn!(
+                    %agency, %dataset,
+                    "ignored the offer of a withdrawn dataset: ask the agency to repeat `tributary node dataset withdraw`"
+                );
+                forgotten.insert(dataset);
+            }
+        }
+        hello.datasets.retain(|offered| !forgotten.contains(offered.name.as_str()));
+        Ok(forgotten)
+    }
+
     /// Stores new withdrawals.
     pub(super) async fn store_withdrawals(&mut self) {
         if self.withdrawals.0.is_empty() {

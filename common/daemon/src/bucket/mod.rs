@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::path::Path;
 use object_store::{Error, ObjectStoreExt as _, RetryConfig};
@@ -83,13 +83,18 @@ impl Bucket {
         }
         let credentials = Arc::new(Provider::new(credentials, authorities.as_deref())?);
         let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
-        let connector = Connector::new(&endpoint, authorities.as_deref())?;
+        let bucket_host = virtual_host(&endpoint, bucket);
+        let connector =
+            Connector::new(bucket_host.as_ref().unwrap_or(&endpoint), authorities.as_deref())?;
         // Keep retries short: callers retry too, and they report the error between their own retries.
         let retry_timeout = Duration::from_secs(10);
         let mut client = AmazonS3Builder::new()
             .with_bucket_name(bucket)
             .with_region(region)
             .with_endpoint(connector.origin())
+            .with_virtual_hosted_style_request(bucket_host.is_some())
+            // A bucket with Object Lock refuses a write without a checksum.
+            .with_checksum_algorithm(Checksum::SHA256)
             .with_credentials(credentials.clone())
             .with_disable_bulk_delete(true)
             .with_retry(RetryConfig { max_retries: 2, retry_timeout, ..RetryConfig::default() })
@@ -188,6 +193,17 @@ impl fmt::Debug for Bucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.client, f)
     }
+}
+
+/// Returns the bucket's own address at one of Amazon's FIPS endpoints, which do not take the bucket in the path. All other
+/// endpoints keep their host name, which firewalls and certificates may list.
+fn virtual_host(endpoint: &str, bucket: &str) -> Option<String> {
+    let endpoint = endpoint.to_ascii_lowercase();
+    let address = endpoint.strip_prefix("https://")?;
+    let host = address.split([':', '/']).next()?;
+    let is_fips = host.starts_with("s3-fips") && host.ends_with(".amazonaws.com");
+    // Amazon's wildcard certificates cover only one label.
+    (is_fips && !bucket.contains('.')).then(|| format!("https://{bucket}.{address}"))
 }
 
 #[cfg(test)]

@@ -212,3 +212,30 @@ async fn each_refusal_has_a_remedy_and_a_missing_bucket_is_not_reported_as_a_mis
         }
     }
 }
+
+#[tokio::test]
+async fn a_write_has_the_checksum_that_object_lock_requires() {
+    let (endpoint, requests) = start_mock_server(vec![success_response()]);
+    let bucket = Bucket::new("s3://b/p", access(&endpoint, fixed_credentials()), NAMES).unwrap();
+    bucket.put("a", vec![]).await.unwrap();
+    let request = requests.recv().unwrap();
+    assert!(request["request"].starts_with("PUT /b/p/a"), "{request:?}");
+    assert_eq!(request["x-amz-checksum-sha256"], "47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=");
+}
+
+#[test]
+fn only_amazons_fips_endpoints_have_the_bucket_in_the_host_name() {
+    for host in
+        ["s3-fips.us-gov-west-1.amazonaws.com", "s3-fips.dualstack.us-east-1.amazonaws.com:443/"]
+    {
+        assert_eq!(
+            virtual_host(&format!("https://{host}"), "b"),
+            Some(format!("https://b.{host}"))
+        );
+    }
+    for host in
+        ["s3.us-east-1.amazonaws.com", "b.s3-fips.us-east-1.amazonaws.com", "s3-fips.example"]
+    {
+        assert_eq!(virtual_host(&format!("https://{host}"), "b"), None);
+    }
+}

@@ -1,4 +1,5 @@
-//! Brings the budget ledger of a restored database up to date, ends its jobs in progress, and audits the restore.
+//! Brings the budget ledger of a restored database and its decisions up to date, ends its jobs in progress, and audits
+//! the restore.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +12,7 @@ use crate::commands::budget::{copy, ledger, recover};
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
 use crate::state::halt;
-use crate::state::ledger_copy::{CopiedLedger, LedgerCopy};
+use crate::state::ledger_copy::{CopiedDecisions, CopiedLedger, DECISIONS, LedgerCopy};
 use crate::state::ledger_head::LedgerHeadError;
 use crate::state::storage::{Storage, StorageError};
 
@@ -44,9 +45,17 @@ pub(super) async fn reconcile(
     // The copy is not written during a restore, so that a repeated restore finds it unchanged.
     let storage = dir.open_or_create_database().await?;
     let reconciled = async {
+        let decisions = find_decisions(dir, &storage, later).await?;
         let missing_entries = reconcile_ledger(dir, &storage, has_head, later).await?;
         if missing_entries.is_none() {
             context::continue_audit_log(&storage).await?;
+            match &decisions {
+                Some(copied) => storage.adopt_decisions(copied).await?,
+                None => println!(
+                    "ATTENTION: no copy of this node's decisions was found. Before you start the node, repeat every \
+                     withdrawal, denial, revocation, removal of a key, and change of a card or the policy since the backup"
+                ),
+            }
             if was_interrupted {
                 context::audit_command(&storage, "backup restore", "interrupted, and begun again")
                     .await?;
@@ -75,6 +84,30 @@ pub(super) fn remove_empty_wal(database: &Path) {
         let _ = std::fs::remove_file(side_file("-wal"));
         let _ = std::fs::remove_file(side_file("-shm"));
     }
+}
+
+/// Returns the latest decisions in the copy that is being restored and in the one that the settings name.
+async fn find_decisions(
+    dir: &DataDir,
+    storage: &Storage,
+    later: &LaterEntries,
+) -> anyhow::Result<Option<CopiedDecisions>> {
+    let mut found = Vec::new();
+    if let Some(configured) = dir.ledger_copy()? {
+        found.extend(storage.copied_decisions(&configured).await.ok().flatten());
+    }
+    // Another node's copy is refused with its ledger.
+    if let LaterEntries::Copy(copy, copied) = later
+        && copied.header.key == dir.identity()?.verifying_key()
+    {
+        match storage.copied_decisions(copy).await {
+            Err(StorageError::Copy(error)) => anyhow::bail!(
+                "{error}. Put an intact {DECISIONS} there, or delete that file and repeat the decisions since the backup"
+            ),
+            copied => found.extend(copied?),
+        }
+    }
+    Ok(found.into_iter().max_by_key(|copied| copied.written))
 }
 
 async fn reconcile_ledger(

@@ -5,6 +5,7 @@
 //! It records the ledger's head file as the restore found it, which lets a repeated restore begin again from there.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, ensure};
 use tributary_daemon::data_dir::archive::{self, Contents};
@@ -32,6 +33,9 @@ pub(super) const MARKER: &str = "`backup restore` did not finish: run it again\n
 /// The marker's text otherwise. The restore then writes a head file, which a repeated restore must not trust.
 pub(super) const MARKER_WITHOUT_HEAD: &str =
     "`backup restore` began without book.head and did not finish\n";
+
+/// The policy file in a backup.
+const POLICY: &str = "policy.toml";
 
 /// How to account for charges made after the backup.
 #[derive(Debug, Default, clap::Args)]
@@ -103,7 +107,11 @@ async fn restore_locked(
         if_exists(std::fs::remove_file(&saved_audit_head))
     };
     let restored = async {
+        let had_policy = path.join(POLICY).exists() && interrupted.is_none();
         let contents = archive::restore(file, path, &backup_files(path), keys)?;
+        if !had_policy {
+            backdate_policy(file, path, &contents)?;
+        }
         let reconciled = reconcile(&dir, head.is_some(), &later, interrupted.is_some()).await;
         anyhow::Ok((contents, reconciled.context("the budget ledger was not brought up to date")?))
     };
@@ -196,6 +204,17 @@ impl LaterCharges {
     }
 }
 
+/// Gives a policy from the backup the backup's date, so that a later policy in the ledger's copy replaces it.
+fn backdate_policy(backup: &Path, path: &Path, contents: &Contents) -> anyhow::Result<()> {
+    let policy = path.join(POLICY);
+    let text = if_exists(std::fs::read(&policy))?;
+    if text.is_some() && archive::read_file(backup, POLICY)?.1 == text {
+        let made = UNIX_EPOCH.checked_add(Duration::from_secs(contents.made_at.unsigned_abs()));
+        std::fs::File::open(&policy)?.set_modified(made.unwrap_or(UNIX_EPOCH))?;
+    }
+    Ok(())
+}
+
 /// Returns whether the directory is complete except for ledger entries whose absence its head file reveals.
 async fn is_behind_head_file(dir: &DataDir) -> bool {
     if ![dir.database(), dir.config_file(), dir.signing_key_file()].iter().all(|file| file.exists())
@@ -251,7 +270,7 @@ fn print_summary(path: &Path, contents: &Contents) {
     println!("{} was restored from the backup", path.display());
     println!("  backup made by version {} at {}", contents.software, contents.date());
     println!(
-        "  repeat any registrations, withdrawals, key pins and decisions made after the backup (`dataset`, `peers`, \
+        "  repeat any registrations, key pins and approvals made after the backup (`dataset`, `peers`, \
          `steward`, `study`)"
     );
 }

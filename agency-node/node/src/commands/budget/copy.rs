@@ -12,7 +12,9 @@ use crate::commands::DataDirArg;
 use crate::commands::support::context::audit_command;
 use crate::config::Config;
 use crate::data_dir::DataDir;
-use crate::state::ledger_copy::{CopyError, CopyProblem, LedgerCopy, LedgerCopyConfig, SECTION};
+use crate::state::ledger_copy::{
+    CopyError, CopyProblem, LedgerCopy, LedgerCopyConfig, SECTION, SERVICE_FOLDER,
+};
 use crate::state::storage::{Storage, StorageError};
 
 // The options of `budget copy`.
@@ -122,8 +124,10 @@ pub(crate) async fn start(dir: &DataDir, settings: LedgerCopyConfig) -> anyhow::
     if let Some(former) = former {
         close(dir, &storage, former).await?;
     }
+    storage.sync_decisions(&copy, true).await?;
     save_settings(dir, Some(copy.settings()))?;
     copy.write(&lines, &identity, false).await?;
+    let storage = storage.with_copy(None);
     audit_command(&storage, "budget copy", &format!("the ledger is copied to {location}")).await?;
     storage.close().await;
     println!("the budget ledger ({} entries) is copied to {location} from now on", lines.len());
@@ -142,7 +146,7 @@ async fn turn_off(dir: &DataDir) -> anyhow::Result<()> {
     save_settings(dir, None)?;
     let outcome = "the budget ledger is no longer copied";
     println!("{outcome}");
-    audit_command(&storage, "budget copy", outcome).await
+    audit_command(&storage.with_copy(None), "budget copy", outcome).await
 }
 
 /// Checks that overwriting a copy loses no charge. The inner error is the reason why it might.
@@ -191,6 +195,9 @@ async fn ensure_written_off(storage: &Storage, error: &CopyError) -> anyhow::Res
 
 /// Marks a copy as closed, or warns if it cannot be reached. Fails if it holds charges that the ledger lacks.
 async fn close(dir: &DataDir, storage: &Storage, copy: &LedgerCopy) -> anyhow::Result<()> {
+    if let Ok(Some(copied)) = storage.copied_decisions(copy).await {
+        storage.adopt_decisions(&copied).await?;
+    }
     let closed = match check_replaceable(storage, copy).await? {
         Ok(()) => match copy.read_newest().await {
             Ok(_) => copy.write(&storage.ledger_lines().await?, &dir.identity()?, true).await,
@@ -237,6 +244,11 @@ fn prepare_folder(dir: &DataDir, folder: &Path) -> anyhow::Result<()> {
             let _ = std::fs::remove_dir(folder);
         }
         bail!("{} is inside the data directory: choose a folder on another disk", folder.display());
+    }
+    if !folder.starts_with(SERVICE_FOLDER) {
+        println!(
+            "under systemd, use {SERVICE_FOLDER} instead, or add this folder to the units' `ReadWritePaths=`"
+        );
     }
     if folder.metadata()?.dev() == dir.path().metadata()?.dev() {
         eprintln!(

@@ -30,6 +30,10 @@ impl Policy {
                 let policy = dir.policy(&dir.config()?)?;
                 println!("the policy is valid");
                 policy.warnings().into_iter().for_each(|remark| println!("note: {remark}"));
+                // Without a daemon, nothing else notices an edited file.
+                if dir.ledger_copy()?.is_some() {
+                    dir.storage_unchecked().await?.copy_decisions().await?;
+                }
             }
             Self::Allow(allow) => allow.run().await?,
             Self::Tighten(dir) => {

@@ -1,10 +1,11 @@
 //! A copy of the budget ledger in a second folder or a bucket, from which a node that lost its disk restores every
-//! charge.
+//! charge and every refusal.
 //!
 //! The file `newest.jsonl` has a signed [`Header`] and the last 1 to 64 entries. Earlier entries are in files of 64,
 //! which never change and are written first, so one atomic write commits each update. This module is independent of the
 //! database: the storage decides when the copy may be written.
 
+mod decisions;
 mod header;
 mod place;
 mod settings;
@@ -15,9 +16,10 @@ use std::sync::OnceLock;
 use tributary_ledger::{Entry, Head};
 use tributary_secagg::Identity;
 
+pub use self::decisions::{CopiedDecisions, DECISIONS, Decisions};
 pub use self::header::Header;
 use self::place::Place;
-pub use self::settings::{LedgerCopyConfig, SECTION};
+pub use self::settings::{LedgerCopyConfig, SECTION, SERVICE_FOLDER};
 use crate::state::ledger_head::head_after;
 
 /// The file with the header and the last entries.

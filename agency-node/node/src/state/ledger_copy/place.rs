@@ -9,7 +9,7 @@ use std::time::Duration;
 use tributary_daemon::bucket::{Bucket, BucketAccess, CredentialSource, Encryption, SettingNames};
 use tributary_files::{if_exists, sync_folder};
 
-use super::settings::LedgerCopyConfig;
+use super::settings::{LedgerCopyConfig, SERVICE_FOLDER};
 
 /// The bucket's settings in `node.toml`.
 const SETTING_NAMES: SettingNames =
@@ -102,7 +102,7 @@ async fn run_blocking<T: Send + 'static>(
     result.await.map_err(|error| {
         format!(
             "{error}. Check that the folder is mounted and has space, and that the node's user may write to it; under \
-             systemd, the unit must list it in `ReadWritePaths=`"
+             systemd, it must be {SERVICE_FOLDER} or be listed in `ReadWritePaths=`, and exist when the service starts"
         )
     })
 }

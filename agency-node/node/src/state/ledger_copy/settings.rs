@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 /// The section's name.
 pub const SECTION: &str = "ledger_copy";
 
+/// The folder for the copy that the systemd units make writable.
+pub const SERVICE_FOLDER: &str = "/srv/tributary-ledger";
+
 /// The folder or bucket that holds the copy of the budget ledger. Files are relative to the data directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -34,7 +34,8 @@ impl Storage {
         appender.append(&mut transaction, at, event).await?;
         apply(&mut transaction, change).await?;
         transaction.commit().await?;
-        appender.finish(Flush::Now)
+        appender.finish(Flush::Now)?;
+        self.copy_decisions().await
     }
 
     /// Returns the audit log's lines in order.
@@ -171,7 +172,7 @@ async fn acquire_lock(head: &HeadFile) -> Result<std::fs::File, StorageError> {
 }
 
 /// Returns the head of the log in the database, without consulting the head file.
-async fn log_head(connection: &mut SqliteConnection) -> Result<Head, StorageError> {
+pub(super) async fn log_head(connection: &mut SqliteConnection) -> Result<Head, StorageError> {
     let select = "SELECT line FROM audit ORDER BY sequence DESC LIMIT 1";
     let last_line = sqlx::query_scalar(select).fetch_optional(connection).await?;
     Ok(head_after_line(last_line)?.unwrap_or_default())
@@ -193,7 +194,7 @@ async fn checked_head(
     Ok(head)
 }
 
-async fn hash_at(
+pub(super) async fn hash_at(
     connection: &mut SqliteConnection,
     length: u64,
 ) -> Result<Option<String>, StorageError> {

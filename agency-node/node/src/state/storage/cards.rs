@@ -43,7 +43,7 @@ impl Storage {
                       ON CONFLICT (dataset) DO UPDATE SET version = excluded.version, text = excluded.text";
         let insert = sqlx::query(insert).bind(dataset).bind(i64::from(version)).bind(text);
         insert.execute(&self.pool).await?;
-        Ok(())
+        self.copy_decisions().await
     }
 
     /// Withdraws a card, and returns whether there was one.
@@ -53,6 +53,7 @@ impl Storage {
     pub async fn withdraw_card(&self, dataset: &str) -> Result<bool, StorageError> {
         let update = "UPDATE card SET text = NULL WHERE dataset = ? AND text IS NOT NULL";
         let result = sqlx::query(update).bind(dataset).execute(&self.pool).await?;
+        self.copy_decisions().await?;
         Ok(result.rows_affected() > 0)
     }
 }

@@ -45,7 +45,7 @@ impl Storage {
             }
         };
         query.execute(&self.pool).await?;
-        Ok(())
+        self.copy_decisions().await
     }
 
     /// Stores the head (length and last hash) that an absorbed budget ledger had after each of its entries.

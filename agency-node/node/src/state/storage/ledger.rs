@@ -50,11 +50,17 @@ impl Storage {
         self.copy.as_deref()
     }
 
-    /// Writes the entries that the copy lacks. The caller must hold the ledger's lock.
+    /// Writes the entries and decisions that the copy lacks. The caller must hold the ledger's lock.
     ///
     /// # Errors
     /// Fails if the copy cannot be reached, and as [`Storage::check_copy`].
     pub async fn update_copy(&self) -> Result<(), StorageError> {
+        let Some(copy) = &self.copy else { return Ok(()) };
+        self.copy_entries().await?;
+        Box::pin(self.sync_decisions(copy, false)).await
+    }
+
+    async fn copy_entries(&self) -> Result<(), StorageError> {
         let Some(copy) = &self.copy else { return Ok(()) };
         let identity = self.signer.as_ref().ok_or(StorageError::NoSigner)?;
         let copied = copy.read_newest().await?;
@@ -104,9 +110,17 @@ impl Storage {
     /// Updates the copy after a commit. This precedes the update of the head file, so that an outage of the copy leaves
     /// no head that a restore from the copy would fail to reach.
     async fn copy_new_entries(&self) -> Result<(), StorageError> {
-        match self.update_copy().await {
+        self.tolerate_copy_error(self.copy_entries().await)
+    }
+
+    /// Turns a failure of the copy into a warning, except in the daemon.
+    pub(super) fn tolerate_copy_error(
+        &self,
+        result: Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        match result {
             Err(error @ StorageError::Copy(_)) if !self.requires_copy => {
-                eprintln!("warning: {error}");
+                eprintln!("warning: {error}. Until then, a restore would lose this change");
                 Ok(())
             }
             result => result,

@@ -11,6 +11,7 @@ mod checkpoints;
 mod consent;
 mod cursors;
 mod datasets;
+mod decisions;
 mod halt;
 mod ledger;
 mod models;
@@ -93,6 +94,9 @@ pub enum StorageError {
     /// The budget ledger cannot be copied.
     #[error("{}", .0.explain())]
     Copy(CopyError),
+    /// The policy in the ledger's copy cannot be put in force.
+    #[error("the ledger's copy has a later policy than {path}, which cannot be replaced: {1}. Make its folder writable for the node's user, or save the current policy there", path = .0.display())]
+    Policy(std::path::PathBuf, std::io::Error),
     /// The audit log in the database does not reach the head recorded in its head file, or that file cannot be written.
     #[error(transparent)]
     AuditHead(#[from] HeadError),

@@ -28,6 +28,6 @@ impl Storage {
             None => sqlx::query("DELETE FROM retired WHERE dataset = ?").bind(dataset),
         };
         query.execute(&self.pool).await?;
-        Ok(())
+        self.copy_decisions().await
     }
 }

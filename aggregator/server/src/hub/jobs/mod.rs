@@ -133,6 +133,13 @@ impl Hub {
     pub(super) fn attach_session(&mut self, job: usize, agency: &str) {
         let job = self.jobs.get_mut(job).filter(|job| job.has_agency(agency));
         let (Some(job), Some(session)) = (job, self.sessions.get(agency)) else { return };
+        if self
+            .forgotten_withdrawals
+            .get(agency)
+            .is_some_and(|names| names.contains(&job.spec.dataset))
+        {
+            return;
+        }
         let link = Link {
             agency: agency.to_owned(),
             session: session.id,

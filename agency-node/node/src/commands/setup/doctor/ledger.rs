@@ -9,7 +9,7 @@ use tributary_process::shell::quoted;
 
 use super::NodeDiagnostics;
 use crate::state::disk;
-use crate::state::ledger_copy::{CopyError, CopyProblem};
+use crate::state::ledger_copy::{CopyError, CopyProblem, SERVICE_FOLDER};
 use crate::state::ledger_head::LedgerHeadError;
 use crate::state::storage::{Storage, StorageError};
 
@@ -83,12 +83,17 @@ impl NodeDiagnostics<'_> {
         storage: &Storage,
     ) -> anyhow::Result<()> {
         let Some(copy) = storage.copy() else {
-            let message = "the budget ledger is not copied to a second disk or a bucket, so losing this disk would cost \
-                the whole remaining budget";
+            let message = format!(
+                "the budget ledger is not copied to a second disk or a bucket, so losing this disk would cost \
+                the whole remaining budget. The systemd service can write a copy to {SERVICE_FOLDER}"
+            );
             report.note(LEDGER_COPY, message).with_fix(self.command("budget copy FOLDER"));
             return Ok(());
         };
-        let checked = async { storage.check_copy(copy, &copy.read_all().await?.header).await };
+        let checked = async {
+            storage.check_copy(copy, &copy.read_all().await?.header).await?;
+            storage.copied_decisions(copy).await.map(drop)
+        };
         let error = match checked.await {
             Err(StorageError::Copy(error)) => Some(error),
             Err(error) => return Err(error.into()),
