@@ -22,6 +22,7 @@ jobs:
           - transformers
           - packages
           - installation
+          - systemd
           - deployment
           - training
           - references

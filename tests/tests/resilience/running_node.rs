@@ -99,6 +99,7 @@ fn node_fails_over_to_the_second_address_when_the_first_stalls() {
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 1);
+    let earlier_requests = proxy.proxy_requests().len();
     relays[1].set_stalled(false);
     relays[0].set_stalled(true);
     let since = Instant::now();
@@ -106,10 +107,9 @@ fn node_fails_over_to_the_second_address_when_the_first_stalls() {
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 1);
     eprintln!("the next round was certified after {:?}", since.elapsed());
-    assert_eq!(
-        proxy.proxy_requests().last(),
-        Some(&format!("CONNECT {} HTTP/1.1", relays[1].address()))
-    );
+    // The node races both addresses, so the last request may be for the stalled one.
+    let expected = format!("CONNECT {} HTTP/1.1", relays[1].address());
+    assert!(proxy.proxy_requests()[earlier_requests..].contains(&expected));
 }
 
 #[test]
