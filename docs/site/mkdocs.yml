@@ -43,6 +43,7 @@ extra:
       - docs/how-it-works.md
       - docs/trust/privacy.md
       - docs/trust/promises.md
+      - docs/trust/sensitivity.md
       - docs/agency/what-leaves.md
       - docs/trust/roster.md
     Reference:

@@ -1,5 +1,5 @@
-//! Clips a privacy unit's contribution: the norm bound, the clip factor, the clipped sum, and a bound on how much
-//! floating-point rounding in that sum can increase one unit's influence.
+//! Clips a vector of any length and magnitude in place, and bounds how much floating-point rounding in a sum can
+//! increase one privacy unit's influence.
 //!
 //! This module works on plain vectors. Underestimating a norm would break the guarantee, so norms and error bounds are
 //! rounded up, and clip factors down.
@@ -58,7 +58,7 @@ fn squared_sum(values: &[f64]) -> f64 {
 /// Factor that brings a vector with norm at most `norm_upper` to norm at most `clip`:
 /// `min(1, clip / norm)`, rounded downwards. Exactly 0 for a non-finite norm (the contribution must
 /// then be replaced by zeros, as 0 * NaN is NaN) and for a clip norm that is not positive.
-pub fn clip_factor(norm_upper: f64, clip: f64) -> f64 {
+fn clip_factor(norm_upper: f64, clip: f64) -> f64 {
     if !norm_upper.is_finite() || !clip.is_finite() || clip <= 0.0 {
         return 0.0;
     }
@@ -68,29 +68,7 @@ pub fn clip_factor(norm_upper: f64, clip: f64) -> f64 {
     (clip / norm_upper) * (1.0 - 4.0 * f64::EPSILON)
 }
 
-/// Adds `contribution`, clipped to L2 norm `clip`, to `sum`. A contribution with a non-finite
-/// coordinate adds exactly nothing.
-///
-/// # Errors
-/// If the lengths differ.
-pub fn add_clipped(contribution: &[f64], clip: f64, sum: &mut [f64]) -> Result<(), DpError> {
-    if contribution.len() != sum.len() {
-        return Err(DpError::Length {
-            what: "a unit's contribution",
-            actual: contribution.len(),
-            expected: sum.len(),
-        });
-    }
-    let factor = clip_factor(norm_upper(contribution), clip);
-    if factor > 0.0 {
-        for (s, g) in sum.iter_mut().zip(contribution) {
-            *s += factor * g;
-        }
-    }
-    Ok(())
-}
-
-/// Clips a contribution in place to L2 norm `clip`, with the same result as [`add_clipped`] on a zero sum. Returns the
+/// Clips a contribution in place to L2 norm `clip`. Returns the
 /// contribution's [`norm_upper`] from before clipping. If that is not finite, the contribution becomes exactly zero.
 pub fn clip_in_place(contribution: &mut [f64], clip: f64) -> f64 {
     let norm = norm_upper(contribution);
@@ -154,23 +132,21 @@ mod tests {
             for index in 0..3 {
                 let mut g = [1.0, 2.0, 3.0];
                 g[index] = bad;
-                let mut sum = [0.5; 3];
-                add_clipped(&g, 1.0, &mut sum).unwrap();
-                assert_eq!(sum, [0.5; 3], "{bad} at {index}");
+                clip_in_place(&mut g, 1.0);
+                assert_eq!(g, [0.0; 3], "{bad} at {index}");
             }
         }
-        assert!(add_clipped(&[1.0], 1.0, &mut [0.0; 2]).is_err());
     }
 
     #[test]
-    fn clip_in_place_matches_add_clipped() {
+    fn only_a_vector_beyond_the_clip_is_changed() {
         for (scale, is_within_clip) in
             [(1e-3, true), (1.0, false), (f64::NAN, false), (1e300, false)]
         {
             let values: Vec<f64> = (1..40).map(|i| f64::from(i) * scale).collect();
-            let (mut sum, mut clipped) = (vec![0.0; values.len()], values.clone());
-            add_clipped(&values, 1.0, &mut sum).unwrap();
-            assert_eq!((clip_in_place(&mut clipped, 1.0) <= 1.0, clipped), (is_within_clip, sum));
+            let mut clipped = values.clone();
+            assert_eq!(clip_in_place(&mut clipped, 1.0) <= 1.0, is_within_clip);
+            assert_eq!(clipped == values, is_within_clip);
         }
     }
 
@@ -207,9 +183,12 @@ mod tests {
             values in prop::collection::vec(-1e3..1e3_f64, 1..40),
             clip in 1e-3..10.0_f64,
         ) {
-            let mut sum = vec![0.0; values.len()];
-            add_clipped(&values, clip, &mut sum).unwrap();
-            prop_assert!(norm_is_at_most(&sum, clip));
+            let mut sum = crate::sum::Accumulator::new(values.len(), crate::sum::Bound::new(clip));
+            sum.add(|out| out.add_all(&values));
+            prop_assert!(norm_is_at_most(sum.finish().values(), clip));
+            let mut clipped = values;
+            clip_in_place(&mut clipped, clip);
+            prop_assert!(norm_is_at_most(&clipped, clip));
         }
     }
 }

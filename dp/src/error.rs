@@ -65,6 +65,11 @@ pub enum DpError {
         /// Epsilon at which the deductions were evaluated.
         epsilon: f64,
     },
+    /// A sum's bound exceeds the sensitivity for which its noise was planned. Both are public values.
+    #[error(
+        "the sum's bound exceeds the planned sensitivity, so nothing was sent; please report this fault"
+    )]
+    Unbounded,
     /// The length of a vector or curve does not match its parameters.
     #[error("{what} has {actual} entries, expected {expected}")]
     Length {

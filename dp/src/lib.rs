@@ -6,8 +6,8 @@
 //! the addition or removal of one privacy unit (a record, person or agency) throughout; every guarantee is stated per
 //! adversary (see [`Adversary`]).
 //!
-//! The order of use at a node: [`poisson_sample`] picks the units, [`add_clipped`] sums their clipped contributions,
-//! [`quantise`] turns the sum into integers, [`DiscreteGaussian`] adds this node's noise share and [`to_lanes`] or
+//! The order of use at a node: [`poisson_sample`] picks the units, [`sum::Accumulator`] sums their clipped contributions,
+//! [`sum::BoundedSum::quantise`] turns the sum into integers, [`PreparedNoise`] adds this node's noise share and [`to_lanes`] or
 //! [`to_narrow_lanes`] (the release's `lane_bits` determines which) encodes the result for secure aggregation.
 //! [`JobPrivacy`] computes the privacy cost, and [`PrivacyStatement`] is the published guarantee.
 
@@ -24,6 +24,7 @@ mod quantise;
 mod rng;
 mod rotation;
 mod statement;
+pub mod sum;
 
 pub use accountant::{
     Epsilon, GaussianLimit, JobLoss, LossMechanism, ORDERS, PLD_LABEL, Price, RdpCurve,
@@ -34,7 +35,7 @@ pub use budget::{
     Accountant, Adversary, CRYPTO_ADVANTAGE, DeltaTerms, Guarantee, JobPrivacy, MASKING_FAILURE,
     Part, ReleaseSeries, RunningEpsilon, gaussian_membership_accuracy,
 };
-pub use clip::{add_clipped, clip_factor, clip_in_place, norm_upper, summation_error};
+pub use clip::{clip_in_place, norm_upper, summation_error};
 pub use error::DpError;
 pub use lanes::{from_lanes, from_narrow_lanes, to_lanes, to_narrow_lanes};
 pub use mechanism::{
@@ -47,6 +48,6 @@ pub use quantise::{quantise, quantise_in_place, quantise_into_lanes, quantise_in
 pub use rng::SecretRng;
 pub use rotation::Rotation;
 pub use statement::{
-    AdversaryClaim, Claims, Identification, Mode, PrivacyStatement, ReleaseClaim, STATEMENT_FORMAT,
-    SamplerClaim, Simulation, TABLE_BOUNDS_WARNING, Unit, Wording,
+    AdversaryClaim, Claims, Identification, Mode, ModelClaim, PrivacyStatement, ReleaseClaim,
+    STATEMENT_FORMAT, SamplerClaim, Simulation, StageClaim, TABLE_BOUNDS_WARNING, Unit, Wording,
 };

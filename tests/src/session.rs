@@ -45,6 +45,7 @@ pub fn hello(protocol_version: u32) -> Hello {
         datasets: vec![Dataset { name, declared_records: 300, card: None }],
         resume: None,
         manifest_version: 0,
+        min_manifest_version: 0,
         process: None,
         waiting_jobs: Vec::new(),
         training_jobs: 1,

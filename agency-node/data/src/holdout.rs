@@ -1,33 +1,81 @@
-//! Deterministic train/holdout split, which depends only on the record itself or on its person.
+//! The keys of the split into training and held-out records. Units with the smallest keys are held out.
 //!
-//! Each record gets a *split key*: a hash of its content and of the number of identical records before it. Records with
-//! the smallest keys are held out. Adding a record can change only the keys of records that are identical to it, which
-//! are interchangeable. Identical records are assigned independently and may land on different sides of the split, and
-//! a person's records stay together. The split uses no secret, and privacy does not rely on its randomness.
+//! A key depends on the unit and on the number of its copies that precede it. Copies must be equal in everything that a
+//! round can read: an added copy then renumbers only units that no sum can tell apart. The sensitivity relies on this
+//! alone. The secret keeps other parties from knowing or choosing who is held out.
 //!
-//! A record's content is the part that the job reads, so jobs with different columns, bounds or groups hold out
-//! different records, and one job may train on another's holdout set. Only jobs that read the same content, or name the
-//! same person column, share a split: a smaller holdout set is then a subset of a larger one. Budget ledgers never
-//! assume that two jobs share a split.
+//! Jobs that read other columns hold out other records, so budget ledgers never assume that two jobs share a split.
 
 use std::collections::HashMap;
 
-use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::digest::{Context, SHA256, digest};
+
+use crate::source::Row;
 
 /// Target number of records whose digests are in memory at once.
 const RECORDS_PER_PARTITION: usize = 1 << 22;
 
-/// Returns the split keys of `count` privacy units. `content` appends a unit's content to a buffer.
-pub(crate) fn split_keys(count: usize, content: impl Fn(usize, &mut Vec<u8>)) -> Vec<u32> {
-    partitioned_split_keys(count.div_ceil(RECORDS_PER_PARTITION).clamp(1, 256), count, content)
+/// The key of a secret split.
+pub(crate) struct SplitSecret(Context);
+
+impl SplitSecret {
+    /// Derives the key from a node's secret.
+    pub(crate) fn new(secret: &[u8]) -> Self {
+        let mut keyed = Context::new(&SHA256);
+        keyed.update(digest(&SHA256, &[b"tributary/split/v1", secret].concat()).as_ref());
+        Self(keyed)
+    }
+
+    /// Returns the key of all simulations, so that they can evaluate each other's models.
+    pub(crate) fn for_simulation() -> Self {
+        Self::new(&[])
+    }
+
+    /// Returns the split key of a unit's copy with this number. Truncation makes the keyed hash safe from length
+    /// extension.
+    pub(crate) fn key(&self, unit: &[u8], copy: u32) -> u32 {
+        let mut hash = self.0.clone();
+        hash.update(&copy.to_le_bytes());
+        hash.update(unit);
+        hash.finish().as_ref().first_chunk().copied().map_or(0, u32::from_le_bytes)
+    }
 }
 
-/// Computes split keys in `parts` partitions (at most 256). Identical units fall into the same partition, so duplicate
-/// counts can be dropped after each partition and memory does not grow with the table.
-fn partitioned_split_keys(
+/// Returns the split key of a unit's copy with this number, in a public split.
+pub(crate) fn public_key(content_digest: &[u8; 16], copy: u32) -> u32 {
+    let mut key = ContentHash::new();
+    key.add(content_digest);
+    key.add(&copy.to_le_bytes());
+    key.finish()
+}
+
+/// Returns a collision-resistant digest. After a collision, one record could change the key of a different record.
+pub(crate) fn content_digest(content: &[u8]) -> [u8; 16] {
+    digest(&SHA256, content).as_ref().first_chunk().copied().unwrap_or_default()
+}
+
+/// Returns the split keys of `count` privacy units. `describe` appends a unit's content to a buffer, and returns what
+/// else distinguishes the unit. `key` receives the unit, the digest of its content, and its number among its copies.
+pub(crate) fn split_keys<T: Eq + std::hash::Hash>(
+    count: usize,
+    describe: impl Fn(usize, &mut Vec<u8>) -> T,
+    key: impl Fn(usize, &[u8; 16], u32) -> u32,
+) -> Vec<u32> {
+    partitioned_split_keys(
+        count.div_ceil(RECORDS_PER_PARTITION).clamp(1, 256),
+        count,
+        describe,
+        key,
+    )
+}
+
+/// Computes split keys in `parts` partitions (at most 256). Copies fall into the same partition, so their counts can be
+/// dropped after each partition and memory does not grow with the table.
+fn partitioned_split_keys<T: Eq + std::hash::Hash>(
     parts: usize,
     count: usize,
-    content: impl Fn(usize, &mut Vec<u8>),
+    describe: impl Fn(usize, &mut Vec<u8>) -> T,
+    key: impl Fn(usize, &[u8; 16], u32) -> u32,
 ) -> Vec<u32> {
     let mut buffer = Vec::new();
     let mut unit_partitions: Vec<u8> = Vec::new();
@@ -35,44 +83,25 @@ fn partitioned_split_keys(
         unit_partitions.reserve_exact(count);
         for unit in 0..count {
             buffer.clear();
-            content(unit, &mut buffer);
+            describe(unit, &mut buffer);
             unit_partitions.push((ContentHash::digest(&buffer) as usize % parts) as u8);
         }
     }
     let mut keys = vec![0; count];
     for part in 0..parts {
-        let mut generator = SplitKeyGenerator::default();
+        let mut seen = HashMap::new();
         for (unit, split_key) in keys.iter_mut().enumerate() {
             if unit_partitions.get(unit).is_none_or(|partition| usize::from(*partition) == part) {
                 buffer.clear();
-                content(unit, &mut buffer);
-                *split_key = generator.next_key(&buffer);
+                let traits = describe(unit, &mut buffer);
+                let content = content_digest(&buffer);
+                let copies = seen.entry((content, traits)).or_default();
+                *split_key = key(unit, &content, *copies);
+                *copies += 1;
             }
         }
     }
     keys
-}
-
-/// Assigns split keys, giving each duplicate a different one.
-#[derive(Debug, Default)]
-pub(crate) struct SplitKeyGenerator {
-    /// Occurrences of each content so far. The digest must be collision resistant: after a collision, one record could
-    /// change the key of a different record.
-    seen: HashMap<[u8; 16], u32>,
-}
-
-impl SplitKeyGenerator {
-    /// Returns the split key of the next record with this content. A key `k` represents the fraction `k / 2^32`.
-    pub(crate) fn next_key(&mut self, content: &[u8]) -> u32 {
-        let mut content_digest = [0; 16];
-        content_digest.copy_from_slice(&digest(&SHA256, content).as_ref()[..16]);
-        let duplicate_index = self.seen.entry(content_digest).or_default();
-        let mut split_key = ContentHash::new();
-        split_key.add(&content_digest);
-        split_key.add(&duplicate_index.to_le_bytes());
-        *duplicate_index += 1;
-        split_key.finish()
-    }
 }
 
 /// 64-bit FNV-1a (Fowler, Noll, Vo) with a final bit-mixing step, reduced to 32 bits. Jobs of manifest version 1 use it
@@ -86,6 +115,17 @@ impl ContentHash {
         let mut split_key = Self::new();
         split_key.add(content);
         split_key.finish()
+    }
+
+    /// Hashes the selected cells of a row, before any tokenisation or truncation.
+    pub(crate) fn digest_row(row: &Row) -> u32 {
+        let (mut hash, mut scratch) = (Self::new(), Vec::new());
+        for at in 0..row.len() {
+            let cell = row.list(at).unwrap_or_else(|| row.cell(at).text(&mut scratch));
+            hash.add(&(cell.len() as u64).to_le_bytes());
+            hash.add(cell);
+        }
+        hash.finish()
     }
 
     fn new() -> Self {
@@ -117,12 +157,16 @@ pub(crate) fn is_held_out(split_key: u32, share: f64) -> bool {
 mod tests {
     use super::*;
 
+    fn keys_in(parts: usize, contents: &[u8]) -> Vec<u32> {
+        let describe = |unit: usize, out: &mut Vec<u8>| out.push(contents[unit]);
+        partitioned_split_keys(parts, contents.len(), describe, |_, content, copy| {
+            public_key(content, copy)
+        })
+    }
+
     #[test]
     fn duplicates_are_split_and_an_added_record_changes_no_other_key() {
-        let keys = |contents: &[u8]| {
-            let mut generator = SplitKeyGenerator::default();
-            contents.iter().map(|content| generator.next_key(&[*content])).collect::<Vec<_>>()
-        };
+        let keys = |contents: &[u8]| keys_in(1, contents);
         let duplicate_keys = keys(&[7; 10_000]);
         let held_out =
             duplicate_keys.iter().filter(|split_key| is_held_out(**split_key, 0.2)).count();
@@ -140,19 +184,11 @@ mod tests {
 
     #[test]
     fn split_keys_are_independent_of_partition_count() {
-        let content = |unit: usize, out: &mut Vec<u8>| out.extend((unit % 97).to_le_bytes());
-        let single_partition_keys = split_keys(1000, content);
-        let mut generator = SplitKeyGenerator::default();
-        let one_by_one = (0..1000_usize).map(|unit| generator.next_key(&(unit % 97).to_le_bytes()));
-        assert!(single_partition_keys.iter().copied().eq(one_by_one));
+        let contents: Vec<u8> = (0..97).cycle().take(1000).collect();
         for parts in [2, 7, 256] {
-            assert_eq!(
-                partitioned_split_keys(parts, 1000, content),
-                single_partition_keys,
-                "{parts}"
-            );
+            assert_eq!(keys_in(parts, &contents), keys_in(1, &contents), "{parts}");
         }
-        assert!(split_keys(0, content).is_empty());
+        assert!(keys_in(1, &[]).is_empty());
     }
 
     #[test]

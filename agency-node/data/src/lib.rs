@@ -10,6 +10,7 @@ pub mod dataset;
 pub mod dropout;
 pub mod language;
 pub mod mapping;
+mod person_sample;
 pub mod persons;
 pub mod query;
 pub mod records;

@@ -7,14 +7,13 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::ops::Range;
 
-use tributary_job::spec::{DataSpec, MAX_RECORDS_PER_PERSON};
+use tributary_job::spec::DataSpec;
 
 use crate::dataset::chunked::ChunkedRows;
-use crate::holdout::ContentHash;
 use crate::person_key::PersonKey;
-
-/// The most records of one person that a trainer can clip together.
-const MAX_ROWS: usize = MAX_RECORDS_PER_PERSON as usize;
+use crate::person_sample::{
+    MAX_ROWS, move_fixed_sample_to_front, move_sample_to_front, replaced_position,
+};
 
 /// The records of each person, grouped. Persons are numbered in the order of their first record.
 pub struct Persons {
@@ -46,7 +45,7 @@ impl Persons {
         &self.rows[self.range_of(person)]
     }
 
-    /// Returns a person's records, or a fixed sample of [`MAX_RECORDS_PER_PERSON`] of them if there are more.
+    /// Returns a person's records, or a fixed sample of `MAX_RECORDS_PER_PERSON` of them if there are more.
     ///
     /// # Panics
     /// As [`Persons::all_rows_of`].
@@ -86,28 +85,11 @@ impl Persons {
             let range = self.range_of(person);
             let rows = &mut self.rows[range];
             if rows.len() > MAX_ROWS {
-                let (seed, mut draws) = (seed(rows[0]).to_le_bytes(), 0..);
-                move_sample_to_front(rows, || {
-                    pseudorandom(&seed, draws.next().unwrap_or(0)).into()
-                });
+                let seed = seed(rows[0]);
+                move_fixed_sample_to_front(rows, seed);
             }
         }
     }
-}
-
-/// Moves a uniform sample of `MAX_ROWS` rows to the front, in ascending order (a partial Fisher-Yates shuffle).
-fn move_sample_to_front(rows: &mut [u32], mut random: impl FnMut() -> u64) {
-    let size = MAX_ROWS.min(rows.len());
-    for at in 0..size {
-        rows.swap(at, at + (random() % (rows.len() - at) as u64) as usize);
-    }
-    rows[..size].sort_unstable();
-}
-
-/// Returns the number at `index` of the pseudorandom sequence of `seed`. A sample that is drawn with it is the same
-/// whenever the table is read. Privacy does not rely on its randomness.
-fn pseudorandom(seed: &[u8], index: u32) -> u32 {
-    ContentHash::digest(&[&index.to_le_bytes(), seed].concat())
 }
 
 impl std::fmt::Debug for Persons {
@@ -163,8 +145,7 @@ impl Grouping {
     }
 
     /// Registers the next row, whose person identifier is `cell`, and returns whether it is admitted. Beyond the limit, an
-    /// admitted row replaces an earlier one (reservoir sampling: Vitter 1985, algorithm R). The decision depends only on
-    /// the identifier and the number of the person's earlier rows.
+    /// admitted row replaces an earlier one.
     pub(crate) fn admit(&mut self, cell: &[u8]) -> bool {
         let next = self.counts.len() as u32;
         let person = *self.indices.entry(PersonKey::new(cell)).or_insert(next);
@@ -174,8 +155,8 @@ impl Grouping {
         let count = &mut self.counts[person as usize];
         *count = count.saturating_add(1);
         if *count > self.limit {
-            let position = self.samples.then(|| pseudorandom(cell, *count) % *count);
-            let Some(position) = position.filter(|position| *position < self.limit) else {
+            let position = replaced_position(cell, *count, self.limit);
+            let Some(position) = position.filter(|_| self.samples) else {
                 return false;
             };
             self.replacements.push((self.admitted, position));
@@ -262,6 +243,8 @@ impl WindowGrouping {
 
 #[cfg(test)]
 mod tests {
+    use tributary_job::spec::MAX_RECORDS_PER_PERSON;
+
     use super::*;
     use proptest::prelude::*;
 

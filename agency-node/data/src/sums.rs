@@ -1,7 +1,6 @@
-//! Summation order and clipping factor for sums over the privacy units of a dataset.
+//! Summation order and valid clip norms for a trainer's sums over the privacy units of a dataset.
 //!
-//! Dataset statistics and all other sums over the same records use this scheme, so that one rounding-error bound covers
-//! them all.
+//! All trainers use this scheme, so that one rounding-error bound covers them all.
 
 /// Maximum rows in a microbatch, which is summed before it is added to the total. Tensor libraries receive every
 /// microbatch with exactly this many rows, padded with rows that contribute exact zeros, so that no kernel sees a shape
@@ -14,11 +13,6 @@ pub const SUM_GROUP_ROWS: usize = 16 * MICROBATCH;
 
 /// Maximum number of records in one call of a trainer.
 pub const MAX_RECORDS: usize = 1 << 26;
-
-/// Relative amount by which a norm is rounded up before `clip_norm / norm` is computed. This amount exceeds the
-/// rounding of a squared norm summed in f64 over up to four million terms (4e6 * 2^-53 < 5e-10) plus the roundings of
-/// square root, quotient and product.
-pub const NORM_SLACK: f64 = 1e-9;
 
 /// The error for a clip norm outside the supported range.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
@@ -39,14 +33,4 @@ pub fn check_clip_norm(clip_norm: f64) -> Result<(), ClipNormError> {
     } else {
         Err(ClipNormError { found: clip_norm })
     }
-}
-
-/// Returns the factor `min(1, clip_norm / norm)` for a contribution with this squared L2 norm, rounding the norm up.
-/// Returns `None` if the norm is not finite: the privacy unit must then contribute exact zeros.
-pub fn clip_factor(clip_norm: f64, squared_norm: f64) -> Option<f64> {
-    if !squared_norm.is_finite() {
-        return None;
-    }
-    let upper = squared_norm.sqrt() * (1.0 + NORM_SLACK);
-    Some(if upper <= clip_norm { 1.0 } else { clip_norm / upper })
 }

@@ -259,7 +259,8 @@ impl DataDir {
         }
     }
 
-    /// Returns the engine's readers for these datasets. `salt` keys the digests that identify dataset versions.
+    /// Returns the engine's readers for these datasets. `salt` keys the digests that identify dataset versions, and the
+    /// held-out split.
     pub fn sources(&self, datasets: &[DatasetRow], salt: &[u8]) -> BTreeMap<String, DatasetSource> {
         let source =
             |row| dataset_source(RowCountWatch::new(&self.0, row), row, salt, self.assets());
@@ -310,6 +311,7 @@ fn dataset_source(
     let compute_sums =
         query_sum_computer(records.clone(), row_count_watch.clone(), format_watch.clone());
     let read_analysis = analysis_reader(records.clone(), row_count_watch, format_watch.clone());
+    let split_secret = salt.to_owned();
     let load = Box::new(move |spec: &_| {
         let records = records.as_ref().map_err(Clone::clone)?;
         let read = records.load(spec, &assets);
@@ -322,7 +324,7 @@ fn dataset_source(
                 "unusable rows or cells were skipped; `tributary node dataset check` locates them"
             );
         }
-        Ok(data)
+        Ok(data.with_split_secret(&split_secret))
     });
     let version = crate::datasets::version::VersionTracker::for_dataset(row, salt);
     let version = Box::new(move || version.current().map_err(VersionError::Unreadable));
@@ -458,5 +460,18 @@ mod tests {
         std::fs::remove_file(&path).unwrap();
         assert!(run_query(&[]).is_err());
         assert!((source.load)(&spec.data).is_err());
+    }
+
+    #[tokio::test]
+    async fn the_held_out_split_is_keyed_with_the_databases_salt() {
+        let (_root, dir, _) = crate::fixtures::steward::node_with_pending_job().await;
+        let storage = dir.storage().await.unwrap();
+        let (rows, salt) = (storage.datasets().await.unwrap(), storage.salt().await.unwrap());
+        let mut spec = tributary_job::JobSpec::from_toml(crate::fixtures::JOB).unwrap().data;
+        spec.secret_split = true;
+        let split =
+            |salt: &[u8]| (dir.sources(&rows, salt)["d"].load)(&spec).unwrap().split_keys_hash();
+        assert_eq!(split(&salt), split(&salt));
+        assert_ne!(split(&salt), split(&[]));
     }
 }

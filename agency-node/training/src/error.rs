@@ -62,6 +62,9 @@ pub enum TrainerError {
     /// An unclipped gradient is not finite.
     #[error("trainer: the gradient is not finite: the model has diverged, lower the learning rate")]
     NonFinite,
+    /// The trainer returned scores for another number of rows than it was given.
+    #[error("the trainer did not return one score for each row; please report this fault")]
+    ScoreCount,
     /// The trainer does not support the operation for this model.
     #[error("trainer {trainer}: cannot {what} with this model")]
     Unsupported {

@@ -124,6 +124,19 @@ pub async fn preview(
         // Agencies accept other text settings only from a job that names its base in this way.
         resolved_spec.from_job.get_or_insert_with(|| parent.hash().to_string());
     }
+    notes.extend(older_software::limit_to_version_14(&mut resolved_spec, &versions));
+    resolved_spec.from_round = match from_job.filter(|_| resolved_spec.allows_version_15()) {
+        Some(id) => store.summed_rounds(id).await?.last().map(|round| round + 1),
+        None => None,
+    };
+    if let Some(parent) = parent.as_ref().map(|parent| parent.spec()) {
+        resolved_spec.inherit_split_from(parent.evaluation.map(|_| &parent.data));
+    }
+    if resolved_spec.data.secret_split && !spec.allows_version_15() {
+        let problem =
+            "this client could not read the job's model: upgrade it to release 0.6.0 or later";
+        return Err(OperationError::Refused(problem.to_owned()));
+    }
     // `open` lists the settings that the job file omits, for which defaults are chosen here.
     if spec.open.any() {
         if let Some(parent) = &parent {
@@ -157,7 +170,7 @@ pub async fn preview(
     let mut refusals = Vec::new();
     let project_check = projects::check_job(view, spec).await;
     for check_result in
-        [project_check, studies::check_job(store, spec, &plan.kinds(), submitter).await]
+        [project_check, studies::check_job(store, spec, &plan.kinds_to_permit(), submitter).await]
     {
         match check_result {
             Ok(check_notes) => notes.extend(check_notes),

@@ -15,6 +15,8 @@ pub struct Gathering {
     declared: BTreeMap<String, AgencyDeclaration>,
     /// Whether the job continues another job's model.
     continues_job: bool,
+    /// The oldest manifest version that all agencies accept.
+    min_version: u32,
     /// Caches [`Version::needs_headroom`] for the connected agencies. The result is needed several times a second, and
     /// computing it derives a plan.
     needs_headroom: OnceLock<bool>,
@@ -32,13 +34,24 @@ impl Gathering {
     /// Starts gathering for a validated specification.
     pub fn new(spec: JobSpec) -> Self {
         let needs_headroom = OnceLock::new();
-        Self { spec, declared: BTreeMap::new(), continues_job: false, needs_headroom }
+        Self {
+            spec,
+            declared: BTreeMap::new(),
+            continues_job: false,
+            min_version: 0,
+            needs_headroom,
+        }
     }
 
     /// Marks the job as continuing another job's model. The caller must set the manifest's `start`.
     #[must_use]
     pub fn with_predecessor(self) -> Self {
         Self { continues_job: true, ..self }
+    }
+
+    /// Gives the job at least this manifest version, as far as all agencies support it.
+    pub fn set_min_version(&mut self, version: u32) {
+        self.min_version = version;
     }
 
     /// The specification.
@@ -145,6 +158,8 @@ impl Gathering {
         let common_version =
             self.declared.values().map(|p| p.max_version).fold(MANIFEST_VERSION, u32::min);
         let version = Version::known_for(&self.spec, &declared, self.continues_job, common_version);
+        let version =
+            Version::new(self.min_version).map_or(version, |minimum| version.max(minimum));
         let version = Version::new(common_version)
             .map_or(version, |common_version| version.min(common_version));
         let secure_aggregation = self.spec.secure_aggregation.for_version(version);
@@ -266,5 +281,23 @@ mod tests {
         );
         // The agencies reconnect and declare smaller tables.
         assert!(gathered_with_records(1000, waiting, 8).outdated().is_empty());
+    }
+
+    #[test]
+    fn a_policy_raises_the_version_as_far_as_all_agencies_support_it() {
+        let spec =
+            JobSpec::from_toml(include_str!("../../../simulations/scenarios/demo/flights.toml"))
+                .unwrap();
+        let version = |required, supported| {
+            let mut gathering = Gathering::new(spec.clone());
+            spec.agencies.iter().for_each(|agency| gathering.mark_present(agency, 1000, supported));
+            gathering.set_min_version(required);
+            gathering
+                .manifest(|name| Some(name.to_owned()), String::new(), String::new())
+                .unwrap()
+                .version
+        };
+        assert!(version(1, 15) < 15);
+        assert_eq!([version(15, 15), version(15, 14)], [15, 14]);
     }
 }

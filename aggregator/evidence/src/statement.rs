@@ -3,9 +3,10 @@
 //! The job log is written by the aggregator, which is not trusted and could omit attempts. The statement therefore
 //! counts the maximum number of attempts that the plan lets nodes charge.
 
-use tributary_dp::{DpError, Identification, PrivacyStatement};
+use tributary_dp::{DpError, Identification, ModelClaim, PrivacyStatement, StageClaim};
 use tributary_job::Job;
 use tributary_job::spec::BoundsFrom;
+use tributary_job::spec::stage::Stage;
 
 /// Name of the privacy statement in evidence, in a release, and beside an exported model.
 pub const FILE: &str = "privacy-statement.json";
@@ -26,8 +27,24 @@ pub fn build(job: &Job) -> Result<PrivacyStatement, DpError> {
         Some(reserved) => PrivacyStatement::for_job_in(job.wording(), reserved, about)?,
         None => PrivacyStatement::for_plain_job_in(job.wording(), about),
     };
+    let statement = PrivacyStatement { model: model_claim(job), ..statement };
     Ok(match job.spec().data.bounds_from {
         BoundsFrom::Public => statement,
         BoundsFrom::Table => statement.with_table_bounds(),
+    })
+}
+
+/// Returns the total of a model with several stages. The caller has computed the job's epsilon, so that cannot fail here.
+fn model_claim(job: &Job) -> Option<ModelClaim> {
+    let total =
+        job.model_total().ok()?.filter(|_| job.plan().main().version.states_model_total())?;
+    let claim = |Stage { job_hash, guarantee, .. }| StageClaim {
+        job_hash,
+        epsilon: guarantee.map(|own| own.epsilon),
+    };
+    Some(ModelClaim {
+        earlier_stages: job.earlier_stages().into_iter().map(claim).collect(),
+        epsilon: total.guarantee().map(|total| total.epsilon),
+        all_stages: total.to_string(),
     })
 }

@@ -80,7 +80,7 @@ impl DiscreteGaussian {
         self.sum.sample(rng)
     }
 
-    /// Adds an independent sample to every coordinate.
+    /// Adds an independent sample to every coordinate, for tests of the sampler. Releases use [`Self::prepare`].
     pub fn add_noise<R: RngCore + CryptoRng + ?Sized>(&self, values: &mut [i64], rng: &mut R) {
         self.sum.sample_each(values, rng, |value, noise| *value = value.wrapping_add(noise));
     }

@@ -44,7 +44,7 @@ impl PreparedNoise {
     ///
     /// # Errors
     /// If the lengths differ. Nothing is added in that case, but the noise is still consumed.
-    pub fn add_to(self, values: &mut [i64]) -> Result<(), DpError> {
+    pub(crate) fn add_to_values(self, values: &mut [i64]) -> Result<(), DpError> {
         let (actual, expected) = (values.len(), self.lanes.len());
         if actual != expected {
             return Err(DpError::Length {
@@ -85,7 +85,7 @@ mod tests {
             sampler.add_noise(&mut direct, &mut rng(1));
             let prepared = sampler.prepare(with_prepared.len(), &mut rng(1));
             assert_eq!(prepared.len(), with_prepared.len());
-            prepared.add_to(&mut with_prepared).unwrap();
+            prepared.add_to_values(&mut with_prepared).unwrap();
             assert_eq!(direct, with_prepared);
         }
     }
@@ -96,7 +96,7 @@ mod tests {
         let (mut direct, mut with_prepared) =
             (vec![i64::from(i32::MAX); 5000], vec![i64::from(i32::MAX); 5000]);
         sampler.add_noise(&mut direct, &mut rng(3));
-        sampler.prepare(5000, &mut rng(3)).add_to(&mut with_prepared).unwrap();
+        sampler.prepare(5000, &mut rng(3)).add_to_values(&mut with_prepared).unwrap();
         assert_eq!(to_lanes(&direct), to_lanes(&with_prepared));
         assert_eq!(from_lanes(&to_lanes(&direct), 32), from_lanes(&to_lanes(&with_prepared), 32));
     }
@@ -107,7 +107,7 @@ mod tests {
         let mut values = vec![7; 9];
         let prepared = sampler.prepare(10, &mut rng(4));
         assert_eq!(format!("{prepared:?}"), "PreparedNoise(<redacted>)");
-        assert!(prepared.add_to(&mut values).is_err());
+        assert!(prepared.add_to_values(&mut values).is_err());
         assert_eq!(values, [7; 9]);
         assert!(sampler.prepare(0, &mut rng(4)).is_empty());
     }

@@ -79,6 +79,7 @@ impl PrivacyStatement {
             about,
             simulation: None,
             bounds_from_table: false,
+            model: None,
             adjacency: promises::adjacency(Unit::Record, wording).to_owned(),
             claims: None,
             not_covered: to_strings(

@@ -6,6 +6,7 @@
 mod build;
 mod estimate;
 mod legacy;
+mod model;
 mod promises;
 mod simulation;
 mod table_bounds;
@@ -19,6 +20,7 @@ use crate::accountant::RdpCurve;
 use crate::budget::{Adversary, Guarantee, Part};
 use crate::mechanism::{NoiseScope, Release};
 
+pub use model::{ModelClaim, StageClaim};
 pub use simulation::Simulation;
 pub use table_bounds::TABLE_BOUNDS_WARNING;
 pub use wording::Wording;
@@ -108,6 +110,9 @@ pub struct PrivacyStatement {
     /// bounds and values reveal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bounds_from_table: bool,
+    /// The model's total, if earlier jobs trained it too. `claims` covers this job alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub model: Option<ModelClaim>,
     /// The definition of neighbouring datasets.
     pub adjacency: String,
     /// The guarantee and its inputs. Absent in mode `none`.

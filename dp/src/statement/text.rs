@@ -24,8 +24,12 @@ impl PrivacyStatement {
             self.adjacency,
             claims.nature
         );
-        [guarantee]
-            .into_iter()
+        let total = self
+            .model
+            .iter()
+            .map(|model| format!("The model, with all its stages: {}.", model.all_stages));
+        total
+            .chain([guarantee])
             .chain(promises::warning(self.mode).map(str::to_owned))
             .chain(bounds_warning)
             .collect()

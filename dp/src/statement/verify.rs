@@ -95,6 +95,10 @@ impl PrivacyStatement {
             (None, None) => {}
             (stated, derived) => check_equal("claims", &stated.is_some(), &derived.is_some())?,
         }
+        let own = self.claims.as_ref().map(|claims| claims.epsilon);
+        if let Some(model) = self.model.as_ref().filter(|model| !model.adds_up(own)) {
+            return Err(mismatch("model", &model.all_stages, &"the sum of the stages"));
+        }
         self.verify_estimates()?;
         match (&self.claims, self.about.audit_lower_bound) {
             (Some(claims), Some(audit)) if audit.is_nan() || audit > claims.epsilon => {

@@ -21,19 +21,7 @@ pub fn dot(left: &[f64], right: &[f64]) -> f64 {
     left.iter().zip(right).map(|(a, b)| a * b).sum()
 }
 
-/// Returns a vector's squared norm, for the loops that run once per record. Eight partial sums let the compiler
-/// vectorise it, so it rounds differently from [`dot`].
-#[inline]
-pub(crate) fn sum_squares(values: &[f64]) -> f64 {
-    let (chunks, rest) = values.as_chunks::<8>();
-    let mut partial = [0.0; 8];
-    for chunk in chunks {
-        for (sum, value) in partial.iter_mut().zip(chunk) {
-            *sum += value * value;
-        }
-    }
-    partial.iter().sum::<f64>() + rest.iter().map(|value| value * value).sum::<f64>()
-}
+pub(crate) use tributary_dp::sum::sum_squares;
 
 /// Adds `factor * source` to `target`.
 #[inline]

@@ -2,6 +2,8 @@
 
 use std::slice::ChunksExact;
 
+use tributary_dp::sum::BoundedSum;
+
 /// An agency's records. A row has one cell for each of [`Context::variables`](crate::Context::variables).
 #[derive(Debug, Clone, PartialEq)]
 pub struct Table {
@@ -12,7 +14,7 @@ pub struct Table {
     /// For each unit, the index in `cells` after its last row, and whether its contribution is discarded.
     unit_ends: Vec<(usize, bool)>,
     /// The agency's part of the row account, which follows the sums of every round.
-    pub(crate) account: Vec<f64>,
+    pub(crate) account: BoundedSum,
 }
 
 /// A privacy unit: one record, or those records of one person that are within the per-person limit.
@@ -33,7 +35,7 @@ impl Table {
             width: width.max(1),
             cells: Vec::new(),
             unit_ends: Vec::new(),
-            account: Vec::new(),
+            account: BoundedSum::zeros(0),
         }
     }
 
@@ -56,7 +58,7 @@ impl Table {
 
     /// Returns the table with its row account, already weighted for the vector.
     #[must_use]
-    pub fn with_account(self, account: Vec<f64>) -> Self {
+    pub fn with_account(self, account: BoundedSum) -> Self {
         Self { account, ..self }
     }
 

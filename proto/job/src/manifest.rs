@@ -172,6 +172,12 @@ impl Manifest {
         {
             return Err(ManifestError::Start(format!("must be the model of job {job}")));
         }
+        if self.spec.base_stages.len() > MAX_STAGES {
+            return Err(
+                SpecError::new("base_stages", format!("may list {MAX_STAGES} stages")).into()
+            );
+        }
+        self.spec.base_stages.iter().try_for_each(Stage::validate)?;
         let Some(start) = &self.start else { return Ok(()) };
         if self.spec.query.is_some() {
             return Err(ManifestError::Start("a query cannot continue another job".to_owned()));

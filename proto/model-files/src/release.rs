@@ -5,11 +5,13 @@
 
 use std::path::{Path, PathBuf};
 
+use tributary_job::spec::DataSpec;
 use tributary_job::spec::stage::{Content, Guarantee, Stage};
 
 use crate::card::{self, ModelCard};
 use crate::description::{KEY_SIMULATION, ModelDescription};
 use crate::export::read_with_metadata;
+use crate::merged::job_of_weights;
 use crate::provenance::MODEL;
 use crate::{hugging_face, peft};
 
@@ -79,41 +81,57 @@ impl Release {
     /// # Errors
     /// If the folder lacks the card of this model.
     pub fn stages_on_card(&self) -> Result<Vec<Stage>, ReleaseError> {
-        let card = read_card(&self.folder).filter(|card| card.job_hash == self.job_hash);
-        let card = card.ok_or_else(|| ReleaseError {
-            folder: self.folder.clone(),
-            problem: format!(
-                "lacks this model's {}, which states its privacy cost: export the model again",
-                card::JSON
-            ),
-        })?;
-        if let Some(stages) = card.stages {
-            return Ok(stages.jobs);
-        }
-        let (privacy, data) = (card.privacy, &self.description.data);
-        Ok(vec![Stage {
-            job: card.job,
-            job_hash: card.job_hash,
-            continues: card.training.from_job.is_some(),
-            dataset: String::new(),
-            content: Content::from_data(data),
-            agencies: Vec::new(),
-            mode: privacy.mode,
-            guarantee: privacy.epsilon.map(|epsilon| Guarantee {
-                epsilon,
-                delta: privacy.delta,
-                unit: privacy.unit,
-                person_column: data.person_column.clone(),
-            }),
-            holdout: None,
-        }])
+        stages_on_card(&self.folder, &self.job_hash, Some(&self.description.data))
     }
 }
 
-/// Returns the hash of the job that the model card in `folder` names, if there is a card.
-#[must_use]
-pub fn job_on_card(folder: &Path) -> Option<String> {
-    read_card(folder).map(|card| card.job_hash)
+/// Returns the stages that trained a file of weights, oldest first. The list is empty unless the file names a job, or is
+/// part of a job's model in Hugging Face's layout.
+///
+/// # Errors
+/// If a job trained the weights, but its card is not beside them.
+pub fn stages_of_weights(file: &Path) -> Result<Vec<Stage>, ReleaseError> {
+    let folder = file.parent().unwrap_or(Path::new("."));
+    let on_card =
+        || Some(read_card(folder).filter(|_| folder.join(hugging_face::FILE).is_file())?.job_hash);
+    let Some(job_hash) = job_of_weights(file).or_else(on_card) else { return Ok(Vec::new()) };
+    let data = read_with_metadata(file).ok().map(|(description, _)| description.data);
+    stages_on_card(folder, &job_hash, data.as_ref())
+}
+
+fn stages_on_card(
+    folder: &Path,
+    job_hash: &str,
+    data: Option<&DataSpec>,
+) -> Result<Vec<Stage>, ReleaseError> {
+    let card = read_card(folder).filter(|card| card.job_hash == job_hash);
+    let card = card.ok_or_else(|| ReleaseError {
+        folder: folder.to_owned(),
+        problem: format!(
+            "lacks this model's {}, which states its privacy cost: export the model again",
+            card::JSON
+        ),
+    })?;
+    if let Some(stages) = card.stages {
+        return Ok(stages.jobs);
+    }
+    let privacy = card.privacy;
+    Ok(vec![Stage {
+        job: card.job,
+        job_hash: card.job_hash,
+        continues: card.training.from_job.is_some(),
+        dataset: String::new(),
+        content: data.map_or(Content::Records, Content::from_data),
+        agencies: Vec::new(),
+        mode: privacy.mode,
+        guarantee: privacy.epsilon.map(|epsilon| Guarantee {
+            epsilon,
+            delta: privacy.delta,
+            unit: privacy.unit,
+            person_column: data.and_then(|data| data.person_column.clone()),
+        }),
+        holdout: None,
+    }])
 }
 
 fn read_card(folder: &Path) -> Option<ModelCard> {

@@ -34,6 +34,7 @@ fn hello() -> impl Strategy<Value = Hello> {
     (any::<u32>(), text(), dataset, resume).prop_map(
         |(version, software_version, datasets, resume)| Hello {
             manifest_version: version % 7,
+            min_manifest_version: version % 5,
             process: (version % 2 == 0).then_some([7; 16]),
             waiting_jobs: vec![[version as u8; 32]; version as usize % 3],
             training_jobs: 1 + version % 4,

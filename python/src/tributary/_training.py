@@ -65,7 +65,9 @@ def print_privacy(summary: Mapping[str, Any]) -> None:
         Display().say("Privacy: none, so the model is as sensitive as the table.")
     else:
         exception = ", except for the bounds and values read from the table" if summary.get("not_covered") else ""
-        Display().say(f"Privacy: epsilon {epsilon:.2f} at real agencies{exception}. A simulation protects nobody.")
+        model = summary.get("model_privacy")
+        privacy = f"{model['all_stages']} (all stages)" if model else f"epsilon {epsilon:.2f} at real agencies"
+        Display().say(f"Privacy: {privacy}{exception}. A simulation protects nobody.")
 
 
 def seed_settings(seed: Any) -> dict[str, int]:

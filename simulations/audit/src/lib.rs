@@ -30,7 +30,7 @@ use tributary_job::JobSpec;
 pub use files::{FilePipeline, add_planted, add_planted_analyses};
 pub use mechanism::{Mechanism, NodePipeline};
 pub use mutants::{Mutant, MutantPipeline};
-pub use own_rounds::{add_calibration, add_own_rounds};
+pub use own_rounds::{Shifts, add_calibration, add_own_rounds, measure_rounds};
 pub use report::{Check, Claim, Report, Verdict};
 use runner::{Runner, Stream};
 pub use scored_texts::add_scored_texts;

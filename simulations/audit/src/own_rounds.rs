@@ -1,22 +1,23 @@
 //! Sensitivity checks of a job's own rounds: statistics, training, recalibration, evaluation and fairness.
 //!
-//! The job runs on a small synthetic table without noise. Before its rounds, extreme records or persons are planted, and
-//! the shift of the agency's vector is compared with the planned sensitivity. Every record is sampled, so that none is
-//! missed. This module must not depend on what a round computes.
+//! The job runs on a small synthetic table without noise. Before its rounds, extreme records or persons are planted first,
+//! last and among their copies, and the shift of the agency's vector is compared with the planned sensitivity.
+//! Every record is sampled, so that none is missed. This module must not depend on what a round computes.
 
 use std::collections::BTreeMap;
 
-use tributary_data::{Assets, Dataset};
+use tributary_data::Dataset;
+use tributary_dp::Unit;
 use tributary_engine::engine::audit;
 use tributary_federation::error::SimulationError;
-use tributary_federation::trainers::{self, TrainerKind};
+use tributary_federation::trainers;
 use tributary_job::calibration::Statistic;
 use tributary_job::manifest::{MANIFEST_VERSION, Manifest, RosterEntry};
 use tributary_job::spec::{LabelSpec, ModelSpec, PrivacyMode};
 use tributary_job::{Job, JobSpec, ModelState, OperationPlan, family};
 
 use super::mechanism::Seed;
-use super::records::{Record, build_dataset, norm};
+use super::records::{Record, norm, read_records};
 use super::report::{Check, Report, Verdict};
 use super::setting::{Subject, audit_rng};
 
@@ -25,6 +26,15 @@ const TABLE_UNITS: u64 = 48;
 
 /// Number of planted records or persons, enough for some to be held out.
 const PLANTED_UNITS: u64 = 32;
+
+/// The same two numbers for a job with a pretrained model, in which each record is costly.
+const UNITS_WITH_BASE: (u64, u64) = (6, 6);
+
+/// Maximum number of training rounds of a language model. All its training rounds compute the same function.
+const MAX_LANGUAGE_ROUNDS: u32 = 25;
+
+/// The same limit for a pretrained language model, whose first round gives half of its adapters no gradient.
+const MAX_TUNING_ROUNDS: u32 = 2;
 
 /// Maximum number of rows of most planted persons.
 const MAX_PERSON_ROWS: u32 = 6;
@@ -46,20 +56,29 @@ const MIN_CALIBRATION_SHIFT: f64 = 0.5;
 const CALIBRATION: &str = "calibration";
 
 /// The largest shift, as a fraction of the sensitivity, by the name of the kind of round.
-pub(super) type Shifts = BTreeMap<String, f64>;
+pub type Shifts = BTreeMap<String, f64>;
 
-/// Audits every kind of round of a job, and adds the checks to the report as `rounds.NAME`. A job that reads texts gets
-/// no such checks.
+/// Audits every kind of round of a job, and adds the checks to the report as `rounds.NAME`.
 ///
 /// # Errors
 /// If the audit cannot run. A failed check is recorded in the report and is not an error.
 pub fn add_own_rounds(report: &mut Report, subject: &Subject) -> Result<(), SimulationError> {
-    let mut shifts = Shifts::new();
-    if !subject.reads_texts() {
-        measure(subject.job().clone(), subject, report.seed, &mut shifts)?;
-    }
-    add_checks(report, shifts, None);
+    add_checks(report, measure_rounds(subject.job().clone(), subject, report.seed)?, None);
     Ok(())
+}
+
+/// Returns the largest shifts in the rounds of a job, with the record counts, trainer and files of `subject`.
+///
+/// # Errors
+/// If the job cannot run.
+pub fn measure_rounds(
+    spec: JobSpec,
+    subject: &Subject,
+    seed: u64,
+) -> Result<Shifts, SimulationError> {
+    let mut shifts = Shifts::new();
+    measure(spec, subject, seed, &mut shifts)?;
+    Ok(shifts)
 }
 
 /// Audits the calibration rounds of variants of a job, with each kind of label and privacy unit, and all rounds of trees
@@ -135,10 +154,20 @@ fn measure(
         (None, Some(noise_multiplier), 1.0);
     // The statistical checks cover these two settings.
     (privacy.adaptive_clip, privacy.compact) = (None, None);
+    if spec.data.is_language_model() {
+        let limit =
+            if spec.model.tunes_language_model() { MAX_TUNING_ROUNDS } else { MAX_LANGUAGE_ROUNDS };
+        spec.training.rounds = spec.training.rounds.min(limit);
+    }
+    // A large share lets both parts receive planted units.
+    if let Some(evaluation) = spec.evaluation.as_mut().filter(|_| spec.data.text.is_some()) {
+        evaluation.holdout = 0.5;
+    }
+    spec.from_job = None;
     let job = job_with_roster(spec, subject.declared())?;
-    let (table, neighbours) = tables(job.spec(), seed)?;
+    let (table, neighbours) = tables(job.spec(), subject, seed)?;
     let (plan, agencies) = (job.plan(), subject.declared().len());
-    let mut node = Node::new(&job, subject.trainer(), seed)?;
+    let mut node = Node::new(&job, subject, seed)?;
     let mut state = job.initial_state();
     while let Some(planned) = plan.next(&state) {
         // Of the many ordinary training rounds, those whose number is a power of two are examined.
@@ -161,7 +190,10 @@ fn measure(
                 }
             }
         }
-        let own = node.vector(&planned.without_noise(), &table, &state)?;
+        // A plan without noise does not group windows by text, which a private job's row account needs.
+        let counts_texts = planned.row_counts.is_some() && table.texts().is_some();
+        let advancing = if counts_texts { planned.clone() } else { planned.without_noise() };
+        let own = node.vector(&advancing, &table, &state)?;
         let sum: Vec<i64> = own.iter().map(|value| value * agencies as i64).collect();
         state = job.apply(&state, &sum, agencies).map_err(SimulationError::settings)?;
     }
@@ -196,29 +228,47 @@ pub(super) fn job_with_roster(spec: JobSpec, declared: &[u64]) -> Result<Job, Si
     job.map_err(SimulationError::settings)
 }
 
-/// Returns a table and its neighbours, each of which has one more record, or one more person with equal records.
-fn tables(spec: &JobSpec, seed: u64) -> Result<(Dataset, Vec<Dataset>), SimulationError> {
+/// Returns a table and its neighbours, each of which has one more record, or one more person with equal records. If the
+/// privacy unit is the agency, the only neighbour is an empty table.
+fn tables(
+    spec: &JobSpec,
+    subject: &Subject,
+    seed: u64,
+) -> Result<(Dataset, Vec<Dataset>), SimulationError> {
     let (data, mut rng) = (&spec.data, audit_rng(seed, STREAM));
+    let read = |records: &[Record]| read_records(data, records, &subject.assets);
+    let is_costly = data.text.is_some() && subject.assets.folder().is_some();
+    let (units, planted) = if is_costly { UNITS_WITH_BASE } else { (TABLE_UNITS, PLANTED_UNITS) };
     let mut draw = |person| Record::extreme(data, &mut rng).with_person(person);
-    let table: Vec<Record> = (0..TABLE_UNITS).map(&mut draw).collect();
+    let table: Vec<Record> = (0..units).map(&mut draw).collect();
+    if spec.unit() == Unit::Silo {
+        return Ok((read(&table)?, vec![read(&[])?]));
+    }
     let rows = match data.person_column {
         Some(_) => data.max_records_per_person.unwrap_or(MAX_PERSON_ROWS).min(MAX_PERSON_ROWS),
         None => 1,
     };
-    let neighbours = (TABLE_UNITS..TABLE_UNITS + PLANTED_UNITS).map(|person| {
-        let is_large =
-            data.person_column.is_some() && data.person_limit().is_none() && person % 8 == 0;
-        let rows = if is_large { LARGE_PERSON_ROWS } else { rows };
-        build_dataset(data, &[table.clone(), vec![draw(person); rows as usize]].concat())
+    let has_large_persons =
+        data.person_column.is_some() && data.person_limit().is_none() && data.text.is_none();
+    let neighbours = (0..).zip(units..units + planted).map(|(index, person): (usize, u64)| {
+        let rows = if has_large_persons && person % 8 == 0 { LARGE_PERSON_ROWS } else { rows };
+        let (at, record) = match index % 3 {
+            0 => (0, draw(person)),
+            1 => (table.len(), draw(person)),
+            _ => (index, table[index].clone().with_person(person)),
+        };
+        read(&[&table[..at], &vec![record; rows as usize], &table[at..]].concat())
     });
-    let neighbours = neighbours.collect::<Result<_, _>>()?;
-    Ok((build_dataset(data, &table)?, neighbours))
+    Ok((read(&table)?, neighbours.collect::<Result<_, _>>()?))
 }
 
 fn round_name(job: &Job, planned: &OperationPlan, state: &ModelState) -> String {
     let round = job.plan().schedule.training_rounds_in(state.completed);
     let measurement = job.plan().measurement(round, state);
     match measurement.filter(|_| planned.operation.is_training()).map(|m| m.statistic) {
+        None if planned.centring.is_some_and(|centring| centring.is_measuring(state)) => {
+            "centring".to_owned()
+        }
         None => planned.operation.name().to_owned(),
         Some(Statistic::Totals) => format!("{CALIBRATION}-totals"),
         Some(Statistic::Slope) => format!("{CALIBRATION}-slope"),
@@ -235,9 +285,12 @@ pub(super) struct Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    fn new(job: &'a Job, trainer: TrainerKind, seed: u64) -> Result<Self, SimulationError> {
-        let trainer =
-            trainers::make(trainer, (&job.spec().model, &job.spec().data), &Assets::none())?;
+    fn new(job: &'a Job, subject: &Subject, seed: u64) -> Result<Self, SimulationError> {
+        let trainer = trainers::make(
+            subject.trainer(),
+            (&job.spec().model, &job.spec().data),
+            &subject.assets,
+        )?;
         Ok(Self { job, trainer, seed })
     }
 

@@ -4,8 +4,9 @@
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::RngCore as _;
-use tributary_data::Dataset;
-use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues};
+use tributary_data::source::{CsvDialect, CsvTable};
+use tributary_data::{Assets, Dataset};
+use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues, TextSpec};
 
 use tributary_federation::error::SimulationError;
 
@@ -84,7 +85,35 @@ impl Record {
                 || groups.edges.get(at).map_or(f64::from(f32::MIN), |edge| *edge).to_string();
             (groups.column.as_str(), groups.values.get(at).cloned().unwrap_or_else(edge))
         });
-        auxiliary.into_iter().chain(person).chain(groups).collect()
+        let texts = spec.text.iter().flat_map(|text| self.text_cells(text));
+        let mut cells: Vec<_> =
+            auxiliary.into_iter().chain(person).chain(groups).chain(texts).collect();
+        let mut seen = std::collections::BTreeSet::new();
+        cells.retain(|(column, _)| seen.insert(*column));
+        cells
+    }
+
+    /// Returns the columns of a text and their cells. All texts begin alike and half of them exceed the context, so many
+    /// records differ only in what is cut.
+    fn text_cells<'a>(&self, spec: &'a TextSpec) -> Vec<(&'a str, String)> {
+        let (end, words) = (spec.end.as_deref().unwrap_or_default(), spec.context as usize);
+        let text = match self.group % 4 {
+            0 => format!("a a a{end}{}", " a".repeat(words)),
+            1 => format!("a a a{end}{}", " b".repeat(words)),
+            _ => "a a a".to_owned(),
+        };
+        let question = r#"{"role":"user","content":"a?"}"#;
+        let answer = format!(r#"{{"role":"assistant","content":{text:?}}}"#);
+        let (text, prompt) = match (&spec.conversation, spec.prompt_messages()) {
+            (None, _) => (text, "a?".to_owned()),
+            (Some(_), None) => (format!("[{question},{answer}]"), String::new()),
+            (Some(_), Some(_)) => (format!("[{answer}]"), format!("[{question}]")),
+        };
+        let others =
+            spec.prompt_columns().chain(spec.prompt_messages()).chain(spec.pair.as_deref());
+        std::iter::once((spec.column.as_str(), text))
+            .chain(others.map(|column| (column, prompt.clone())))
+            .collect()
     }
 }
 
@@ -99,6 +128,15 @@ pub fn norm(vector: &[f64]) -> f64 {
 /// # Errors
 /// If they do not fit the job's columns.
 pub fn build_dataset(spec: &DataSpec, records: &[Record]) -> Result<Dataset, SimulationError> {
+    read_records(spec, records, &Assets::none())
+}
+
+/// Like [`build_dataset`], with the files of a tokenizer.
+pub(crate) fn read_records(
+    spec: &DataSpec,
+    records: &[Record],
+    assets: &Assets,
+) -> Result<Dataset, SimulationError> {
     let quoted = |cell: &str| format!("\"{}\"", cell.replace('"', "\"\""));
     let line = |cells: &mut dyn Iterator<Item = &str>, label: &str| {
         let mut line: Vec<String> = cells.map(quoted).collect();
@@ -119,7 +157,7 @@ pub fn build_dataset(spec: &DataSpec, records: &[Record]) -> Result<Dataset, Sim
         other_cells(&Record::for_probe(0, 0, 1.0, true)).into_iter().map(|(name, _)| name);
     let mut text = line(
         &mut columns.iter().map(AsRef::as_ref).chain(other_names.collect::<Vec<_>>()),
-        &label.column,
+        if spec.has_label() { &label.column } else { "audit-unused" },
     );
     // With several classes, use the first two, whose gradients oppose each other.
     let values = match &label.values {
@@ -136,6 +174,7 @@ pub fn build_dataset(spec: &DataSpec, records: &[Record]) -> Result<Dataset, Sim
         // Use the two labels that are as far apart as the bounds allow.
         LabelValues::Number { min, max } => [max.to_string(), min.to_string()],
         LabelValues::Count { max } => [max.to_string(), "0".to_owned()],
+        LabelValues::NextToken if spec.text.is_some() => Default::default(),
         LabelValues::NextToken => {
             let text = "the audit generates tabular records with a class label; it does not support unlabelled data yet";
             return Err(SimulationError::Settings(text.into()));
@@ -149,8 +188,15 @@ pub fn build_dataset(spec: &DataSpec, records: &[Record]) -> Result<Dataset, Sim
     }
     // The records hold the parts of dates themselves, so that each part can be extreme.
     let spec = DataSpec { dates: Vec::new(), ..spec.clone() };
-    let (data, _) = Dataset::read_tolerant(text.as_bytes(), &spec)?;
-    if data.len() != records.len() {
+    let mut table = CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None)?;
+    let (data, _) = Dataset::read_table_tolerant(&mut table, &spec, assets)?;
+    // Documents have any number of windows.
+    let is_complete = if spec.has_documents() {
+        data.is_empty() == records.is_empty()
+    } else {
+        data.len() == records.len()
+    };
+    if !is_complete {
         let text = "some of the audit's generated records are invalid for the job's columns";
         return Err(SimulationError::Data(text.into()));
     }

@@ -43,6 +43,8 @@ pub struct Subject {
     declared: Vec<u64>,
     trainer: TrainerKind,
     release: Release,
+    /// The files of the job's base model and tokenizer.
+    pub(super) assets: Assets,
 }
 
 /// A plan with the model state, trainer and noise sampler needed to make releases.
@@ -79,7 +81,13 @@ impl Subject {
         let release = plan.main().release().cloned();
         let release = release
             .ok_or_else(|| SimulationError::settings("the training release has no noise"))?;
-        Ok(Self { job, declared: declared.to_vec(), trainer, release })
+        Ok(Self { job, declared: declared.to_vec(), trainer, release, assets: Assets::none() })
+    }
+
+    /// Supplies the files of the job's base model and tokenizer.
+    #[must_use]
+    pub fn with_assets(self, assets: Assets) -> Self {
+        Self { assets, ..self }
     }
 
     /// Returns the same job with compact encoding at `resolution`.
@@ -91,7 +99,7 @@ impl Subject {
         // Recalibration is not possible with compact encoding.
         (job.privacy.compact, job.training.calibration_rounds) = (Some(Compact { resolution }), 0);
         (job.training.tail_rounds, job.training.centring_rounds) = (None, None);
-        Self::new(&job, &self.declared, self.trainer)
+        Ok(Self::new(&job, &self.declared, self.trainer)?.with_assets(self.assets.clone()))
     }
 
     /// Returns whether the job uses compact encoding (a random rotation followed by coarse rounding).
@@ -119,8 +127,8 @@ impl Subject {
         &self.declared
     }
 
-    /// Returns whether the job reads texts. The audit generates none, and examines the job's noise and sampling with the
-    /// probe model instead.
+    /// Returns whether the job reads texts. Its noise and sampling, which need thousands of releases, are then examined
+    /// with the probe model.
     #[must_use]
     pub fn reads_texts(&self) -> bool {
         self.job.data.text.is_some()

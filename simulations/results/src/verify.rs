@@ -297,7 +297,7 @@ impl fmt::Display for Verdict {
         match &self.statement {
             Some((path, Some(epsilon))) => write!(
                 f,
-                "statement   {}: recomputed, epsilon {epsilon:.4} in total for all attempts for which budget was reserved",
+                "statement   {}: recomputed, epsilon {epsilon:.4} for all attempts for which budget was reserved",
                 path.display()
             ),
             Some((path, None)) => write!(

@@ -185,6 +185,9 @@ impl Scenario {
             _ => None,
         };
         let assets = assets.or(base_model_folder).or(assets_beside_table);
+        if let Some(assets) = &assets {
+            pretrained::release::list_stages_of_assets(&mut job, assets).map_err(refuse)?;
+        }
         check_faults(&job, &file.faults).map_err(refuse)?;
         let attacks = file.attacks.iter().map(|attack| attack.resolve(&job, file.seed));
         let check_canaries = |canaries: &Canaries| canaries.check(&job);
@@ -335,10 +338,11 @@ pub fn load_job(path: &Path) -> Result<JobSpec, SimulationError> {
 fn job_with_base(path: &Path) -> Result<(JobSpec, Option<ResolvedJob>), SimulationError> {
     let found = pretrained::find(path, &mut |text| eprintln!("note: {text}"))?;
     let text = found.as_ref().map_or_else(|| read_text(path), |found| Ok(found.text.clone()))?;
-    let job = JobSpec::from_toml(&text)
+    let mut job = JobSpec::from_toml(&text)
         .and_then(|job| job.check_person_column(column_key).map(|()| job))
         .map_err(|e| SimulationError::Job { path: path.to_owned(), problem: e.to_string() })?;
     if let Some(ResolvedJob { release: Some(release), .. }) = &found {
+        job.inherit_split_from(Some(&release.description.data));
         pretrained::release::check_inputs(release, &job.data)
             .map_err(|problem| SimulationError::Job { path: path.to_owned(), problem })?;
     }

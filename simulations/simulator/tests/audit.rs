@@ -21,7 +21,7 @@ fn subject() -> Subject {
     Subject::new(&job, &declared, TrainerKind::Reference).unwrap()
 }
 
-const SMALL_EFFORT: Effort = Effort {
+pub(crate) const SMALL_EFFORT: Effort = Effort {
     samples: 100_000,
     repetitions: 1500,
     sensitivity: 20,

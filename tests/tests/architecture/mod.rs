@@ -10,6 +10,7 @@ mod layout;
 mod meaning;
 mod rules;
 mod samples;
+mod sensitivity;
 mod sources;
 mod spelling;
 mod wording;

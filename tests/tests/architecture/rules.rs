@@ -15,8 +15,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ("tributary-dp", &[], "the privacy argument must not depend on who calls it"),
     (
         "tributary-analysis-rounds",
-        &["tributary-value"],
-        "every party derives an analysis's rounds, which needs no file, noise, key or job code",
+        &["tributary-dp", "tributary-value"],
+        "every party derives an analysis's rounds, which needs the bounded sum, but no file, key or job code",
     ),
     (
         "tributary-analysis-client",

@@ -13,7 +13,7 @@ use super::codes::Codes;
 use super::inputs::Inputs;
 use super::row_log::{Origin, RowLog};
 use super::{CategoryCoverage, Dataset, Feature, TableId};
-use crate::holdout::ContentHash;
+use crate::holdout::{ContentHash, SplitSecret};
 use crate::persons::{Grouping, Groups, WindowGrouping};
 use crate::table::cells::TypedRow;
 use crate::table::omissions::Omissions;
@@ -25,9 +25,6 @@ pub(super) struct Builder {
     grouping: Option<Grouping>,
     /// Groups the token windows by source text, for a language model without a person column.
     texts: Option<WindowGrouping>,
-    /// The holdout split key of each record, if there is a person column. It is computed here because person
-    /// identifiers are not retained.
-    split_keys: ChunkedRows<u32>,
     /// The index of each distinct origin in the row log.
     origin_indices: BTreeMap<Origin, u32>,
     /// The index among all features of each category feature.
@@ -73,6 +70,8 @@ impl Builder {
         let plain_width = count(|f| if let Feature::Plain(width) = f { *width } else { 0 });
         let category_count = count(|f| usize::from(matches!(f, Feature::Category(_))));
         let times_to_event = spec.label.duration.is_some();
+        let hashes_cells =
+            spec.person_column.is_some() || (spec.secret_split && spec.text.is_some());
         let dataset = Dataset {
             id: TableId::next(),
             input_width: spec.input_width(),
@@ -90,6 +89,8 @@ impl Builder {
             texts: None,
             category_coverage: vec![CategoryCoverage::default(); category_count],
             clamped: vec![0; spec.features.len() + usize::from(spec.label.is_number())],
+            cell_hashes: ChunkedRows::new(usize::from(hashes_cells)),
+            split_secret: spec.secret_split.then(SplitSecret::for_simulation),
             split_keys: OnceLock::new(),
             log: RowLog {
                 read: 0,
@@ -118,7 +119,6 @@ impl Builder {
             dataset,
             grouping,
             texts,
-            split_keys: ChunkedRows::new(1),
             origin_indices: BTreeMap::new(),
             category_features: categories.map(|(index, _)| index).collect(),
             feature_count: spec.features.len() as u32,
@@ -133,7 +133,9 @@ impl Builder {
             if !grouping.admit(&cells.person) {
                 return false;
             }
-            self.split_keys.push([ContentHash::digest(&cells.person)]);
+            self.dataset.cell_hashes.push([ContentHash::digest(&cells.person)]);
+        } else {
+            self.dataset.cell_hashes.push([cells.cell_hash]);
         }
         let origin = self.index_of_origin(cells);
         let data = &mut self.dataset;
@@ -187,7 +189,7 @@ impl Builder {
 
     /// Completes the dataset after the last row. `omissions` are the reader's counts.
     pub(super) fn finish(self, omissions: Omissions) -> Built {
-        let Self { mut dataset, grouping, texts, mut split_keys, samples_large_units, .. } = self;
+        let Self { mut dataset, grouping, texts, samples_large_units, .. } = self;
         dataset.log.add_omissions(omissions, grouping.as_ref());
         let (mut is_retained, mut over_person_limit) = (None, 0);
         if let Some(Groups { mut persons, is_retained: retained, excess }) =
@@ -195,21 +197,20 @@ impl Builder {
         {
             if let Some(retained) = &retained {
                 dataset.retain(retained);
-                split_keys.retain(retained.iter().copied());
             }
             (is_retained, over_person_limit) =
                 (retained, excess.iter().copied().map(u64::from).sum());
             dataset.log.add_excess(&excess);
             if samples_large_units {
-                persons.choose_samples(|row| split_keys.row(row as usize)[0]);
+                persons.choose_samples(|row| dataset.cell_hashes.row(row as usize)[0]);
             }
-            split_keys.shrink();
-            (dataset.split_keys, dataset.persons) = (OnceLock::from(split_keys), Some(persons));
+            dataset.persons = Some(persons);
         }
         dataset.texts = texts.map(WindowGrouping::finish);
         if let Some(texts) = dataset.texts.as_mut().filter(|_| samples_large_units) {
             texts.choose_samples(|_| 0);
         }
+        dataset.cell_hashes.shrink();
         dataset.labels.shrink();
         dataset.durations.shrink();
         dataset.numerics.shrink();
@@ -225,6 +226,7 @@ impl Dataset {
     /// Removes the records that later rows of their persons have replaced.
     fn retain(&mut self, is_retained: &[bool]) {
         let (by_record, categories) = (|| is_retained.iter().copied(), self.category_count);
+        self.cell_hashes.retain(by_record());
         self.labels.retain(by_record());
         self.durations.retain(by_record());
         self.numerics.retain(by_record());

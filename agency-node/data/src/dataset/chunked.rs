@@ -20,11 +20,6 @@ impl<T: Copy> ChunkedRows<T> {
         Self { width, shift: rows.ilog2(), chunks: Vec::new() }
     }
 
-    /// Wraps an existing vector as rows of width 1. No rows may be added afterwards.
-    pub(crate) fn from_values(values: Vec<T>) -> Self {
-        Self { width: 1, shift: usize::BITS - 1, chunks: vec![values] }
-    }
-
     /// Appends a row, which must have `width` values.
     pub(crate) fn push(&mut self, row: impl IntoIterator<Item = T>) {
         if self.width == 0 {
@@ -121,7 +116,5 @@ mod tests {
         let mut none = ChunkedRows::<f32>::new(0);
         none.push([]);
         assert!(none.row(5).is_empty() && none.count() == 0);
-        let wrapped = ChunkedRows::from_values(vec![4, 5, 6]);
-        assert_eq!((wrapped.row(2), wrapped.values().sum::<i32>()), (&[6][..], 15));
     }
 }

@@ -23,6 +23,7 @@ use std::sync::OnceLock;
 use tributary_job::{LabelRange, LabelScale, Normalisation};
 
 pub use crate::error::{DATE_ADVICE, DataError};
+use crate::holdout::SplitSecret;
 use crate::persons::Persons;
 use chunked::ChunkedRows;
 use codes::Codes;
@@ -57,9 +58,13 @@ pub struct Dataset {
     category_coverage: Vec<CategoryCoverage>,
     /// The number of out-of-bounds cells of each feature, followed by that of the label if the label is numeric.
     clamped: Vec<u64>,
-    /// The holdout split key of each record. With a person column the keys are computed while reading, and otherwise on
-    /// first use, because many jobs have no holdout set.
-    split_keys: OnceLock<ChunkedRows<u32>>,
+    /// For each record, a hash of cells that are not retained: its person's identifier or, for a text under a secret
+    /// split, its whole row. Other records have none.
+    cell_hashes: ChunkedRows<u32>,
+    /// The key of a secret split; `None` if the job's split is public.
+    split_secret: Option<SplitSecret>,
+    /// The holdout split key of each record. The keys are computed on first use, because many jobs have no holdout set.
+    split_keys: OnceLock<Vec<u32>>,
     log: RowLog,
     has_labels: bool,
     is_language_model: bool,

@@ -5,10 +5,23 @@ use aws_lc_rs::digest::{Context, SHA256};
 use tributary_job::Version;
 
 use super::Dataset;
-use super::chunked::ChunkedRows;
-use crate::holdout::{ContentHash, is_held_out, split_keys};
+use crate::holdout::{ContentHash, SplitSecret, is_held_out, public_key, split_keys};
+use crate::persons::Persons;
+
+/// Number of copies of a text that a secret split keeps on one side, so that a model is not evaluated on a text that it
+/// has memorised. Further copies are independent, as equal rows of a table are: a frequent text is part of the
+/// distribution, and holding out all of it or none would distort both training and evaluation.
+const COPIES_KEPT_TOGETHER: u32 = 8;
 
 impl Dataset {
+    /// Keys the split with a node's secret, if the job has `data.secret_split`.
+    #[must_use]
+    pub fn with_split_secret(mut self, secret: &[u8]) -> Self {
+        self.split_secret = self.split_secret.map(|_| SplitSecret::new(secret));
+        self.split_keys.take();
+        self
+    }
+
     /// Returns whether a record is held out for evaluation when the holdout fraction is `share`. The result depends on
     /// the record's content and the number of identical records before it, or only on its person identifier if there is
     /// a person column. The token windows of a text are all on the same side of the split.
@@ -31,7 +44,7 @@ impl Dataset {
         // From manifest version 2 on, duplicate records are numbered, so that they are held out independently.
         if version.numbers_equal_records() || self.persons.is_some() {
             let keys = self.split_keys.get_or_init(|| self.compute_split_keys());
-            return is_held_out(keys.row(row)[0], share);
+            return is_held_out(keys[row], share);
         }
         let mut content = Vec::new();
         self.add_content(row, &mut content);
@@ -46,15 +59,11 @@ impl Dataset {
     /// If there is no such record or text.
     pub fn sort_by_content(&self, units: &mut [u32]) {
         let keys = self.split_keys.get_or_init(|| self.compute_split_keys());
-        let rows = |unit: u32| match &self.texts {
-            Some(texts) => texts.range_of(unit),
-            None => unit as usize..unit as usize + 1,
-        };
-        let split_key = |unit: u32| keys.row(rows(unit).start)[0];
+        let split_key = |unit: u32| keys[self.rows_of_unit(unit as usize).start];
         let content = |unit: u32| {
             let mut content = Vec::new();
-            rows(unit).for_each(|row| self.add_content(row, &mut content));
-            content
+            let traits = self.describe_unit(unit as usize, &mut content);
+            (content, traits)
         };
         // Split keys rarely tie, so contents are rarely compared.
         units.sort_by(|a, b| {
@@ -68,27 +77,52 @@ impl Dataset {
     /// The hash must stay private, because anyone who knows it can check a guess of the table's content.
     pub fn split_keys_hash(&self) -> Vec<u8> {
         let keys = self.split_keys.get_or_init(|| self.compute_split_keys());
-        let mut keys: Vec<u32> = (0..self.len()).map(|row| keys.row(row)[0]).collect();
+        let mut keys = keys.clone();
         keys.sort_unstable();
         let mut context = Context::new(&SHA256);
         keys.iter().for_each(|split_key| context.update(&split_key.to_le_bytes()));
         context.finish().as_ref().to_vec()
     }
 
-    fn compute_split_keys(&self) -> ChunkedRows<u32> {
-        let Some(texts) = &self.texts else {
-            return ChunkedRows::from_values(split_keys(self.len(), |row, out| {
-                self.add_content(row, out)
-            }));
-        };
-        let text_keys = split_keys(texts.len(), |text, out| {
-            texts.range_of(text as u32).for_each(|row| self.add_content(row, out));
-        });
-        let mut window_keys = vec![0; self.len()];
-        for (text, split_key) in text_keys.into_iter().enumerate() {
-            window_keys[texts.range_of(text as u32)].fill(split_key);
+    fn compute_split_keys(&self) -> Vec<u32> {
+        let secret = self.split_secret.as_ref();
+        if self.persons.is_some() {
+            let key =
+                |person: u32| secret.map_or(person, |secret| secret.key(&person.to_le_bytes(), 0));
+            return self.cell_hashes.values().map(key).collect();
         }
-        ChunkedRows::from_values(window_keys)
+        let key = |unit, content: &[u8; 16], copy: u32| match (secret, self.cell_hash(unit)) {
+            (None, _) => public_key(content, copy),
+            (Some(secret), None) => secret.key(content, copy),
+            (Some(secret), Some(cells)) => {
+                secret.key(&cells.to_le_bytes(), copy.saturating_sub(COPIES_KEPT_TOGETHER - 1))
+            }
+        };
+        let count = self.texts.as_ref().map_or(self.len(), Persons::len);
+        let keys = split_keys(count, |unit, out| self.describe_unit(unit, out), key);
+        if self.texts.is_none() {
+            return keys;
+        }
+        let for_windows = |(text, key)| self.rows_of_unit(text).map(move |_| key);
+        keys.into_iter().enumerate().flat_map(for_windows).collect()
+    }
+
+    /// Returns the rows of a record or text.
+    fn rows_of_unit(&self, unit: usize) -> std::ops::Range<usize> {
+        self.texts.as_ref().map_or(unit..unit + 1, |texts| texts.range_of(unit as u32))
+    }
+
+    fn cell_hash(&self, unit: usize) -> Option<u32> {
+        self.cell_hashes.row(self.rows_of_unit(unit).start).first().copied()
+    }
+
+    /// Appends the content of a record or text to `out`, and returns what else must be equal in its copies: the hash of
+    /// its cells, and whether its answer was cut, which a language model's evaluation reads.
+    fn describe_unit(&self, unit: usize, out: &mut Vec<u8>) -> (u32, bool) {
+        let mut rows = self.rows_of_unit(unit);
+        rows.clone().for_each(|row| self.add_content(row, out));
+        let is_cut = self.is_language_model && rows.any(|row| self.is_text_cut(row as u32));
+        (self.cell_hash(unit).unwrap_or_default(), is_cut)
     }
 
     /// Appends the bytes from which a record's split key is derived: everything that the job reads of it. The record's
@@ -110,7 +144,7 @@ impl Dataset {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::holdout::SplitKeyGenerator;
+    use crate::holdout::content_digest;
     use tributary_job::spec::{DataSpec, FeatureSpec, GroupSpec, LabelSpec, Transform};
 
     fn table(has_person_column: bool) -> Dataset {
@@ -153,7 +187,7 @@ mod tests {
     #[test]
     fn split_key_derives_from_label_cells_and_duplicate_index() {
         let data = table(false);
-        let mut generator = SplitKeyGenerator::default();
+        let mut earlier = Vec::new();
         for i in 0..200_u32 {
             let scaled_bits = if i % 5 == 0 { u32::MAX } else { ((i % 3) as f32 - 1.0).to_bits() };
             // The content is the label, column `a` scaled to [-1, 1], and the category's index. `u32::MAX` marks a
@@ -161,8 +195,10 @@ mod tests {
             let mut content = (i % 2).to_le_bytes().to_vec();
             content.extend(scaled_bits.to_le_bytes());
             content.extend([0, 1, u32::MAX][i as usize % 3].to_le_bytes());
+            let copies = earlier.iter().filter(|other| **other == content).count() as u32;
+            earlier.push(content.clone());
             let (key_with_duplicate_index, content_only_key) =
-                (generator.next_key(&content), ContentHash::digest(&content));
+                (public_key(&content_digest(&content), copies), ContentHash::digest(&content));
             for share in [0.1, 0.3, 0.7] {
                 assert_eq!(
                     data.is_held_out(i, share),
@@ -249,6 +285,59 @@ mod tests {
             let split_key = ContentHash::digest(format!("p{}", row / 2).as_bytes());
             assert_eq!(held(2, row), is_held_out(split_key, 0.4));
             assert_eq!(held(1, row), held(2, row));
+        }
+    }
+
+    fn answers(context: u32, secret_split: bool) -> DataSpec {
+        let text = serde_json::json!({ "column": "a", "prompt": "{who}:", "end": ".", "context": context, "tokenizer": { "kind": "bytes" } });
+        DataSpec {
+            text: Some(serde_json::from_value(text).unwrap()),
+            secret_split,
+            ..DataSpec::default()
+        }
+    }
+
+    fn sides(rows: &str, spec: &DataSpec, secret: &[u8]) -> Vec<bool> {
+        let data = Dataset::read_csv(format!("who,a,y\n{rows}").as_bytes(), spec)
+            .unwrap()
+            .with_split_secret(secret);
+        (0..data.len() as u32).map(|row| data.is_held_out(row, 0.5)).collect()
+    }
+
+    #[test]
+    fn only_a_secret_split_depends_on_the_secret() {
+        let rows: String = (0..400).map(|i| format!("p{i},{i},1\n")).collect();
+        let numeric = FeatureSpec::numeric("a", 0.0, 400.0, Transform::Identity);
+        let records = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);
+        let persons = DataSpec { person_column: Some("who".into()), ..records.clone() };
+        for public in [records, persons, answers(16, false)] {
+            assert_eq!(sides(&rows, &public, b"one"), sides(&rows, &public, b"two"));
+            let secret = DataSpec { secret_split: true, ..public };
+            let (one, two) = (sides(&rows, &secret, b"one"), sides(&rows, &secret, b"two"));
+            assert_eq!(one, sides(&rows, &secret, b"one"));
+            let in_both = one.iter().zip(&two).filter(|(one, two)| **one && **two).count();
+            assert!((70..130).contains(&in_both), "{in_both}");
+        }
+    }
+
+    #[test]
+    fn a_text_keeps_its_side_in_any_context_and_with_its_few_copies() {
+        let rows: String = (0..100).map(|i| format!("q,a long answer {i},1\n").repeat(8)).collect();
+        let whole = sides(&rows, &answers(32, true), b"one");
+        assert_eq!(whole, sides(&rows, &answers(8, true), b"one"));
+        assert!(whole.chunks(8).all(|copies| copies == [copies[0]; 8]));
+        let frequent = sides(&"q,yes,1\n".repeat(1000), &answers(8, true), b"one");
+        assert!((440..560).contains(&frequent.iter().filter(|held| **held).count()));
+    }
+
+    #[test]
+    fn an_added_answer_moves_no_cut_answer_with_the_same_tokens() {
+        let rows = "a?,ok ok,1\na?,ok ok. ok,1\n".repeat(100);
+        for spec in [answers(8, false), answers(8, true)] {
+            let cut = |rows: &str| -> Vec<bool> {
+                sides(rows, &spec, b"one").into_iter().rev().step_by(2).take(100).collect()
+            };
+            assert_eq!(cut(&rows), cut(&format!("a?,ok ok,1\n{rows}")));
         }
     }
 }

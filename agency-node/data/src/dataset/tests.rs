@@ -148,11 +148,11 @@ fn a_persons_rows_are_grouped_and_clipped_together_in_the_statistics() {
     assert_eq!(data.labels(persons.rows_of(0)), [1.0, 1.0]);
     assert!(!format!("{data:?}").contains("eve"));
     // With a clip norm that never applies, the result is the plain sum.
-    let all = data.statistics_contribution_of_persons(&[0, 1, 2], 1e6).unwrap();
+    let all = data.sum_moments(&[0, 1, 2], true, 1e6).into_values();
     assert_eq!(all, data.statistics_contribution(&[0, 1, 2, 3]));
     // Each of eve's two records adds (count, value, squared value) = (1, 1, 1) for column `a`. Their sum is clipped to
     // norm 1.
-    let eve = data.statistics_contribution_of_persons(&[0], 1.0).unwrap();
+    let eve = data.sum_moments(&[0], true, 1.0).into_values();
     let inverse_sqrt_3 = 1.0 / 3f64.sqrt();
     for (found, expected) in
         eve.iter().zip([inverse_sqrt_3, inverse_sqrt_3, inverse_sqrt_3, 0.0, 0.0, 0.0])
@@ -160,8 +160,8 @@ fn a_persons_rows_are_grouped_and_clipped_together_in_the_statistics() {
         assert!((found - expected).abs() < 1e-8, "{eve:?}");
     }
     assert!(eve.iter().map(|v| v * v).sum::<f64>() <= 1.0);
-    assert!(data.statistics_contribution_of_persons(&[0], f64::NAN).is_err());
+    assert_eq!(data.sum_moments(&[0], true, f64::NAN).values(), [0.0; 6]);
     let without_persons = dataset("a,b,c,y\n10,,g,1\n");
     assert!(without_persons.persons().is_none());
-    assert_eq!(without_persons.statistics_contribution_of_persons(&[], 1.0).unwrap(), [0.0; 6]);
+    assert_eq!(without_persons.sum_moments(&[], true, 1.0).into_values(), [0.0; 6]);
 }

@@ -9,6 +9,7 @@ use tributary_job::account::{Change, Fate, Omission, rows_of_placeholders};
 use tributary_job::analyses;
 use tributary_job::plan::MAX_RECORDS_PER_NODE;
 use tributary_job::query::{QuerySpec, SqlBool};
+use tributary_job::sum::BoundedSum;
 
 use super::QuerySums;
 use super::account::{Counts, FilterCause};
@@ -16,9 +17,9 @@ use super::analysis_rows::{RowEncoder, Variable};
 use super::cells::CellDecoder;
 use super::condition::{Condition, column_index};
 use super::person_index::{PersonIndex, key_of_cell};
-use super::sampling::splitmix;
 use crate::error::DataError;
 use crate::person_key::PersonKey;
+use crate::person_sample::rank;
 use crate::source::{Row, Table};
 
 /// The steps that a privacy unit has in the row account. The total of the largest table is exact as an `f64`.
@@ -105,10 +106,11 @@ pub fn read_analysis_table(
     }
     let account = counts.exact(rows);
     let weighted = if spec.is_exact_analysis() {
-        spec.account_layout().encode_exact(&account)
+        BoundedSum::unbounded(spec.account_layout().encode_exact(&account))
     } else {
         let weight = spec.account_weight() / ACCOUNT_STEPS as f64;
-        counts.vector().map(|steps| weight * steps as f64).collect()
+        let values = counts.vector().map(|steps| weight * steps as f64).collect();
+        BoundedSum::trust_query_account(values, spec.account_weight())
     };
     let (bad_numbers, clamped_columns) = (cells.bad_numbers, cells.clamped_columns(spec));
     let sums =
@@ -170,7 +172,7 @@ impl PersonRows {
         *count += 1;
         // Without a per-person limit, rows keep their order, so that a noise-free sum is reproducible bit for bit.
         let is_unlimited = self.limit == u32::MAX as usize;
-        let rank = if is_unlimited { 0 } else { splitmix(identity.hash, u64::from(*count)) };
+        let rank = if is_unlimited { 0 } else { rank(identity.hash, u64::from(*count)) };
         let index = self.rows.len() as u32;
         self.rows.push(RankedRow {
             person,

@@ -5,8 +5,8 @@
 
 use std::hint::select_unpredictable;
 
-use super::sampling::splitmix;
 use crate::person_key::PersonKey;
+use crate::person_sample::splitmix;
 use crate::prefetch::prefetch;
 use crate::source::Cell;
 

@@ -28,6 +28,7 @@ use super::account::{Counts, FilterCause, SqlAccount};
 use super::cell_value::CellValue;
 use super::persons::{CELL_BITS, PersonRow};
 use super::sums::{RowMatch, Sums};
+use crate::person_sample::{rank, splitmix};
 use crate::prefetch::prefetch;
 
 /// Number of persons whose slots are prefetched together for the row account.
@@ -159,7 +160,7 @@ impl RowSampler {
         for RowMatch { table, cell, once_per_person, holds } in matches {
             let ordinal = if once_per_person { cell as u64 } else { u64::from(state.rows) };
             // Clearing the top bit keeps the rank of every matching row below `UNMATCHED_RANK`.
-            let random_bits = splitmix(row.person.seed, ordinal) >> 1;
+            let random_bits = rank(row.person.seed, ordinal) >> 1;
             let rank = if holds { random_bits & !CELL_MASK } else { UNMATCHED_RANK };
             if let Some(table) = self.tables.get_mut(table) {
                 table.offer(slots.clone(), rank | cell as u64, &row);
@@ -358,13 +359,4 @@ fn capacity(rows: u32, max_rows: usize) -> usize {
         0 => 0,
         rows => rows.min(max_rows).next_power_of_two().min(max_rows),
     }
-}
-
-/// Mixes two numbers into a pseudorandom one with the steps of splitmix64.
-#[inline]
-pub(super) fn splitmix(seed: u64, number: u64) -> u64 {
-    let z = (seed ^ number).wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }

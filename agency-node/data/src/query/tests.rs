@@ -335,3 +335,24 @@ fn clamped_columns_are_reported_only_if_they_affect_the_answer() {
     spec.filter = Some(Filter::Compare { column: "x".into(), is: Comparison::Greater, to: 3.0 });
     assert!(clamped(&spec).is_empty());
 }
+
+#[test]
+fn sql_sums_equal_the_accumulators_sum_of_single_units() {
+    use tributary_job::sum::{Accumulator, Bound};
+    for unit_rows in [1, 2] {
+        let mut spec = query_with_all_measures();
+        spec.person = (unit_rows > 1).then(|| Person { column: "who".into(), records: 2 });
+        let spec = spec.with_person_weights(Version::NEWEST);
+        let kinds = representative_rows().into_iter().cycle().take(200).enumerate();
+        let rows: Vec<String> =
+            kinds.map(|(at, kind)| format!("p{},{kind}", at / unit_rows)).collect();
+        let rows: Vec<&str> = rows.iter().map(String::as_str).collect();
+        let sum = |rows: &[&str]| -> Vec<f64> {
+            sums(&spec, rows).iter().map(|steps| *steps as f64 / 4.0).collect()
+        };
+        let mut total =
+            Accumulator::new(sum(&rows).len(), Bound::inclusive(spec.norm(Version::NEWEST)));
+        rows.chunks(unit_rows).for_each(|unit| total.add(|out| out.add_all(&sum(unit))));
+        assert_eq!(total.finish().values(), sum(&rows));
+    }
+}

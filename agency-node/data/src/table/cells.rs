@@ -12,6 +12,8 @@ pub(crate) struct TypedRow {
     pub duration: f32,
     /// The person identifier. It is empty only if the job has no person column.
     pub person: Vec<u8>,
+    /// For a text under a secret split, a hash of its row's cells as they were read.
+    pub cell_hash: u32,
     /// For text data, whether this token window continues the text of the previous one.
     pub continues: bool,
     /// For a window of a person's joined texts, the number of those texts.

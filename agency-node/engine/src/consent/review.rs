@@ -105,6 +105,8 @@ pub fn review_reasons(
         project: _,
         // The starting model affects no bound on a record's contribution. Without noise, a custom network may have none.
         from_job: _,
+        from_round: _,
+        base_stages: _,
         // `open` marks the settings that the job's author left unset. It is not part of a signed manifest.
         open: _,
     } = spec;

@@ -31,12 +31,10 @@ pub(crate) fn analysis_vector(
     query.take_account(&mut earlier);
     let round_computation = analysis.method().round(&context, &earlier);
     let (sensitivity, length) = operation.analysis_vector();
-    let mut sum =
-        Zeroizing::new(sum_round(round_computation.as_ref(), table, length, sensitivity).values);
-    query.note_capping_of_round(&mut sum, operation.clamp() as f64 / operation.scale());
-    let mut integers = Zeroizing::new(operation.encode_analysis_sum(&sum, rng));
-    if let Some(noise) = noise {
-        noise.add_to(&mut integers)?;
-    }
+    let sum = sum_round(round_computation.as_ref(), table, length, sensitivity).sum;
+    let integers = Zeroizing::new(match noise {
+        Some(noise) => noise.add_to(operation.quantise_analysis_sum(query, sum, rng))?,
+        None => OperationPlan::encode_exact_sum(&Zeroizing::new(sum.into_values())),
+    });
     Ok(operation.to_lanes(&integers))
 }

@@ -4,6 +4,7 @@
 
 use tributary_data::Dataset;
 use tributary_dp::Unit;
+use tributary_dp::sum::BoundedSum;
 use tributary_job::fairness::Scores;
 use tributary_job::{Job, ModelState, Operation, OperationPlan, Plan};
 use tributary_training::Rows;
@@ -25,19 +26,21 @@ impl Contribution for Attribution {
             Scores::from_job(job, input.state).ok_or(ContributionError::MissingGapDirection)?;
         let (model, released_parameters) =
             (attribution_model(job.spec()), input.state.released_parameters());
-        let training_sample = input.sample()?;
-        group_sums::sum_units(
+        let length = Scores::coordinates(1);
+        let own = group_sums::sum_units(
             input,
-            &training_sample,
+            length,
             |_, features| model.compute_last_layer(released_parameters, features),
             |record, out| {
-                let group_sums::PredictedRecord { groups, label, inputs, probability, is_kept } =
+                let group_sums::PredictedRecord { groups, label, ref inputs, probability, is_kept } =
                     *record;
                 if is_kept {
-                    scores.add(roster_index, groups, label, inputs, probability, out);
+                    scores.add(0, groups, label, inputs, probability, out);
                 }
             },
-        )
+        )?;
+        let placed = BoundedSum::zeros(roster_index * length).followed_by(&own.sum);
+        Ok(placed.padded_to(input.operation.vector_len as usize).into())
     }
 
     fn describe_disclosure(&self, _: &Plan, operation: &OperationPlan) -> String {

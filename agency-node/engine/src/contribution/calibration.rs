@@ -37,9 +37,8 @@ pub(super) fn sum(
         Some(persons) => sample.iter().map(|person| persons.all_rows_of(*person)).collect(),
         None => chunks.iter().flat_map(UnitChunk::unit_rows).collect(),
     };
-    let clip_norm = operation.clip_norm();
-    let mut values: Vec<f64> = sum(&units)?.into_iter().map(|value| value * clip_norm).collect();
-    values.resize(operation.vector_len as usize, 0.0);
+    let measured =
+        sum(&units)?.scaled(operation.clip_norm()).padded_to(operation.vector_len as usize);
     // The round's duration must not reveal the sample size, so extra rows (padding) are computed and discarded. Other
     // rounds compute gradients for the padding. Here a sampled row needs only a prediction, which is faster, so padding
     // with gradients would make the duration depend on the sample size. This round is therefore padded with
@@ -62,5 +61,5 @@ pub(super) fn sum(
         cached: sampled_rows.cached + cached,
         uncached: sampled_rows.uncached + uncached,
     };
-    Ok(LocalSum { values, rows, ..LocalSum::default() })
+    Ok(LocalSum { rows, ..measured.into() })
 }

@@ -13,14 +13,14 @@ impl Contribution for Direction {
         let (job, _) = input.job()?;
         let direction = fairness::Direction::from_job(job, input.state);
         let direction = direction.ok_or(ContributionError::MissingGap)?;
-        let (model, released_parameters, all_units) =
-            (attribution_model(job.spec()), input.state.released_parameters(), input.sample()?);
+        let (model, released_parameters) =
+            (attribution_model(job.spec()), input.state.released_parameters());
         group_sums::sum_units(
             input,
-            &all_units,
+            input.operation.vector_len as usize,
             |_, features| model.compute_last_layer(released_parameters, features),
             |record, out| {
-                let group_sums::PredictedRecord { groups, label, inputs, probability, is_kept } =
+                let group_sums::PredictedRecord { groups, label, ref inputs, probability, is_kept } =
                     *record;
                 if is_kept {
                     // The Hessian omits the records that the job's fairness repair would drop from a training sample.

@@ -1,6 +1,5 @@
 //! Errors in computing a node's contribution to a round.
 
-use tributary_data::sums::ClipNormError;
 use tributary_dp::DpError;
 use tributary_training::TrainerError;
 
@@ -14,9 +13,6 @@ pub enum ContributionError {
     /// Sampling, clipping or noise failed.
     #[error(transparent)]
     Privacy(#[from] DpError),
-    /// The plan's clip norm cannot be used.
-    #[error(transparent)]
-    ClipNorm(#[from] ClipNormError),
     /// The caller passed no noise vector for a differentially private release.
     #[error("a differentially private release was given no noise")]
     MissingNoise,

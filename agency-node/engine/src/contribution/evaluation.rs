@@ -5,11 +5,13 @@ use std::collections::HashSet;
 
 use tributary_data::Persons;
 use tributary_dp::Unit;
+use tributary_dp::sum::BoundedSum;
 use tributary_job::evaluation::{Bins, ScoredModels, measures_person_rows, person_rows_value};
 use tributary_job::{OperationPlan, Plan};
 use tributary_training::scoring::{per_record, quality};
 
-use super::{Contribution, ContributionError, LocalSum, RoundInput, mean};
+use super::padding::ComputedRows;
+use super::{Contribution, ContributionError, LocalSum, RoundInput};
 
 pub(super) struct Evaluation;
 
@@ -47,10 +49,10 @@ impl Contribution for Evaluation {
         )?;
         if input.job.is_some_and(|(job, _)| measures_person_rows(job.spec(), operation.version)) {
             let persons = data.persons().ok_or(ContributionError::MissingPersonColumn)?;
-            sum.push(sum_person_rows(persons, &held_out));
+            sum =
+                sum.followed_by(&BoundedSum::unbounded(vec![sum_person_rows(persons, &held_out)]));
         }
-        let values = if operation.unit == Unit::Silo { mean(sum, held_out.len()) } else { sum };
-        Ok(LocalSum { values, ..LocalSum::default() })
+        Ok(finish(sum, operation, &units))
     }
 
     fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
@@ -102,6 +104,11 @@ fn sum_per_record(
         (None, _) => held_out.chunks(1).collect(),
     };
     let sum = per_record::contribution(input.trainer, full_parameters, data, &units, models)?;
-    let values = if operation.unit == Unit::Silo { mean(sum, units.len()) } else { sum };
-    Ok(LocalSum { values, ..LocalSum::default() })
+    Ok(finish(sum, operation, &units))
+}
+
+/// Averages the sum if the privacy unit is the agency, and notes how many rows were scored.
+fn finish(sum: BoundedSum, operation: &OperationPlan, units: &[&[u32]]) -> LocalSum {
+    let sum = if operation.unit == Unit::Silo { sum.into_agency_mean(units.len()) } else { sum };
+    LocalSum { rows: ComputedRows::from_units(units), ..sum.into() }
 }

@@ -13,10 +13,9 @@ impl Contribution for Fairness {
         let (job, _) = input.job()?;
         let (cells, released_parameters) =
             (Cells::from_spec(job.spec()), input.state.released_parameters());
-        let held_out = input.sample()?;
         group_sums::sum_units(
             input,
-            &held_out,
+            input.operation.vector_len as usize,
             |trainer, features| {
                 let probabilities = trainer.predict(released_parameters, features)?;
                 Ok(LastLayer { probabilities, ..LastLayer::default() })

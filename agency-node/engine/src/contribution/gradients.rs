@@ -6,6 +6,7 @@ use std::ops::Range;
 use rand_core::RngCore as _;
 use tributary_data::{Dataset, Persons};
 use tributary_dp::SecretRng;
+use tributary_dp::sum::BoundedSum;
 use tributary_job::{Centre, ModelState, OperationPlan};
 use tributary_training::batch::SUM_GROUP_ROWS;
 use tributary_training::{Batch, ClippedSum, Rows, SelectedUnits, Trainer};
@@ -90,13 +91,8 @@ pub(super) fn sum_chunks(
     let table_sum =
         trainer.table_sum(&state.parameters, (data, &state.normalisation), &selected, clip_norm);
     if let Some(ClippedSum { sum, non_finite, unclipped }) = table_sum? {
-        let count = centred_count(unclipped, selected.len());
-        return Ok(LocalSum {
-            values: sum,
-            centred_unclipped_count: count,
-            non_finite,
-            ..LocalSum::default()
-        });
+        let sum = BoundedSum::trust_gradients(sum, clip_norm, unclipped, selected.len());
+        return Ok(LocalSum { non_finite, ..sum.into() });
     }
     let point = GradientPoint::new(operation, state);
     // The first chunk's sum becomes the total, which saves a vector of twice the model's size.
@@ -128,8 +124,8 @@ pub(super) fn sum_chunks(
         units += chunk.unit_count();
     }
     let values = total.unwrap_or_else(|| vec![0.0; trainer.sum_len()]);
-    let count = centred_count(unclipped, units);
-    Ok(LocalSum { values, centred_unclipped_count: count, non_finite, ..LocalSum::default() })
+    let sum = BoundedSum::trust_gradients(values, clip_norm, unclipped, units);
+    Ok(LocalSum { non_finite, ..sum.into() })
 }
 
 /// A chunk of complete privacy units that are held in memory together.
@@ -204,10 +200,4 @@ fn chunk_persons(units: impl Iterator<Item = impl AsRef<[u32]>>) -> Vec<UnitChun
     }
     let chunk = |(rows, lengths)| UnitChunk { rows, lengths: Some(lengths) };
     out.into_iter().map(chunk).collect()
-}
-
-/// Returns the centred count for adaptive clipping: +1/2 for each unclipped unit and -1/2 for each clipped one. The
-/// result has no floating-point rounding error.
-pub(super) fn centred_count(unclipped: usize, units: usize) -> f64 {
-    unclipped as f64 - units as f64 / 2.0
 }

@@ -23,6 +23,7 @@ mod statistics;
 mod training;
 
 use tributary_data::{Dataset, Persons};
+use tributary_dp::sum::BoundedSum;
 use tributary_dp::{Part, PreparedNoise, SecretRng, Unit};
 use tributary_job::spec::MAX_RECORDS_PER_PERSON;
 use tributary_job::{Job, JobSpec, ModelState, Operation, OperationPlan, Plan};
@@ -34,6 +35,7 @@ pub use self::attribution::{RecordInfluence, score_records};
 pub use self::error::ContributionError;
 pub(crate) use self::gradients::{clipped_gradients, clipped_gradients_within};
 use self::padding::ComputedRows;
+pub(crate) use self::personal::merge_parameters;
 pub(crate) use self::query::query_vector;
 
 /// The computation for one kind of release.
@@ -111,19 +113,21 @@ pub(crate) struct RoundInput<'a> {
 }
 
 /// The sum over a node's privacy units, before quantisation.
-#[derive(Default)]
 pub(crate) struct LocalSum {
     /// The sum of the clipped contributions.
-    values: Vec<f64>,
-    /// The statistic for adaptive clipping: the sum of +1/2 for each unit within the clip norm and -1/2 for each other
-    /// unit.
-    centred_unclipped_count: f64,
+    sum: BoundedSum,
     /// Number of privacy units whose contribution is not finite and is replaced by zero.
     non_finite: usize,
     /// Row counts of the gradient computation; see [`NoisyVector::rows`].
     rows: ComputedRows,
     /// The personalised tensors after local training.
     client_state: Option<Vec<f32>>,
+}
+
+impl From<BoundedSum> for LocalSum {
+    fn from(sum: BoundedSum) -> Self {
+        Self { sum, non_finite: 0, rows: ComputedRows::default(), client_state: None }
+    }
 }
 
 /// A vector ready to be masked.
@@ -203,7 +207,7 @@ pub(crate) fn compute_vector(
         return Err(ContributionError::PrivateControlVariates);
     }
     let variates = scaffold::ControlVariates::for_round(operation, round, state, client_state)?;
-    let full_parameters = personal::merge_parameters(operation, state, client_state)?;
+    let full_parameters = merge_parameters(operation, state, client_state)?;
     // A table grouped by person drops records beyond the per-person maximum. One added record could displace another,
     // which record-level privacy does not cover.
     if operation.release().is_some() && operation.unit == Unit::Record && data.persons().is_some() {
@@ -236,27 +240,20 @@ pub(crate) fn compute_vector(
         round,
         rng: &mut *rng,
     };
-    let LocalSum { mut values, centred_unclipped_count: count, non_finite, rows, client_state } =
+    let LocalSum { sum, non_finite, rows, client_state } =
         for_operation(operation.operation).sum(&mut input)?;
-    if let Some(rotation) = operation.rotation(state.completed) {
-        rotation.forward(&mut values);
-    }
-    let scale = operation.scale_at(state);
-    let mut integers = tributary_dp::quantise_in_place(values, scale, operation.clamp(), rng);
-    if let Some(count_scale) = operation.count_scale() {
-        // The vector would otherwise double its capacity.
-        integers.reserve_exact(1);
-        integers.extend(tributary_dp::quantise(&[count], count_scale, operation.clamp(), rng));
-    }
+    let (scale, rotation) = (operation.scale_at(state), operation.rotation(state.completed));
+    let quantised = sum.quantise(&operation.mechanism.encoding(), scale, rotation, rng);
+    let integers = match noise {
+        Some(noise) => noise.add_to(quantised)?,
+        None => quantised.without_noise(),
+    };
     if integers.len() != operation.vector_len as usize {
         let (found, planned) = (integers.len(), operation.vector_len);
         return Err(ContributionError::VectorLength { found, planned });
     }
     let client_state =
         variates.map(|variates| variates.updated_variate(&integers, scale)).or(client_state);
-    if let Some(noise) = noise {
-        noise.add_to(&mut integers)?;
-    }
     Ok(NoisyVector { values: integers, non_finite, rows, client_state })
 }
 
@@ -292,6 +289,17 @@ impl<'a> RoundInput<'a> {
             self.data.sort_by_content(&mut units);
         }
         units
+    }
+
+    /// Returns the rows of each of these units.
+    fn rows_of<'b>(&self, units: &'b [u32]) -> Vec<&'b [u32]>
+    where
+        'a: 'b,
+    {
+        match self.persons {
+            None => units.chunks(1).collect(),
+            Some(persons) => units.iter().map(|unit| persons.rows_of(*unit)).collect(),
+        }
     }
 
     /// Whether a unit is left out of training.
@@ -356,14 +364,6 @@ pub(crate) fn unit_grouping<'a>(
 /// predicted probability.
 fn attribution_model(spec: &JobSpec) -> ExplainableModel<'_> {
     ExplainableModel::new(&spec.model, &spec.data)
-}
-
-/// Turns a sum over an agency's records into their mean, so that the agency counts as one privacy unit. The norm of the
-/// mean is at most the maximum norm of one record's contribution.
-fn mean(mut sum: Vec<f64>, records: usize) -> Vec<f64> {
-    let divisor = records.max(1) as f64;
-    sum.iter_mut().for_each(|v| *v /= divisor);
-    sum
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use tributary_dp::Unit;
+use tributary_dp::{Part, Unit};
 use tributary_job::spec::{MAX_RECORDS_PER_PERSON, TextSpec};
 use tributary_job::{JobSpec, OperationPlan};
 
@@ -14,7 +14,7 @@ use tributary_job::{JobSpec, OperationPlan};
 /// three million exceeds it; the bound is exceeded more often if the mean sample size is small.
 const PADDING_STANDARD_DEVIATIONS: f64 = 5.0;
 
-/// The numbers of rows for which a round has computed gradients.
+/// The numbers of rows for which a round has computed gradients or scores.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct ComputedRows {
     /// Rows in the cached prefix of the table, or all rows if the trainer has no cache.
@@ -24,6 +24,11 @@ pub(crate) struct ComputedRows {
 }
 
 impl ComputedRows {
+    /// Counts the rows that a round has scored, without regard to the cache.
+    pub(super) fn from_units(units: &[&[u32]]) -> Self {
+        Self { cached: units.iter().map(|rows| rows.len()).sum(), uncached: 0 }
+    }
+
     /// Counts how many of the row indices `rows` are cached and uncached, if a table's first `cached_rows` rows are
     /// cached.
     pub(super) fn count<'a>(rows: impl Iterator<Item = &'a u32>, cached_rows: usize) -> Self {
@@ -43,17 +48,42 @@ impl ComputedRows {
 /// independent draws of at most r rows each, with a variance of at most `q N r`, where q is the sampling rate, N is
 /// `rows`, and r is the maximum number of rows per privacy unit.
 pub(super) fn max_sampled_rows(spec: &JobSpec, operation: &OperationPlan, rows: usize) -> usize {
+    let rows_per_unit = rows_per_unit(spec, operation);
+    let mean = operation.sampling_rate() * rows as f64;
+    let bound = mean + PADDING_STANDARD_DEVIATIONS * (mean * f64::from(rows_per_unit)).sqrt();
+    (bound as usize).min(rows)
+}
+
+/// Returns the number of rows to which a round on held-out units is padded after it has scored `scored` rows.
+///
+/// The first step follows from the agency's `declared` records, and has room for one more unit of the largest size. It
+/// is doubled until the rows fit, so that the duration shows only the number of doublings.
+pub(crate) fn padded_held_out_rows(
+    spec: &JobSpec,
+    operation: &OperationPlan,
+    declared: u64,
+    scored: usize,
+) -> usize {
+    if operation.release().is_none() || operation.operation.part() != Part::HeldOut {
+        return scored;
+    }
+    let rate = operation.holdout * operation.sampling_rate();
+    let mean = rate * declared as f64;
+    let bound = mean + PADDING_STANDARD_DEVIATIONS * (mean * (1.0 - rate)).sqrt();
+    let step = bound as usize + rows_per_unit(spec, operation).max(1) as usize;
+    step * scored.div_ceil(step).next_power_of_two()
+}
+
+/// Returns the most rows of one privacy unit that a trainer processes together.
+fn rows_per_unit(spec: &JobSpec, operation: &OperationPlan) -> u32 {
     let is_one_row = |text: &TextSpec| text.has_answers() || text.conversation.is_some();
-    let rows_per_unit = match operation.unit {
+    match operation.unit {
         Unit::Person => spec.data.records_per_person(),
         // A prompt with its answer, or a conversation, is one row regardless of its length.
         Unit::Record if spec.data.text.as_ref().is_some_and(is_one_row) => 1,
         Unit::Record if operation.groups_texts(spec) => MAX_RECORDS_PER_PERSON,
         Unit::Record | Unit::Silo => 1,
-    };
-    let mean = operation.sampling_rate() * rows as f64;
-    let bound = mean + PADDING_STANDARD_DEVIATIONS * (mean * f64::from(rows_per_unit)).sqrt();
-    (bound as usize).min(rows)
+    }
 }
 
 /// Returns each stratum's row range and the number of padding rows that it needs in addition to `computed`. The counts

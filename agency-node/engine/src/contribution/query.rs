@@ -1,6 +1,7 @@
 //! The contribution to a query. Its sums are computed once before any round, and each attempt adds fresh noise.
 
 use tributary_dp::PreparedNoise;
+use tributary_dp::sum::QuantisedSum;
 use tributary_job::query::QuerySpec;
 use tributary_job::{OperationPlan, Plan};
 use tributary_secagg::Lanes;
@@ -48,10 +49,9 @@ pub(crate) fn query_vector(
         let (found, planned) = (sums.len(), operation.vector_len);
         return Err(ContributionError::SumCount { found, planned });
     }
-    let mut noisy = Zeroizing::new(sums.to_vec());
-    query.note_capping(&mut noisy, release.clamp);
-    release.clamp_sums(&mut noisy);
-    noise.add_to(&mut noisy)?;
+    let mut sums = sums.to_vec();
+    query.note_capping(&mut sums, release.clamp);
+    let noisy = Zeroizing::new(noise.add_to(QuantisedSum::trust_sql(sums, release))?);
     Ok(operation.to_lanes(&noisy))
 }
 

@@ -3,27 +3,28 @@
 //! 14, it also counts the rows that are used, left out or changed.
 
 use tributary_dp::Unit;
+use tributary_dp::sum::BoundedSum;
 use tributary_job::plan::row_counts::RowCountPlan;
 use tributary_job::{OperationPlan, Plan};
 use tributary_training::SelectedUnits;
 
 use super::gradients::chunk_units;
-use super::{Contribution, ContributionError, LocalSum, RoundInput, mean};
+use super::{Contribution, ContributionError, LocalSum, RoundInput};
 
 pub(super) struct Statistics;
 
 impl Contribution for Statistics {
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
         let (operation, sampled) = (input.operation, input.sample()?);
-        let values = match &operation.row_counts {
+        let sum = match &operation.row_counts {
             None => statistics(input, &sampled, operation.clip_norm())?,
             Some(plan) if plan.statistics_len == 0 => count_rows(input, &sampled, plan)?,
             Some(plan) => {
                 let statistics = statistics(input, &sampled, plan.statistics_norm)?;
-                [statistics, count_rows(input, &sampled, plan)?].concat()
+                statistics.followed_by(&count_rows(input, &sampled, plan)?)
             }
         };
-        Ok(LocalSum { values, ..LocalSum::default() })
+        Ok(sum.into())
     }
 
     fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
@@ -53,7 +54,7 @@ fn statistics(
     input: &mut RoundInput<'_>,
     sampled: &[u32],
     clip_norm: f64,
-) -> Result<Vec<f64>, ContributionError> {
+) -> Result<BoundedSum, ContributionError> {
     let sampled: Vec<u32> =
         sampled.iter().copied().filter(|unit| !input.is_held_out(*unit)).collect();
     let RoundInput { operation, data, persons, unit_count: units, .. } = *input;
@@ -65,14 +66,10 @@ fn statistics(
     };
     chunks.iter().for_each(|chunk| selected.append(&chunk.rows, chunk.lengths.as_deref()));
     if let Some(counts) = input.trainer.table_counts(data, &selected, clip_norm)? {
-        return Ok(counts);
+        return Ok(BoundedSum::trust_tree_counts(counts, clip_norm));
     }
-    Ok(match persons {
-        // The privacy unit is the whole agency, so it contributes a mean, whose norm does not grow with its record count.
-        None if operation.unit == Unit::Silo => mean(data.statistics_contribution(&sampled), units),
-        None => data.statistics_contribution(&sampled),
-        Some(_) => data.statistics_contribution_of_persons(&sampled, clip_norm)?,
-    })
+    let sum = data.sum_moments(&sampled, persons.is_some(), clip_norm);
+    Ok(if operation.unit == Unit::Silo { sum.into_agency_mean(units) } else { sum })
 }
 
 /// Returns the weighted counts of rows. They cover the same sample as the statistics, so that both are one subsampled
@@ -81,18 +78,18 @@ fn count_rows(
     input: &mut RoundInput<'_>,
     sampled: &[u32],
     plan: &RowCountPlan,
-) -> Result<Vec<f64>, ContributionError> {
+) -> Result<BoundedSum, ContributionError> {
     let RoundInput { operation, data, unit_count, .. } = *input;
     let counts = if plan.counts_units {
         let rate = operation.sampling_rate();
         let others = tributary_dp::poisson_sample(data.units_without_records(), rate, input.rng)?;
         data.count_units(&plan.outcomes, sampled, &others)
     } else {
-        data.count_rows(&plan.outcomes, unit_count)
+        BoundedSum::unbounded(data.count_rows(&plan.outcomes, unit_count))
     };
-    let mut values: Vec<f64> = counts.iter().map(|count| count * plan.account_weight).collect();
-    if let Some(weight) = plan.size_weight {
-        values.extend(data.count_person_sizes(sampled).iter().map(|count| count * weight));
-    }
-    Ok(values)
+    let account = counts.scaled(plan.account_weight);
+    Ok(match plan.size_weight {
+        Some(weight) => account.followed_by(&data.count_person_sizes(sampled).scaled(weight)),
+        None => account,
+    })
 }

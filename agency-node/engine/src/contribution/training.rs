@@ -2,13 +2,14 @@
 //! local training.
 
 use rand_core::RngCore as _;
+use tributary_dp::sum::BoundedSum;
 use tributary_job::calibration::TAIL_LEN;
 use tributary_job::spec::{LocalSpec, OptimiserKind};
 use tributary_job::{JobSpec, OperationPlan, Plan};
 use tributary_training::local::{Correction, LocalTraining, Optimiser, Source, train_corrected};
 use tributary_training::{MICROBATCH, TrainerError};
 
-use super::gradients::{centred_count, draw_chunks, sum_chunks};
+use super::gradients::{draw_chunks, sum_chunks};
 use super::padding::{ComputedRows, max_sampled_rows};
 use super::repair::Repair;
 use super::{
@@ -44,7 +45,7 @@ impl Contribution for Training {
                     None => {
                         let mut sum = sum_chunks(operation, data, input.trainer, state, chunks)?;
                         if job.is_some_and(|(job, _)| job.plan().measures_tails()) {
-                            sum.values.resize(sum.values.len().max(TAIL_LEN), 0.0);
+                            sum.sum = sum.sum.padded_to(TAIL_LEN);
                         }
                         Ok(LocalSum { rows, ..sum })
                     }
@@ -101,6 +102,7 @@ fn local_update(
     rows: &[u32],
 ) -> Result<LocalSum, ContributionError> {
     let RoundInput { operation, data, state, full_parameters, variates, round, .. } = *input;
+    let clip_norm = operation.clip_norm_at(state);
     let learning_rate = local.learning_rate_at(round);
     let optimiser = match local.optimiser {
         OptimiserKind::Sgd => Optimiser::Sgd { learning_rate, momentum: local.momentum },
@@ -128,13 +130,9 @@ fn local_update(
     ) {
         Ok(trained_parameters) => trained_parameters,
         Err(TrainerError::NonFinite) => {
-            let values = vec![0.0; state.parameters.len()];
-            return Ok(LocalSum {
-                values,
-                centred_unclipped_count: centred_count(0, 1),
-                non_finite: 1,
-                ..LocalSum::default()
-            });
+            let diverged = vec![f64::NAN; state.parameters.len()];
+            let (sum, _) = BoundedSum::from_agency_update(diverged, clip_norm);
+            return Ok(LocalSum { non_finite: 1, ..sum.into() });
         }
         Err(other) => return Err(other.into()),
     };
@@ -142,22 +140,14 @@ fn local_update(
         personal::split_parameters(operation, trained_parameters)?;
     // The update is the old minus the new parameters, so it has the sign of a gradient.
     let change = |(a, b): (&f32, &f32)| f64::from(*a) - f64::from(*b);
-    let mut values: Vec<f64> = match variates {
+    let values: Vec<f64> = match variates {
         Some(variates) if rows.is_empty() => variates.update_without_records(),
         _ => state.parameters.iter().zip(&trained_parameters).map(change).collect(),
     };
-    let clip_norm = operation.clip_norm_at(state);
-    let norm = tributary_dp::clip_in_place(&mut values, clip_norm);
-    let (finite, unclipped) = (norm.is_finite(), usize::from(norm <= clip_norm));
+    let (sum, finite) = BoundedSum::from_agency_update(values, clip_norm);
     let client_state =
         client_state.filter(|client_state| finite && client_state.iter().all(|v| v.is_finite()));
-    Ok(LocalSum {
-        values,
-        centred_unclipped_count: centred_count(unclipped, 1),
-        non_finite: usize::from(!finite),
-        rows: ComputedRows::default(),
-        client_state,
-    })
+    Ok(LocalSum { non_finite: usize::from(!finite), client_state, ..sum.into() })
 }
 
 #[cfg(test)]

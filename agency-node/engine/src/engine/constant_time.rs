@@ -4,17 +4,21 @@
 //! the aggregator, and thereby a little about whether each record was sampled. A round therefore computes as many
 //! gradients as the largest plausible sample needs, and discards the gradients that were computed only as padding. A
 //! pretrained model takes longer for a longer text, so the round's duration still varies with the lengths of the texts.
+//!
+//! A round on held-out units is padded with scores, so that its duration does not show who is held out.
 
 use std::ops::Range;
 
 use rand_core::RngCore as _;
 use tributary_data::{Dataset, Persons};
 use tributary_dp::SecretRng;
+use tributary_job::evaluation::Bins;
 use tributary_job::{ModelState, OperationPlan};
 use tributary_training::Trainer;
+use tributary_training::scoring::{per_record, quality};
 
 use crate::contribution::ContributionError;
-use crate::contribution::{clipped_gradients_within, unit_grouping};
+use crate::contribution::{clipped_gradients_within, merge_parameters, unit_grouping};
 
 /// Computes and discards the gradients of at least `rows` rows in a stratum (a range of row indices) of the table. One
 /// stratum has the rows that are in the trainer's cache, and so are faster to process; the other has the remaining
@@ -57,6 +61,44 @@ pub(super) fn compute_padding(
         &padding_units,
     )?;
     std::hint::black_box(sum);
+    Ok(())
+}
+
+/// Scores `count` random rows as an evaluation does, and discards the result. Every privacy unit is equally likely to
+/// supply a row, so that one large unit does not decide how long the padding takes.
+///
+/// # Errors
+/// Returns errors of the trainer.
+pub(super) fn score_padding(
+    count: usize,
+    operation: &OperationPlan,
+    data: &Dataset,
+    trainer: &mut dyn Trainer,
+    (state, client_state): (&ModelState, Option<&[f32]>),
+    rng: &mut SecretRng,
+) -> Result<(), ContributionError> {
+    if count == 0 || data.is_empty() {
+        return Ok(());
+    }
+    let persons = unit_grouping(operation, data)?;
+    let mut random_below = |end: usize| (rng.next_u64() % end as u64) as usize;
+    let random_row = |_| match persons {
+        None => random_below(data.len()) as u32,
+        Some(persons) => {
+            let rows = persons.rows_of(random_below(persons.len()) as u32);
+            rows[random_below(rows.len())]
+        }
+    };
+    let rows: Vec<u32> = (0..count).map(random_row).collect();
+    let units: Vec<&[u32]> = rows.chunks(1).collect();
+    let parameters = merge_parameters(operation, state, client_state)?;
+    std::hint::black_box(match operation.per_record {
+        Some(models) => per_record::contribution(trainer, &parameters, data, &units, models)?,
+        None => {
+            let (normalisation, bins) = (&state.normalisation, (Bins::Probability, 2));
+            quality::contribution(trainer, &parameters, data, &units, normalisation, bins, None)?
+        }
+    });
     Ok(())
 }
 

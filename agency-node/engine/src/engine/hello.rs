@@ -9,6 +9,11 @@ use tributary_wire::{PROTOCOL_VERSION, Text};
 use super::{ActiveJob, Engine};
 
 impl Engine {
+    /// Returns the oldest manifest version that the policy accepts, which `Hello` states.
+    pub fn min_manifest_version(&self) -> u32 {
+        self.setup.policy.min_manifest_version
+    }
+
     /// Returns whether the node can reconnect without losing or missing an attempt. Reconnecting is safe while a masked
     /// vector awaits upload, because the aggregator waits for that vector. Between rounds, reconnecting is safe only if
     /// no job message has arrived recently (`is_idle`), because each attempt opens as soon as the previous one ends.
@@ -53,6 +58,7 @@ impl Engine {
             datasets: datasets.collect(),
             resume: first.map(resume_point),
             manifest_version: MANIFEST_VERSION,
+            min_manifest_version: self.min_manifest_version(),
             process: self.process_id,
             withdrawals: self.withdrawals.iter().take(MAX_WITHDRAWALS).cloned().collect(),
             // The daemon's session code sets this field, because it manages the salt with which the budget ledger's

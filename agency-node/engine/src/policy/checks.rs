@@ -2,7 +2,7 @@
 //! sees the outcome of each.
 
 use tributary_dp::Unit;
-use tributary_job::{Job, Operation};
+use tributary_job::{Job, Operation, Version};
 use tributary_wire::session::{RefusalCode, RefusalDetail};
 
 use super::{Policy, Refusal};
@@ -90,6 +90,11 @@ impl Policy {
             );
             return refuse(RefusalCode::PolicyMode, text);
         }
+        if minimum >= Version::FIFTEEN.number() && spec.splits_records() && !spec.data.secret_split
+        {
+            let text = "the policy's min_manifest_version requires data.secret_split = true";
+            return refuse(RefusalCode::PolicyMode, text.into());
+        }
         Ok(())
     }
 
@@ -97,7 +102,7 @@ impl Policy {
         let plan = job.plan();
         self.check_model(job)?;
         let is_denied = |kind: &Operation| !self.operations.contains(kind);
-        if let Some(kind) = plan.releases().map(|planned| planned.operation).find(is_denied) {
+        if let Some(kind) = plan.kinds_to_permit().into_iter().find(is_denied) {
             return refuse(RefusalCode::PolicyOperation, format!("operation {}", kind.name()));
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Errors in a policy file.
 
-use tributary_job::version::{FRESH_VERSION, MANIFEST_VERSION};
+use tributary_job::version::MANIFEST_VERSION;
 use tributary_settings::SettingsError;
 use tributary_wire::limits::MAX_TRAINING_JOBS;
 
@@ -30,11 +30,6 @@ pub enum PolicyError {
     /// `min_manifest_version` exceeds the newest manifest version that this software supports.
     #[error("min_manifest_version: this software supports versions up to {MANIFEST_VERSION}")]
     UnknownManifestVersion,
-    /// `min_manifest_version` would exclude most jobs.
-    #[error(
-        "min_manifest_version: most jobs that train from scratch have version {FRESH_VERSION}, and none of them would run"
-    )]
-    ManifestVersionTooHigh,
     /// `min_survivors` is too small.
     #[error("min_survivors below 3 would let the aggregator unmask sums of too few agencies")]
     TooFewSurvivors,

@@ -19,7 +19,7 @@ use std::num::NonZeroUsize;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use tributary_job::spec::PrivacyMode;
-use tributary_job::version::{FRESH_VERSION, MANIFEST_VERSION};
+use tributary_job::version::MANIFEST_VERSION;
 use tributary_job::{Job, Operation};
 use tributary_training::trainers::Machine;
 use tributary_wire::limits::MAX_TRAINING_JOBS;
@@ -62,7 +62,8 @@ pub struct Policy {
     pub graphs: Option<Vec<String>>,
     /// Permitted kinds of release (aggregated results that leave this node): `statistics`, `training`, `evaluation`,
     /// `query` (answers to queries), `fairness` (counts by group), and `direction` and `attribution` (estimates of
-    /// which agency's data widened a gap between groups).
+    /// which agency's data widened a gap between groups). A round that only counts the rows that a job uses or leaves out
+    /// belongs to that job's other operations, and does not count towards `max_rounds`.
     pub operations: Vec<Operation>,
     /// Maximum epsilon of one job.
     pub max_epsilon_per_job: f64,
@@ -70,8 +71,9 @@ pub struct Policy {
     pub max_epsilon_per_year: f64,
     /// Maximum delta of one job.
     pub max_delta: f64,
-    /// Oldest manifest version that a job may have; 1 if left out. Older versions give weaker guarantees, and a
-    /// dishonest aggregator could choose one even if all agencies support a newer version.
+    /// Oldest manifest version that a job may have; 1 if left out, and 14 in the presets. Older versions give weaker
+    /// guarantees, and a dishonest aggregator could choose one even if all agencies support a newer version.
+    /// From 15, a job that holds out records must also have `data.secret_split`.
     #[serde(default = "default_manifest_version")]
     pub min_manifest_version: u32,
     /// Minimum number of agencies in a sum that the aggregator can unmask.
@@ -274,9 +276,6 @@ impl Policy {
         if policy.min_manifest_version > MANIFEST_VERSION {
             return Err(PolicyError::UnknownManifestVersion);
         }
-        if policy.min_manifest_version > FRESH_VERSION {
-            return Err(PolicyError::ManifestVersionTooHigh);
-        }
         if policy.min_survivors < 3 {
             return Err(PolicyError::TooFewSurvivors);
         }
@@ -367,10 +366,11 @@ impl Policy {
             );
             return refuse(text);
         }
-        if plan.rounds > self.max_rounds {
+        if plan.rounds_to_permit() > self.max_rounds {
             let text = format!(
                 "the job has {} rounds; the policy allows at most {}",
-                plan.rounds, self.max_rounds
+                plan.rounds_to_permit(),
+                self.max_rounds
             );
             return refuse(text);
         }

@@ -237,7 +237,7 @@ fn an_older_manifest_than_the_policy_asks_for_is_refused() {
         refusal.to_string(),
         "policy-mode: the job has manifest version 1; the policy requires at least 2"
     );
-    let unknown = format!("min_manifest_version = {}\n{EXAMPLE}", MANIFEST_VERSION + 1);
+    let unknown = example_requiring(MANIFEST_VERSION + 1);
     let expected_message = format!("supports versions up to {MANIFEST_VERSION}");
     assert!(Policy::parse(&unknown).unwrap_err().to_string().contains(&expected_message));
 }
@@ -415,4 +415,84 @@ fn transformers_job_needs_allowed_family_model_type_and_memory() {
     assert_eq!(refusal_text("transformers", "llama", Device::Cpu, Precision::FourBit), "");
     let unlisted = EXAMPLE.replace("model_families = [", "model_families = [\"transformers\", ");
     assert!(matches!(Policy::parse(&unlisted), Err(PolicyError::NoModelTypes)));
+}
+
+#[test]
+fn a_policy_may_require_any_known_manifest_version() {
+    assert_eq!(Policy::parse(EXAMPLE).unwrap().min_manifest_version, 14);
+    for version in 1..=MANIFEST_VERSION {
+        assert_eq!(
+            Policy::parse(&example_requiring(version)).unwrap().min_manifest_version,
+            version
+        );
+    }
+}
+
+fn example_requiring(version: u32) -> String {
+    EXAMPLE.replace("min_manifest_version = 14", &format!("min_manifest_version = {version}"))
+}
+
+/// The narrowest policy of a release lists the operations and rounds that the job had in that release.
+#[test]
+fn sample_jobs_still_pass_the_narrowest_policy_of_each_release() {
+    let samples =
+        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../simulations/scenarios");
+    let (mut paths, mut with_new_round) = (vec![samples], 0);
+    while let Some(path) = paths.pop() {
+        paths.extend(
+            std::fs::read_dir(&path).into_iter().flatten().map(|entry| entry.unwrap().path()),
+        );
+        let text = std::fs::read_to_string(&path).unwrap_or_default();
+        let Ok(mut file) = tributary_job::JobSpec::from_toml(&text) else { continue };
+        if file.privacy.epsilon.take().is_some() {
+            // Calibration is slow, and decides no operation.
+            file.privacy.noise_multiplier = Some(1.0);
+        }
+        let declared = vec![10_000; file.agencies.len()];
+        let today = job(file.with_resolved_defaults(&declared));
+        for release in [1, 9, 12, 13, 14] {
+            let mut then = file.clone();
+            then.limit_defaults_to(release);
+            then.resolve_defaults(&declared);
+            if tributary_job::Version::minimum_for(&then).number() > release {
+                continue;
+            }
+            let schedule = tributary_job::Schedule::from_spec(&then, false);
+            let operations: Vec<_> =
+                (0..schedule.rounds()).filter_map(|round| schedule.operation(round)).collect();
+            with_new_round += usize::from(today.plan().schedule.statistics && !schedule.statistics);
+            let model_families = vec![then.model.policy_name().to_owned()];
+            let policy = Policy {
+                operations,
+                model_families,
+                max_rounds: schedule.rounds(),
+                ..crate::fixtures::policy()
+            };
+            if then.model.family().custom_network().is_none() {
+                assert_eq!(
+                    policy.apply(PolicyCheck::Computation, &today),
+                    Ok(()),
+                    "{path:?} {release}"
+                );
+            }
+            if !file.open.any() || then.training.rounds == today.spec().training.rounds {
+                assert!(today.plan().rounds_to_permit() <= policy.max_rounds, "{path:?} {release}");
+            }
+        }
+    }
+    assert!(with_new_round > 0);
+}
+
+#[test]
+fn a_minimum_of_version_15_refuses_a_public_split() {
+    let mut spec =
+        tributary_job::JobSpec::from_toml(&format!("{}\n[evaluation]\n", crate::fixtures::JOB))
+            .unwrap();
+    for (min_manifest_version, is_secret, is_admitted) in
+        [(14, false, true), (15, false, false), (15, true, true)]
+    {
+        spec.data.secret_split = is_secret;
+        let policy = Policy { min_manifest_version, ..crate::fixtures::policy() };
+        assert_eq!(policy.apply(PolicyCheck::Mode, &job(spec.clone())).is_ok(), is_admitted);
+    }
 }

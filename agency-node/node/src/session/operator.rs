@@ -166,9 +166,10 @@ impl OperatorState {
             Some(Ok(policy)) => {
                 tracing::info!("the policy file has changed and applies from now on");
                 policy.warnings().into_iter().for_each(|remark| tracing::warn!("{remark}"));
-                // The hello frame states how many training jobs the node can run at once, so a new hello frame is
-                // needed.
-                if policy.max_training_jobs != engine.max_training_jobs() {
+                // The hello frame states these settings, so a new one is needed.
+                if policy.max_training_jobs != engine.max_training_jobs()
+                    || policy.min_manifest_version != engine.min_manifest_version()
+                {
                     self.retired_datasets.mark_changed();
                 }
                 engine.set_policy(policy);

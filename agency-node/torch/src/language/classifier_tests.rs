@@ -302,6 +302,7 @@ fn evaluation_sum_gives_the_metrics_of_a_direct_evaluation() {
         (Bins::Probability, 50),
         None,
     )
+    .map(|sum| sum.into_values())
     .unwrap();
     let found = Quality::from_sum(
         &sum,

@@ -2,8 +2,9 @@
 //!
 //! Every trainer takes its factors from this module, which is independent of models and tensors.
 
-pub use tributary_data::sums::NORM_SLACK;
-use tributary_data::sums::{check_clip_norm, clip_factor};
+use tributary_data::sums::check_clip_norm;
+use tributary_job::sum::Bound;
+pub use tributary_job::sum::NORM_SLACK;
 
 use crate::trainer::TrainerError;
 
@@ -35,7 +36,7 @@ impl ClipNorm {
     /// `norm` is rounded up. Returns `None` if `squared_norm` is not finite; the record must then contribute exact
     /// zeros.
     pub fn factor(self, squared_norm: f64) -> Option<f64> {
-        clip_factor(self.0, squared_norm)
+        Bound::new(self.0).factor(squared_norm.sqrt())
     }
 
     /// Returns the clip factor of a unit of several records. `squared_sum` is the squared norm of their summed

@@ -10,13 +10,13 @@ use tributary_job::calibration::{
     Adjustment, DERIVATIVE_GAIN, DERIVATIVE_WEIGHT, Measurement, NUMBER_RANGE, Response,
     SLOPE_WEIGHT, Statistic, add_residual,
 };
-use tributary_job::evaluation::RECORD_NORM;
+use tributary_job::sum::{Accumulator, Bound, BoundedSum};
 use tributary_job::{JobSpec, LabelScale, Normalisation};
 
 use crate::numerics::softmax;
 use crate::numerics::target::{Target, sigmoid};
 use crate::scoring::evaluation::predict;
-use crate::scoring::quality::clipped_sum;
+use crate::scoring::units::{sum_scored_units, write_rows};
 use crate::survival::times::SurvivalTimes;
 use crate::trainer::{Trainer, TrainerError};
 use tributary_data::dataset::Dataset;
@@ -51,15 +51,14 @@ impl CalibrationRound<'_> {
         parameters: &[f32],
         (table, normalisation): (&Dataset, &Normalisation),
         units: &[&[u32]],
-    ) -> Result<Vec<f64>, TrainerError> {
+    ) -> Result<BoundedSum, TrainerError> {
         let survival_times = SurvivalTimes::new(self.spec.model.family().intervals());
         let target = Target::from_spec(&self.spec.data).unwrap_or_else(Target::event);
         let baseline = trainer.baseline_hazards(parameters);
         let (outputs, length) =
             (self.measurement.response.outputs(), self.measurement.coordinates());
         let factor = self.residual_factor(normalisation);
-        // `clipped_sum` bounds every unit's norm by RECORD_NORM, regardless of what this closure computes.
-        let sum = clipped_sum(units, length, Some(self.person_rows), |rows| {
+        let score = |rows: &[u32]| {
             let scores = self.scores(trainer, parameters, (table, normalisation), rows)?;
             let labels = table.training_targets(rows, normalisation);
             let labels = survival_times
@@ -73,19 +72,18 @@ impl CalibrationRound<'_> {
                 if scores.iter().chain(label).all(|value| value.is_finite()) {
                     self.write_record(&target, scores, label, factor, vector);
                 }
-                let weight = RECORD_NORM * f64::from(target.weight(label[0]));
+                let weight = f64::from(target.weight(label[0]));
                 let is_finite = vector.iter().all(|value| value.is_finite());
                 vector
                     .iter_mut()
                     .for_each(|value| *value = if is_finite { *value * weight } else { 0.0 });
             }
-            Ok(move |index: usize, unit: &mut [f64]| {
-                unit.iter_mut()
-                    .zip(&vectors[index * length..])
-                    .for_each(|(sum, value)| *sum += value);
-            })
-        })?;
-        Ok(sum.into_iter().map(|value| value / RECORD_NORM).collect())
+            Ok(vectors)
+        };
+        let sum = Accumulator::new(length, Bound::new(1.0));
+        sum_scored_units(sum, units, length, score, |vectors, out| {
+            write_rows(vectors, length, Some(self.person_rows), out)
+        })
     }
 
     /// Returns the factor on each record's residual, total and derivative.

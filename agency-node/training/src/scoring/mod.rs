@@ -7,3 +7,4 @@ pub mod metrics;
 pub mod numeric_targets;
 pub mod per_record;
 pub mod quality;
+pub mod units;

@@ -4,15 +4,18 @@
 
 use tributary_data::dataset::Dataset;
 use tributary_job::Normalisation;
-use tributary_job::evaluation::{PER_RECORD_LEN, RowScore, ScoredModels, ScoredRow, unit_vector};
+use tributary_job::evaluation::{
+    PER_RECORD_LEN, RECORD_NORM, RowScore, ScoredModels, ScoredRow, unit_vector,
+};
+use tributary_job::sum::{Accumulator, Bound, BoundedSum};
 
 use crate::batch::Rows;
 use crate::scoring::evaluation::CHUNK;
-use crate::scoring::quality::clipped_sum;
+use crate::scoring::units::sum_scored_units;
 use crate::trainer::{TokenLosses, Trainer, TrainerError};
 
 /// Sums the [`unit_vector`]s of the privacy units, whose rows `units` lists. Each is also clipped to
-/// [`RECORD_NORM`](tributary_job::evaluation::RECORD_NORM), so the sensitivity does not depend on its formula.
+/// [`RECORD_NORM`], so the sensitivity does not depend on its formula.
 ///
 /// # Errors
 /// As [`Trainer::window_losses`].
@@ -22,21 +25,12 @@ pub fn contribution(
     dataset: &Dataset,
     units: &[&[u32]],
     models: ScoredModels,
-) -> Result<Vec<f64>, TrainerError> {
+) -> Result<BoundedSum, TrainerError> {
     // Adapters whose parameters are all zero leave their base unchanged.
     let base = (models == ScoredModels::ModelAndBase).then(|| vec![0.0; parameters.len()]);
-    // A unit's vector is not a sum over its rows, so `clipped_sum` gets each unit's index as its only row.
-    let indices: Vec<u32> = (0..units.len() as u32).collect();
-    let singletons: Vec<&[u32]> = indices.chunks(1).collect();
-    clipped_sum(&singletons, PER_RECORD_LEN, None, |group| {
-        let group: Vec<&[u32]> = group.iter().map(|unit| units[*unit as usize]).collect();
-        let scored = score_rows(trainer, parameters, base.as_deref(), dataset, &group.concat())?;
-        let mut scored = scored.into_iter();
-        let vector =
-            |unit: &&[u32]| unit_vector(&scored.by_ref().take(unit.len()).collect::<Vec<_>>());
-        let vectors: Vec<_> = group.iter().map(vector).collect();
-        Ok(move |index: usize, out: &mut [f64]| out.copy_from_slice(&vectors[index]))
-    })
+    let sum = Accumulator::new(PER_RECORD_LEN, Bound::new(RECORD_NORM));
+    let score = |rows: &[u32]| score_rows(trainer, parameters, base.as_deref(), dataset, rows);
+    sum_scored_units(sum, units, 1, score, |rows, out| out.add_all(&unit_vector(rows)))
 }
 
 fn score_rows(

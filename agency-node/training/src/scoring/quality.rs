@@ -8,17 +8,15 @@
 
 use tributary_job::Normalisation;
 use tributary_job::evaluation::{Bins, LOSS_CAP, RECORD_NORM, REGRESSION_LEN, TOKENS_LEN};
+use tributary_job::sum::{Accumulator, Bound, BoundedSum};
 
 use crate::batch::Rows;
-use crate::numerics::clipping::ClipNorm;
 use crate::numerics::softmax;
 use crate::scoring::evaluation::predict;
 use crate::scoring::numeric_targets;
+use crate::scoring::units::{divisor, sum_scored_units, write_rows};
 use crate::trainer::{TokenLosses, Trainer, TrainerError};
 use tributary_data::dataset::Dataset;
-
-/// Number of privacy units whose predictions are computed together.
-const UNITS_PER_GROUP: usize = 4096;
 
 /// Sums the records' contributions, with each privacy unit's vector clipped to an L2 norm of [`RECORD_NORM`]. A
 /// classifier's result has two counts per bin and the loss; without labels, the result has [`TOKENS_LEN`] values.
@@ -42,119 +40,43 @@ pub fn contribution(
     normalisation: &Normalisation,
     bins: (Bins, usize),
     min_divisor: Option<f64>,
-) -> Result<Vec<f64>, TrainerError> {
-    let mut inputs = Vec::new();
+) -> Result<BoundedSum, TrainerError> {
+    let sum = |length| Accumulator::new(length, Bound::new(RECORD_NORM));
     if !dataset.has_labels() {
         // Unlabelled records are text windows, or rows whose values are predicted. Such rows reuse the text format,
         // with each predicted value counted as an incorrect token.
-        let full_window_tokens = trainer.window_tokens().max(1);
-        return clipped_sum(units, TOKENS_LEN, None, |rows| {
+        let (full_window_tokens, mut inputs) = (trainer.window_tokens().max(1), Vec::new());
+        let score = |rows: &[u32]| {
             dataset.features(rows, normalisation, &mut inputs);
-            let losses =
-                trainer.window_losses(parameters, Rows::new(&inputs, dataset.input_width())?)?;
-            Ok(record_adder(
-                losses
-                    .iter()
-                    .map(|window| window_contribution(window, full_window_tokens))
-                    .collect(),
-            ))
+            trainer.window_losses(parameters, Rows::new(&inputs, dataset.input_width())?)
+        };
+        return sum_scored_units(sum(TOKENS_LEN), units, 1, score, |windows, out| {
+            for window in windows {
+                out.add_all(&window_contribution(window, full_window_tokens));
+            }
         });
     }
     if dataset.has_numeric_label() {
-        return clipped_sum(units, REGRESSION_LEN, min_divisor, |rows| {
+        let score = |rows: &[u32]| {
             numeric_targets::contributions(trainer, parameters, dataset, rows, normalisation)
-                .map(record_adder)
+        };
+        return sum_scored_units(sum(REGRESSION_LEN), units, 1, score, |records, out| {
+            write_rows(records.as_flattened(), REGRESSION_LEN, min_divisor, out);
         });
     }
-    let classes = trainer.outputs();
-    if min_divisor.is_none_or(|divisor| divisor == 1.0) && units.iter().all(|unit| unit.len() == 1)
-    {
-        return sum_of_single_records(&units.concat(), dataset, (bins, classes), |rows| {
-            predict(trainer, parameters, dataset, rows, normalisation)
-        });
-    }
-    clipped_sum(units, bins.1 * 2 + 1, min_divisor, |rows| {
+    let (classes, loss_index) = (trainer.outputs(), bins.1 * 2);
+    let score = |rows: &[u32]| {
         let probabilities = predict(trainer, parameters, dataset, rows, normalisation)?;
-        let labels = dataset.labels(rows);
-        Ok(move |index: usize, unit_vector: &mut [f64]| {
-            if let Some((row, label)) =
-                probabilities.chunks(classes).nth(index).zip(labels.get(index))
-            {
-                add_record(row, *label, bins, unit_vector);
-            }
-        })
+        let records = probabilities.chunks(classes).zip(dataset.labels(rows));
+        Ok(records.map(|(row, label)| coordinate_and_loss(row, label, bins)).collect())
+    };
+    sum_scored_units(sum(loss_index + 1), units, 1, score, |records: &[Option<_>], out| {
+        let weight = 1.0 / divisor(records.len(), min_divisor);
+        for (coordinate, loss) in records.iter().flatten() {
+            out.add(*coordinate, weight);
+            out.add(loss_index, weight * loss);
+        }
     })
-}
-
-/// A fast, bit-identical [`clipped_sum`] for a classifier whose units are single records. A record's vector has up to
-/// 2,001 values, but only the count of the record's own bin and the loss are nonzero, and only those two are visited.
-fn sum_of_single_records(
-    rows: &[u32],
-    dataset: &Dataset,
-    (bins, classes): ((Bins, usize), usize),
-    mut predict: impl FnMut(&[u32]) -> Result<Vec<f32>, TrainerError>,
-) -> Result<Vec<f64>, TrainerError> {
-    let (clip, loss_index) = (ClipNorm::new(RECORD_NORM)?, bins.1 * 2);
-    let mut total = vec![0.0; loss_index + 1];
-    for group in rows.chunks(UNITS_PER_GROUP) {
-        let (probabilities, mut sum) = (predict(group)?, vec![0.0; loss_index + 1]);
-        let records = probabilities.chunks(classes).zip(dataset.labels(group));
-        for (coordinate, loss) in
-            records.filter_map(|(row, label)| coordinate_and_loss(row, label, bins))
-        {
-            let mut clipped = [0.0; 2];
-            add_clipped(&[1.0, loss], clip, &mut clipped);
-            sum[coordinate] += clipped[0];
-            sum[loss_index] += clipped[1];
-        }
-        total.iter_mut().zip(&sum).for_each(|(total, v)| *total += v);
-    }
-    Ok(total)
-}
-
-/// Sums the units' vectors of `length` values, each clipped to [`RECORD_NORM`]. `evaluate_group` evaluates a group of
-/// records and returns a closure that adds the record at an index to its unit's vector.
-pub(crate) fn clipped_sum<A: Fn(usize, &mut [f64])>(
-    units: &[&[u32]],
-    length: usize,
-    min_divisor: Option<f64>,
-    mut evaluate_group: impl FnMut(&[u32]) -> Result<A, TrainerError>,
-) -> Result<Vec<f64>, TrainerError> {
-    let clip = ClipNorm::new(RECORD_NORM)?;
-    let (mut total, mut unit_vector) = (vec![0.0; length], vec![0.0; length]);
-    for group in units.chunks(UNITS_PER_GROUP) {
-        // Sum each group of `UNITS_PER_GROUP` privacy units separately before adding it to the total, as the bound on
-        // the sum's floating-point error (`FLOAT_ERROR`) assumes.
-        let (add, mut record_indices, mut sum) =
-            (evaluate_group(&group.concat())?, 0.., vec![0.0; length]);
-        for unit in group {
-            unit_vector.fill(0.0);
-            record_indices.by_ref().take(unit.len()).for_each(|index| add(index, &mut unit_vector));
-            if let Some(min_divisor) = min_divisor {
-                let divisor = min_divisor.max(unit.len().max(1) as f64);
-                unit_vector.iter_mut().for_each(|value| *value /= divisor);
-            }
-            add_clipped(&unit_vector, clip, &mut sum);
-        }
-        total.iter_mut().zip(&sum).for_each(|(total, v)| *total += v);
-    }
-    Ok(total)
-}
-
-fn add_clipped(unit_vector: &[f64], clip: ClipNorm, total: &mut [f64]) {
-    let squared_norm = unit_vector.iter().map(|v| v * v).sum();
-    let factor = clip.factor(squared_norm).unwrap_or(0.0);
-    total.iter_mut().zip(unit_vector).for_each(|(t, v)| *t += factor * v);
-}
-
-/// Returns a closure that adds the record at an index to a vector.
-fn record_adder<const N: usize>(records: Vec<[f64; N]>) -> impl Fn(usize, &mut [f64]) {
-    move |index, unit_vector| {
-        unit_vector
-            .iter_mut()
-            .zip(records.get(index).into_iter().flatten())
-            .for_each(|(sum, v)| *sum += v)
-    }
 }
 
 /// Returns `[incorrectly predicted tokens, correctly predicted tokens, loss / LOSS_CAP]` for a window, each divided by
@@ -169,18 +91,6 @@ fn window_contribution(window: &TokenLosses, full_window_tokens: usize) -> [f64;
     let correct = (window.correct as f64).min(tokens);
     let loss = window.nats.clamp(0.0, tokens * LOSS_CAP) / LOSS_CAP;
     [tokens - correct, correct, loss].map(|v| v / full_window_tokens)
-}
-
-/// Adds 1 to the count of the record's bin in `out`, and adds the record's scaled loss to the last value of `out`.
-/// `row` holds the record's predicted probabilities.
-fn add_record(row: &[f32], label: f32, bins: (Bins, usize), out: &mut [f64]) {
-    let Some((coordinate, loss)) = coordinate_and_loss(row, label, bins) else { return };
-    if let Some(count) = out.get_mut(coordinate) {
-        *count += 1.0;
-    }
-    if let Some(sum) = out.last_mut() {
-        *sum += loss;
-    }
 }
 
 /// Returns the index of the count that a record increments, and the record's loss divided by [`LOSS_CAP`]. The second
@@ -253,6 +163,7 @@ mod tests {
         for bins in [(Bins::Probability, 100), (Bins::LogOdds, 1000)] {
             let sum =
                 contribution(&mut trainer, &parameters, &data, &units, &normalisation, bins, None)
+                    .map(|sum| sum.into_values())
                     .unwrap();
             let found =
                 Quality::from_sum(&sum, &SumProperties { bins: bins.0, sigma: 0.0, weight: 1.0 })
@@ -264,20 +175,10 @@ mod tests {
         }
     }
 
-    #[test]
-    fn single_record_fast_path_is_bit_identical() {
-        let (data, (mut trainer, parameters)) = (table(false), model());
-        let (normalisation, rows) = (Normalisation::identity(1), (0..300).collect::<Vec<u32>>());
-        let single: Vec<&[u32]> = rows.chunks(1).collect();
-        // An empty privacy unit contributes nothing but disables the fast path.
-        let mixed = [&single[..], &[&[]]].concat();
-        let [fast_path_sum, general_path_sum] = [single, mixed].map(|units| {
-            let bins = (Bins::LogOdds, 40);
-            contribution(&mut trainer, &parameters, &data, &units, &normalisation, bins, None)
-                .unwrap()
-        });
-        // The loss is at index 80, after two counts for each of the 40 bins.
-        assert!(fast_path_sum == general_path_sum && fast_path_sum[80] > 0.0);
+    fn add_clipped(unit_vector: &[f64], total: &mut [f64]) {
+        let mut unit = Accumulator::new(total.len(), Bound::new(RECORD_NORM));
+        unit.add(|out| out.add_all(unit_vector));
+        total.iter_mut().zip(unit.finish().values()).for_each(|(sum, value)| *sum += value);
     }
 
     #[test]
@@ -298,6 +199,7 @@ mod tests {
                     bins,
                     min_divisor,
                 )
+                .map(|sum| sum.into_values())
                 .unwrap()
             };
             let (sum, mean) = (contribution_of(None), contribution_of(Some(1.0)));
@@ -308,8 +210,9 @@ mod tests {
         }
         let broken = vec![f32::NAN; parameters.len()];
         let units: [&[u32]; 2] = [&[1], &[2]];
-        let sum =
-            contribution(&mut trainer, &broken, &data, &units, &normalisation, bins, None).unwrap();
+        let sum = contribution(&mut trainer, &broken, &data, &units, &normalisation, bins, None)
+            .map(|sum| sum.into_values())
+            .unwrap();
         assert!(sum.iter().all(|v| *v == 0.0));
     }
 
@@ -320,7 +223,6 @@ mod tests {
     fn per_person_averaging_beats_clipping_only_on_large_holdouts() {
         const BIN_COUNT: usize = 40;
         const RECORDS: usize = 8;
-        let clip = ClipNorm::new(RECORD_NORM).unwrap();
         let (mut clipped, mut averaged) =
             (vec![0.0; 2 * BIN_COUNT + 1], vec![0.0; 2 * BIN_COUNT + 1]);
         let mut rng = ChaCha20Rng::seed_from_u64(1);
@@ -334,9 +236,13 @@ mod tests {
                 let logit = middle + spread * (uniform() - 0.5);
                 let p = 1.0 / (1.0 + (-logit).exp());
                 let label = if uniform() < p { 1.0 } else { 0.0 };
-                add_record(&[p as f32], label, (Bins::Probability, BIN_COUNT), &mut unit_vector);
+                let (bin, loss) =
+                    coordinate_and_loss(&[p as f32], label, (Bins::Probability, BIN_COUNT))
+                        .unwrap();
+                unit_vector[bin] += 1.0;
+                unit_vector[2 * BIN_COUNT] += loss;
             }
-            add_clipped(&unit_vector, clip, &mut clipped);
+            add_clipped(&unit_vector, &mut clipped);
             averaged.iter_mut().zip(&unit_vector).for_each(|(sum, v)| *sum += v / RECORDS as f64);
         }
         // Returns the weighted counts of correct predictions and of all predictions.
@@ -366,7 +272,7 @@ mod tests {
     fn clipped_weight_of_a_multi_record_unit_is_stable() {
         let clipped_count = |unit_vector: [f64; 5]| {
             let mut total = [0.0; 5];
-            add_clipped(&unit_vector, ClipNorm::new(RECORD_NORM).unwrap(), &mut total);
+            add_clipped(&unit_vector, &mut total);
             total[..4].iter().sum::<f64>()
         };
         // Each vector has four counts and a loss. Clipping scales their norms, 4 and 2, to `RECORD_NORM` = sqrt(2).

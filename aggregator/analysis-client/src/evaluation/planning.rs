@@ -96,6 +96,7 @@ impl Evaluation {
             && (data.person_column.is_some() || (data.text == trained.data.text && !had_groups));
         let holdout =
             if splits_alike { args.holdout.or(trained.holdout).unwrap_or(1.0) } else { 1.0 };
+        data.secret_split = trained.data.secret_split && holdout < 1.0;
         let reason = match trained.holdout {
             _ if !splits_alike => {
                 Some("its job read other columns, or read them with other options")

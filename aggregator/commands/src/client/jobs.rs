@@ -25,6 +25,25 @@ impl Client {
         spec: &JobSpec,
         from_job: Option<&str>,
     ) -> anyhow::Result<(String, Vec<String>)> {
+        let mut spec = with_base_stages(spec)?;
+        match self.submit_as_given(&spec, from_job).await {
+            Err(error) if format!("{error:#}").contains("unknown field `base_stages`") => {
+                spec.base_stages.clear();
+                let (id, mut notes) = self.submit_as_given(&spec, from_job).await?;
+                let warning = "warning: the aggregator is older than release 0.6.0, so the model's card will omit the \
+                               privacy cost of the job that trained the base";
+                notes.push(warning.to_owned());
+                Ok((id, notes))
+            }
+            submitted => submitted,
+        }
+    }
+
+    async fn submit_as_given(
+        &mut self,
+        spec: &JobSpec,
+        from_job: Option<&str>,
+    ) -> anyhow::Result<(String, Vec<String>)> {
         let (mut resolved_spec, mut notes) = (spec.clone(), Vec::new());
         if spec.open.any() {
             // An older aggregator cannot choose defaults for the settings that the job file omits (`spec.open`), so the
@@ -144,4 +163,13 @@ impl Client {
         self.client.arrange_job(request).await.map_err(status_to_error)?;
         Ok(())
     }
+}
+
+/// Lists the stages of a custom network's base. Unlike other jobs with a base, such a job needs no `model pin`.
+fn with_base_stages(spec: &JobSpec) -> anyhow::Result<JobSpec> {
+    let base = spec.model.family().custom_network().and_then(|network| network.base.as_ref());
+    let Some(base) = base.filter(|_| spec.base_stages.is_empty()) else { return Ok(spec.clone()) };
+    let weights = std::path::Path::new(&base.name).join(&base.file.name);
+    let base_stages = tributary_model_files::release::stages_of_weights(&weights)?;
+    Ok(JobSpec { base_stages, ..spec.clone() })
 }

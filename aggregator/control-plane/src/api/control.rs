@@ -129,6 +129,9 @@ impl Control for ControlService {
         if parsed.max_manifest_version < tributary_job::Version::FOURTEEN.number() {
             spec.avoid_version_14();
         }
+        if parsed.max_manifest_version < tributary_job::Version::FIFTEEN.number() {
+            spec.avoid_version_15();
+        }
         let from_job = parsed.from_job.as_ref().map(JobName::as_str);
         let (submitter, actor) = (caller.submitter(), self.actor(&caller));
         // Operators and local callers, for whom `required_owner` is `None`, may have any number of jobs in the queue.

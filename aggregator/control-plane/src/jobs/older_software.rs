@@ -37,18 +37,38 @@ pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
     note
 }
 
+/// Avoids the optional settings of manifest version 15 if one of the job's agencies lacks that version. An agency that has
+/// not connected yet is assumed to be up to date.
+pub fn limit_to_version_14(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Option<String> {
+    let older = agencies_before(Version::FIFTEEN, spec, versions)?;
+    spec.avoid_version_15();
+    let base = std::mem::take(&mut spec.base_stages).pop()?;
+    Some(format!(
+        "warning: the software of {older} is older than release 0.6.0, so the model's card will omit the privacy cost of \
+         job {:.12}, which trained the base",
+        base.job_hash
+    ))
+}
+
+/// Lists the job's agencies that are known to lack a manifest version, if there are any.
+fn agencies_before(
+    version: Version,
+    spec: &JobSpec,
+    versions: &BTreeMap<String, u32>,
+) -> Option<String> {
+    let is_older = |name: &&str| versions.get(*name).is_some_and(|v| *v < version.number());
+    let older: Vec<&str> = spec.agencies.iter().map(String::as_str).filter(is_older).collect();
+    (!older.is_empty()).then(|| short_list(&older))
+}
+
 /// Avoids the defaults of manifest version 14 if one of the job's agencies lacks that version, unless an explicit setting
 /// needs it anyway. An agency that has not connected yet is assumed to be up to date.
 pub fn limit_to_version_13(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Option<String> {
-    let is_older =
-        |name: &&str| versions.get(*name).is_some_and(|v| *v < Version::FOURTEEN.number());
-    let older_agencies: Vec<&str> =
-        spec.agencies.iter().map(String::as_str).filter(is_older).collect();
-    if older_agencies.is_empty() || Version::minimum_for(spec) >= Version::FOURTEEN {
+    let older_agencies = agencies_before(Version::FOURTEEN, spec, versions)?;
+    if Version::minimum_for(spec) >= Version::FOURTEEN {
         return None;
     }
-    let (older_agencies, preferred) =
-        (short_list(&older_agencies), spec.with_resolved_defaults(&[PLACEHOLDER_RECORDS]));
+    let preferred = spec.with_resolved_defaults(&[PLACEHOLDER_RECORDS]);
     spec.avoid_version_14();
     let first_rows = spec.first_rows_warning().map(|text| format!(". {text}")).unwrap_or_default();
     (Version::minimum_for(&preferred) >= Version::FOURTEEN).then(|| {

@@ -105,12 +105,12 @@ impl StoredPredecessor {
         Ok(Self { job: parse_manifest(&job)?, round, state: state.bytes.into(), certificate })
     }
 
-    /// Returns the reference to this job for the manifest of the job that continues it, which has this version.
+    /// Returns the reference to this job for the manifest of the job that continues it.
     ///
     /// # Errors
     /// If the stored round certificate is invalid.
-    pub fn start(&self, version: u32) -> Result<Start, StartError> {
-        Start::from_certificate(&self.job, &self.certificate, version)
+    pub fn start(&self, new: &Manifest) -> Result<Start, StartError> {
+        Start::from_certificate(&self.job, &self.certificate, new)
     }
 
     /// The model that the next job begins with.
@@ -209,7 +209,7 @@ mod tests {
         let predecessor = StoredPredecessor::load(&store, "old").await.unwrap();
         assert_eq!((predecessor.round, &predecessor.state[..]), (4, &[1, 2][..]));
         assert!(
-            predecessor.start(14).is_err(),
+            predecessor.start(predecessor.job.manifest()).is_err(),
             "the stored bytes are not a valid round certificate"
         );
         let [(manifest, text), certificate] = documents(&store, "old").await.unwrap();

@@ -89,7 +89,10 @@ pub async fn counted_rows(store: &Store, id: &str, job: &Job) -> Result<CountedR
     let mut state = state_without_parameters(job.plan(), 1, &[], &[]);
     load_row_counts(store, id, job.plan(), &mut state).await?;
     let (plan, spec) = (job.plan(), job.spec());
-    let (account, warnings) = (plan.row_account(spec, &state), plan.row_warnings(spec, &state));
+    let (account, warnings) = (
+        plan.row_account(spec, &state),
+        plan.row_warnings(spec, &state, tributary_job::DeclaredCounts::RoundedUp),
+    );
     Ok(CountedRows { account, warnings })
 }
 

@@ -210,18 +210,18 @@ impl Federation {
                 coordinator.state().load().unwrap(),
             )
         });
-        let start = certified
-            .as_ref()
-            .map(|(old, qc, _)| Start::from_certificate(old, qc, version).unwrap());
-        let job = Job::new(Manifest {
+        let manifest = Manifest {
             version,
             roster: roster.collect(),
             spec,
             aggregator_key: identity.verifying_key().to_string(),
             nonce: "00".into(),
-            start,
-        })
-        .unwrap();
+            start: None,
+        };
+        let start = certified
+            .as_ref()
+            .map(|(old, qc, _)| Start::from_certificate(old, qc, &manifest).unwrap());
+        let job = Job::new(Manifest { start, ..manifest }).unwrap();
         let start = certified.map(|(old, qc, state)| {
             let origin = Predecessor::verify(job.manifest(), old.text().as_bytes(), &qc).unwrap();
             origin.model(&state.encode()).unwrap()

@@ -152,6 +152,7 @@ mod tests {
             datasets: vec![Dataset { name, declared_records: 300, card }],
             resume: None,
             manifest_version: 12,
+            min_manifest_version: 0,
             process: None,
             waiting_jobs: Vec::new(),
             training_jobs: 1,

@@ -54,6 +54,10 @@ impl WaitingJob {
     pub(super) fn update_presence(&mut self, sessions: &HashMap<String, Session>) {
         let spec = self.gathering.spec();
         let (agencies, dataset) = (spec.agencies.clone(), spec.dataset.clone());
+        let required = agencies
+            .iter()
+            .filter_map(|agency| Some(sessions.get(agency)?.hello.min_manifest_version));
+        self.gathering.set_min_version(required.max().unwrap_or(0));
         for agency in agencies {
             let hello = sessions.get(&agency).map(|session| &session.hello);
             let offered_dataset = hello.and_then(|hello| {
@@ -134,6 +138,7 @@ mod tests {
             datasets: vec![Dataset { name, declared_records: 300, card: None }],
             resume: None,
             manifest_version: tributary_job::manifest::MANIFEST_VERSION,
+            min_manifest_version: 0,
             process: None,
             waiting_jobs: Vec::new(),
             training_jobs: 1,

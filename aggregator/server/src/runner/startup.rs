@@ -74,7 +74,7 @@ async fn create_coordinator(
     };
     // Initialising a large model's parameters takes time.
     Ok(blocking(|| {
-        let start = predecessor_job.as_ref().map(|job| job.start(manifest.version));
+        let start = predecessor_job.as_ref().map(|job| job.start(&manifest));
         manifest.start = start.transpose()?;
         let job = Job::new(manifest)?;
         let (bridge, start, setup) = coordinator_inputs(context, &job, predecessor_job.as_ref())?;

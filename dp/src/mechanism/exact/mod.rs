@@ -21,7 +21,7 @@
 //! reduction modulo 2^b (for lanes of b bits) comes after the noise. Neither therefore affects the argument, but an
 //! answer is wrong if either changes a value.
 
-use rand_core::{CryptoRng, RngCore};
+use rand_core::RngCore;
 
 use super::LANE_LIMIT;
 use super::bits::lane_bits;
@@ -81,28 +81,6 @@ impl Release {
     /// Clamps a node's sums of whole numbers, shape `[d]`. The node's noise share must be added afterwards.
     pub fn clamp_sums(&self, sums: &mut [i64]) {
         sums.iter_mut().for_each(|sum| *sum = (*sum).clamp(-self.clamp, self.clamp));
-    }
-
-    /// Applies [`Release::clamp_sums`], adds this node's noise share, and returns the lanes to mask. The caller must
-    /// charge the budget before sending them.
-    ///
-    /// # Errors
-    /// If the encoding is not exact, or there are not `dimension` sums.
-    pub fn noisy_sums<R: RngCore + CryptoRng + ?Sized>(
-        &self,
-        mut sums: Vec<i64>,
-        rng: &mut R,
-    ) -> Result<Vec<u32>, DpError> {
-        let expected = self.parameters.dimension;
-        if !self.parameters.exact {
-            return Err(DpError::parameter("exact", false, "true for sums of whole numbers"));
-        }
-        if sums.len() != expected {
-            return Err(DpError::Length { what: "the node's sums", actual: sums.len(), expected });
-        }
-        self.clamp_sums(&mut sums);
-        self.sampler()?.add_noise(&mut sums, rng);
-        Ok(crate::lanes::to_lanes(&sums))
     }
 }
 

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use rand_core::RngCore;
 
 use super::*;
-use crate::clip::add_clipped;
+use crate::clip::clip_in_place;
 use crate::mechanism::Compact;
 use crate::quantise::quantise;
 use crate::rng::SecretRng;
@@ -177,11 +177,11 @@ proptest! {
             (0..d).map(|_| (rng.next_u64() as f64 / 2.0_f64.powi(63) - 1.0) * size).collect()
         };
         let (mut without, mut with) = (vec![0.0; d], vec![0.0; d]);
-        add_clipped(&unit(), p.clip_norm, &mut with).unwrap();
+        add_clipped(&unit(), p.clip_norm, &mut with);
         for _ in 0..units {
             let u = unit();
-            add_clipped(&u, p.clip_norm, &mut with).unwrap();
-            add_clipped(&u, p.clip_norm, &mut without).unwrap();
+            add_clipped(&u, p.clip_norm, &mut with);
+            add_clipped(&u, p.clip_norm, &mut without);
         }
         let rounded = |sum: &[f64], seed| {
             let mut rng = SecretRng::danger_deterministic(seed);
@@ -352,4 +352,10 @@ fn realised_sensitivity_of_compact_encoding() {
         assert!((square as f64).sqrt() <= release.sensitivity);
         assert!((square as f64).sqrt() >= 0.9 * release.scale * p.clip_norm);
     }
+}
+
+fn add_clipped(unit: &[f64], clip: f64, sum: &mut [f64]) {
+    let mut clipped = unit.to_vec();
+    clip_in_place(&mut clipped, clip);
+    sum.iter_mut().zip(clipped).for_each(|(sum, value)| *sum += value);
 }

@@ -9,7 +9,7 @@
 //!   that depend only on the person's number of rows.
 
 use crate::descriptive::GroupReader;
-use crate::{Context, Contribution, RoundProgram, Unit};
+use crate::{Context, Contribution, RoundProgram, Table, Unit};
 
 /// The computation of one block of the vector.
 pub(super) struct Block<'a> {
@@ -38,9 +38,8 @@ impl<'a> GroupRound<'a> {
     ) -> Self {
         // Sums without noise publish the size of every group, so their running time has nothing to hide.
         let footprint = |block: &Block<'_>| {
-            (!context.is_exact).then(|| {
-                Contribution::footprint(&*block.program, block_length, context.variables.len())
-            })
+            (!context.is_exact)
+                .then(|| footprint(&*block.program, block_length, context.variables.len()))
         };
         let footprints: Vec<_> = blocks.iter().map(footprint).collect();
         let first = |own| footprints.iter().position(|other| other == own).unwrap_or(0);
@@ -60,9 +59,13 @@ impl<'a> GroupRound<'a> {
         for first in &self.sizes {
             if self.first_of_size.get(own) == Some(first) {
                 let Block { program, scale } = &self.blocks[own];
-                out.write_block((own, self.block_length), *scale, &**program, batch);
+                out.write_block((own, self.block_length), *scale, batch.rows().len(), |out| {
+                    program.contribute(batch, out)
+                });
             } else {
-                out.discard_block(self.block_length, &*self.blocks[*first].program, batch);
+                out.discard_block(self.block_length, |out| {
+                    self.blocks[*first].program.contribute(batch, out)
+                });
             }
         }
     }
@@ -104,4 +107,13 @@ impl RoundProgram for GroupRound<'_> {
             None => {}
         }
     }
+}
+
+/// Returns a program's [`Contribution::footprint`] for a row of `width` missing cells.
+fn footprint(program: &dyn RoundProgram, length: usize, width: usize) -> [usize; 2] {
+    let mut table = Table::new(0, width);
+    table.push_unit(&vec![f64::NAN; width]);
+    Contribution::footprint(length, |out| {
+        table.units().for_each(|unit| program.contribute(unit, out))
+    })
 }

@@ -128,7 +128,7 @@ impl Limits {
             let allowed = describe_allowed(&self.model_families);
             add("model_families", format!("model family {family} is not allowed, {allowed}"));
         }
-        let kinds = plan.releases().map(|planned| planned.operation.name());
+        let kinds = plan.kinds_to_permit().into_iter().map(crate::Operation::name);
         let denied: Vec<&str> =
             kinds.filter(|kind| !contains_name(&self.operations, kind)).collect();
         if !denied.is_empty() {
@@ -148,7 +148,7 @@ impl Limits {
             (
                 "max_rounds",
                 "secure aggregation rounds",
-                u64::from(plan.rounds),
+                u64::from(plan.rounds_to_permit()),
                 u64::from(self.max_rounds),
             ),
             (

@@ -84,6 +84,11 @@ pub struct DataSpec {
     /// person's first `max_records_per_person` rows are used, 16 by default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub row_account: bool,
+    /// Whether each node chooses the held-out records with a secret of its own. It is always on in a job with an
+    /// evaluation that omits a derived setting, if all parties have version 0.6.0. A job that continues a model takes
+    /// this setting from it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub secret_split: bool,
     /// For a count with an exposure: whether training measures each record's residual against the variation that its
     /// exposure implies, so that small exposures count and large ones are not clipped. True by default for centred trees.
     /// Needs manifest version 14.

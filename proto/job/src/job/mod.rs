@@ -18,7 +18,7 @@ use crate::manifest::{JobHash, Manifest};
 use crate::model::state::ModelState;
 use crate::plan::attempt::{AttemptKind, Summands};
 use crate::plan::{OperationPlan, Plan, PlanError};
-use crate::release::{Round, training};
+use crate::release::{DeclaredCounts, Round, training};
 use crate::spec::JobSpec;
 use crate::version::Version;
 
@@ -126,6 +126,16 @@ impl Job {
     #[must_use]
     pub fn declared_records(&self) -> u64 {
         self.manifest.roster.iter().map(|entry| entry.declared_records).sum()
+    }
+
+    /// Returns how exact the record counts in the job's roster are.
+    #[must_use]
+    pub fn declared_counts(&self) -> DeclaredCounts {
+        if self.manifest().is_simulated() {
+            DeclaredCounts::Exact
+        } else {
+            DeclaredCounts::RoundedUp
+        }
     }
 
     /// Returns how many attempts that were charged to the privacy budget may fail before the job fails.

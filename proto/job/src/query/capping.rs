@@ -1,15 +1,14 @@
 //! Reports that an agency's sums were capped, which happens if its table has outgrown the declared number of rows.
 //!
 //! A node clamps every sum to a public cap. From manifest version 14 on, the last coordinate of a noisy vector holds the
-//! largest amount that this cuts from one sum. **It adds no sensitivity.** If a privacy unit moves a sum by `d`, it
-//! moves the clamped sum by `a` and the amount cut by `b`, where `|a| + |b| = |d|`, so `a^2 + b^2 <= d^2`. The largest
-//! amount moves by at most the largest `|b|`, and the last coordinate's own clamp only reduces that.
+//! largest amount that this cuts from one sum. It adds no sensitivity: see
+//! [`BoundedSum::quantise_analysis`](tributary_dp::sum::BoundedSum::quantise_analysis).
 
 use super::QuerySpec;
 
 impl QuerySpec {
     /// Whether the vector ends in the amount that was capped.
-    pub(super) fn reports_capping(&self) -> bool {
+    pub(crate) fn reports_capping(&self) -> bool {
         self.methods.is_14() && !self.is_exact_analysis()
     }
 
@@ -19,13 +18,6 @@ impl QuerySpec {
             *last = sums
                 .iter()
                 .fold(0, |most: i64, sum| most.max(sum.saturating_abs().saturating_sub(cap)));
-        }
-    }
-
-    /// Like [`Self::note_capping`], for a round of an analysis before its sums are rounded.
-    pub fn note_capping_of_round(&self, vector: &mut [f64], cap: f64) {
-        if let Some((last, sums)) = vector.split_last_mut().filter(|_| self.reports_capping()) {
-            *last = sums.iter().fold(0.0, |most: f64, sum| most.max(sum.abs() - cap));
         }
     }
 }
@@ -48,10 +40,8 @@ mod tests {
     fn no_two_vectors_move_further_apart() {
         let query = query();
         let sent = |[first, second]: [i64; 2]| {
-            let (mut vector, mut round) = ([first, second, 0], [first as f64, second as f64, 0.0]);
+            let mut vector = [first, second, 0];
             query.note_capping(&mut vector, CAP);
-            query.note_capping_of_round(&mut round, CAP as f64);
-            assert_eq!(round, vector.map(|sum| sum as f64));
             vector.map(|sum| sum.clamp(-CAP, CAP))
         };
         let squared =

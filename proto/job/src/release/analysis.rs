@@ -6,6 +6,7 @@
 //! method. Without noise nothing is clipped, so one lane (32-bit vector element) is too narrow: each value is a fixed-point number that is split over [`LIMBS`] lanes.
 
 use tributary_analysis_rounds::{PublishedSum, Sensitivity, Shape};
+use tributary_dp::sum::{BoundedSum, QuantisedSum};
 use tributary_dp::{
     Accountant, Encoding, JobPrivacy, Mechanism, Part, ReleaseParameters, SecretRng,
 };
@@ -85,11 +86,19 @@ impl OperationPlan {
     }
 
     /// Converts an agency's sum in a round of an analysis to the integers that its noise share is added to.
-    pub fn encode_analysis_sum(&self, values: &[f64], rng: &mut SecretRng) -> Vec<i64> {
-        match self.release() {
-            Some(_) => tributary_dp::quantise(values, self.scale(), self.clamp(), rng),
-            None => values.iter().flat_map(|value| split_into_limbs(*value)).collect(),
-        }
+    pub fn quantise_analysis_sum(
+        &self,
+        query: &QuerySpec,
+        sum: BoundedSum,
+        rng: &mut SecretRng,
+    ) -> QuantisedSum {
+        sum.quantise_analysis(&self.mechanism.encoding(), query.reports_capping(), rng)
+    }
+
+    /// Converts an agency's sum in a round of an analysis without noise to integers.
+    #[must_use]
+    pub fn encode_exact_sum(values: &[f64]) -> Vec<i64> {
+        values.iter().flat_map(|value| split_into_limbs(*value)).collect()
     }
 
     /// Converts a fixed-point sum over the given number of agencies back to real numbers.

@@ -19,6 +19,7 @@ pub(crate) use evaluation::rules;
 pub use evaluation::{EvaluationPoint, ModelSelection};
 pub(crate) use fairness::gate;
 pub(crate) use outline::{PlanInputs, Releases};
+pub use row_account::DeclaredCounts;
 
 use tributary_secagg::Lanes;
 

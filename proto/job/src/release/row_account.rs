@@ -35,7 +35,35 @@ const MIN_WEIGHTED_SHARE: f64 = 0.7;
 /// A job warns if clipping may move more than this share of the training weight away from persons with many rows.
 const MAX_LOST_SHARE: f64 = 0.25;
 
+/// How the agencies' declared record counts relate to their tables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeclaredCounts {
+    /// They are the tables' sizes, as in a simulation.
+    Exact,
+    /// They may be a node's default, which adds a tenth and then rounds up by as much as a half.
+    RoundedUp,
+}
+
 impl Plan {
+    /// Returns the kinds of release that a policy or a study must allow. A round that only counts rows is a part of the
+    /// job's training or evaluation, as the row account is a part of a query.
+    #[must_use]
+    pub fn kinds_to_permit(&self) -> Vec<Operation> {
+        let mut kinds = self.kinds();
+        kinds.retain(|kind| *kind != Operation::Statistics || !self.only_counts_rows_first());
+        kinds
+    }
+
+    /// Returns the number of rounds of [`Self::kinds_to_permit`], which a policy limits.
+    #[must_use]
+    pub fn rounds_to_permit(&self) -> u32 {
+        self.rounds - u32::from(self.only_counts_rows_first())
+    }
+
+    fn only_counts_rows_first(&self) -> bool {
+        self.row_count_plan().is_some_and(|(_, counts)| counts.statistics_len == 0)
+    }
+
     /// Returns the counts in the sum of the statistics round, as [`ModelState::row_counts`] keeps them.
     #[must_use]
     pub fn row_counts_in(&self, statistics_sum: &[i64]) -> Option<Vec<i64>> {
@@ -65,21 +93,35 @@ impl Plan {
 
     /// Returns the warnings about rows that the agencies have left out, changed or weighted down.
     #[must_use]
-    pub fn row_warnings(&self, spec: &JobSpec, state: &ModelState) -> Vec<String> {
+    pub fn row_warnings(
+        &self,
+        spec: &JobSpec,
+        state: &ModelState,
+        declared: DeclaredCounts,
+    ) -> Vec<String> {
         let min_share = |entry: &Entry<Change>| {
             spec.data.warning_share(entry.reason, entry.column.as_deref().unwrap_or_default())
         };
         let counted =
             self.row_account(spec, state).map(|account| account.warnings_above(min_share));
-        counted.into_iter().flatten().chain(self.person_weight_warning(spec, state)).collect()
+        counted
+            .into_iter()
+            .flatten()
+            .chain(self.person_weight_warning(spec, state, declared))
+            .collect()
     }
 
     /// Returns a warning if the rows of persons who have many count much less than other rows. A forest's state must
     /// have its parameters.
     #[must_use]
-    pub fn person_weight_warning(&self, spec: &JobSpec, state: &ModelState) -> Option<String> {
+    pub fn person_weight_warning(
+        &self,
+        spec: &JobSpec,
+        state: &ModelState,
+        declared: DeclaredCounts,
+    ) -> Option<String> {
         self.clipped_persons_warning(spec, state)
-            .or_else(|| self.hidden_persons_warning(spec, state))
+            .or_else(|| self.hidden_persons_warning(spec, state, declared))
     }
 
     fn clipped_persons_warning(&self, spec: &JobSpec, state: &ModelState) -> Option<String> {
@@ -108,14 +150,23 @@ impl Plan {
 
     /// Returns a warning if many of the declared rows may belong to persons who are too few for the noisy histogram to
     /// show them.
-    fn hidden_persons_warning(&self, spec: &JobSpec, state: &ModelState) -> Option<String> {
+    fn hidden_persons_warning(
+        &self,
+        spec: &JobSpec,
+        state: &ModelState,
+        declared: DeclaredCounts,
+    ) -> Option<String> {
         let (scale, account) = (self.person_scale(state)?, self.row_account(spec, state)?);
         let used_share = (account.used.count / account.read.count.max(1.0)).clamp(0.0, 1.0);
         let expected = self.row_count_plan()?.1.declared as f64 * used_share;
         let share = scale.weighted_rows / expected;
         let is_limited =
             spec.data.person_limit().is_some_and(|limit| scale.rows >= f64::from(limit));
-        (share < MIN_WEIGHTED_SHARE && !is_limited).then(|| {
+        let overstatement = match declared {
+            DeclaredCounts::Exact => 1.0,
+            DeclaredCounts::RoundedUp => 1.1 * 1.5,
+        };
+        (share * overstatement < MIN_WEIGHTED_SHARE && !is_limited).then(|| {
             format!(
                 "Up to {:.0} % of the declared records may belong to a few values of {} with very many rows, too few to \
                  measure under the noise. No person counts for more than {:.0} rows, so predictions and metrics may not \

@@ -88,3 +88,27 @@ fn silo_and_noiseless_jobs_get_no_parallel_composition() {
         [true, true, false, false]
     );
 }
+
+#[test]
+fn a_rounded_up_record_count_does_not_suggest_large_persons() {
+    use crate::plan::tests::{JOB, job};
+    let text = JOB
+        .replace("\"record\"", "\"person\"")
+        .replace("[data]", "[data]\nperson_column = \"who\"\nrow_account = true");
+    let job = job(&text);
+    let (operation, counts) = job.plan().row_count_plan().unwrap();
+    // The agencies declare 5,000 records, and each person has one row.
+    let warns = |persons: f64, declared| {
+        let count =
+            |weight: f64| (persons * weight * operation.sampling_rate() * operation.scale()) as i64;
+        let mut sum = vec![0; counts.count_len()];
+        sum[counts.outcomes.binary_search(&crate::spec::RowOutcome::USED).unwrap()] =
+            count(counts.account_weight);
+        sum[counts.outcomes.len()] = count(counts.size_weight.unwrap());
+        let state = ModelState { row_counts: Some(sum), ..job.initial_state() };
+        job.plan().person_weight_warning(job.spec(), &state, declared).is_some()
+    };
+    assert!(warns(3050.0, DeclaredCounts::Exact));
+    assert!(!warns(3050.0, DeclaredCounts::RoundedUp));
+    assert!(warns(1500.0, DeclaredCounts::RoundedUp));
+}

@@ -137,6 +137,14 @@ pub struct JobSpec {
     /// release. A tuned language model may then be trained on texts of another layout. Needs manifest version 14.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_job: Option<String>,
+    /// The number of certified rounds of the job that this job continues. The aggregator sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub from_round: Option<u32>,
+    /// The jobs that trained the weights in `model.base`, oldest first, as the card beside those weights states them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(skip)]
+    pub base_stages: Vec<stage::Stage>,
     /// The settings that the file omits, which [`JobSpec::resolve_defaults`] chooses.
     #[serde(skip)]
     #[schemars(skip)]

@@ -112,6 +112,8 @@ impl JobSpec {
             study: _,
             project: _,
             from_job: _,
+            from_round: _,
+            base_stages: _,
             open: _,
         } = self;
         let mut columns = data.columns_read();
@@ -131,6 +133,7 @@ impl DataSpec {
             person_column,
             max_records_per_person: _,
             row_account: _,
+            secret_split: _,
             balance_exposures: _,
             groups,
             bounds_from: _,

@@ -18,6 +18,7 @@
 //! - 13: all jobs and queries with noise, which pay for dropouts and retries (in noise or privacy budget) only when
 //!   those happen; also the features in `spec/version/thirteen.rs`.
 //! - 14: the features in `spec/version/fourteen.rs`. Some are defaults if all agencies support the version.
+//! - 15: the features in `spec/version/fifteen.rs`, which are defaults in the same way.
 //!
 //! All other jobs have at most version 3. If an agency's software is older, a job can fall back to an earlier version
 //! that supports the job's features: see [`Version::known_for`].
@@ -27,7 +28,7 @@ pub(crate) mod legacy;
 use tributary_dp::Accountant;
 
 /// The newest supported manifest version.
-pub const MANIFEST_VERSION: u32 = 14;
+pub const MANIFEST_VERSION: u32 = 15;
 
 /// The version number that [`Version::FRESH`] has in manifests.
 pub const FRESH_VERSION: u32 = 3;
@@ -92,6 +93,9 @@ impl Version {
     /// The version for jobs that use a feature in `spec/version/fourteen.rs`.
     pub const FOURTEEN: Self = Self(14);
 
+    /// The version for jobs that use a feature in `spec/version/fifteen.rs`.
+    pub const FIFTEEN: Self = Self(15);
+
     /// The message shown while a job waits for an agency whose software predates [`Self::WITH_CONTINUATION`].
     pub const LACKS_CONTINUATION: &'static str =
         "the installed version cannot continue from another job's model";
@@ -112,6 +116,18 @@ impl Version {
     #[must_use]
     pub fn number(self) -> u32 {
         self.0
+    }
+
+    /// Whether the privacy statement and the card's section on privacy give the total of a model's stages.
+    #[must_use]
+    pub fn states_model_total(self) -> bool {
+        self >= Self::FIFTEEN
+    }
+
+    /// Whether a card's warnings allow for declared record counts that were rounded up.
+    #[must_use]
+    pub fn allows_for_rounded_counts(self) -> bool {
+        self >= Self::FIFTEEN
     }
 
     /// Whether attempts may be of every [`AttemptKind`](crate::AttemptKind). Up to version 12 all noise was calibrated

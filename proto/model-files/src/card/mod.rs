@@ -27,7 +27,7 @@ use tributary_job::catalogue::InheritedTerms;
 use tributary_job::family::graph::Target;
 use tributary_job::plan::PlanError;
 use tributary_job::spec::PrivacyMode;
-use tributary_job::{Job, JobSpec, ModelState, Operation, Wording};
+use tributary_job::{DeclaredCounts, Job, JobSpec, ModelState, Operation, Wording};
 
 use crate::export::ExportError;
 use crate::legacy;
@@ -191,6 +191,9 @@ pub struct Privacy {
     /// cover what they reveal about that table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_covered: Option<String>,
+    /// The model's total in words; absent for a first stage, and before manifest version 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub all_stages: Option<String>,
 }
 
 fn is_zero(releases: &u32) -> bool {
@@ -239,6 +242,11 @@ impl ModelCard {
         let choice = plan.model_selection(state);
         let sums: Vec<_> = sums.into_iter().filter(|(round, _)| *round < state.completed).collect();
         let evaluations = job.evaluation_points_in_rows(state, sums.iter().copied());
+        let declared = if plan.main().version.allows_for_rounded_counts() {
+            job.declared_counts()
+        } else {
+            DeclaredCounts::Exact
+        };
         let author = spec.card.clone().unwrap_or_default();
         let named = manifest.roster.iter().map(|r| (r.agency.clone(), r.declared_records));
         Ok(Self {
@@ -285,7 +293,7 @@ impl ModelCard {
                 min_survivors: plan.thresholds.u_min,
             },
             row_account: plan.row_account(spec, state),
-            row_warnings: plan.row_warnings(spec, state),
+            row_warnings: plan.row_warnings(spec, state, declared),
             origin: None,
         })
     }
@@ -413,7 +421,9 @@ fn privacy(job: &Job) -> Result<Privacy, PlanError> {
         planned.map_or(0, |planned| planned.count)
     };
     let fairness_operations = Operation::ALL.into_iter().filter(|kind| kind.compares_groups());
+    let total = job.model_total()?.filter(|_| job.plan().main().version.states_model_total());
     Ok(Privacy {
+        all_stages: total.map(|total| total.to_string()),
         mode: spec.privacy.mode.name().to_owned(),
         promise: spec.privacy.mode.guarantee_in(job.wording()).to_owned(),
         unit: unit(spec.privacy.mode, spec.data.person_column.is_some()).to_owned(),

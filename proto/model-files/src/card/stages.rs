@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tributary_job::Job;
 use tributary_job::plan::PlanError;
 use tributary_job::spec::stage::{
-    Composed, DatasetTotal, Guarantee, Stage, compose, totals_by_dataset,
+    Composed, DatasetTotal, Guarantee, Stage, compose, compose_all, totals_by_dataset,
 };
 use tributary_render::{Section, Table};
 
@@ -29,15 +29,16 @@ impl Stages {
     /// # Errors
     /// If the privacy accountant fails.
     pub fn from_job(job: &Job) -> Result<Option<Self>, PlanError> {
-        let start = job.manifest().start.as_ref();
-        let Some(start) = start.filter(|start| !start.stages.is_empty()) else { return Ok(None) };
+        let earlier = job.earlier_stages();
+        if earlier.is_empty() {
+            return Ok(None);
+        }
         let stages = job.stages()?;
         let for_card = |stage| Stage { agencies: Vec::new(), holdout: None, ..stage };
         Ok(Some(Self {
             datasets: totals_by_dataset(&stages),
             jobs: stages.into_iter().map(for_card).collect(),
-            holdout_seen: start
-                .stages
+            holdout_seen: earlier
                 .iter()
                 .any(|stage| stage.may_have_trained_on_holdout_of(job.spec())),
         }))
@@ -51,9 +52,11 @@ impl Stages {
             is_same(json!(total.composed), json!(compose(&self.jobs, &total.stages)))
         };
         let is_counted = |number| self.datasets.iter().any(|total| total.stages.contains(&number));
-        let listed = self.jobs.iter().rev().map(|stage| &stage.job_hash);
+        // The stages of a base's weights precede those of the lineage.
+        let listed = self.jobs.iter().rev().take(job_hashes.len()).map(|stage| &stage.job_hash);
         listed.eq(job_hashes.iter().copied().take(self.jobs.len()))
-            && first.continues == (job_hashes.len() > self.jobs.len())
+            && (self.jobs.len() > job_hashes.len()
+                || first.continues == (job_hashes.len() > self.jobs.len()))
             && is_same(json!(last.guarantee.as_ref().map(|own| own.epsilon)), json!(epsilon))
             && self.datasets.iter().all(is_sum)
             && (1..).take(self.jobs.len()).all(is_counted)
@@ -62,6 +65,12 @@ impl Stages {
     /// Whether the totals are those of `stages`, which name their agencies.
     pub(crate) fn has_totals_of(&self, stages: &[Stage]) -> bool {
         is_same(json!(self.datasets), json!(totals_by_dataset(stages)))
+    }
+
+    /// Returns the model's total, which equals [`Job::model_total`].
+    #[must_use]
+    pub fn total(&self) -> Composed {
+        compose_all(&self.jobs)
     }
 
     /// Returns one line for each total.
@@ -97,7 +106,7 @@ impl Stages {
                 dataset_name(&stage.dataset),
                 stage.content.name().to_owned(),
                 stage.mode.clone(),
-                stage.guarantee.as_ref().map_or_else(|| "none".to_owned(), describe),
+                stage.guarantee.as_ref().map_or_else(|| "none".to_owned(), Guarantee::to_string),
             ]
         };
         let headings = ["stage", "job", "hash", "dataset", "trained on", "mode", "guarantee"];
@@ -138,14 +147,7 @@ fn is_same(one: Value, other: Value) -> bool {
 
 fn total_cells(total: &DatasetTotal) -> [String; 4] {
     let stages: Vec<String> = total.stages.iter().map(u32::to_string).collect();
-    let composed = match &total.composed {
-        Composed::Guarantee(guarantee) => describe(guarantee),
-        Composed::Unprotected => "none, because a stage had no differential privacy".to_owned(),
-        Composed::MixedUnits => "no sum, because the stages protect different units".to_owned(),
-        Composed::Incomplete => {
-            "unknown, because stage 1 continues jobs that are not listed".into()
-        }
-    };
+    let composed = total.composed.to_string();
     let agencies = total.agencies.map_or_else(|| NOT_STATED.to_owned(), |count| count.to_string());
     [dataset_name(&total.dataset), agencies, stages.join(", "), composed]
 }
@@ -155,11 +157,6 @@ const IN_EVERY_STAGE: &str = "any record that every stage read";
 
 fn dataset_name(name: &str) -> String {
     if name.is_empty() { NOT_STATED } else { name }.to_owned()
-}
-
-fn describe(Guarantee { epsilon, delta, unit, .. }: &Guarantee) -> String {
-    // Round epsilon up, because it is an upper bound.
-    format!("epsilon {:.4} at delta {delta:.2e} for {unit}", (epsilon * 1e4).ceil() / 1e4)
 }
 
 #[cfg(test)]

@@ -278,3 +278,30 @@ fn manifest_version_selects_the_card_format_and_wording() {
         assert!(parsed.to_string().contains(row), "{parsed}");
     }
 }
+
+#[test]
+fn weights_that_name_a_job_bring_its_cost_to_the_next_card() {
+    use crate::release::stages_of_weights;
+    let card_of = |job: &Job| ModelCard::from_state(job, &job.initial_state(), []).unwrap();
+    let (folder, first) =
+        (tempfile::tempdir().unwrap(), card_of(&Job::new(manifest(JOB)).unwrap()));
+    let write = |name: &str, key: &str| {
+        let header = serde_json::json!({ "__metadata__": { key: first.job_hash } }).to_string();
+        let path = folder.path().join(name);
+        std::fs::write(&path, [&(header.len() as u64).to_le_bytes(), header.as_bytes()].concat())
+            .unwrap();
+        path
+    };
+    let trained = write("model.safetensors", "tributary.job_hash");
+    assert!(stages_of_weights(&trained).unwrap_err().to_string().contains(JSON));
+    first.write(&trained).unwrap();
+    assert_eq!(stages_of_weights(&write("public.safetensors", "other")).unwrap(), []);
+
+    let mut next = manifest(JOB);
+    next.spec.base_stages = stages_of_weights(&trained).unwrap();
+    let card = card_of(&Job::new(next).unwrap());
+    let stages = card.stages.as_ref().unwrap();
+    assert_eq!(stages.total().guarantee().unwrap().epsilon, 2.0 * first.privacy.epsilon.unwrap());
+    assert!(card.to_string().contains(&format!("with all its stages: {}", stages.total())));
+    assert!(stages.agree_with(&[&card.job_hash], card.privacy.epsilon));
+}

@@ -305,7 +305,12 @@ impl ModelCard {
 
     fn privacy_section(&self, wording: Wording) -> Section {
         let privacy = &self.privacy;
-        let section = Section::new("Privacy")
+        let total = privacy
+            .all_stages
+            .iter()
+            .map(|total| Text::strong(&format!("The model, with all its stages: {total}.")));
+        let section = total
+            .fold(Section::new("Privacy"), Section::paragraph)
             .paragraph(Text::from_markdown(format!(
                 "Mode `{}`: {}.",
                 privacy.mode, privacy.promise

@@ -198,6 +198,12 @@ pub fn merged_job(path: &Path) -> Option<String> {
     fs::read_dir(path).ok()?.find_map(|file| of_file(&file.ok()?.path()))
 }
 
+/// Returns the hash of the job that the header of a safetensors file names.
+#[must_use]
+pub fn job_of_weights(file: &Path) -> Option<String> {
+    Shard::open(file.parent()?, file.file_name()?.to_str()?).ok()?.metadata.remove(KEY_JOB)
+}
+
 /// Checks that the folder for a merged model is empty or does not exist.
 ///
 /// # Errors

@@ -225,6 +225,9 @@ impl ReleaseChecker<'_> {
             .stages
             .as_ref()
             .is_none_or(|stages| stages.agree_with(&jobs, card.privacy.epsilon));
+        let total = card.stages.as_ref().map(|stages| stages.total().to_string());
+        let matches =
+            matches && (card.privacy.all_stages.is_none() || card.privacy.all_stages == total);
         let problem = format!("its stages do not match {LINEAGE}, or their totals are wrong");
         self.require(matches, card::JSON, problem);
         let matches = card.clone().with_lineage(lineage).origin == card.origin;
@@ -256,6 +259,9 @@ impl ReleaseChecker<'_> {
         };
         let newest_first = stages.jobs.iter().rev().zip(lineage.jobs()).map(with_names);
         let Some(mut named) = newest_first.collect::<Option<Vec<Stage>>>() else { return false };
+        if named.len() < stages.jobs.len() {
+            return false;
+        }
         named.reverse();
         let problem = format!("its totals are not those of the datasets and agencies in {LINEAGE}");
         self.require(stages.has_totals_of(&named), card::JSON, problem);

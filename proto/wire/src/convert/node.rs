@@ -55,6 +55,7 @@ impl From<FromNode> for v1::NodeFrame {
                 datasets: m.datasets.into_iter().map(Into::into).collect(),
                 resume: m.resume.map(Into::into),
                 manifest_version: m.manifest_version,
+                min_manifest_version: m.min_manifest_version,
                 process: m.process.map(|process| process.to_vec()).unwrap_or_default(),
                 waiting_jobs: m.waiting_jobs.iter().map(|job| job.to_vec()).collect(),
                 withdrawals: m.withdrawals.into_iter().map(Into::into).collect(),
@@ -180,6 +181,7 @@ fn parse_hello(m: v1::Hello) -> Result<Hello, WireError> {
         datasets,
         resume: primary_job,
         manifest_version: m.manifest_version,
+        min_manifest_version: m.min_manifest_version,
         process: if m.process.is_empty() {
             None
         } else {

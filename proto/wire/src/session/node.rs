@@ -49,6 +49,8 @@ pub struct Hello {
     pub resume: Option<Resume>,
     /// The newest manifest version that the node supports, or 0 if it supports only version 1.
     pub manifest_version: u32,
+    /// The oldest manifest version that the agency's policy accepts, or 0 if the node does not say.
+    pub min_manifest_version: u32,
     /// Identifies the node's process by its start time and random bytes. Older software omits it.
     pub process: Option<[u8; 16]>,
     /// Jobs from earlier sessions that still await action at the agency, at most [`crate::limits::MAX_WAITING_JOBS`].

@@ -239,13 +239,14 @@ fn max_relative_shift(
         .release()
         .ok_or_else(|| SimulationError::settings("the analysis has no noise"))?;
     let sampler = release.sampler().map_err(SimulationError::settings)?;
-    let base_table = read_table_with_planted_rows(spec, "")?;
+    let base_table = read_table_with_planted_rows(spec, "", 0)?;
     let lines = EXTREME_ROWS.map(|row| format!("planted,{row}\n"));
     // One more person has different rows, which survival curves and summary tables average.
     let mixed =
         (copies > 1).then(|| lines.iter().cycle().take(copies).cloned().collect::<String>());
     let planted = lines.iter().map(|line| line.repeat(copies)).chain(mixed);
-    let planted = planted.map(|lines| read_table_with_planted_rows(spec, &lines));
+    let planted = planted.zip([0, ROWS / 2, ROWS].into_iter().cycle());
+    let planted = planted.map(|(lines, at)| read_table_with_planted_rows(spec, &lines, at));
     let planted = planted.collect::<Result<Vec<_>, _>>()?;
     let (mut state, mut largest) = (plan.initial_state(&spec.training), Shifts::default());
     for round in 0..plan.rounds {
@@ -288,8 +289,12 @@ fn max_relative_shift(
     Ok(largest)
 }
 
-/// Reads a table of ordinary rows with the `planted` lines inserted in the middle.
-fn read_table_with_planted_rows(spec: &JobSpec, planted: &str) -> Result<Table, SimulationError> {
+/// Reads a table of ordinary rows with the `planted` lines inserted before row `at`.
+fn read_table_with_planted_rows(
+    spec: &JobSpec,
+    planted: &str,
+    at: u32,
+) -> Result<Table, SimulationError> {
     let line = |row: u32| {
         let (x, group) =
             (f64::from(row * 37 % 101) / 10.0, if row.is_multiple_of(3) { "b" } else { "a" });
@@ -301,9 +306,8 @@ fn read_table_with_planted_rows(spec: &JobSpec, planted: &str) -> Result<Table, 
             1 + row * 13 % 60
         )
     };
-    let half = |rows: std::ops::Range<u32>| rows.map(line).collect::<String>();
-    let text =
-        format!("id,x,g,y,visits,time,w\n{}{planted}{}", half(0..ROWS / 2), half(ROWS / 2..ROWS));
+    let lines = |rows: std::ops::Range<u32>| rows.map(line).collect::<String>();
+    let text = format!("id,x,g,y,visits,time,w\n{}{planted}{}", lines(0..at), lines(at..ROWS));
     let query = spec
         .query
         .as_ref()

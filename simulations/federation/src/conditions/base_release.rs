@@ -10,8 +10,8 @@ use tributary_job::{Job, Start, StartModel};
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::release::Release;
 
-pub use tributary_model_files::merged::merged_job;
-pub use tributary_model_files::release::job_on_card;
+pub use tributary_model_files::merged::{job_of_weights, merged_job};
+pub use tributary_model_files::release::stages_of_weights;
 
 /// A release, prepared for a simulation.
 #[derive(Clone, PartialEq)]

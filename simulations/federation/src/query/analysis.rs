@@ -216,21 +216,23 @@ impl LocalFiles {
             if round == shape.rounds {
                 account.add_clipped(agency_sums.iter().map(|sum| sum.clipped_rows).sum());
             }
-            let agency_sums = agency_sums.into_iter().map(|sum| sum.values);
+            let agency_sums = agency_sums.into_iter().map(|round| round.sum);
             let mut sum = match &noise {
                 Some((operation, sampler)) => {
                     let mut total = vec![0; shape.length];
                     for ((table, _), agency_sum) in members.iter().zip(agency_sums) {
                         let mut rng = self.rng(table, round)?;
-                        let mut integers = operation.encode_analysis_sum(&agency_sum, &mut rng);
-                        sampler.add_noise(&mut integers, &mut rng);
-                        add_to(&mut total, integers);
+                        let quantised =
+                            operation.quantise_analysis_sum(query, agency_sum, &mut rng);
+                        let noisy = sampler.prepare(shape.length, &mut rng).add_to(quantised);
+                        add_to(&mut total, noisy.map_err(accounting_error)?);
                     }
                     operation.decode_analysis_sum(&total, members.len())
                 }
                 None => {
                     let mut values = vec![0.0; shape.length];
-                    agency_sums.for_each(|agency_sum| add_to(&mut values, agency_sum));
+                    agency_sums
+                        .for_each(|agency_sum| add_to(&mut values, agency_sum.into_values()));
                     PublishedSum { values, noise: 0.0 }
                 }
             };

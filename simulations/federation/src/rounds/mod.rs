@@ -104,6 +104,10 @@ fn manifest(
     for (agency, declared) in agencies.iter().zip(setup.declared) {
         gathering.mark_present(agency, *declared, MANIFEST_VERSION);
     }
+    if setup.conditions.start.is_some() {
+        // An aggregator gives a later stage this version, whose statement has the total of all stages.
+        gathering.set_min_version(tributary_job::Version::FIFTEEN.number());
+    }
     let key_of = |name: &str| {
         let index = agencies.iter().position(|a| a == name)?;
         keys.get(index).map(VerifyingKey::to_string)

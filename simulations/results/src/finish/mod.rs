@@ -240,9 +240,13 @@ fn compute_results(
     let (plan, state) = (replayed.job.plan(), &replayed.state);
     if let Some(Findings { account, warnings }) = findings {
         (summary.row_account, summary.table_warnings) = (Some(account), warnings);
-        summary.warnings.extend(plan.person_weight_warning(task.job, state));
+        summary.warnings.extend(plan.person_weight_warning(
+            task.job,
+            state,
+            replayed.job.declared_counts(),
+        ));
     } else {
-        summary.warnings.extend(plan.row_warnings(task.job, state));
+        summary.warnings.extend(plan.row_warnings(task.job, state, replayed.job.declared_counts()));
     }
     summary.warnings.extend(task.job.first_rows_warning());
     summary.sites =

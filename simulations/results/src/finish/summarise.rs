@@ -119,6 +119,7 @@ pub(super) fn summarise(
         protects_persons: spec.unit() == tributary_dp::Unit::Person,
         epsilon: claims.map(|c| c.epsilon),
         delta: spec.privacy.delta,
+        model_privacy: statement.model.clone(),
         planned_epsilon: plan
             .epsilon()
             .map_err(|e| SimulationError::evidence("plan", e))?

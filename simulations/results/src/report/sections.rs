@@ -59,12 +59,16 @@ pub fn figures(summary: &Summary) -> Markup {
                     format!("test {} with pooled data, no privacy", summary.metric_name()),
                 ))
             }
-            (match summary.epsilon {
-                Some(epsilon) => figure(
+            (match (&summary.model_privacy, summary.epsilon) {
+                (Some(model), _) => figure(
+                    model.epsilon.map_or("no \u{3b5}".into(), |epsilon| format!("\u{3b5} {epsilon:.2}")),
+                    format!("all stages: {}", model.all_stages),
+                ),
+                (None, Some(epsilon)) => figure(
                     format!("\u{3b5} {epsilon:.2}"),
                     format!("privacy spent per {}, at delta {:e}", privacy_unit(summary), summary.delta),
                 ),
-                None => figure("no \u{3b5}".into(), "secure aggregation only, no noise".into()),
+                (None, None) => figure("no \u{3b5}".into(), "secure aggregation only, no noise".into()),
             })
             (figure(summary.rounds.to_string(), rounds_caption))
         }

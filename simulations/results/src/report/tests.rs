@@ -68,6 +68,7 @@ pub fn example() -> Summary {
         protects_persons: false,
         epsilon: Some(1.5),
         delta: 1e-6,
+        model_privacy: None,
         planned_epsilon: Some(1.9),
         epsilon_against: Adversary::ALL
             .into_iter()

@@ -168,6 +168,9 @@ pub struct Summary {
     pub epsilon: Option<f64>,
     /// Delta of the whole job.
     pub delta: f64,
+    /// The model's total in the privacy statement, if earlier jobs trained it too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub model_privacy: Option<tributary_dp::ModelClaim>,
     /// The epsilon that the job would have spent if it had used every attempt that its plan allows.
     pub planned_epsilon: Option<f64>,
     /// Epsilon against each adversary, strongest guarantee first.

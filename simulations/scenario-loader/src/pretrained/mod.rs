@@ -71,6 +71,10 @@ pub fn find(
     let job_folder = job.parent().unwrap_or(Path::new("."));
     if let Some(base) = network::base(&table) {
         let folder = network::folder(&base, job_folder, on_note).map_err(refuse)?;
+        release::list_base_stages(&mut table, &folder.join(&base.file.name))
+            .map_err(|problem| refuse(format!("model.base: {problem}")))?;
+        // An unchanged text keeps its line numbers for later messages.
+        let text = if table.contains_key("base_stages") { table.to_string() } else { text };
         let description = format!("{}: the network's initial weights", base.name);
         return Ok(Some(ResolvedJob { text, folder, description, release: None }));
     }
@@ -108,7 +112,7 @@ pub fn find(
         release.as_ref().map(|_| format!("{named} needs the model that it was tuned from: "));
     let subject = subject.unwrap_or_default();
     let model = found.map_err(|error| refuse(format!("model.base: {subject}{error}")))?;
-    release::check_public_base(&table, &model.folder, on_note)
+    release::list_base_stages(&mut table, &model.folder.join("model.safetensors"))
         .map_err(|problem| refuse(format!("model.base: {problem}")))?;
     let description = complete(&mut table, &model, &name_or_path, &inspector, on_note)
         .map_err(|problem| refuse(format!("model.base: {problem}")))?;

@@ -4,10 +4,14 @@
 use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
-use tributary_federation::conditions::base_release::{BaseRelease, job_on_card, merged_job};
+use tributary_data::assets::file_sha256;
+use tributary_federation::conditions::base_release::{
+    BaseRelease, job_of_weights, merged_job, stages_of_weights,
+};
 use tributary_federation::evidence::recorded_assets;
 use tributary_federation::tables::data::ASSETS;
 use tributary_hub_client::download_folder;
+use tributary_job::JobSpec;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
 use super::network;
@@ -47,13 +51,10 @@ pub(super) fn resolve(job: &mut Table, folder: &Path) -> Result<Option<BaseRelea
     Ok(Some(release))
 }
 
-/// Checks the files in `folder`, which a job uses as a public model. If a job trained them, the new card would omit that
-/// job's privacy cost. A merged model is refused, because its release keeps the cost. Any model may be evaluated.
-pub(super) fn check_public_base(
-    job: &Table,
-    folder: &Path,
-    on_note: &mut dyn FnMut(&str),
-) -> Result<(), String> {
+/// If a job trained the base's `weights`, lists that job's stages in the new one. A merged model is refused, because real
+/// agencies can verify only its release. Any model may be evaluated.
+pub(super) fn list_base_stages(job: &mut Table, weights: &Path) -> Result<(), String> {
+    let folder = weights.parent().unwrap_or(weights);
     let rounds = job.get("training").and_then(|training| training.get("rounds")?.as_integer());
     if rounds == Some(0) {
         return Ok(());
@@ -65,11 +66,28 @@ pub(super) fn check_public_base(
              folder of that job's release or results as the base instead"
         ));
     }
-    if let Some(hash) = job_on_card(folder) {
-        on_note(&format!(
-            "{shown} is the model of job {hash:.12}. It is used like a public model, so the new card will omit that job \
-             and its privacy cost"
-        ));
+    let stages = stages_of_weights(weights).map_err(|error| error.to_string())?;
+    if !stages.is_empty() {
+        job.insert(
+            "base_stages".into(),
+            Value::try_from(stages).map_err(|error| error.to_string())?,
+        );
+    }
+    Ok(())
+}
+
+/// Lists the stages of a base that a job names only by its hash, if a job trained that file in `assets`.
+pub(crate) fn list_stages_of_assets(job: &mut JobSpec, assets: &Path) -> Result<(), String> {
+    let ModelSpec::Encoder(_) = &job.model else { return Ok(()) };
+    let model = Table::try_from(&job.model).map_err(|error| error.to_string())?;
+    let is_base = |file: &PathBuf| {
+        job_of_weights(file).is_some()
+            && file_sha256(file).ok().as_deref() == model.get("base").and_then(Value::as_str)
+    };
+    let mut files =
+        std::fs::read_dir(assets).into_iter().flatten().flatten().map(|entry| entry.path());
+    if let Some(weights) = files.find(is_base).filter(|_| !job.only_evaluates()) {
+        job.base_stages = stages_of_weights(&weights).map_err(|error| error.to_string())?;
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ use tributary_audit::{
     NodePipeline, Report, Subject, add_calibration, add_compact, add_own_rounds, add_planted,
     add_planted_analyses, annotate_statement, built_in_job, run,
 };
+use tributary_data::Assets;
 use tributary_federation::SimulationError;
 use tributary_results::statement;
 use tributary_scenario_loader::scenario::{Scenario, load_job};
@@ -70,8 +71,7 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
     spinner.finish_and_clear();
     if subject.reads_texts() {
         eprintln!(
-            "note: the audit generates no texts, so it checked this job's noise and sampling with a linear model, and \
-             not the job's own model"
+            "note: the checks `rounds.*` ran the job's own model; noise and sampling were checked with a linear model"
         );
     }
     let json = serde_json::to_string_pretty(&report)? + "\n";
@@ -96,9 +96,12 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
 }
 
 fn audit_subject(args: &AuditArgs) -> Result<Subject> {
+    let mut assets = None;
     let (job, declared) = match (&args.job, &args.scenario) {
         (Some(path), _) => {
             let job = load_job(path)?;
+            let base = tributary_scenario_loader::pretrained::find(path, &mut |_| ())?;
+            assets = base.map(|base| base.folder);
             let assumed = vec![ASSUMED_RECORDS; job.agencies.len()];
             let declared = Some(args.declared.clone()).filter(|d| !d.is_empty());
             (job, declared.unwrap_or(assumed))
@@ -106,11 +109,13 @@ fn audit_subject(args: &AuditArgs) -> Result<Subject> {
         (None, Some(path)) => {
             let scenario = Scenario::load(path)?;
             let declared = table_sizes(&scenario)?.declared;
+            assets = scenario.assets;
             (scenario.job, declared)
         }
         (None, None) => built_in_job()?,
     };
     let subject = Subject::new(&job, &declared, args.trainer)?;
+    let subject = subject.with_assets(assets.map_or_else(Assets::none, Assets::new));
     let mutant_needs_compact =
         args.mutant.is_some_and(Mutant::needs_compact) && !subject.is_compact();
     Ok(match args.compact.or(mutant_needs_compact.then_some(DEFAULT_COMPACT_RESOLUTION)) {

@@ -58,12 +58,15 @@ pub(super) fn print_summary(summary: &Summary, out: &Path) {
     if let Some(account) = &summary.row_account {
         println!("data       {}", account.summary());
     }
-    match summary.epsilon {
-        Some(epsilon) if summary.simulated => println!(
-            "privacy    epsilon {epsilon:.3} at delta {:e} in a real federation; simulated noise protects nobody",
-            summary.delta
-        ),
-        Some(epsilon) => println!("privacy    epsilon {epsilon:.3} at delta {:e}", summary.delta),
+    let own =
+        summary.epsilon.map(|epsilon| format!("epsilon {epsilon:.3} at delta {:e}", summary.delta));
+    let total =
+        summary.model_privacy.as_ref().map(|model| format!("all stages: {}", model.all_stages));
+    match total.or(own) {
+        Some(privacy) if summary.simulated => {
+            println!("privacy    {privacy} in a real federation; simulated noise protects nobody")
+        }
+        Some(privacy) => println!("privacy    {privacy}"),
         None => println!("privacy    no differential privacy guarantee"),
     }
     let total = summary.seconds.get("total").copied().unwrap_or(0.0);

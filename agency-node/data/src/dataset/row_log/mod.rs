@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use tributary_job::account::{Change, Fate, Omission, RowAccount, RowCounter};
 use tributary_job::model::person_sizes::{SIZE_BINS, size_bin};
 use tributary_job::spec::{DataSpec, RowCause, RowOutcome};
+use tributary_job::sum::{Accumulator, Bound, BoundedSum};
 
 use super::Dataset;
 use super::chunked::ChunkedRows;
 use crate::persons::Persons;
 
-/// The fixed-point representation of a weight of 1. Shares are rounded down, so a unit's shares add up to at most 1, and
-/// sums do not depend on the order of the units.
+/// The fixed-point representation of a weight of 1. Shares are rounded down, so a unit's shares add up to at most 1.
 const ONE: u64 = 1 << 32;
 
 /// The rows that one record stands for.
@@ -80,10 +80,14 @@ impl Dataset {
     /// changes is divided among them.
     pub fn count_rows(&self, outcomes: &[RowOutcome], used_records: usize) -> Vec<f64> {
         let mut counts = vec![0; outcomes.len()];
-        self.visit_all(false, |group| add_shares(&group, 1, outcomes, &mut counts));
+        self.visit_all(false, |group| {
+            for (index, share) in shares(&group, 1, outcomes) {
+                counts[index] = share.saturating_add(counts[index]);
+            }
+        });
         let excess =
             if self.is_language_model { 0 } else { self.len().saturating_sub(used_records) };
-        let mut counts = to_floats(&counts);
+        let mut counts: Vec<f64> = counts.into_iter().map(to_float).collect();
         for (outcome, count) in outcomes.iter().zip(&mut counts) {
             match outcome.fate {
                 Fate::Used => *count -= excess as f64,
@@ -120,11 +124,16 @@ impl Dataset {
         outcomes: &[RowOutcome],
         units: &[u32],
         units_without_records: &[u32],
-    ) -> Vec<f64> {
-        let mut counts = vec![0; outcomes.len()];
+    ) -> BoundedSum {
+        let mut counts = Accumulator::new(outcomes.len(), Bound::inclusive(1.0));
         let mut add_unit = |groups: Vec<RowGroup>| {
             let rows = groups.iter().map(|group| group.rows).sum();
-            groups.iter().for_each(|group| add_shares(group, rows, outcomes, &mut counts));
+            counts.add(|out| {
+                for (index, share) in groups.iter().flat_map(|group| shares(group, rows, outcomes))
+                {
+                    out.add(index, to_float(share));
+                }
+            });
         };
         units.iter().for_each(|unit| add_unit(self.groups_of(*unit, true)));
         if let Some(persons) = &self.persons {
@@ -141,19 +150,22 @@ impl Dataset {
                 start = range.end;
             }
         }
-        to_floats(&counts)
+        counts.finish()
     }
 
     /// Returns the histogram of rows per person, to which each of `persons` adds a weight of 1.
-    pub fn count_person_sizes(&self, persons: &[u32]) -> Vec<f64> {
-        let mut counts = [0.0; SIZE_BINS];
-        let Some(grouped) = &self.persons else { return counts.to_vec() };
+    pub fn count_person_sizes(&self, persons: &[u32]) -> BoundedSum {
+        let mut counts = Accumulator::new(SIZE_BINS, Bound::inclusive(1.0));
+        let Some(grouped) = &self.persons else { return counts.finish() };
         // The weights are multiples of 2^-12, so their sums are exact.
         for person in persons {
             let (bin, above) = size_bin(grouped.all_rows_of(*person).len());
-            counts.iter_mut().skip(bin).zip([1.0 - above, above]).for_each(|(sum, v)| *sum += v);
+            counts.add(|out| {
+                out.add(bin, 1.0 - above);
+                out.add(bin + 1, above);
+            });
         }
-        counts.to_vec()
+        counts.finish()
     }
 
     fn units(&self) -> Option<&Persons> {
@@ -195,19 +207,20 @@ fn to_groups(counts: &BTreeMap<RowOutcome, u64>) -> impl Iterator<Item = RowGrou
     counts.iter().map(|(outcome, rows)| RowGroup { rows: *rows, outcomes: vec![*outcome] })
 }
 
-/// Adds `group.rows / divisor` to `counts`, divided among the group's outcomes. An outcome that is not among `counted`
-/// adds nothing.
-fn add_shares(group: &RowGroup, divisor: u64, counted: &[RowOutcome], counts: &mut [u64]) {
+/// Divides `group.rows / divisor` among the group's outcomes. Returns the index and share of those that are `counted`.
+fn shares(
+    group: &RowGroup,
+    divisor: u64,
+    counted: &[RowOutcome],
+) -> impl Iterator<Item = (usize, u64)> {
     let outcomes =
         if group.outcomes.is_empty() { &[RowOutcome::USED][..] } else { &group.outcomes };
     let share = group.rows.saturating_mul(ONE) / (divisor.max(1) * outcomes.len() as u64);
-    for index in outcomes.iter().filter_map(|outcome| counted.binary_search(outcome).ok()) {
-        counts[index] = counts[index].saturating_add(share);
-    }
+    outcomes.iter().filter_map(move |outcome| Some((counted.binary_search(outcome).ok()?, share)))
 }
 
-fn to_floats(counts: &[u64]) -> Vec<f64> {
-    counts.iter().map(|count| *count as f64 / ONE as f64).collect()
+fn to_float(count: u64) -> f64 {
+    count as f64 / ONE as f64
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ fn read(spec: &DataSpec, lines: impl Iterator<Item = String>) -> Dataset {
 fn private_counts(spec: &DataSpec, data: &Dataset) -> Vec<f64> {
     let units: Vec<u32> = (0..data.units().map_or(data.len(), Persons::len) as u32).collect();
     let others: Vec<u32> = (0..data.units_without_records() as u32).collect();
-    data.count_units(&spec.counted_outcomes(true), &units, &others)
+    data.count_units(&spec.counted_outcomes(true), &units, &others).into_values()
 }
 
 fn count<Reason: PartialEq>(entries: &[Entry<Reason>], reason: Reason) -> f64 {

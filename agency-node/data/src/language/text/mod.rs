@@ -12,6 +12,7 @@ use tributary_job::spec::{DataSpec, RowCause, RowOutcome, TextSpec};
 
 use crate::assets::Assets;
 use crate::error::DataError;
+use crate::holdout::ContentHash;
 use crate::language::conversation::{ConversationEncoder, parse_messages};
 use crate::language::prompts::{AnswerEncoder, untrimmed_cell};
 use crate::language::token_file::TextLayout;
@@ -64,6 +65,9 @@ pub(crate) fn read_table(
     while table.next(&mut row)? {
         out.omissions.read += 1;
         out.cells.changes.clear();
+        if spec.secret_split && row.defect().is_none() {
+            out.cells.cell_hash = ContentHash::digest_row(&row);
+        }
         let result = reader.read(&row, &mut persons, &mut out);
         if let Err(problem) = result {
             out.omissions.add_problem(problem, &row, key_columns, spec);

@@ -117,7 +117,7 @@ fn run_analysis(spec: &QuerySpec, rows: &[Cells]) -> (RowAccount, Vec<f64>) {
     let (units, sums) =
         read_analysis_table(&mut table, spec, &mut ChaCha20Rng::seed_from_u64(1)).unwrap();
     let length = spec.account_layout().items.len();
-    (sums.account, sum_round(&Nothing, &units, length, Sensitivity::One).values)
+    (sums.account, sum_round(&Nothing, &units, length, Sensitivity::One).sum.into_values())
 }
 
 fn left_out(account: &RowAccount, reason: Omission) -> usize {

@@ -106,6 +106,9 @@ pub struct WorkSummary {
     /// Hash of the job whose model is the starting point. Absent if training starts from scratch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from_job: Option<String>,
+    /// The model's total privacy cost in words, if earlier jobs trained it too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub all_stages: Option<String>,
     /// Number of training rounds.
     pub training_rounds: u32,
     /// Whether a round that computes feature statistics precedes training.
@@ -326,6 +329,11 @@ fn summarise_work(job: &Job, declared_records: u64, policy: &Policy) -> WorkSumm
         parameters: plan.full_layout().total() as u64,
         personal: plan.personal_names(),
         from_job: job.manifest().start.as_ref().map(|start| start.job.clone()),
+        all_stages: job
+            .model_total()
+            .ok()
+            .flatten()
+            .map(|total| format!("privacy of the model with all its stages: {total}")),
         training_rounds: spec.training.rounds,
         statistics: plan.schedule.statistics,
         local_epochs: spec.training.local.map_or(0, |local| local.epochs),

@@ -9,7 +9,7 @@ use tributary_job::{ModelState, OperationPlan};
 use super::ContributionError;
 
 /// Merges the shared parameters with the agency's personalised ones.
-pub(super) fn merge_parameters<'a>(
+pub(crate) fn merge_parameters<'a>(
     operation: &OperationPlan,
     state: &'a ModelState,
     personal_parameters: Option<&[f32]>,

@@ -80,8 +80,8 @@ fn vector_contains_only_the_update_of_shared_tensors() {
         let (shared, trained_personal) = personal.split(&after).unwrap();
         let change = state.parameters.iter().zip(&shared);
         let change: Vec<f64> = change.map(|(a, b)| f64::from(*a) - f64::from(*b)).collect();
-        let mut clipped = vec![0.0; change.len()];
-        tributary_dp::add_clipped(&change, operation.clip_norm(), &mut clipped).unwrap();
+        let mut clipped = change;
+        tributary_dp::clip_in_place(&mut clipped, operation.clip_norm());
         let expected =
             tributary_dp::quantise(&clipped, operation.scale(), operation.clamp(), &mut rng);
         assert_eq!(operation.from_lanes(&contribution.lanes), expected);

@@ -148,7 +148,8 @@ fn large_batch_is_chunked_and_gives_the_same_sum() {
     let all_units: Vec<u32> = (0..data.len() as u32).collect();
     let sum = clipped_gradients(&operation, None, &data, &mut trainer, &state, &all_units)
         .unwrap()
-        .values;
+        .sum
+        .into_values();
     assert_eq!(trainer.1, [SUM_GROUP_ROWS, SUM_GROUP_ROWS, 5]);
     let mut features = Vec::new();
     data.features(&all_units, &state.normalisation, &mut features);
@@ -158,14 +159,14 @@ fn large_batch_is_chunked_and_gives_the_same_sum() {
     assert!(sum.iter().zip(&single_batch_sum.sum).all(|(a, b)| (a - b).abs() < 1e-8));
     // An empty sample gives a full-length zero vector, not an error.
     let empty_sum = clipped_gradients(&operation, None, &data, &mut trainer, &state, &[]).unwrap();
-    assert_eq!(
-        (empty_sum.values, empty_sum.centred_unclipped_count),
-        (vec![0.0; layout.total()], 0.0)
-    );
+    assert_eq!(empty_sum.sum, BoundedSum::trust_gradients(vec![0.0; layout.total()], 0.5, 0, 0));
     // A training round calls the trainer even then, so that a missing call does not reveal the empty sample.
     let chunks = draw_chunks(None, &[], &mut SecretRng::danger_deterministic([1; 32]));
     let empty_sum = sum_chunks(&operation, &data, &mut trainer, &state, chunks).unwrap();
-    assert_eq!((empty_sum.values, &trainer.1[3..]), (vec![0.0; layout.total()], &[0][..]));
+    assert_eq!(
+        (empty_sum.sum.into_values(), &trainer.1[3..]),
+        (vec![0.0; layout.total()], &[0][..])
+    );
 }
 
 /// Returns a table of 600 persons with 1 to 16 records each: the CSV input has up to 20 per person, and the reader
@@ -202,7 +203,8 @@ fn with_persons_as_units_each_is_clipped_as_a_whole() {
     let mut run = |sample: &[u32]| {
         clipped_gradients(&operation, Some(persons), &data, &mut trainer, &state, sample)
             .unwrap()
-            .values
+            .sum
+            .into_values()
     };
     let norm = |v: &[f64]| v.iter().map(|v| v * v).sum::<f64>().sqrt();
     let mut expected = vec![0.0; layout.total()];

@@ -139,9 +139,11 @@ mod tests {
     }
 
     fn values(vector: Option<PreparedNoise>, len: usize) -> Vec<i64> {
-        let mut values = vec![0; len];
-        vector.unwrap().add_to(&mut values).unwrap();
-        values
+        let encoding = tributary_dp::Encoding::plain((1.0, 1.0), (len, 1), 1, false).unwrap();
+        let mut rng = SecretRng::danger_deterministic([0; 32]);
+        let zeros =
+            tributary_dp::sum::BoundedSum::zeros(len).quantise(&encoding, 1.0, None, &mut rng);
+        vector.unwrap().add_to(zeros).unwrap()
     }
 
     #[test]

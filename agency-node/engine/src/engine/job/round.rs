@@ -444,6 +444,22 @@ impl ActiveJob {
                 )
                 .map_err(training_failed)?;
                 if setup.constant_time {
+                    let entry = self.job.manifest().roster.get(usize::from(self.own_index.0));
+                    let (declared, scored) =
+                        (entry.map_or(0, |entry| entry.declared_records), vector.rows.cached);
+                    let padded = contribution::padding::padded_held_out_rows(
+                        spec, operation, declared, scored,
+                    );
+                    let model = (&self.state, self.client_state.as_ref().map(ClientState::value));
+                    constant_time::score_padding(
+                        padded - scored,
+                        operation,
+                        data,
+                        trainer.as_mut(),
+                        model,
+                        &mut rng,
+                    )
+                    .map_err(training_failed)?;
                     let table = (data.len(), cached_rows);
                     for padding_rows in
                         contribution::padding::missing_rows((spec, operation), table, vector.rows)

@@ -83,8 +83,12 @@ fn measure_work(capacity: usize, training_settings: &str, restart: Option<u32>) 
         .replace("rounds = 3", &format!("rounds = 6\n{training_settings}"))
         .replace("sampling_rate = 0.5", "sampling_rate = 0.1");
     let rows: String = (0..TABLE_ROWS).map(|row| format!("{row},{}\n", row % 2)).collect();
+    measure_job(&job, &rows, capacity, restart)
+}
+
+fn measure_job(job: &str, rows: &str, capacity: usize, restart: Option<u32>) -> Vec<(u64, u64)> {
     let tables = vec![format!("x,y\n{rows}"); 5];
-    let mut federation = Federation::with_declared_records(1000, &job, tables, MANIFEST_VERSION);
+    let mut federation = Federation::with_declared_records(1000, job, tables, MANIFEST_VERSION);
     let shared = SharedCache::new(Mutex::new((RecordCache::new(capacity), 0)));
     let (mut setup, trainer_cache) = (federation.setup(0), shared.clone());
     setup.trainers = Box::new(move |model, data, _| {
@@ -171,4 +175,12 @@ fn persons_with_rows_inside_and_outside_the_cache_are_padded_in_both() {
         // All 200 padding rows were computed, from only the five distinct rows of the stratum.
         assert_eq!((*lookups, cache.status().misses), (200, 5));
     }
+}
+
+#[test]
+fn an_evaluation_scores_as_many_rows_whoever_is_held_out() {
+    let job = JOB.replace("rounds = 3", "rounds = 4") + "\n[evaluation]\nholdout = 0.1\n";
+    let scored = |rows| measure_job(&job, &"1,1\n".repeat(rows), 0, None)[5].0;
+    // Of 1,000 declared records, 100 are expected. Five standard deviations are 47, and one more record has room.
+    assert_eq!([1, 700, 1000, 2000].map(scored), [148, 148, 148, 296]);
 }

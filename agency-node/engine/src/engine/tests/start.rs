@@ -42,7 +42,7 @@ impl FinishedJob {
         next.change(|manifest| {
             manifest.nonce = "01".into();
             manifest.start =
-                Some(Start::from_certificate(predecessor, &certificate, manifest.version).unwrap());
+                Some(Start::from_certificate(predecessor, &certificate, manifest).unwrap());
         });
         let manifest = predecessor.text().as_bytes().to_vec();
         next.start = Some(JobStart { manifest, certificate });

@@ -92,6 +92,7 @@ fn describe_work(work: &WorkSummary) -> Vec<String> {
         format!("training continues from the model of job {other}; that job's privacy loss on the same records adds \
             to this job's")
     }));
+    lines.extend(work.all_stages.clone());
     let statistics_prefix = if work.statistics { "one round of statistics, then " } else { "" };
     let rounds = format!("{statistics_prefix}{} rounds of training", work.training_rounds);
     lines.push(match (work.local_epochs, work.local_steps) {

@@ -355,7 +355,12 @@ pub(crate) fn budget_limit(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLim
 async fn default_declared_records(dir: &DataDir, name: &str, rows: u64) -> anyhow::Result<u64> {
     let registered = dir.storage().await?.datasets().await?;
     let registered = registered.iter().find(|row| row.name == name).map(|row| row.declared_records);
-    registered.map_or_else(|| super::card::disclosure::round_row_count(rows), Ok)
+    if let Some(warning) =
+        super::disclosure::row_count_warning(rows).filter(|_| registered.is_none())
+    {
+        eprintln!("warning: {warning}");
+    }
+    Ok(registered.unwrap_or_else(|| declared::default_for(rows)))
 }
 
 #[cfg(test)]

@@ -58,7 +58,10 @@ pub(super) fn check_dataset(
         println!("warning: {warning}");
     }
     let person = spec.query.as_ref().and_then(|query| Some(query.person.as_ref()?.column.as_str()));
-    super::fit::warn_of_person_variants(&row, person.or(spec.data.person_column.as_deref()));
+    super::identifiers::warn_of_person_variants(
+        &row,
+        person.or(spec.data.person_column.as_deref()),
+    );
     if let Some(query) = &spec.query {
         let report = records.report_for_query(query).with_context(error_context)?;
         report.remarks().iter().for_each(|remark| println!("warning: {remark}"));

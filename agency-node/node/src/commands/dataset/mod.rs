@@ -4,10 +4,12 @@ pub(super) mod add;
 pub(crate) mod card;
 pub(super) mod check;
 mod declare;
+pub(crate) mod disclosure;
 mod exposure;
 mod extremes;
 pub(crate) mod fit;
 pub(super) mod format_detection;
+pub(crate) mod identifiers;
 mod list;
 mod new_version;
 mod retire;
@@ -172,7 +174,8 @@ pub enum Dataset {
     /// Publish a dataset card: a description that you write and the node signs, so that researchers can find the
     /// dataset.
     ///
-    /// Every user with a role at the aggregator may read the card. Nothing in it is derived from the records. Without
+    /// Every user with a role at the aggregator may read the card. Apart from a rounded row count, it
+    /// takes nothing from the records unless you agree. Without
     /// an option, the command shows whether a card exists. A running daemon applies a change within seconds.
     Card {
         #[command(flatten)]
@@ -211,7 +214,8 @@ impl Dataset {
                     if let Some(file) = mapping {
                         check::try_mapping(&mut row, file, unit)?;
                     }
-                    return fit::check_card(&dir, &row, codes).await;
+                    let person = unit::person_column(&dir, &row.name).await?;
+                    return fit::check_card(&dir, &row, person, codes).await;
                 };
                 let check = check::CheckOptions { name, job: &job, mapping, unit, codes, assets };
                 check::check_dataset(&storage.datasets().await?, &check)

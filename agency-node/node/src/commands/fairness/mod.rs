@@ -85,6 +85,7 @@ async fn build_report(
         columns.iter_mut().enumerate().for_each(|(at, column)| column.push(row, at));
     });
     let (data, _) = loaded.with_context(|| registered.path.clone())?;
+    let data = data.with_split_secret(&storage.salt().await?);
     let agency = dir.config()?.agency;
     let gap_change = estimate.agencies.iter().find(|agency_effect| agency_effect.agency == agency);
     let gap_change = gap_change.and_then(|agency_effect| agency_effect.change);

@@ -9,6 +9,9 @@ use tributary_job::spec::PrivacyMode;
 /// The presets' `approval.roster_corrupt_fraction`. A job of all agencies tolerates this fraction by default.
 pub(crate) const ROSTER_CORRUPT_FRACTION: f64 = 0.2;
 
+/// The presets' `min_manifest_version`, that of release 0.5.0.
+pub(crate) const MIN_MANIFEST_VERSION: u32 = 14;
+
 /// A named policy. All presets require pinned keys for the other agencies, differential privacy, and a
 /// steward's approval for anything but small queries. A small query has one round and an epsilon of at most 0.5.
 #[derive(
@@ -92,6 +95,7 @@ impl Preset {
              max_epsilon_per_job = {per_job:?}\n\
              max_epsilon_per_year = {epsilon_limit:?}\n\
              max_delta = 1e-6\n\
+             min_manifest_version = {MIN_MANIFEST_VERSION}\n\
              min_survivors = {survivors}\n\
              min_colluders = 1\n\
              max_rounds = 1000\n\

@@ -14,7 +14,7 @@ use tributary_profile::propose_codebook;
 use super::Steps;
 use super::dataset::AddedDataset;
 use super::interview::Interview;
-use crate::commands::dataset::card::{self, codebook, disclosure, draft_path};
+use crate::commands::dataset::card::{self, codebook, descriptions, draft_path};
 use crate::commands::dataset::fit::{self, Comparison, Confirmation};
 use crate::commands::support::context::find_dataset;
 use crate::commands::support::terminal::Terminal;
@@ -130,7 +130,7 @@ fn prompt_for_card(
     let permission = ask_required(
         "Permitted use (GRU = any research, HMB = health research, NRES = no restriction)",
     )?;
-    let stated = disclosure::offer_descriptions(Path::new(&row.path), terminal)?;
+    let stated = descriptions::offer_descriptions(Path::new(&row.path), terminal)?;
     eprintln!(
         "For each column give bounds (0..120), dates (2020-01-01..2024-12-31) or values (female, male) from public\n\
          knowledge, never from the records. `hidden` forbids the column's use, and an empty answer leaves the column off\n\

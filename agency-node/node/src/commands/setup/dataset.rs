@@ -14,8 +14,10 @@ use super::options::Answers;
 use super::person::UnitChoice;
 use super::review::{self, PolicyChoice, Review};
 use super::table::ChosenTable;
-use crate::commands::dataset::card::{self, codebook, disclosure};
+use crate::commands::dataset::card::{self, codebook};
+use crate::commands::dataset::disclosure;
 use crate::commands::dataset::fit::{self, Agreement, Comparison, Confirmation};
+use crate::commands::dataset::identifiers;
 use crate::commands::dataset::unit;
 use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
@@ -93,7 +95,7 @@ impl Steps {
         let row = find_dataset(&datasets, name)?;
         // Publishing a card gives this warning too.
         if !matches!(card, Some(NewCard::Confirmed(_))) && self.answers.card.is_none() {
-            fit::warn_of_person_variants(row, choice.person.as_deref());
+            identifiers::warn_of_person_variants(row, choice.person.as_deref());
         }
         match &card {
             Some(NewCard::Confirmed(text)) => {

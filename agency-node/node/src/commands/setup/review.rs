@@ -140,7 +140,7 @@ impl Review {
             add(
                 "copy",
                 format!(
-                    "{folder} (a folder on another disk for the budget ledger, so that a lost disk loses no budget)"
+                    "{folder} (a folder on another disk for the budget ledger, such as /srv/tributary-ledger)"
                 ),
             );
         }

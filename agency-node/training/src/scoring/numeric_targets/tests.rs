@@ -90,6 +90,7 @@ fn noiseless_sums_match_direct_evaluation() {
                 (bins, 2),
                 min_divisor,
             )
+            .map(|sum| sum.into_values())
             .unwrap()
         };
         let quality =

@@ -324,8 +324,10 @@ impl<'a> AdjustableSettings<'a> {
                 "study {short_hash} has an epsilon limit, so its jobs need an epsilon"
             ));
         }
-        let missing =
-            plan.kinds().into_iter().filter(|kind| !status.study.operations.contains(kind));
+        let missing = plan
+            .kinds_to_permit()
+            .into_iter()
+            .filter(|kind| !status.study.operations.contains(kind));
         let missing: Vec<&str> = missing.map(|kind| kind.name()).collect();
         if missing.is_empty() {
             return Ok(());

@@ -90,13 +90,14 @@ fn summary(visitor: &Visitor, id: &str, card: &ModelCard) -> Markup {
     let epsilon = privacy
         .epsilon
         .map(|epsilon| format!("epsilon {epsilon:.2} for {} in this job", privacy.unit));
+    let total = card.stages.as_ref().map(|stages| format!("all stages: {}", stages.total()));
     let conditions = [
         ("predicts", card.model.label.clone()),
         ("from", join_truncated(&card.model.inputs, MAX_NAMED_INPUTS).unwrap_or_default()),
         ("intended use", card.intended_use.clone().unwrap_or_default()),
         ("limits", card.limits.clone().unwrap_or_default()),
         ("markings", origin.map(|origin| origin.markings.join("; ")).unwrap_or_default()),
-        ("privacy", epsilon.unwrap_or_default()),
+        ("privacy", total.or(epsilon).unwrap_or_default()),
     ];
     html! {
         p.lead { (card.description) }

@@ -35,6 +35,7 @@ async fn open_session(
         datasets: Vec::new(),
         resume: None,
         manifest_version: 0,
+        min_manifest_version: 0,
         process: Some([process; 16]),
         waiting_jobs: Vec::new(),
         training_jobs: 1,

@@ -43,6 +43,7 @@ async fn open_session_with_dataset(
         datasets: vec![Dataset { name, declared_records: 300, card: None }],
         resume: None,
         manifest_version,
+        min_manifest_version: 0,
         process: None,
         waiting_jobs: Vec::new(),
         training_jobs: 1,

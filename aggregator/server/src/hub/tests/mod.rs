@@ -187,6 +187,7 @@ impl HubFixture {
                 datasets: vec![Dataset { name, declared_records: 100, card: None }],
                 resume: None,
                 manifest_version: MANIFEST_VERSION,
+                min_manifest_version: 0,
                 process: None,
                 waiting_jobs: waiting_jobs.to_vec(),
                 training_jobs: 2,

@@ -170,7 +170,7 @@ impl Design {
         let is_complete = |term: &Vec<Factor>| {
             let splines = term.iter().filter_map(|factor| self.spline_column(factor));
             let siblings = self.terms.iter().filter(|other| self.mixing(term, other).is_some());
-            siblings.count() == splines.map(|(spline, _)| spline.columns.len()).product()
+            siblings.count() == splines.map(|(spline, _)| spline.columns.len()).product::<usize>()
         };
         if self.splines.is_empty() || self.terms.iter().all(is_complete) {
             return Ok(());

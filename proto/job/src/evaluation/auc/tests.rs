@@ -51,7 +51,7 @@ fn job(holdout: f64, agencies: usize) -> Job {
     let text = format!("{text}[evaluation]\nholdout = {holdout}\n");
     let declared = vec![25_000 / agencies as u64; agencies];
     let spec = JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&declared);
-    let mut manifest = Manifest { spec, version: Version::FOURTEEN.number(), ..manifest(&text) };
+    let mut manifest = Manifest { spec, version: Version::NEWEST.number(), ..manifest(&text) };
     manifest.roster.iter_mut().for_each(|entry| entry.declared_records = declared[0]);
     Job::new(manifest).unwrap()
 }

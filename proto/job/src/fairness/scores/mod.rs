@@ -76,7 +76,7 @@ impl Scores {
     }
 
     /// Returns the vector length for the given number of agencies.
-    pub(crate) fn coordinates(agencies: u16) -> usize {
+    pub fn coordinates(agencies: u16) -> usize {
         usize::from(agencies) * COORDINATES_PER_AGENCY
     }
 

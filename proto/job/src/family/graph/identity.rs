@@ -94,7 +94,7 @@ impl Graph {
         };
         let base_clause = self.base.as_ref().map_or(String::new(), |base| {
             let model = describe_base(&base.name, &base.file.sha256);
-            format!("; it begins with the public weights of {model}, which this agency holds")
+            format!("; it begins with the pretrained weights of {model}, which this agency holds")
         });
         format!(
             "a network of the researcher's own: {parts}{base_clause}{target_clause}; graph {}",

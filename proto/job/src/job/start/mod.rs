@@ -29,6 +29,8 @@ pub struct Predecessor {
     job: Job,
     /// Hash of the state that a quorum has signed.
     state: Digest,
+    /// The number of rounds for which the new job's manifest charges the predecessor.
+    rounds: Option<u32>,
 }
 
 /// The model that a job takes over from its predecessor.
@@ -41,19 +43,19 @@ pub struct StartModel {
 }
 
 impl Start {
-    /// Creates a reference to the job state that this certificate certifies, for a manifest of this version.
+    /// Creates a reference to the job state that this certificate certifies, for the manifest `new`.
     ///
     /// # Errors
     /// If no quorum of the job's roster has signed the certificate.
     pub fn from_certificate(
         job: &Job,
         certificate: &[u8],
-        version: u32,
+        new: &Manifest,
     ) -> Result<Self, StartError> {
         let certificate = verify_certificate(job, certificate)?;
         let state_hash = certificate.state_hash.to_string();
         let start = Self { job: job.hash().to_string(), state_hash, stages: Vec::new() };
-        start.with_stages_of(job, version)
+        start.with_stages_of(job, new)
     }
 }
 
@@ -78,14 +80,14 @@ impl Predecessor {
         let text = std::str::from_utf8(manifest).map_err(|e| to_error(&e))?;
         let job = Job::from_canonical(text).map_err(|e| to_error(&e))?;
         check_continuation(job.manifest(), &new.spec)?;
-        start.check_stages(&job, new.version)?;
+        start.check_stages(&job, new)?;
         let certificate = verify_certificate(&job, certificate)?;
         if certificate.state_hash.to_string() != start.state_hash {
             return Err(to_error(
                 &"its certificate is for a state other than the one that the new job names",
             ));
         }
-        Ok(Self { state: certificate.state_hash, job })
+        Ok(Self { state: certificate.state_hash, job, rounds: new.spec.from_round })
     }
 
     /// Returns the predecessor job.
@@ -102,6 +104,11 @@ impl Predecessor {
         let state = self.job.plan().read_state(state).map_err(|e| StartError(e.to_string()))?;
         if state.hash(&self.job.hash()) != self.state {
             return Err(StartError("the supplied state is not its certified state".to_owned()));
+        }
+        if self.rounds.is_some_and(|rounds| rounds != state.completed) {
+            return Err(StartError(
+                "the new job's manifest misstates its number of rounds".to_owned(),
+            ));
         }
         let parameters = state.released_parameters().to_vec();
         if !parameters.iter().all(|value| value.is_finite()) {
@@ -214,6 +221,7 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
     // they are held out independently.
     let by_content = Version::new(old.version).is_some_and(Version::numbers_equal_records);
     let same_selection = previous.person_column == current.person_column
+        && previous.secret_split == current.secret_split
         && (current.person_column.is_some() || by_content);
     let same_groups = current.person_column.is_some() || previous.groups == current.groups;
     let old_holdout = if same_selection { holdout_fraction(&old.spec) } else { 0.0 };
@@ -222,6 +230,9 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
         return Ok(());
     }
     let remedy = match (old_holdout > 0.0, same_groups) {
+        _ if old.spec.evaluation.is_some() && previous.secret_split != current.secret_split => {
+            "copy its data.secret_split".to_owned()
+        }
         (true, true) => format!("set evaluation.holdout to {old_holdout} at most"),
         (true, false) => "copy its data.groups, or leave out [evaluation]".to_owned(),
         (false, _) => "leave out [evaluation]".to_owned(),

@@ -4,13 +4,13 @@
 //! a manifest's list covers the whole chain, although an offer carries only one earlier manifest. Nodes do not know
 //! the predecessor's keys, so only that job's evidence and roster prove that the aggregator has not invented it.
 
-use tributary_dp::Unit;
+use tributary_dp::{Epsilon, Unit};
 
 use super::StartError;
 use crate::job::Job;
-use crate::manifest::Start;
+use crate::manifest::{Manifest, Start};
 use crate::plan::PlanError;
-use crate::spec::stage::{Content, Guarantee, Holdout, MAX_STAGES, Stage};
+use crate::spec::stage::{Composed, Content, Guarantee, Holdout, MAX_STAGES, Stage, compose_all};
 use crate::version::Version;
 
 impl Job {
@@ -19,6 +19,61 @@ impl Job {
     /// # Errors
     /// If the privacy accountant fails.
     pub fn stages(&self) -> Result<Vec<Stage>, PlanError> {
+        self.stages_after(None)
+    }
+
+    /// Returns the guarantee of all stages together, or `None` if this job is the model's only stage. Everything that
+    /// shows the privacy of a model with several stages shows this.
+    ///
+    /// # Errors
+    /// If the privacy accountant fails.
+    pub fn model_total(&self) -> Result<Option<Composed>, PlanError> {
+        if self.earlier_stages().is_empty() && self.manifest().start.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(compose_all(&self.stages()?)))
+    }
+
+    /// Returns the stages before this job: those of its base's weights, and those of the model that it continues.
+    #[must_use]
+    pub fn earlier_stages(&self) -> Vec<Stage> {
+        let continued = self.manifest().start.as_ref().map_or(&[][..], |start| &start.stages);
+        // A list that lacks earlier jobs must keep saying so in its first stage.
+        if continued.first().is_some_and(|stage| stage.continues) {
+            return continued.to_vec();
+        }
+        let is_new =
+            |stage: &&Stage| continued.iter().all(|other| other.job_hash != stage.job_hash);
+        self.spec().base_stages.iter().filter(is_new).chain(continued).cloned().collect()
+    }
+
+    /// Returns the cost of a job that ended after `completed` certified rounds. It includes the next round, which may have
+    /// been charged, and all spare attempts of each kind of round that had begun.
+    fn epsilon_after(&self, completed: Option<u32>) -> Result<Option<Epsilon>, PlanError> {
+        let plan = self.plan();
+        // Early stopping depends on the records, so it cannot lower the bound.
+        let may_stop =
+            self.spec().evaluation.is_some_and(|evaluation| evaluation.stopping.is_some());
+        let (Some(mut privacy), Some(completed), false) =
+            (plan.privacy.clone(), completed, may_stop)
+        else {
+            return plan.epsilon();
+        };
+        let begun = completed.saturating_add(1).min(plan.rounds);
+        for series in privacy.others.iter_mut().chain([&mut privacy.main]) {
+            let count_in = |rounds: std::ops::Range<u32>| {
+                let kinds = rounds.filter_map(|round| plan.schedule.operation(round));
+                kinds.filter(|kind| kind.name() == series.kind).count() as u32
+            };
+            let used = series.count.saturating_sub(count_in(begun..plan.rounds));
+            series.count = if count_in(0..begun) > 0 { used } else { 0 };
+        }
+        privacy.others.retain(|series| series.count > 0);
+        Ok(Some(privacy.epsilon()?))
+    }
+
+    /// Returns the stages of the model after `completed` certified rounds, or after all rounds.
+    fn stages_after(&self, completed: Option<u32>) -> Result<Vec<Stage>, PlanError> {
         let (spec, start) = (self.spec(), self.manifest().start.as_ref());
         let version = self.plan().main().version;
         let unit = match spec.unit() {
@@ -29,7 +84,7 @@ impl Job {
             Unit::Person => "a person",
             Unit::Silo => "an agency",
         };
-        let guarantee = self.plan().epsilon()?.map(|cost| Guarantee {
+        let guarantee = self.epsilon_after(completed)?.map(|cost| Guarantee {
             epsilon: cost.epsilon,
             delta: cost.delta,
             unit: unit.to_owned(),
@@ -51,7 +106,7 @@ impl Job {
             // Manifest version 1 selected other records.
             holdout: Holdout::from_spec(spec).filter(|_| version.numbers_equal_records()),
         };
-        Ok(start.into_iter().flat_map(|start| start.stages.clone()).chain([own]).collect())
+        Ok(self.earlier_stages().into_iter().chain([own]).collect())
     }
 }
 
@@ -63,21 +118,22 @@ impl Start {
         Self { stages, ..self }
     }
 
-    /// Lists the stages of the predecessor's model, if a manifest of this version has such a list.
+    /// Lists the stages of the predecessor's model, if the version of the manifest `new` has such a list.
     pub(super) fn with_stages_of(
         self,
         predecessor: &Job,
-        version: u32,
+        new: &Manifest,
     ) -> Result<Self, StartError> {
-        if version < Version::FOURTEEN.number() {
+        if new.version < Version::FOURTEEN.number() {
             return Ok(self.with_stages(Vec::new()));
         }
-        Ok(self.with_stages(predecessor.stages().map_err(|error| StartError(error.to_string()))?))
+        let stages = predecessor.stages_after(new.spec.from_round);
+        Ok(self.with_stages(stages.map_err(|error| StartError(error.to_string()))?))
     }
 
     /// Checks that the listed stages are those of the predecessor's model.
-    pub(super) fn check_stages(&self, predecessor: &Job, version: u32) -> Result<(), StartError> {
-        let expected = self.clone().with_stages_of(predecessor, version)?.stages;
+    pub(super) fn check_stages(&self, predecessor: &Job, new: &Manifest) -> Result<(), StartError> {
+        let expected = self.clone().with_stages_of(predecessor, new)?.stages;
         let mut pairs = self.stages.iter().zip(&expected);
         if self.stages.len() == expected.len() && pairs.all(|(stated, own)| stated.matches(own)) {
             return Ok(());

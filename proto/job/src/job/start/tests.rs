@@ -66,7 +66,7 @@ impl PredecessorFixture {
     /// Builds the manifest of a job that continues this one.
     fn continuation_manifest(&self, job: &str) -> Manifest {
         let start =
-            Some(Start::from_certificate(&self.job, &self.certificate, MANIFEST_VERSION).unwrap());
+            Some(Start::from_certificate(&self.job, &self.certificate, &manifest(job)).unwrap());
         Manifest { start, nonce: "01".into(), ..manifest(job) }
     }
 
@@ -417,4 +417,58 @@ fn later_stage_knows_whether_its_holdout_was_trained_on() {
     assert!(is_seen("0.1", |spec| spec.data.person_column = Some("who".into())));
     assert!(!is_seen("0.3", |spec| spec.dataset = "other".into()));
     assert!(!is_seen("0.3", |spec| spec.agencies = vec!["new".into()]));
+}
+
+#[test]
+fn an_unfinished_stage_costs_the_rounds_that_ran() {
+    let old = predecessor_fixture(JOB);
+    let after = |rounds: u32| old.continuation_manifest(&format!("from_round = {rounds}\n{JOB}"));
+    let cost = |rounds| after(rounds).start.unwrap().stages[0].guarantee.clone().unwrap().epsilon;
+    let plan = old.job.plan();
+    // The statistics and two training rounds are certified, a third may be charged, and seven never began.
+    let mut ran = plan.privacy.clone().unwrap();
+    ran.main.count -= 7;
+    assert_eq!(cost(3), ran.epsilon().unwrap().epsilon);
+    assert!(cost(3) < cost(9));
+    assert_eq!(cost(plan.rounds), plan.epsilon().unwrap().unwrap().epsilon);
+
+    let model = |rounds| {
+        Predecessor::verify(&after(rounds), old.manifest_bytes(), &old.certificate)?
+            .model(&old.state.encode())
+    };
+    assert!(model(old.state.completed).is_ok());
+    assert!(model(old.state.completed + 1).unwrap_err().0.contains("number of rounds"));
+}
+
+#[test]
+fn weights_from_a_job_count_once_in_the_total() {
+    let old = predecessor_fixture(JOB);
+    assert_eq!(old.job.model_total().unwrap(), None);
+    let epsilon = |job: &Job| job.plan().epsilon().unwrap().unwrap().epsilon;
+    for mut next in [manifest(JOB), old.continuation_manifest(JOB)] {
+        next.spec.base_stages = old.job.stages().unwrap();
+        let stored = JobSpec::from_toml(&next.spec.to_toml().unwrap()).unwrap();
+        assert_eq!(stored.base_stages, next.spec.base_stages);
+        let next = Job::new(next).unwrap();
+        let total = next.model_total().unwrap().unwrap();
+        assert_eq!(total.guarantee().unwrap().epsilon, epsilon(&old.job) + epsilon(&next));
+    }
+}
+
+#[test]
+fn a_continuation_keeps_the_split_of_its_model() {
+    let file = JobSpec::from_toml(&format!("{JOB}\n[evaluation]\nholdout = 0.2\n")).unwrap();
+    let mut for_older_agency = file.clone();
+    for_older_agency.avoid_version_15();
+    for (earlier, version) in [(&file, Version::FIFTEEN), (&for_older_agency, Version::FOURTEEN)] {
+        let earlier =
+            Manifest { spec: earlier.with_resolved_defaults(&[1000; 5]), ..manifest(JOB) };
+        assert_eq!(Version::minimum_for(&earlier.spec), version);
+        let mut next = file.clone();
+        next.inherit_split_from(Some(&earlier.spec.data));
+        next.resolve_defaults(&[1000; 5]);
+        check_continuation(&earlier, &next).unwrap();
+        next.data.secret_split ^= true;
+        assert!(check_continuation(&earlier, &next).is_err());
+    }
 }

@@ -19,8 +19,9 @@ impl Version {
     /// Returns the version for a job if all agencies support versions up to `known`.
     #[must_use]
     pub fn known_for(spec: &JobSpec, declared: &[u64], is_continuation: bool, known: u32) -> Self {
-        if needs(spec, Self::FOURTEEN) {
-            return Self::FOURTEEN;
+        let minimum = Self::minimum_for(spec);
+        if minimum >= Self::FOURTEEN {
+            return minimum;
         }
         let is_known = |version: &Self| version.number() <= known;
         // A job that was submitted with an older command-line client has both `reserve_spare_attempts` and

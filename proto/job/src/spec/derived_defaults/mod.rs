@@ -5,6 +5,7 @@
 //! A file is read before the record counts are known. Until [`JobSpec::resolve_defaults`], the job holds the values for
 //! [`PLACEHOLDER_RECORDS`], so every setting always has a value. Manifests and older nodes see only explicit values.
 
+mod fifteen;
 mod fourteen;
 pub(super) mod heads;
 mod measurements;
@@ -79,6 +80,10 @@ pub struct OmittedSettings {
     before_thirteen: bool,
     /// Whether the defaults must avoid features that manifest version 14 introduced.
     before_fourteen: bool,
+    /// Whether the defaults must avoid features that manifest version 15 introduced.
+    before_fifteen: bool,
+    /// Whether an earlier job has decided how records are held out. By default, the job in `from_job` has.
+    inherits_split: Option<bool>,
 }
 
 /// The comparison is always true, so that jobs with equal settings are equal, whether the settings were explicit or
@@ -112,6 +117,8 @@ impl OmittedSettings {
             continues_unscaled_head: false,
             before_thirteen: false,
             before_fourteen: false,
+            before_fifteen: false,
+            inherits_split: None,
         }
     }
 
@@ -191,6 +198,7 @@ impl JobSpec {
         let omits_centring = self.training.centring_rounds.is_none();
         if self.gets_defaults_of_version_14() {
             fourteen::fill(self);
+            fifteen::fill(self);
         }
         self.fill_open(declared.iter().fold(0, |sum, records| sum.saturating_add(*records)));
         if self.gets_defaults_of_version_14() {
@@ -226,6 +234,7 @@ impl JobSpec {
     /// kept, even if they need a newer version.
     pub fn limit_defaults_to(&mut self, version: u32) {
         self.open.before_thirteen = version < Version::THIRTEEN.number();
+        self.open.before_fifteen |= version < Version::FIFTEEN.number();
         self.open.before_fourteen |= version < Version::FOURTEEN.number();
         self.fill_open(PLACEHOLDER_RECORDS.saturating_mul(self.agencies.len() as u64));
     }
@@ -294,6 +303,7 @@ impl JobSpec {
             clip_norm: privacy.clip_norm,
             sampling_rate: privacy.sampling_rate,
         };
+        self.data.secret_split |= resolved.data.secret_split;
         if self.open.any() {
             fourteen::take_from(self, resolved);
         }

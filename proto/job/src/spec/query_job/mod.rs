@@ -70,6 +70,8 @@ impl JobSpec {
             study: None,
             project: None,
             from_job: None,
+            from_round: None,
+            base_stages: Vec::new(),
             open: OmittedSettings::default(),
         };
         spec.validate()?;

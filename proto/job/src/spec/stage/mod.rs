@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::{DataSpec, JobSpec, SpecError, check_line, require};
 
-pub use totals::{Composed, DatasetTotal, compose, totals_by_dataset};
+pub use totals::{Composed, DatasetTotal, compose, compose_all, totals_by_dataset};
 
 /// Maximum number of earlier stages in a manifest, which has to fit into one message. Older stages are dropped.
 pub const MAX_STAGES: usize = 64;
@@ -38,7 +38,8 @@ pub struct Stage {
     pub agencies: Vec<String>,
     /// The privacy mode, as named in the job file.
     pub mode: String,
-    /// The job's own guarantee, for every attempt that it reserved; absent without differential privacy.
+    /// The job's own guarantee, for every attempt that it reserved for its rounds in the model;
+    /// absent without differential privacy.
     pub guarantee: Option<Guarantee>,
     /// The records that the job did not train on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -121,6 +122,7 @@ impl Holdout {
             Some(column) => json!(column),
             None => json!([data.label, data.features, data.dates, data.text, data.groups]),
         };
+        let settings = if data.secret_split { json!({ "secret": settings }) } else { settings };
         let settings = tributary_ledger::canonical_json(&settings).ok()?;
         let selection = tributary_secagg::hash("tributary/holdout/v1", &[settings.as_bytes()]);
         Some(Self { fraction, selection: selection.to_string() })

@@ -4,6 +4,7 @@
 //! Renyi order would not be valid, because a later stage is planned after the results of the earlier ones are known.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -72,6 +73,43 @@ pub fn totals_by_dataset(stages: &[Stage]) -> Vec<DatasetTotal> {
     }
     totals.sort_by(|one, other| one.stages.cmp(&other.stages));
     totals
+}
+
+impl Composed {
+    /// Returns the guarantee, if the stages have one together.
+    #[must_use]
+    pub fn guarantee(&self) -> Option<&Guarantee> {
+        match self {
+            Self::Guarantee(guarantee) => Some(guarantee),
+            Self::Unprotected | Self::MixedUnits | Self::Incomplete => None,
+        }
+    }
+}
+
+/// Verification compares stored cards with this text, so its wording must not change.
+impl fmt::Display for Composed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Guarantee(guarantee) => return guarantee.fmt(f),
+            Self::Unprotected => "none, because a stage had no differential privacy",
+            Self::MixedUnits => "no sum, because the stages protect different units",
+            Self::Incomplete => "unknown, because stage 1 continues jobs that are not listed",
+        })
+    }
+}
+
+impl fmt::Display for Guarantee {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Round epsilon up, because it is an upper bound.
+        let epsilon = (self.epsilon * 1e4).ceil() / 1e4;
+        write!(f, "epsilon {epsilon:.4} at delta {:.2e} for {}", self.delta, self.unit)
+    }
+}
+
+/// Returns a model's total: the guarantee for a record that every stage read, which holds for all other records too.
+#[must_use]
+pub fn compose_all(stages: &[Stage]) -> Composed {
+    compose(stages, &(1..).take(stages.len()).collect::<Vec<_>>())
 }
 
 /// Composes those of a model's `stages` that have these `numbers`, counted from 1.

@@ -2,6 +2,7 @@
 //! this folder; [`Version`] describes what each version computes.
 
 mod feature;
+mod fifteen;
 mod fourteen;
 mod thirteen;
 mod twelve;
@@ -20,6 +21,7 @@ impl Version {
     #[must_use]
     pub fn default_for(spec: &JobSpec, is_continuation: bool) -> Self {
         match (&spec.query, is_continuation) {
+            _ if needs(spec, Self::FIFTEEN) => Self::FIFTEEN,
             _ if needs(spec, Self::FOURTEEN) => Self::FOURTEEN,
             _ if needs(spec, Self::THIRTEEN) => Self::THIRTEEN,
             _ if needs(spec, Self::TWELVE) => Self::TWELVE,
@@ -79,7 +81,9 @@ pub(crate) fn features(spec: &JobSpec) -> impl Iterator<Item = (Version, &'stati
     let twelve = twelve::ALL.iter().map(|feature| (Version::TWELVE, feature));
     let thirteen = thirteen::ALL.iter().map(|feature| (Version::THIRTEEN, feature));
     let fourteen = fourteen::ALL.iter().map(|feature| (Version::FOURTEEN, feature));
-    let all = FEATURES_BEFORE_12.into_iter().chain(twelve).chain(thirteen).chain(fourteen);
+    let fifteen = fifteen::ALL.iter().map(|feature| (Version::FIFTEEN, feature));
+    let all =
+        FEATURES_BEFORE_12.into_iter().chain(twelve).chain(thirteen).chain(fourteen).chain(fifteen);
     all.filter(move |(_, feature)| (feature.is_used_by)(spec))
 }
 

@@ -198,6 +198,7 @@ fn totals_of_stages_are_recomputed_if_the_lineage_names_the_agencies() {
         let is_noticed = |datasets: Vec<DatasetTotal>| {
             let mut card = ModelCard::from_state(&second, &second.initial_state(), []).unwrap();
             card.stages = Some(card::Stages { jobs: jobs.clone(), datasets, holdout_seen: false });
+            card.privacy.all_stages = card.stages.as_ref().map(|stages| stages.total().to_string());
             let model = vec![(MODEL.to_owned(), golden()[MODEL].clone())];
             let files = release_files(&lineage, &card, model, &FreshSigner::new(), RELEASED_AT);
             let report = check(&files.unwrap().into_iter().collect(), &verify);

@@ -4,7 +4,7 @@
 //! not fit, and to warn about bounds that equal a column's smallest or largest value, which the card would disclose.
 
 pub(crate) mod codebook;
-pub(crate) mod disclosure;
+pub(crate) mod descriptions;
 mod template;
 
 use std::collections::BTreeSet;
@@ -24,6 +24,7 @@ pub(crate) use self::template::toml_key;
 use super::exposure::exposure_warnings;
 use super::fit;
 use crate::budget_ledger::BudgetLedger;
+use crate::commands::dataset::disclosure;
 use crate::commands::support::context::{self, command_event};
 use crate::data_dir::DataDir;
 use crate::datasets::records::Records;

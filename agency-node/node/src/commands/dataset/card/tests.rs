@@ -299,8 +299,7 @@ async fn a_card_that_was_read_from_the_records_is_refused_with_the_reason() {
 }
 
 #[test]
-fn one_row_never_changes_the_default_record_count() {
-    let counts = Vec::from_iter((0..1000).map(|rows| disclosure::round_row_count(rows).ok()));
-    assert!(counts.windows(2).all(|pair| pair[0] == pair[1] || pair.contains(&None)));
-    assert_eq!(counts.iter().filter(|count| count.is_none()).count(), 8);
+fn a_default_record_count_that_one_row_decides_has_a_warning() {
+    let warned = (0..150).filter(|rows| disclosure::row_count_warning(*rows).is_some());
+    assert_eq!(Vec::from_iter(warned), [90, 91, 136, 137]);
 }

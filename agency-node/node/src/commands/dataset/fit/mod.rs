@@ -14,12 +14,12 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_process::shell::quoted;
-use tributary_profile::conformance::{self, Conformance, Finding};
+use tributary_profile::conformance::{self, Conformance};
 use tributary_value::terminal::align_columns;
 
 pub(crate) use self::edits::MappingEdits;
 pub(crate) use self::proposal::{Agreement, Comparison, Confirmation};
-use super::{check, format_detection, unit};
+use super::{check, format_detection, identifiers};
 use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
 use crate::state::storage::{DatasetRow, Storage};
@@ -70,19 +70,6 @@ pub(crate) fn print(
     findings.iter().any(|finding| finding.is_serious)
 }
 
-/// Looks for several spellings of an identifier in a person column. Other checks report an unreadable table.
-pub(crate) fn find_person_variants(row: &DatasetRow, person: &str) -> Option<Finding> {
-    conformance::count_persons(&row.records().ok()?, person).ok()?.find_variants(person)
-}
-
-/// Prints the result of [`find_person_variants`], and returns whether it is serious.
-pub(crate) fn warn_of_person_variants(row: &DatasetRow, person: Option<&str>) -> bool {
-    let finding = person.and_then(|person| find_person_variants(row, person));
-    finding
-        .inspect(|found| eprintln!("warning: {}", found.text))
-        .is_some_and(|found| found.is_serious)
-}
-
 /// Whether other names or other spellings could explain a mismatch.
 pub(crate) fn needs_mapping(conformance: &Conformance) -> bool {
     !conformance.absent.is_empty()
@@ -98,14 +85,15 @@ pub(crate) fn propose_command(dir: &DataDir, name: &str) -> String {
 pub(super) async fn check_card(
     dir: &DataDir,
     row: &DatasetRow,
+    person: Option<String>,
     shows_values: bool,
 ) -> anyhow::Result<()> {
     let name = &row.name;
     let card = require_card(dir, name).await;
     // The comparison covers only the person column that the card names.
     let on_card = card.as_ref().ok().and_then(|card| card.person.as_ref());
-    let person = unit::person_column(dir, name).await?.filter(|person| Some(person) != on_card);
-    let has_variants = warn_of_person_variants(row, person.as_deref());
+    let person = person.filter(|person| Some(person) != on_card);
+    let has_variants = identifiers::warn_of_person_variants(row, person.as_deref());
     let codebook = card?.codebook();
     let records = row.records().map_err(anyhow::Error::msg)?;
     let conformance = conformance::compare(&records, &codebook)?;

@@ -10,7 +10,7 @@ use tributary_profile::conformance::{
 
 use super::MappingEdits;
 use super::answers::{Corrections, SYNTAX};
-use crate::commands::dataset::card::disclosure;
+use crate::commands::dataset::disclosure;
 use crate::commands::support::terminal::Terminal;
 use crate::datasets::records::column_positions;
 use crate::state::storage::Source;

@@ -39,12 +39,12 @@ async fn each_refresh_that_breaks_the_fit_is_found_and_the_proposal_repairs_it()
     ] {
         std::fs::write(root.path().join("t.csv"), table).unwrap();
         let before = load_row(&dir).await;
-        assert!(check_card(&dir, &before, true).await.is_err(), "{table}");
+        assert!(check_card(&dir, &before, None, true).await.is_err(), "{table}");
         propose(&dir, "d", Confirmation::Unavailable).await.unwrap();
         assert_eq!(load_row(&dir).await, before, "nothing is applied without a confirmation");
         propose(&dir, "d", Confirmation::Given).await.unwrap();
         let row = load_row(&dir).await;
-        check_card(&dir, &row, false).await.unwrap();
+        check_card(&dir, &row, None, false).await.unwrap();
         let found =
             conformance::compare(&row.records().unwrap(), &Codebook::from_toml(COLUMNS).unwrap());
         assert_eq!(found.unwrap().columns[1].levels.len(), 2, "{table}");

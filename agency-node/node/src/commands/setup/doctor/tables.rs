@@ -11,6 +11,7 @@ use tributary_profile::conformance;
 
 use super::{NodeDiagnostics, edit_command};
 use crate::commands::dataset::fit;
+use crate::commands::dataset::identifiers;
 use crate::datasets::header;
 use crate::datasets::records::Kind;
 use crate::datasets::records::postgres::Review;
@@ -84,7 +85,7 @@ impl NodeDiagnostics<'_> {
         }
         let person = self.policy.and_then(|policy| policy.person_columns.get(name));
         let person = person.filter(|person| Some(*person) != codebook.person.as_ref());
-        let variants = person.and_then(|person| fit::find_person_variants(row, person));
+        let variants = person.and_then(|person| identifiers::find_person_variants(row, person));
         for finding in conformance.findings(codebook).into_iter().chain(variants) {
             let Some(column) = &finding.column else {
                 let message = format!("dataset {name}: {}", finding.text);

@@ -4,7 +4,7 @@
 use tributary_daemon::doctor::Report;
 
 use super::NodeDiagnostics;
-use crate::commands::policy::preset::ROSTER_CORRUPT_FRACTION;
+use crate::commands::policy::preset::{MIN_MANIFEST_VERSION, ROSTER_CORRUPT_FRACTION};
 use crate::consent::Consent;
 use crate::policy::Approval;
 
@@ -29,6 +29,16 @@ impl NodeDiagnostics<'_> {
             if accepted < preset.unreviewed_colluders(peers).max(2) {
                 report.note("colluders", message).with_fix(&fix);
             }
+        }
+        if policy.min_manifest_version < MIN_MANIFEST_VERSION {
+            let message = format!(
+                "the policy is weaker than the presets: the aggregator can choose manifest versions from {} on, and \
+                 older versions give weaker guarantees",
+                policy.min_manifest_version
+            );
+            report.note("manifest-version", message).with_fix(format!(
+                "when all parties have release 0.5.0 or later, set min_manifest_version = {MIN_MANIFEST_VERSION} in the policy"
+            ));
         }
         if !policy.require_sandbox && !policy.model_families.is_empty() {
             let message = "the policy is weaker than the presets: it lets a trainer program run without its sandbox";

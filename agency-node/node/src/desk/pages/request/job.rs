@@ -199,6 +199,7 @@ fn point_out_properties(findings: &mut Findings, job: &Job, brief: &JobBrief) {
     let reasons = review_reasons(spec, false).filter(|reason| *reason != ReviewReason::TableBounds);
     findings.point_out(reasons.map(|reason| reason.to_string()));
     findings.point_out(&brief.work.papers);
+    findings.point_out(&brief.work.all_stages);
     findings.point_out(brief.work.from_job.as_ref().map(|_| {
         "the job starts from an earlier job's model, and the risk stated here adds to that job's"
     }));

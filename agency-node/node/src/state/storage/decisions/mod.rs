@@ -80,6 +80,9 @@ impl Storage {
             {
                 return Ok(());
             }
+            if decisions.policy != copied.decisions.policy {
+                self.audit_policy_change().await?;
+            }
         }
         let audit = log_head(&mut *self.pool.acquire().await?).await?;
         let at = self.latest_observed_time().await?.unwrap_or_default();
@@ -139,14 +142,26 @@ impl Storage {
         changes.extend((!refusals.is_empty()).then(|| format!("refusal ({})", refusals.len())));
         let changes = if changes.is_empty() { "none".to_owned() } else { changes.join(", ") };
         let outcome = format!("{}; changes: {changes}", adoption_mark(&copied.audit));
-        let event =
-            Event::Operator { command: "budget copy".to_owned(), outcome, by: describe_account() };
+        let event = copy_event(outcome);
         appender.append(&mut transaction, &crate::clock::timestamp(), &event).await?;
         transaction.commit().await?;
         eprintln!(
             "the restrictions in the ledger's copy, dated {}, are in force; changes: {changes}",
             copied.at
         );
+        appender.finish(Flush::Now)
+    }
+
+    /// Moves the audit log's head, which editing the policy file does not, so that an earlier snapshot counts as older.
+    async fn audit_policy_change(&self) -> Result<(), StorageError> {
+        let mut appender = match Appender::lock(self).await {
+            Err(StorageError::AuditHead(_)) if !self.requires_copy => return Ok(()),
+            appender => appender?,
+        };
+        let mut transaction = self.pool.begin_with("BEGIN IMMEDIATE").await?;
+        let event = copy_event("the changed policy is copied".to_owned());
+        appender.append(&mut transaction, &crate::clock::timestamp(), &event).await?;
+        transaction.commit().await?;
         appender.finish(Flush::Now)
     }
 
@@ -159,7 +174,8 @@ impl Storage {
         let Consent { refusals, approvals, .. } = self.consent().await?;
         let approvals = approvals.into_values().flat_map(BTreeMap::into_values);
         let approvals = approvals.map(|approval| approval.signature).collect();
-        Ok(Decisions { tables, refusals, approvals, policy: policy::read(self.dir()) })
+        let policy = policy::read(self.dir()).filter(|text| Policy::parse(text).is_ok());
+        Ok(Decisions { tables, refusals, approvals, policy })
     }
 
     /// Returns whether this database has written or adopted the decisions that were copied at an audit head.
@@ -191,6 +207,10 @@ impl Storage {
             }
         }
     }
+}
+
+fn copy_event(outcome: String) -> Event {
+    Event::Operator { command: "budget copy".to_owned(), outcome, by: describe_account() }
 }
 
 /// The audit log's words for an adoption. They are stored and searched for: never reword them.

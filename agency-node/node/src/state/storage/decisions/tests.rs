@@ -142,3 +142,16 @@ async fn every_table_is_copied_or_known_to_hold_no_restriction() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_snapshot_gets_the_last_valid_policy_although_only_the_file_changed() {
+    let (_root, storage) = node().await;
+    record(&storage, Change::None).await;
+    let (older, tighter) = (duplicate(&storage).await, POLICY.replace("1000.0", "1.0"));
+    for text in [&tighter, "a typing error"] {
+        std::fs::write(storage.dir().join("policy.toml"), text).unwrap();
+        storage.copy_decisions().await.unwrap();
+    }
+    older.copy_decisions().await.unwrap();
+    assert_eq!(policy::read(older.dir()), Some(tighter));
+}

@@ -3,8 +3,7 @@
 //! Each block is first clipped as if its program ran alone, and then multiplied by its scale. The blocks have no index
 //! in common, so their squared norms add up, and the unit's total is clipped like any other contribution.
 
-use super::{Contribution, RoundProgram, Sensitivity, clip_factor};
-use crate::{Table, Unit};
+use super::{Bound, Contribution};
 
 /// A unit's rows count as clipped if its total is scaled by less than this. Rounding alone gives larger factors.
 const MAX_CLIPPING_FACTOR: f64 = 1.0 - 1e-6;
@@ -30,13 +29,13 @@ struct Written {
 }
 
 impl Contribution {
-    /// Writes `program`'s contribution for `unit`, times `scale`, into the block with this index and length.
-    pub(crate) fn write_block(
+    /// Writes `program`'s contribution for `rows` rows, times `scale`, into the block with this index and length.
+    pub fn write_block(
         &mut self,
         (index, length): (usize, usize),
         scale: f64,
-        program: &dyn RoundProgram,
-        unit: Unit<'_>,
+        rows: usize,
+        program: impl Fn(&mut Self),
     ) {
         let Blocks { length: fixed_length, blocks, written, .. } = &mut self.blocks;
         if blocks.is_empty() {
@@ -44,33 +43,27 @@ impl Contribution {
             blocks.resize_with(self.values.len() / length.max(1), || Self::new(length));
         }
         let Some(block) = blocks.get_mut(index) else { return };
-        program.contribute(unit, block);
+        program(block);
         if written.iter().all(|earlier| earlier.index != index) {
-            written.push(Written { index, rows: unit.rows().len() as u64, factor: Some(scale) });
+            written.push(Written { index, rows: rows as u64, factor: Some(scale) });
         }
     }
 
     /// Does the work of [`Self::write_block`] and discards the result.
-    pub(crate) fn discard_block(
-        &mut self,
-        length: usize,
-        program: &dyn RoundProgram,
-        unit: Unit<'_>,
-    ) {
+    pub fn discard_block(&mut self, length: usize, program: impl Fn(&mut Self)) {
         let spare = &mut self.blocks.spare;
         let (block, sum) =
             &mut **spare.get_or_insert_with(|| Box::new((Self::new(length), vec![0.0; length])));
-        program.contribute(unit, block);
-        block.move_into(sum, Sensitivity::One);
+        program(block);
+        block.move_into(sum, Bound::ANALYSIS);
         std::hint::black_box(sum);
     }
 
-    /// Returns the numbers of dense and of intermediate values that a program uses for a row of `width` missing cells.
+    /// Returns the numbers of dense and of intermediate values that a program uses.
     /// Two programs of one kind with equal footprints do the same arithmetic for a row.
-    pub(crate) fn footprint(program: &dyn RoundProgram, length: usize, width: usize) -> [usize; 2] {
-        let (mut table, mut probe) = (Table::new(0, width), Self::new(length));
-        table.push_unit(&vec![f64::NAN; width]);
-        table.units().for_each(|unit| program.contribute(unit, &mut probe));
+    pub fn footprint(length: usize, program: impl Fn(&mut Self)) -> [usize; 2] {
+        let mut probe = Self::new(length);
+        program(&mut probe);
         [probe.dense_length, probe.scratch.len()]
     }
 }
@@ -78,11 +71,11 @@ impl Contribution {
 impl Blocks {
     /// Clips each written block, and returns the norm of all of them together.
     #[inline]
-    pub(super) fn measure(&mut self, sensitivity: Sensitivity) -> f64 {
+    pub(super) fn measure(&mut self, bound: Bound) -> f64 {
         let mut squares = 0.0_f64;
         for Written { index, rows, factor } in &mut self.written {
             let norm = self.blocks[*index].measure();
-            *factor = factor.zip(clip_factor(norm, sensitivity)).map(|(scale, clip)| scale * clip);
+            *factor = factor.zip(bound.factor(norm)).map(|(scale, clip)| scale * clip);
             *rows *= u64::from(norm > 0.0);
             squares += factor.map_or(0.0, |factor| (factor * norm) * (factor * norm));
         }

@@ -3,14 +3,12 @@
 //! No privacy budget covers a card. Even its list of columns can reveal a record, because the central team chooses the
 //! codebook's names and values. An option such as `--accept-mapping` is no agreement, because it precedes the facts.
 
-use std::path::Path;
-
 use anyhow::ensure;
-use tributary_data::card_file::{find_card, is_from_records};
-use tributary_job::catalogue::{Codebook, FROM_RECORDS_KEY};
+use tributary_data::card_file::is_from_records;
+use tributary_job::catalogue::FROM_RECORDS_KEY;
 use tributary_profile::conformance::Renames;
 
-use super::{codebook, toml_key};
+use super::card::toml_key;
 use crate::commands::support::terminal::Terminal;
 use crate::datasets::declared;
 
@@ -22,23 +20,6 @@ pub(crate) fn check_unmarked(text: &str) -> anyhow::Result<()> {
          person. Replace them by public knowledge, and then delete this line"
     );
     Ok(())
-}
-
-/// Returns the descriptions in a table's own card that prompts may offer.
-pub(crate) fn offer_descriptions(table: &Path, terminal: Terminal) -> anyhow::Result<Codebook> {
-    let Some(file) = find_card(table)? else { return Ok(Codebook::default()) };
-    if file.is_from_records {
-        eprintln!(
-            "\n{} describes these columns:\n{}\nThese labels, values and bounds may have been read from the records. \
-             On the card, each can reveal a person.",
-            file.path.display(),
-            codebook::describe(&file.codebook)
-        );
-        if !terminal.confirm("Are all of them public knowledge", false)? {
-            return Ok(Codebook::default());
-        }
-    }
-    Ok(file.codebook)
 }
 
 /// Tells the operator, who is about to confirm a mapping, which of its sources were found in the records. Without a
@@ -74,13 +55,10 @@ pub(crate) fn may_omit(unseen: &[String], terminal: Option<Terminal>) -> anyhow:
     terminal.confirm("Treat them as columns that your table lacks", false)
 }
 
-/// Returns the default declared count, unless the table would have another without one of its rows.
-pub(crate) fn round_row_count(rows: u64) -> anyhow::Result<u64> {
-    let count = declared::default_for(rows);
-    ensure!(
-        count == declared::default_for(rows.saturating_sub(1)),
+/// Returns a warning if the table would have another default declared count without one of its rows, or with one more.
+pub(crate) fn row_count_warning(rows: u64) -> Option<&'static str> {
+    (declared::default_for(rows.saturating_sub(1)) != declared::default_for(rows.saturating_add(1))).then_some(
         "the public record count is rounded from the number of rows, and at this table's size one record decides it: \
-         give --declared-records with a number that is already public, such as the count that you expect in a year"
-    );
-    Ok(count)
+         set --declared-records to a number that is already public, such as the count that you expect in a year",
+    )
 }

@@ -1,0 +1,26 @@
+//! Offers the labels that `tributary convert` took from a file, which may be records, for a card.
+
+use std::path::Path;
+
+use tributary_data::card_file::find_card;
+use tributary_job::catalogue::Codebook;
+
+use super::codebook;
+use crate::commands::support::terminal::Terminal;
+
+/// Returns the descriptions in a table's own card that prompts may offer.
+pub(crate) fn offer_descriptions(table: &Path, terminal: Terminal) -> anyhow::Result<Codebook> {
+    let Some(file) = find_card(table)? else { return Ok(Codebook::default()) };
+    if file.is_from_records {
+        eprintln!(
+            "\n{} describes these columns:\n{}\nThese labels, values and bounds may have been read from the records. \
+             On the card, each can reveal a person.",
+            file.path.display(),
+            codebook::describe(&file.codebook)
+        );
+        if !terminal.confirm("Are all of them public knowledge", false)? {
+            return Ok(Codebook::default());
+        }
+    }
+    Ok(file.codebook)
+}

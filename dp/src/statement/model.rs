@@ -1,0 +1,61 @@
+//! The part of a privacy statement on a model that several jobs trained. The caller composes their guarantees.
+
+use serde::{Deserialize, Serialize};
+
+/// The guarantee of all stages of a model together.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ModelClaim {
+    /// The earlier stages, oldest first.
+    pub earlier_stages: Vec<StageClaim>,
+    /// The sum of their epsilons and this job's; absent if the stages have no guarantee together.
+    pub epsilon: Option<f64>,
+    /// The total with its delta and unit, or the reason why there is none.
+    pub all_stages: String,
+}
+
+/// An earlier job that trained the model.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StageClaim {
+    /// The job's hash, hexadecimal.
+    pub job_hash: String,
+    /// The epsilon of its rounds in the model; absent without differential privacy.
+    pub epsilon: Option<f64>,
+}
+
+impl ModelClaim {
+    /// Whether the total, in figures and in words, is the sum of the earlier stages and of the job's `own` epsilon.
+    pub(super) fn adds_up(&self, own: Option<f64>) -> bool {
+        let stages = self.earlier_stages.iter().map(|stage| stage.epsilon).chain([own]);
+        let sum: Option<f64> =
+            stages.map(|epsilon| epsilon.filter(|epsilon| *epsilon >= 0.0)).sum();
+        let in_words = self
+            .all_stages
+            .strip_prefix("epsilon ")
+            .and_then(|rest| rest.split(' ').next()?.parse().ok());
+        // The text is rounded up to four decimals.
+        let is_sum = |stated: f64| sum.is_some_and(|sum| (-1e-9..2e-4).contains(&(stated - sum)));
+        [self.epsilon, in_words].into_iter().flatten().all(is_sum)
+            && !self.all_stages.contains(char::is_control)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_total_below_the_sum_of_the_stages_is_rejected() {
+        let claim = |earlier, epsilon, text: &str| ModelClaim {
+            earlier_stages: vec![StageClaim { job_hash: "ab".into(), epsilon: earlier }],
+            epsilon,
+            all_stages: text.into(),
+        };
+        assert!(claim(Some(2.0), Some(2.5), "epsilon 2.5000 at delta").adds_up(Some(0.5)));
+        assert!(claim(None, None, "none").adds_up(Some(0.5)));
+        assert!(!claim(Some(2.0), Some(0.5), "epsilon 2.5000 at delta").adds_up(Some(0.5)));
+        assert!(!claim(Some(2.0), Some(2.5), "epsilon 0.5000 at delta").adds_up(Some(0.5)));
+        assert!(!claim(None, Some(0.5), "epsilon 0.5000 at delta").adds_up(Some(0.5)));
+    }
+}

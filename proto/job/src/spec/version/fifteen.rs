@@ -1,0 +1,26 @@
+//! The job features that need manifest version 15. Jobs that use none of them keep the version that release 0.5.0 gives
+//! them.
+
+use super::feature::Feature;
+
+/// Every feature that version 15 introduced.
+pub(super) static ALL: &[Feature] = &[
+    Feature {
+        is_used_by: |spec| spec.data.secret_split,
+        field: "data.secret_split",
+        name: "a secret held-out split",
+        outdated_message: "the installed version cannot keep secret which records are held out",
+    },
+    Feature {
+        is_used_by: |spec| spec.from_round.is_some(),
+        field: "from_round",
+        name: "the cost of an earlier job's completed rounds",
+        outdated_message: "the installed version cannot count only the rounds that an earlier job ran",
+    },
+    Feature {
+        is_used_by: |spec| !spec.base_stages.is_empty(),
+        field: "base_stages",
+        name: "weights from an earlier job",
+        outdated_message: "the installed version cannot state the privacy cost of the base's weights",
+    },
+];

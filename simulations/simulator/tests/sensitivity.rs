@@ -1,0 +1,204 @@
+//! Tests the central promise: from an agency's file to its vector, one privacy unit moves no kind of round by more than
+//! the planned sensitivity.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use tributary_audit::records::{Record, build_dataset};
+use tributary_audit::setting::audit_rng;
+use tributary_audit::{
+    Effort, NodePipeline, Shifts, Subject, add_calibration, add_planted, add_planted_analyses,
+    built_in_job, measure_rounds, run_releases,
+};
+use tributary_data::Assets;
+use tributary_dp::sum::{Accumulator, Bound};
+use tributary_federation::trainers::{self, TrainerKind};
+use tributary_job::{JobSpec, Operation, Plan};
+use tributary_training::{Batch, Rows, SelectedUnits};
+
+const DECLARED: [u64; 5] = [1000; 5];
+
+const COLUMNS: &str = r#"
+data.label = { column = "y", positive = "1", negative = "0" }
+data.features = [
+    { kind = "numeric", column = "x", min = 0, max = 9 },
+    { kind = "category", column = "kind", values = ["a", "b", "c"] },
+]
+"#;
+
+const VECTORS: &str = r#"
+data.label = { column = "y", positive = "1", negative = "0" }
+data.features = [{ kind = "vector", column = "v", length = 16, norm = 4.0 }]
+"#;
+
+const NETWORK: &str = "model = { family = \"mlp\", hidden = [] }\ntraining.rounds = 20\n";
+const TREES: &str = "model.family = \"trees\"\ntraining.rounds = 8\n";
+const LOCAL: &str = "model = { family = \"mlp\", hidden = [] }\n\
+    training = { rounds = 2, local = { epochs = 1, batch_size = 4, learning_rate = 2.0 } }\n";
+
+const DECODER: &str = r#"
+model = { family = "decoder", width = 16, layers = 1, heads = 2, hidden = 16 }
+data.text.column = "text"
+data.text.context = 8
+data.text.tokenizer = { kind = "characters", characters = "\n ab:.?" }
+"#;
+
+/// The audit's short answer exactly fills the context, so it has the same tokens as the long ones, which are cut. The
+/// model learns to reproduce it.
+const ANSWERS: &str = r#"
+training = { rounds = 25, learning_rate = 0.03, optimiser = "adam", momentum = 0.9 }
+data.text.prompt = "{question}:"
+data.text.end = "."
+"#;
+
+const DOCUMENTS: &str = "training.rounds = 1\n";
+
+fn job(mode: &str, settings: [&str; 2]) -> JobSpec {
+    let person = if mode == "person" { "data.person_column = \"who\"" } else { "" };
+    let text = format!(
+        "name = \"j\"\ndescription = \"d\"\nagencies = [\"a\", \"b\", \"c\", \"d\", \"e\"]\ndataset = \"d\"\n\
+         privacy = {{ mode = \"{mode}\", noise_multiplier = 1.0, delta = 1e-6 }}\nevaluation.holdout = 0.5\n{person}\n{}",
+        settings.concat()
+    );
+    JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&DECLARED)
+}
+
+/// Returns the checks that cover an operation. A new operation does not compile until it is listed.
+fn checks_of(operation: Operation) -> &'static [&'static str] {
+    match operation {
+        Operation::Statistics => &[
+            "network.statistics",
+            "trees.statistics",
+            "agency.statistics",
+            "planted.person-row-account",
+        ],
+        Operation::Training => &[
+            "network.training",
+            "trees.training",
+            "agency.training",
+            "answers.training",
+            "documents.training",
+            "head.centring",
+            "rounds.calibration-totals",
+            "rounds.calibration-residuals",
+            "rounds.calibration-slope",
+            "rounds.calibration-tails",
+        ],
+        Operation::Evaluation => &[
+            "network.evaluation",
+            "trees.evaluation",
+            "agency.evaluation",
+            "answers.evaluation",
+            "documents.evaluation",
+        ],
+        Operation::Query => &[
+            "planted.mean",
+            "planted.person-count",
+            "planted.analysis.outgrown",
+            "planted.analysis.account",
+        ],
+        Operation::Fairness => &["planted.fairness", "planted.person-fairness"],
+        Operation::Direction => &["planted.direction", "planted.person-direction"],
+        Operation::Attribution => &["planted.attribution", "planted.person-attribution"],
+    }
+}
+
+#[test]
+fn no_unit_moves_any_kind_of_round_beyond_its_sensitivity() {
+    if !trainers::trainer_is_built() {
+        return;
+    }
+    let subject =
+        Subject::new(&job("record", [NETWORK, COLUMNS]), &DECLARED, TrainerKind::Auto).unwrap();
+    let mut jobs = vec![("agency", job("silo", [LOCAL, COLUMNS]))];
+    for (name, settings) in [
+        ("answers", [DECODER, ANSWERS]),
+        ("documents", [DECODER, DOCUMENTS]),
+        ("network", [NETWORK, COLUMNS]),
+        ("trees", [TREES, COLUMNS]),
+        ("head", [NETWORK, VECTORS]),
+    ] {
+        let mut with_public_split = job("record", settings);
+        with_public_split.data.secret_split = false;
+        jobs.extend(
+            [with_public_split, job("record", settings), job("person", settings)]
+                .map(|job| (name, job)),
+        );
+    }
+    let mut largest = Shifts::new();
+    for (seed, (name, job)) in (0..).zip(jobs) {
+        for (round, shift) in measure_rounds(job, &subject, seed).unwrap() {
+            assert!(shift <= 1.0, "{name}.{round}, job {seed}: {shift} times the sensitivity");
+            let largest = largest.entry(format!("{name}.{round}")).or_default();
+            *largest = largest.max(shift);
+        }
+    }
+
+    let (built_in, declared) = built_in_job().unwrap();
+    let subject = Subject::new(&built_in, &declared, TrainerKind::Reference).unwrap();
+    let effort = Effort { sensitivity: 4, ..crate::audit::SMALL_EFFORT };
+    let mut report =
+        run_releases(&subject, &mut NodePipeline, crate::audit::SMALL_EFFORT, 1).unwrap();
+    add_calibration(&mut report, &subject).unwrap();
+    add_planted(&mut report, &mut NodePipeline, effort, &mut |_, _, _| ()).unwrap();
+    add_planted_analyses(&mut report, &mut |_, _, _| ()).unwrap();
+    assert!(report.passed, "{report}");
+    largest.extend(report.checks.into_iter().map(|check| (check.name, check.measured)));
+    for name in Operation::ALL.into_iter().flat_map(checks_of) {
+        assert!(
+            largest.get(*name).is_some_and(|shift| *shift > 0.1),
+            "no unit moved {name}: {largest:?}"
+        );
+    }
+}
+
+/// The accumulator receives each unit's own result, and would scale it down if it exceeded the clip norm.
+#[test]
+fn gradients_and_tree_counts_equal_the_accumulators_sum_of_single_units() {
+    const CLIP_NORM: f64 = 0.25;
+    for (model, unit_rows) in [(NETWORK, 1), (NETWORK, 3), (TREES, 1), (TREES, 3)] {
+        let (spec, mut rng) = (job("record", [model, COLUMNS]), audit_rng(1, 0));
+        let state = Plan::expected(&spec, &DECLARED, false).unwrap().initial_state(&spec.training);
+        let records: Vec<_> = (0..600).map(|_| Record::extreme(&spec.data, &mut rng)).collect();
+        let data = build_dataset(&spec.data, &records).unwrap();
+        let mut trainer =
+            trainers::make(TrainerKind::Reference, (&spec.model, &spec.data), &Assets::none())
+                .unwrap();
+        let mut sums = |rows: &[u32]| -> Vec<Vec<f64>> {
+            let lengths = vec![unit_rows as u32; rows.len() / unit_rows];
+            let (mut selected, mut features) = (SelectedUnits::default(), Vec::new());
+            selected.append(rows, (unit_rows > 1).then_some(&lengths[..]));
+            data.features(rows, &state.normalisation, &mut features);
+            let labels = data.labels(rows);
+            let batch = Batch::with_units(
+                Rows::new(&features, data.input_width()).unwrap(),
+                &labels,
+                &lengths,
+            )
+            .unwrap();
+            let of_batch =
+                trainer.clipped_gradient_sum(&state.parameters, &batch, CLIP_NORM).unwrap();
+            let of_table = trainer
+                .table_sum(&state.parameters, (&data, &state.normalisation), &selected, CLIP_NORM)
+                .unwrap();
+            let counts = trainer.table_counts(&data, &selected, CLIP_NORM).unwrap();
+            of_table
+                .into_iter()
+                .chain([of_batch])
+                .map(|clipped| clipped.sum)
+                .chain(counts)
+                .collect()
+        };
+        let rows: Vec<u32> = (0..600).collect();
+        let (whole, singles): (_, Vec<_>) =
+            (sums(&rows), rows.chunks(unit_rows).map(&mut sums).collect());
+        assert_eq!(whole.len(), if model == TREES { 3 } else { 1 });
+        for (path, fast) in whole.iter().enumerate() {
+            let mut sum = Accumulator::new(fast.len(), Bound::inclusive(CLIP_NORM));
+            singles.iter().for_each(|unit| sum.add(|out| out.add_all(&unit[path])));
+            assert!(fast.iter().any(|value| value.abs() > 1e-3), "{model} {path}");
+            for (fast, slow) in fast.iter().zip(sum.finish().values()) {
+                assert!((fast - slow).abs() < 1e-9, "{model} {unit_rows} {path}: {fast} {slow}");
+            }
+        }
+    }
+}
