@@ -10,7 +10,7 @@ use tributary_data::Dataset;
 use tributary_dp::Unit;
 use tributary_engine::engine::audit;
 use tributary_federation::error::SimulationError;
-use tributary_federation::trainers;
+use tributary_federation::trainers::{self, TrainerKind};
 use tributary_job::calibration::Statistic;
 use tributary_job::manifest::{MANIFEST_VERSION, Manifest, RosterEntry};
 use tributary_job::spec::{LabelSpec, ModelSpec, PrivacyMode};
@@ -286,11 +286,11 @@ pub(super) struct Node<'a> {
 
 impl<'a> Node<'a> {
     fn new(job: &'a Job, subject: &Subject, seed: u64) -> Result<Self, SimulationError> {
-        let trainer = trainers::make(
-            subject.trainer(),
-            (&job.spec().model, &job.spec().data),
-            &subject.assets,
-        )?;
+        // The audit's default trainer suits the probe model, but runs few text models.
+        let is_unsuited =
+            job.spec().data.text.is_some() && subject.trainer() == TrainerKind::Reference;
+        let kind = if is_unsuited { TrainerKind::Auto } else { subject.trainer() };
+        let trainer = trainers::make(kind, (&job.spec().model, &job.spec().data), &subject.assets)?;
         Ok(Self { job, trainer, seed })
     }
 

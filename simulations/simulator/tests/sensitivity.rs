@@ -108,7 +108,8 @@ fn no_unit_moves_any_kind_of_round_beyond_its_sensitivity() {
         return;
     }
     let subject =
-        Subject::new(&job("record", [NETWORK, COLUMNS]), &DECLARED, TrainerKind::Auto).unwrap();
+        Subject::new(&job("record", [NETWORK, COLUMNS]), &DECLARED, TrainerKind::Reference)
+            .unwrap();
     let mut jobs = vec![("agency", job("silo", [LOCAL, COLUMNS]))];
     for (name, settings) in [
         ("answers", [DECODER, ANSWERS]),

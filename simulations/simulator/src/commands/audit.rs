@@ -61,18 +61,29 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
     if is_built_in_job && args.mutant.is_none() {
         add_planted_analyses(&mut report, &mut progress)?;
     }
+    let mut own_model = None;
     if args.mutant.is_none() {
         let add_rounds = if is_built_in_job { add_calibration } else { add_own_rounds };
-        add_rounds(&mut report, &subject)?;
+        let added = add_rounds(&mut report, &subject);
+        // The other checks of a text job need neither its base's files nor a trainer program.
+        if subject.reads_texts() {
+            own_model = Some(added);
+        } else {
+            added?;
+        }
         if is_built_in_job || subject.reads_texts() {
             tributary_audit::add_scored_texts(&mut report)?;
         }
     }
     spinner.finish_and_clear();
-    if subject.reads_texts() {
-        eprintln!(
+    match own_model {
+        Some(Ok(())) => eprintln!(
             "note: the checks `rounds.*` ran the job's own model; noise and sampling were checked with a linear model"
-        );
+        ),
+        Some(Err(error)) => eprintln!(
+            "warning: the job's own model was NOT audited, only a linear model in its place: {error}"
+        ),
+        None => {}
     }
     let json = serde_json::to_string_pretty(&report)? + "\n";
     if args.output.is_json() {
