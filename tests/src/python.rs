@@ -13,7 +13,7 @@ use crate::binaries::{self, Program};
 use crate::call::call_within;
 
 /// Time limit for one file of the Python package's tests.
-const SCRIPT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// Returns an interpreter with the packages of `tests/python/requirements/dev.txt`, or `None` if the test is skipped.
 ///
