@@ -45,7 +45,7 @@ pub use model::label_scale::{LabelRange, LabelScale};
 pub use model::state::{ModelState, Normalisation};
 pub use plan::attempt::{AttemptKind, AttemptPlan, Summands};
 pub use plan::slot::{MAX_WAITING_QUERIES, Slot};
-pub use plan::{Operation, OperationPlan, Plan, PlanError};
+pub use plan::{Measurement, Operation, OperationPlan, Plan, PlanError};
 pub use release::{DeclaredCounts, EvaluationPoint, ModelSelection};
 pub use spec::schedule::Schedule;
 pub use spec::{JobSpec, card};

@@ -14,7 +14,7 @@ use tributary_federation::trainers::{self, TrainerKind};
 use tributary_job::calibration::Statistic;
 use tributary_job::manifest::{MANIFEST_VERSION, Manifest, RosterEntry};
 use tributary_job::spec::{LabelSpec, ModelSpec, PrivacyMode};
-use tributary_job::{Job, JobSpec, ModelState, OperationPlan, family};
+use tributary_job::{Job, JobSpec, Measurement, ModelState, OperationPlan, family};
 
 use super::mechanism::Seed;
 use super::records::{Record, norm, read_records};
@@ -265,15 +265,15 @@ fn tables(
 fn round_name(job: &Job, planned: &OperationPlan, state: &ModelState) -> String {
     let round = job.plan().schedule.training_rounds_in(state.completed);
     let measurement = job.plan().measurement(round, state);
-    match measurement.filter(|_| planned.operation.is_training()).map(|m| m.statistic) {
-        None if planned.centring.is_some_and(|centring| centring.is_measuring(state)) => {
-            "centring".to_owned()
-        }
+    match measurement.filter(|_| planned.operation.is_training()) {
         None => planned.operation.name().to_owned(),
-        Some(Statistic::Totals) => format!("{CALIBRATION}-totals"),
-        Some(Statistic::Slope) => format!("{CALIBRATION}-slope"),
-        Some(Statistic::Tails) => format!("{CALIBRATION}-tails"),
-        Some(Statistic::Residuals) => format!("{CALIBRATION}-residuals"),
+        Some(Measurement::Embeddings(_)) => "centring".to_owned(),
+        Some(Measurement::Scores(scores)) => match scores.statistic {
+            Statistic::Totals => format!("{CALIBRATION}-totals"),
+            Statistic::Slope => format!("{CALIBRATION}-slope"),
+            Statistic::Tails => format!("{CALIBRATION}-tails"),
+            Statistic::Residuals => format!("{CALIBRATION}-residuals"),
+        },
     }
 }
 

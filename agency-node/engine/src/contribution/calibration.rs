@@ -6,7 +6,7 @@
 
 use rand_core::RngCore as _;
 use tributary_job::Job;
-use tributary_job::calibration::Measurement;
+use tributary_job::calibration::ScoreStatistic;
 use tributary_job::spec::MAX_RECORDS_PER_PERSON;
 use tributary_training::scoring::calibration::CalibrationRound;
 
@@ -18,7 +18,7 @@ use super::{ContributionError, LocalSum, RoundInput};
 /// vector.
 pub(super) fn sum(
     input: &mut RoundInput<'_>,
-    (job, measurement): (&Job, Measurement),
+    (job, measurement): (&Job, ScoreStatistic),
     sample: &[u32],
     (chunks, sampled_rows): (&[UnitChunk], ComputedRows),
 ) -> Result<LocalSum, ContributionError> {

@@ -5,7 +5,7 @@ use rand_core::RngCore as _;
 use tributary_dp::sum::BoundedSum;
 use tributary_job::calibration::TAIL_LEN;
 use tributary_job::spec::{LocalSpec, OptimiserKind};
-use tributary_job::{JobSpec, OperationPlan, Plan};
+use tributary_job::{JobSpec, Measurement, OperationPlan, Plan};
 use tributary_training::local::{Correction, LocalTraining, Optimiser, Source, train_corrected};
 use tributary_training::{MICROBATCH, TrainerError};
 
@@ -35,14 +35,17 @@ impl Contribution for Training {
                     let mut keeps = |row| repair.keeps(data, row, input.rng);
                     chunks.iter_mut().for_each(|chunk| chunk.retain(&mut keeps));
                 }
-                let calibration_round = job.and_then(|(job, _)| {
+                let measurement = job.and_then(|(job, _)| {
                     Some((job, job.plan().measurement(input.round, input.state)?))
                 });
                 let sampled = chunks.iter().flat_map(|chunk| &chunk.rows);
                 let rows = ComputedRows::count(sampled, input.cached_rows);
-                match calibration_round {
-                    Some(round) => calibration::sum(input, round, &sample, (&chunks, rows)),
-                    None => {
+                match measurement {
+                    Some((job, Measurement::Scores(scores))) => {
+                        calibration::sum(input, (job, scores), &sample, (&chunks, rows))
+                    }
+                    // Embeddings stay in the trainer, which sums them as the gradients of a model of zeros.
+                    Some((_, Measurement::Embeddings(_))) | None => {
                         let mut sum = sum_chunks(operation, data, input.trainer, state, chunks)?;
                         if job.is_some_and(|(job, _)| job.plan().measures_tails()) {
                             sum.sum = sum.sum.padded_to(TAIL_LEN);
@@ -55,24 +58,18 @@ impl Contribution for Training {
     }
 
     fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
-        let content = match plan.calibration() {
-            _ if plan.measures_tails() => {
-                "; some rounds sum labels and prediction errors, to calibrate the model and to measure what clipping removes"
-            }
-            Some(_) => "; the last rounds sum labels and prediction errors to calibrate the model",
-            None if plan.sums_histograms() => {
-                "; the sum over all agencies holds exact histograms by leaf and column, which can show the \
-                 approximate feature values of a record that is alone in a leaf"
-            }
-            None => "",
-        };
-        let centring = operation
-            .centring
-            .map_or("", |_| "; the first rounds sum the embeddings, to centre them");
-        format!(
-            "one masked vector of {} numbers per training round, at most {} vectors in total{centring}{content}",
+        let vectors = format!(
+            "one masked vector of {} numbers per training round, at most {} vectors in total",
             operation.vector_len, operation.attempts
-        )
+        );
+        let mut clauses = plan.describe_measurements();
+        if clauses.is_empty() && plan.sums_histograms() {
+            clauses.push(
+                "the sum over all agencies holds exact histograms by leaf and column, which can show the \
+                 approximate feature values of a record that is alone in a leaf",
+            );
+        }
+        clauses.into_iter().fold(vectors, |text, clause| format!("{text}; {clause}"))
     }
 
     fn constant_time_rows(

@@ -7,8 +7,8 @@
 //! noise.
 
 use tributary_job::calibration::{
-    Adjustment, DERIVATIVE_GAIN, DERIVATIVE_WEIGHT, Measurement, NUMBER_RANGE, Response,
-    SLOPE_WEIGHT, Statistic, add_residual,
+    Adjustment, DERIVATIVE_GAIN, DERIVATIVE_WEIGHT, NUMBER_RANGE, Response, SLOPE_WEIGHT,
+    ScoreStatistic, Statistic, add_residual,
 };
 use tributary_job::sum::{Accumulator, Bound, BoundedSum};
 use tributary_job::{JobSpec, LabelScale, Normalisation};
@@ -33,13 +33,13 @@ pub struct CalibrationRound<'a> {
     /// The job.
     pub spec: &'a JobSpec,
     /// What the round sums.
-    pub measurement: Measurement,
+    pub measurement: ScoreStatistic,
     /// A person's total is divided by this number of rows, or by their own if it is larger.
     pub person_rows: f64,
 }
 
 impl CalibrationRound<'_> {
-    /// Returns the sum of the privacy units' vectors, each of which has [`Measurement::coordinates`] values and an L2 norm
+    /// Returns the sum of the privacy units' vectors, each of which has [`ScoreStatistic::coordinates`] values and an L2 norm
     /// of at most 1. `units` lists the row indices of each unit. A record whose score or label is not finite
     /// contributes zeros.
     ///
@@ -88,7 +88,7 @@ impl CalibrationRound<'_> {
 
     /// Returns the factor on each record's residual, total and derivative.
     fn residual_factor(&self, normalisation: &Normalisation) -> f64 {
-        let Measurement { statistic, residual_factor, .. } = self.measurement;
+        let ScoreStatistic { statistic, residual_factor, .. } = self.measurement;
         let scale = LabelScale::from_data(&self.spec.data, normalisation);
         let mean =
             scale.and_then(|scale| scale.balanced_mean()).filter(|_| statistic != Statistic::Tails);

@@ -59,9 +59,9 @@ pub enum Statistic {
     Tails,
 }
 
-/// What a training round sums instead of gradients.
+/// What a calibration or tail round computes from each record's scores and label.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Measurement {
+pub struct ScoreStatistic {
     /// The type of response that the model's scores predict.
     pub response: Response,
     /// The statistic that the round sums.
@@ -73,7 +73,7 @@ pub struct Measurement {
     pub residual_factor: f64,
 }
 
-impl Measurement {
+impl ScoreStatistic {
     pub(crate) fn new(
         calibration: Option<&Calibration>,
         tails: Option<&TailRounds>,

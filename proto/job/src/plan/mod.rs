@@ -6,6 +6,7 @@
 
 pub(crate) mod attempt;
 mod learning;
+mod measurement;
 mod operation;
 pub mod row_counts;
 pub(crate) mod slot;
@@ -15,12 +16,13 @@ use tributary_dp::{DpError, Epsilon, JobPrivacy};
 use tributary_ledger::canonical_json;
 use tributary_secagg::{Digest, ParameterError, Thresholds};
 
+pub use measurement::Measurement;
 pub use operation::OperationPlan;
 
 pub use crate::family::layout::MAX_PARAMETERS;
 pub use crate::operation::Operation;
 
-use crate::calibration::{Calibration, MeanCheck, Measurement, TailRounds};
+use crate::calibration::{Calibration, MeanCheck, TailRounds};
 use crate::evaluation::SelectionRules;
 use crate::fairness::Gate;
 use crate::family::layout::ParameterLayout;
@@ -124,19 +126,6 @@ impl Plan {
     #[must_use]
     pub fn calibration(&self) -> Option<&Calibration> {
         self.calibration.as_ref()
-    }
-
-    /// Returns what a training round (counted from 0) that starts from `state` sums instead of gradients; `None` for an
-    /// ordinary round.
-    #[must_use]
-    pub fn measurement(&self, training_round: u32, state: &ModelState) -> Option<Measurement> {
-        Measurement::new(self.calibration(), self.tail_rounds.as_ref(), training_round, state)
-    }
-
-    /// Whether some training rounds measure the tails of the label's residuals.
-    #[must_use]
-    pub fn measures_tails(&self) -> bool {
-        self.tail_rounds.is_some()
     }
 
     /// Returns whether the model in this state predicts means; `None` before its tail rounds, or if the question does not

@@ -21,9 +21,7 @@ impl OperationKind for Training {
     }
 
     fn state_access(&self, plan: &Plan) -> StateAccess {
-        let measures =
-            plan.calibration.is_some() || plan.measures_tails() || plan.main.centring.is_some();
-        if plan.forest_grower.is_some() || measures {
+        if plan.forest_grower.is_some() || plan.has_measurements() {
             StateAccess::Whole
         } else {
             StateAccess::Coordinates
@@ -34,17 +32,10 @@ impl OperationKind for Training {
         let Round { plan, spec, operation, state, sum, survivors } = *round;
         let training_round = plan.schedule.training_rounds_in(state.completed);
         if let Some(measurement) = plan.measurement(training_round, state) {
-            let (clip_norm, used_len) = (operation.clip_norm(), measurement.coordinates());
-            let divisor = operation.scale() * clip_norm;
-            let sums: Vec<f64> = sum.iter().take(used_len).map(|v| *v as f64 / divisor).collect();
-            let noise = operation.noise_in_units(survivors) / clip_norm;
-            if let Some(tails) = plan.tail_rounds.as_ref().filter(|t| t.contains(training_round)) {
-                tails.apply(training_round, &sums, noise, plan.forest_grower.as_ref(), next);
-            } else if let Some(calibration) = plan.calibration() {
-                calibration.apply(training_round, &sums, noise, next);
-            }
-            next.completed += 1;
-            return;
+            let divisor = operation.scale() * operation.clip_norm();
+            let sum = sum.iter().map(|value| *value as f64 / divisor);
+            let noise = operation.noise_in_units(survivors) / operation.clip_norm();
+            return measurement.apply(plan, training_round, sum, noise, next);
         }
         if let Some(grower) = &plan.forest_grower {
             let scale = operation.scale_at(state);
@@ -73,7 +64,7 @@ impl OperationKind for Training {
             return;
         }
         if let Some(centring) = &operation.centring {
-            return apply_with_centring(round, centring, next);
+            return apply_centred_gradient(round, centring, next);
         }
         let sum = sum.iter().copied();
         step(round, sum.clone(), unrotate(round, sum).as_deref(), next);
@@ -81,17 +72,10 @@ impl OperationKind for Training {
     }
 }
 
-/// Applies a centring round, or a later round's gradient of the centred parameters.
-fn apply_with_centring(round: &Round<'_>, centring: &Centring, next: &mut ModelState) {
-    let Round { operation, state, sum, survivors, .. } = *round;
+/// Applies a gradient that the agencies took for the centred parameters.
+fn apply_centred_gradient(round: &Round<'_>, centring: &Centring, next: &mut ModelState) {
+    let Round { state, sum, .. } = *round;
     let mut values: Vec<f64> = sum.iter().map(|v| *v as f64).collect();
-    if centring.is_measuring(state) {
-        let clip_norm = operation.clip_norm();
-        values.iter_mut().for_each(|value| *value /= operation.scale() * clip_norm);
-        centring.accumulate(&values, operation.noise_in_units(survivors) / clip_norm, next);
-        next.completed += 1;
-        return;
-    }
     if let Some(centre) = centring.centre(state) {
         centre.uncentre_step(&mut values);
     }
