@@ -1,7 +1,7 @@
 //! Fits with splines: against R without noise, and against the fit without noise.
 
 use super::*;
-use crate::linear_algebra::dot;
+use crate::linear_algebra::{Matrix, dot};
 
 /// The noise of a round at an epsilon of 1.
 const NOISE: f64 = 17.0;
@@ -27,14 +27,31 @@ fn knots(fit: &Fit) -> Vec<f64> {
     fit.splines[0].spline.knots().unwrap()
 }
 
+fn terms_at(predictor: &Predictor, x: f64) -> Vec<f64> {
+    let value = |factor: &Factor| predictor.factor(*factor, &[0.0, x], 0).unwrap();
+    predictor.terms().iter().map(|term| term.iter().map(value).product()).collect()
+}
+
+/// Returns the inverse Fisher information of a Poisson fit to rows with equal exposures.
+fn poisson_covariance(model: &Regression, context: &Context, fit: &Fit, rows: &[Row]) -> Matrix {
+    let predictor = Predictor::new(&model.with_knots(&fit.splines), context).unwrap();
+    let values: Vec<f64> = fit.terms.iter().map(|term| term.value).collect();
+    let mut information = Matrix::diagonal(values.len(), 0.0);
+    for row in rows {
+        let terms = terms_at(&predictor, row[1]);
+        let products = Matrix::from_fn(terms.len(), |a, b| terms[a] * terms[b]);
+        information = information.plus(libm::exp(dot(&terms, &values)), &products);
+    }
+    // The intercept's information is the sum of the fitted means, which equals the number of events.
+    let exposure = rows.iter().map(|row| row[0]).sum::<f64>() / information[(0, 0)];
+    information.map_eigenvalues(|value| 1.0 / (exposure * value))
+}
+
 /// Returns the curve's change between two values of `x`, and its standard error.
 fn change(model: &Regression, context: &Context, fit: &Fit, [from, to]: [f64; 2]) -> (f64, f64) {
     let predictor = Predictor::new(&model.with_knots(&fit.splines), context).unwrap();
-    let at = |term: &[Factor], x: f64| -> f64 {
-        term.iter().map(|factor| predictor.factor(*factor, &[0.0, x], 0).unwrap()).product()
-    };
-    let weights: Vec<f64> =
-        predictor.terms().iter().map(|term| at(term, to) - at(term, from)).collect();
+    let [from, to] = [from, to].map(|x| terms_at(&predictor, x));
+    let weights: Vec<f64> = to.iter().zip(from).map(|(to, from)| to - from).collect();
     let values: Vec<f64> = fit.terms.iter().map(|term| term.value).collect();
     (dot(&weights, &values), dot(&weights, &fit.covariance.apply(&weights)).sqrt())
 }
@@ -103,11 +120,14 @@ fn a_noisy_curve_agrees_with_the_exact_one_in_every_family() {
         let noisy = fit_noisily(&model, &context, &rows, &mut random);
         assert_near(&knots(&noisy), &[-1.645, -0.385, 0.385, 1.645], 0.25);
         assert!(noisy.terms.iter().all(|term| term.withheld.is_none()), "{family:?}");
-        let exact = fit_exactly(&model.with_knots(&noisy.splines), &rows, 1).unwrap();
+        let mut exact = fit_exactly(&model.with_knots(&noisy.splines), &rows, 1).unwrap();
         // The input is normal, so there is no long tail to allow for, although a rate rises steeply towards wide bounds.
         assert!(noisy.terms.iter().all(|term| term.bias.is_none()), "{family:?}");
-        // A rate needs a larger clip norm. Its noise alone triples the band, even where the bounds leave no room for a tail.
-        let max_width = if matches!(family, Family::Poisson | Family::Cox) { 5.0 } else { 2.5 };
+        if family == Family::Poisson {
+            // Counts of 0 or 1 are underdispersed, which narrows the exact sandwich band. A noisy fit assumes a dispersion
+            // of at least 1, so it is compared with the exact band at that dispersion.
+            exact.covariance = poisson_covariance(&model, &context, &exact, &rows);
+        }
         for x in [-2.0, -1.0, 1.0, 2.0] {
             let [(found, error), (expected, exact_error)] =
                 [&noisy, &exact].map(|fit| change(&model, &context, fit, [0.0, x]));
@@ -116,7 +136,7 @@ fn a_noisy_curve_agrees_with_the_exact_one_in_every_family() {
                 "{family:?} at {x}: {found}, {expected}, {error}"
             );
             assert!(
-                (1.0..max_width).contains(&(error / exact_error)),
+                (1.0..2.5).contains(&(error / exact_error)),
                 "{family:?} at {x}: {error}, {exact_error}"
             );
         }
