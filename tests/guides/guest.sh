@@ -36,6 +36,8 @@ start_desk() {
 
 desk_listens() { : > /dev/tcp/127.0.0.1/8445; }
 
+copied_bytes() { sudo du -sb /srv/tributary-ledger | cut -f1; }
+
 first_boot() {
   sudo apt-get install -qq /test/*.deb
   sudo install -d -o "$USER" /srv/data
@@ -45,6 +47,7 @@ first_boot() {
   # Both guides keep their backups in the same folder.
   sudo rm -r /srv/backup
   administer_aggregator
+  as_root follow agency operations/back-up-node.md "Copy the ledger" 1
   start_desk
   eventually desk_listens
   sudo systemctl reload aggregator agency-node
@@ -55,7 +58,9 @@ second_boot() {
   start_other_agencies
   # `doctor` rightly fails now, because the desk has no identity provider.
   eventually prints 'a default query is accepted' tributary node doctor
+  local copied; copied=$(copied_bytes)
   ask lung
+  (($(copied_bytes) > copied)) || fail "the service has not copied its charge"
   check_units
   eventually desk_listens
 

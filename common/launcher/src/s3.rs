@@ -28,9 +28,11 @@ pub struct S3 {
 }
 
 impl S3 {
-    /// The server's only access key.
+    /// The access key that may read, write and list objects.
     pub const KEY: &str = "tributary-test";
-    /// The secret of the access key.
+    /// The access key that may also create and configure buckets.
+    pub const ADMIN_KEY: &str = "tributary-admin";
+    /// The secret of both access keys.
     pub const SECRET: &str = "only-for-this-server";
 
     /// Starts a server if `weed` is on the `PATH` or, during `cargo xtask test --all`, in `target/tools/bin`. Otherwise
@@ -72,7 +74,12 @@ impl S3 {
         let mut server = Self { process: None, folder, ports };
         let credentials = [json!({"accessKey": Self::KEY, "secretKey": Self::SECRET})];
         let identity = json!({"name": "test", "credentials": credentials, "actions": ["Read", "Write", "List"]});
-        fs::write(server.folder.join("s3.json"), json!({"identities": [identity]}).to_string())?;
+        let credentials = [json!({"accessKey": Self::ADMIN_KEY, "secretKey": Self::SECRET})];
+        let admin = json!({"name": "admin", "credentials": credentials, "actions": ["Admin"]});
+        fs::write(
+            server.folder.join("s3.json"),
+            json!({"identities": [identity, admin]}).to_string(),
+        )?;
         let mut command = Command::new(program);
         command.current_dir(&server.folder).args(
             "-logtostderr server -dir=. -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.peers=none \

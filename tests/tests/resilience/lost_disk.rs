@@ -5,8 +5,12 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
+use std::process::Command;
 
 use serde_json::Value;
+use tributary_launcher::S3;
+use tributary_tests::call::call;
+use tributary_tests::root;
 
 use crate::identity::remedies::ThreeAgencies;
 
@@ -186,12 +190,32 @@ fn mock_bucket() -> String {
 
 #[test]
 fn copy_in_a_bucket_starts_beside_a_running_daemon_and_restores_every_charge() {
+    assert_bucket_restores_every_charge(&mock_bucket());
+}
+
+#[test]
+#[ignore = "slow: it needs an S3 server"]
+fn copy_in_a_real_bucket_with_object_lock_restores_every_charge() {
+    let Some(server) = S3::start().unwrap() else { return };
+    let script = |action: &str| {
+        let mut command = Command::new("bash");
+        command.arg(root().join("tests/guides/object_lock.sh")).args([action, &server.endpoint()]);
+        call(command.arg(format!("{}:{}", S3::ADMIN_KEY, S3::SECRET))).ok()
+    };
+    script("create");
+    assert_bucket_restores_every_charge(&server.endpoint());
+    assert_eq!(script("delete"), "403");
+}
+
+/// Loses a node whose copy is in the bucket `ledgers` of this server.
+fn assert_bucket_restores_every_charge(endpoint: &str) {
     let federation = ThreeAgencies::new("");
     let run = |line: &str| federation.fixture.run(line);
-    run("umask 077; printf 'aws_access_key_id = k\\naws_secret_access_key = s\\n' > key").ok();
+    let key = format!("aws_access_key_id = {}\naws_secret_access_key = {}", S3::KEY, S3::SECRET);
+    run(&format!("umask 077; echo '{key}' > key")).ok();
     run("tributary node backup create --with-keys --out backup.tar --data-dir a").ok();
     let [a, _b, _c] = ["a", "b", "c"].map(|agency| federation.start(agency));
-    let bucket = format!("s3://ledgers/a --credentials-file key --endpoint {}", mock_bucket());
+    let bucket = format!("s3://ledgers/a --credentials-file key --endpoint {endpoint}");
     run(&format!("tributary node budget copy {bucket} --data-dir a")).ok();
     ask(&federation, 1);
     drop(a);
