@@ -387,6 +387,29 @@ fn no_privacy_unit_moves_the_vector_by_more_than_the_sensitivity() {
 }
 
 #[test]
+fn an_analysis_account_equals_the_accumulators_sum_of_single_units() {
+    use tributary_job::sum::{Accumulator, Bound};
+    let near = |(a, b): (&f64, &f64)| (a - b).abs() < 1e-6;
+    for (seed, records) in (1..40).flat_map(|seed| [None, Some(3)].map(|r| (seed, r))) {
+        let mut rows = random_rows(seed);
+        rows.sort_by_key(|row| row[0]);
+        for spec in analyses(records, 1.0) {
+            // Every table ends with the same malformed row.
+            let malformed = run_analysis(&spec, &[]).1;
+            let vector = |rows: &[Cells]| -> Vec<f64> {
+                run_analysis(&spec, rows).1.iter().zip(&malformed).map(|(a, b)| a - b).collect()
+            };
+            let mut total = Accumulator::new(malformed.len(), Bound::inclusive(WEIGHT));
+            for unit in rows.chunk_by(|a, b| records.is_some() && a[0] == b[0]) {
+                total.add(|out| out.add_all(&vector(unit)));
+            }
+            let (expected, found) = (total.finish().into_values(), vector(&rows));
+            assert!(expected.iter().zip(&found).all(near), "{seed}: {expected:?}, {found:?}");
+        }
+    }
+}
+
+#[test]
 fn shares_stay_within_the_budget_on_coarse_grids() {
     for (steps, changes) in
         (0..40_i64).flat_map(|steps| (1..=64).map(move |changes| (steps, changes)))
