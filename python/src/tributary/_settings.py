@@ -29,6 +29,18 @@ SHORTCUTS = {
 MAPS = ("data.label.class_weights", "tables.columns")
 
 
+def take_shortcuts(arguments: dict[str, Any]) -> dict[str, Any]:
+    """Removes the shortcuts from keyword arguments, and returns the settings that they stand for."""
+    settings = {key: arguments.pop(name, None) for name, key in SHORTCUTS.items()}
+    return {key: value for key, value in settings.items() if value is not None}
+
+
+def with_rounds(settings: Mapping[str, Any], run_options: Mapping[str, Any]) -> dict[str, Any]:
+    """Adds the run's option ``rounds`` to the settings, so that the job file is the job that runs."""
+    rounds = run_options.get("rounds")
+    return {**settings} if rounds is None else {**settings, "training.rounds": rounds}
+
+
 def flatten(settings: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
     """Nested dictionaries as pairs of a dotted key and a value."""
     for name, value in settings.items():

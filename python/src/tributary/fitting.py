@@ -239,15 +239,12 @@ def fit(
     more = _names.with_own_names(more)
     if family is None and duration is None and more.get("hidden") is not None:
         family = "mlp"
-    shortcuts = {key: more.pop(name, None) for name, key in _settings.SHORTCUTS.items()}
     changes = {
         **_training.seed_settings(random_state if seed is None else seed),
-        **{key: value for key, value in shortcuts.items() if value is not None},
+        **_settings.take_shortcuts(more),
         **_weights(given, class_weight),
         **dict(_settings.flatten(settings or {})),
     }
-    if more.get("rounds") is not None:
-        changes["training.rounds"] = more["rounds"]
     choices = {"keep": keep, "ignore": ignore, "category": category, "number": number}
     options = {
         **given.roles,
@@ -258,7 +255,7 @@ def fit(
     }
     folder = _scenario.folder(out)
     decisions = _training.draft(given.file(folder / GIVEN / "table.csv", encoding), folder / GIVEN, epsilon, options)
-    _settings.apply(folder / GIVEN, changes)
+    _settings.apply(folder / GIVEN, _settings.with_rounds(changes, more))
     decisions += given.numeral_decisions(options)
     decisions = [{**each, "option": each["option"] and as_argument(each["option"])} for each in decisions]
     _show(decisions)

@@ -160,10 +160,10 @@ def tune(
     Raises:
         SimulationError: If the simulator fails.
     """
-    shortcuts = {key: more.pop(name, None) for name, key in _settings.SHORTCUTS.items()}
     changes = {
         **_training.seed_settings(seed),
-        **{key: value for key, value in {**shortcuts, "model.lora.rank": rank}.items() if value is not None},
+        **_settings.take_shortcuts(more),
+        **({} if rank is None else {"model.lora.rank": rank}),
         **dict(_settings.flatten(settings or {})),
     }
     folder = _scenario.folder(out)
@@ -177,7 +177,7 @@ def tune(
     is_classifier = _settings.has_setting((folder / GIVEN / "job.toml").read_text(encoding="utf-8"), "data.label")
     if is_classifier and rank is not None and "model.lora.layers" not in changes:
         raise TypeError('a frozen encoder has no adapters: remove rank, or add settings={"model.lora.layers": 1}')
-    _settings.apply(folder / GIVEN, changes)
+    _settings.apply(folder / GIVEN, _settings.with_rounds(changes, more))
     for decision in decisions:
         text = decision["text"] + (f" [{as_argument(decision['option'])}]" if decision["option"] else "")
         if decision["warning"]:
