@@ -19,6 +19,7 @@ jobs:
         part:
           - oracles
           - web
+          - tuning
           - transformers
           - packages
           - installation

@@ -31,11 +31,17 @@ fn exported_networks_compute_what_pytorch_computes() {
 #[test]
 #[ignore = "slow: it needs PyTorch"]
 fn the_transformers_trainer_agrees_with_peft() {
-    run(&["test_transformers_trainer.py"]);
+    run(&["tuning/test_transformers_trainer.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn gradients_agree_in_batches_and_with_64_bit_floats() {
+    run(&["tuning/test_gradients.py"]);
 }
 
 #[test]
 #[ignore = "slow: it needs PyTorch"]
 fn tuned_models_agree_with_transformers() {
-    run(&["test_tuning.py"]);
+    run(&["tuning/test_tuning.py"]);
 }

@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::num::NonZeroUsize;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -32,6 +33,15 @@ use crate::hugging_face::python;
 use crate::pretrained::{TOKENS, files_in, pretrained_model, run_pretrained_script};
 
 const CONTEXT: usize = 20;
+
+/// Everything that the stored test models depend on.
+const MODEL_SOURCES: [&str; 5] = [
+    env!("CARGO_MANIFEST_DIR"),
+    include_str!("pretrained.py"),
+    include_str!("second_trainer.py"),
+    include_str!("../../../python/src/tributary/transformers_trainer/architecture.py"),
+    include_str!("../../../tests/python/requirements/torch.txt"),
+];
 
 /// An edit that makes the request for opening a model invalid.
 type Change<'a> = &'a dyn Fn(&mut AdapterRequest);
@@ -67,20 +77,34 @@ fn fixture() -> Option<&'static Fixture> {
     let make = || {
         let python = python()?;
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("second-trainer");
-        let _ = std::fs::remove_dir_all(&folder);
-        std::fs::create_dir_all(&folder).unwrap();
-        let launcher = format!(
-            "#!/bin/sh\nPYTHONPATH='{}' exec '{}' -m tributary.transformers_trainer\n",
-            python_package_dir().display(),
-            python.display()
-        );
-        std::fs::write(folder.join("trainer"), launcher).unwrap();
-        std::fs::set_permissions(folder.join("trainer"), PermissionsExt::from_mode(0o755)).unwrap();
-        run_pretrained_script(&python, "make", &folder);
-        let architectures = run_script(&python, "make", &folder);
+        // Each slow test has a process of its own. The first one makes the models for all.
+        let lock = std::fs::File::create(folder.with_extension("lock")).unwrap();
+        lock.lock().unwrap();
+        let mut sources = DefaultHasher::new();
+        MODEL_SOURCES.hash(&mut sources);
+        let record = folder.join(format!("architectures-{:x}.json", sources.finish()));
+        if !record.exists() {
+            std::fs::write(&record, make_models(&python, &folder).to_string()).unwrap();
+        }
+        let architectures = serde_json::from_slice(&std::fs::read(record).unwrap()).unwrap();
         Some(Fixture { python, folder, architectures })
     };
     FIXTURE.get_or_init(make).as_ref()
+}
+
+/// Replaces `folder` with the models and the trainer's launcher, and returns the models' architectures.
+fn make_models(python: &Path, folder: &Path) -> Value {
+    let _ = std::fs::remove_dir_all(folder);
+    std::fs::create_dir_all(folder).unwrap();
+    let launcher = format!(
+        "#!/bin/sh\nPYTHONPATH='{}' exec '{}' -m tributary.transformers_trainer\n",
+        python_package_dir().display(),
+        python.display()
+    );
+    std::fs::write(folder.join("trainer"), launcher).unwrap();
+    std::fs::set_permissions(folder.join("trainer"), PermissionsExt::from_mode(0o755)).unwrap();
+    run_pretrained_script(python, "make", folder);
+    run_script(python, "make", folder)
 }
 
 impl Fixture {
@@ -280,6 +304,15 @@ fn every_listed_model_type_has_the_gradient_that_peft_computes_from_the_released
             without_checkpointing, with_checkpointing,
             "{name}: gradient checkpointing must give bit-identical results"
         );
+        if architecture["task"] == "causal" {
+            let mut network = fixture.network(name, &job, &Compute::default());
+            network.adapters.as_mut().unwrap().may_batch = true;
+            let mut batched = RemoteTrainer::open_network(process.clone(), network).unwrap();
+            let error = relative_error(&clipped_sum(&mut batched, &job, 1e9), &with_checkpointing);
+            assert!(error < 1e-4, "{name} in batches: {error}");
+            // Batches round differently. Granite gets none, because it scales its logits.
+            assert_eq!(error == 0.0, name == "granite", "{name} in batches: {error}");
+        }
         let (layout, (rows, labels), parameters) =
             (layout(&job), records(&job.1), parameters(&job));
         let (model, data) = job;
@@ -293,6 +326,7 @@ fn every_listed_model_type_has_the_gradient_that_peft_computes_from_the_released
             normalisation,
         };
         let adapters = fixture.folder.join(name).join("adapters");
+        let _ = std::fs::remove_dir_all(&adapters);
         std::fs::create_dir(&adapters).unwrap();
         let path = adapters.join("model.safetensors");
         write_model(&path, &layout, &parameters, &description.to_metadata().unwrap()).unwrap();
@@ -362,10 +396,8 @@ impl Trainer for ShiftedTrainer {
 fn the_conformance_suite_holds() {
     let Some(fixture) = fixture() else { return };
     let process = fixture.process(Compute::default());
-    // The suite computes on the order of 100,000 gradients, which takes a quarter of an hour or more with adapters. By
-    // default, only the head is trained (0 adapted layers); `TRIBUTARY_ALL` adds a run with 1 adapted layer.
-    let with_adapters = std::env::var_os("TRIBUTARY_ALL").map(|_| 1);
-    for layers in std::iter::once(0).chain(with_adapters) {
+    // With 0 adapted layers, only the head is trained.
+    for layers in [0, 1] {
         let job = fixture.job("beit", Some(layers));
         let network = fixture.network("beit", &job, &Compute::default());
         let make = |_: &ModelSpec, _, _| -> Box<dyn Trainer> {
@@ -373,7 +405,7 @@ fn the_conformance_suite_holds() {
                 RemoteTrainer::open_network(process.clone(), network.clone()).unwrap(),
             ))
         };
-        tributary_conformance::suite_without_oracle(
+        tributary_conformance::suite_without_batches(
             &make,
             &[(job.0.clone(), network.inputs, network.outputs)],
         );

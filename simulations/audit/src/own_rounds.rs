@@ -290,7 +290,8 @@ impl<'a> Node<'a> {
         let is_unsuited =
             job.spec().data.text.is_some() && subject.trainer() == TrainerKind::Reference;
         let kind = if is_unsuited { TrainerKind::Auto } else { subject.trainer() };
-        let trainer = trainers::make(kind, (&job.spec().model, &job.spec().data), &subject.assets)?;
+        let trainer =
+            trainers::make_as_node(kind, (&job.spec().model, &job.spec().data), &subject.assets)?;
         Ok(Self { job, trainer, seed })
     }
 

@@ -74,6 +74,12 @@ pub fn configure(compute: Compute) -> Result<(), String> {
     Ok(())
 }
 
+/// Ends the trainer processes that no trainer uses any more. The operating system credits a process's processor time to
+/// its parent only if the parent has waited for it.
+pub fn stop() {
+    PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner).take();
+}
+
 /// Returns, as text, the compute settings that can change a floating-point result, even if only in its last bit.
 pub(crate) fn compute_fingerprint() -> String {
     let programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -159,7 +165,19 @@ pub fn make(
     assets: &Assets,
 ) -> Result<Box<dyn Trainer>, SimulationError> {
     // Agencies run in parallel, with one thread each.
-    make_with(kind, model, &Compute::default(), assets).map_err(SimulationError::Trainer)
+    make_with(kind, model, &Compute::default(), assets, true).map_err(SimulationError::Trainer)
+}
+
+/// Like [`make`], but the trainer keeps records apart exactly as a node's does.
+///
+/// # Errors
+/// As [`make`].
+pub fn make_as_node(
+    kind: TrainerKind,
+    model: (&ModelSpec, &DataSpec),
+    assets: &Assets,
+) -> Result<Box<dyn Trainer>, SimulationError> {
+    make_with(kind, model, &Compute::default(), assets, false).map_err(SimulationError::Trainer)
 }
 
 fn make_with(
@@ -167,6 +185,7 @@ fn make_with(
     model: (&ModelSpec, &DataSpec),
     compute: &Compute,
     assets: &Assets,
+    may_batch: bool,
 ) -> Result<Box<dyn Trainer>, String> {
     let machine = model.0.base_files().map(|_| machine(kind));
     let Some(machine) = machine.filter(|machine| machine.uses_transformers(model, None)) else {
@@ -174,7 +193,10 @@ fn make_with(
             program(Library::Libtorch, assets.folder())
         });
     };
-    let network = transformers::network(model, &machine.compute, assets, None)?;
+    let mut network = transformers::network(model, &machine.compute, assets, None)?;
+    if let Some(request) = &mut network.adapters {
+        request.may_batch = may_batch && machine.compute.microbatch != Some(NonZeroUsize::MIN);
+    }
     let trainer = RemoteTrainer::open_network(program(TRANSFORMERS, assets.folder()), network);
     Ok(Box::new(trainer.map_err(|error| error.to_string())?))
 }
@@ -189,7 +211,7 @@ pub fn make_multithreaded(
     assets: &Assets,
 ) -> Result<Box<dyn Trainer>, SimulationError> {
     let compute = Compute { threads: cores(), ..Compute::default() };
-    make_with(kind, model, &compute, assets).map_err(SimulationError::Trainer)
+    make_with(kind, model, &compute, assets, true).map_err(SimulationError::Trainer)
 }
 
 /// Returns whether the trainer program was built, so that tests can be skipped without it.

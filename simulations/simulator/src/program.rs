@@ -38,7 +38,9 @@ fn run_with_logs(command: impl FnOnce() -> anyhow::Result<()>) -> ExitCode {
     tributary_process::exit_on_closed_pipe();
     let filter = EnvFilter::try_from_env("SIMULATE_LOG").unwrap_or_else(|_| EnvFilter::new("warn"));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
-    match command() {
+    let outcome = command();
+    tributary_federation::trainers::stop();
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {}", format_error_chain(error.as_ref()));

@@ -44,6 +44,10 @@ pub struct AdapterRequest {
     pub tokenization: Option<Tokenization>,
     /// Whether each transformer block's activations are recomputed in the backward pass to save memory.
     pub checkpointing: bool,
+    /// Whether the trainer may compute several records together. A record's rounding errors then depend on the others,
+    /// which the sensitivity does not allow for, so only simulations set this.
+    #[serde(default)]
+    pub may_batch: bool,
     /// The estimated device memory use in bytes. The trainer refuses a GPU with less free memory.
     pub device_bytes: u64,
     /// Maximum size in bytes of the cache of the frozen base model's outputs.

@@ -88,6 +88,7 @@ pub fn network(
         embedding_norm: model.embedding_norm(),
         tokenization: data.text.as_ref().and_then(|text| text.tokenization),
         checkpointing: footprint.checkpointing,
+        may_batch: false,
         device_bytes: footprint.total_bytes(),
         cache_bytes: MAX_CACHE_BYTES,
     };

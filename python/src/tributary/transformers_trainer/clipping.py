@@ -33,10 +33,9 @@ def clipped_sum(isolated: IsolatedTask, units: Iterable[Iterable[Record]], clip_
     task = isolated.task
     result = ClippedSum(torch.zeros_like(task.model.values, dtype=torch.float64))
     slack = 1 + NORM_SLACK + UNIT_ROUNDOFF * len(result.total)
-    for unit in units:
+    for gradients in isolated.unit_gradients(units):
         own, is_valid = torch.zeros_like(result.total), True
-        for record in unit:
-            gradient = isolated.compute(task.gradient, *record)
+        for gradient in gradients:
             is_valid = is_valid and gradient is not None
             if gradient is not None:
                 own += gradient

@@ -9,12 +9,13 @@ from __future__ import annotations
 import itertools
 import operator
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Protocol, TypeVar
 
 import torch
 
 from .adapted_model import AdaptedModel
+from .attention import selecting_kernels
 from .protocol import Refusal
 
 #: How PyTorch and CUDA's libraries say that memory ran out, when they do not raise ``torch.OutOfMemoryError``.
@@ -68,6 +69,11 @@ class IsolatedTask:
     def __init__(self, task: Task) -> None:
         self.task, self._state = task, ModelState(task.model.base)
 
+    def unit_gradients(self, units: Iterable[Iterable[Record]]) -> Iterator[Iterable[torch.Tensor | None]]:
+        """The gradients of each unit's records. One unit must be read to its end before the next."""
+        for unit in units:
+            yield (self.compute(self.task.gradient, *record) for record in unit)
+
     def compute(self, function: Callable[..., Result], *arguments: Any) -> Result | None:
         """One record's result, or ``None`` if the model fails on it. Raising would reveal that the record exists."""
         try:
@@ -89,6 +95,11 @@ class IsolatedTask:
             return function(*arguments)
         finally:
             self._state.restore()
+
+    def select_kernels(self) -> None:
+        """Chooses each attention layer's kernel from a synthetic record."""
+        with selecting_kernels():
+            self._finite_gradient(self.task.made_up_records()[0])
 
     def check_independence(self, report_progress: Callable[[], None]) -> None:
         """Refuses a model whose gradients still depend on earlier records or on chance, or that does not fit into memory."""

@@ -18,6 +18,9 @@ PADDING = -1.0
 #: The number of token positions whose logits are held as 32-bit floats at a time.
 POSITIONS_AT_ONCE = 128
 
+#: A record's summed cross-entropy in nats, its number of learned tokens, and how many of them were the most probable.
+Losses = tuple[float, float, float]
+
 
 def read_tokens(row: torch.Tensor, vocabulary: int) -> tuple[torch.Tensor, torch.Tensor] | None:
     """A row's tokens, and which of them are learned; ``None`` if it holds anything else than tokens and then padding."""
@@ -76,8 +79,8 @@ class LanguageTask:
             out.copy_(probabilities.div_(self.context))
         return self.model.gradient(logits, by_logits)
 
-    def losses(self, row: torch.Tensor) -> tuple[float, float, float]:
-        """The summed cross-entropy in nats, the number of learned tokens, and how many of them were the most probable."""
+    def losses(self, row: torch.Tensor) -> Losses:
+        """A record's losses, which are zeros for a bad row."""
         record = read_tokens(row, self.vocabulary)
         if record is None or not self._has_targets(record[1]):
             return 0.0, 0.0, 0.0

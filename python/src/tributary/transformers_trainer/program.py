@@ -18,7 +18,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from . import sandbox
+from . import descriptions, sandbox
 from .protocol import VERSION, Channel, Refusal
 
 NAME = "tributary-transformers-trainer"
@@ -78,13 +78,7 @@ def require_packages(names: list[str]) -> None:
 def _describe(has_labels: bool) -> int:
     text = sys.stdin.read()
     require_packages(PACKAGES)
-    from . import architecture
-
-    # Libraries may print, and standard output is for the result alone.
-    with contextlib.redirect_stdout(sys.stderr):
-        config = architecture.read_config(text)
-        described = architecture.describe(config, architecture.choose_task(config, has_labels))
-    print(json.dumps(described))
+    print(json.dumps(descriptions.describe(text, has_labels)))
     return 0
 
 

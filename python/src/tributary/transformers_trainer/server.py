@@ -14,6 +14,7 @@ import torch
 
 from .adapted_model import AdaptedModel, load_base
 from .architecture import one_line
+from .batching import BatchedTask, with_batches
 from .classification import ClassificationTask
 from .clipping import clipped_sum
 from .device import Device
@@ -81,7 +82,8 @@ class Server:
             except Refusal as refusal:
                 answer = _refused(str(refusal))
             except (torch.OutOfMemoryError, MemoryError):
-                answer = _refused(OUT_OF_MEMORY)
+                has_batches = isinstance(self._isolated, BatchedTask)
+                answer = _refused("memory ran out: run with --microbatch 1" if has_batches else OUT_OF_MEMORY)
             except Exception as error:  # noqa: BLE001 (the caller gets an answer whatever a library raises)
                 # A library's message may quote record values, so a call with records gets only the error's type.
                 answer = _refused(type(error).__name__ if len(call.rows) else one_line(error))
@@ -130,7 +132,10 @@ class Server:
             isolated = IsolatedTask(ClassificationTask(model, request, inputs))
         else:
             isolated = IsolatedTask(LanguageTask(model, inputs, outputs, request.get("tokenization")))
+        isolated.select_kernels()
         isolated.check_independence(call.report_progress)
+        if request.get("may_batch") and not request["checkpointing"]:
+            isolated = with_batches(isolated)
         self._network, self._isolated = network, isolated
         return isolated
 
@@ -138,7 +143,11 @@ class Server:
 def _evaluate(isolated: IsolatedTask, method: Any, call: Call) -> Answer:
     task, rows = isolated.task, (row for row, _ in call.records())
     if isinstance(task, LanguageTask) and method == "WindowLosses":
-        losses = numpy.array([isolated.compute(task.losses, row) or (0.0, 0.0, 0.0) for row in rows], numpy.float64)
+        if isinstance(isolated, BatchedTask):
+            scored = isolated.losses(list(rows))
+        else:
+            scored = [isolated.compute(task.losses, row) for row in rows]
+        losses = numpy.array([own or (0.0, 0.0, 0.0) for own in scored], numpy.float64)
         return {"Losses": {"length": len(losses)}}, losses.tobytes()
     if isinstance(task, LanguageTask) and method == "NextLogits":
         parts = [isolated.restoring(task.next_logits, row) for row in rows]

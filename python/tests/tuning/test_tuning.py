@@ -131,6 +131,8 @@ class Tuning(unittest.TestCase):
         rows = [{"prompt": f"Flight {number}?", "completion": BIRDS[number % 3]} for number in range(30)]
         tuned = tributary.tune(rows, base, epsilon=8, context=64, rank=2, rounds=2, progress=False)
         self.assertLessEqual(tuned.run.summary["epsilon"], 8)
+        again = tributary.simulate(tuned.job.with_name("scenario.toml"), self.folder / "again", no_comparisons=True, progress=False)
+        self.assertEqual(again.summary["learning_curve"], tuned.run.summary["learning_curve"])
         self.assertEqual(tuned.generate("Flight 1?", max_new_tokens=3), tuned.generate({"prompt": "Flight 1?"}, max_new_tokens=3))
         adapter = tuned.save(self.folder / "adapter")
         self.assertEqual(json.loads((adapter / "adapter_config.json").read_text())["r"], 2)

@@ -204,7 +204,7 @@ class Simulations(unittest.TestCase):
         self.assertEqual(tuned.generate("Which bird?", max_new_tokens=5), tokenizer.decode(written, skip_special_tokens=True))
 
     def test_the_first_example_of_the_guide_prints_the_summary_that_it_shows(self):
-        guide = (Path(__file__).resolve().parents[2] / "docs/train/tuning.md").read_text(encoding="utf-8")
+        guide = (Path(__file__).resolve().parents[3] / "docs/train/tuning.md").read_text(encoding="utf-8")
         code, shown = (guide.split(f"```{kind}\n")[1].split("```")[0] for kind in ("python", "text"))
         subprocess.check_output([sys.executable, "-m", "tributary.example"], cwd=self.folder)
         printed = subprocess.check_output([sys.executable, "-c", code], cwd=self.folder, text=True)

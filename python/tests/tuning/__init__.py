@@ -1,0 +1,1 @@
+"""Tests of pretrained models, which need the extra ``transformers``."""

@@ -1,0 +1,135 @@
+"""The transformers trainer's gradients: in batches against single records, and against 64-bit floats."""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+from types import SimpleNamespace
+from unittest import mock
+
+import torch
+import transformers
+from huggingface_hub import hf_hub_download
+from tributary.transformers_trainer import architecture, clipping, descriptions
+from tributary.transformers_trainer.batching import BatchedTask, with_batches
+from tributary.transformers_trainer.device import Device
+from tributary.transformers_trainer.isolation import IsolatedTask
+from tributary.transformers_trainer.language import LanguageTask, made_up_tokens
+from tributary.transformers_trainer.server import Server
+
+from .test_transformers_trainer import SMALL, adapted, small_task
+
+
+def row(length, prompt=1):
+    tokens = made_up_tokens(length, 49, length)
+    tokens[:prompt] = -2 - tokens[:prompt]
+    return torch.cat([tokens, torch.full([49 - length], -1.0)])
+
+
+def checked(isolated):
+    isolated.check_independence(lambda: None)
+    return isolated
+
+
+def relative_error(found, expected):
+    return float((found - expected).norm() / expected.norm())
+
+
+class Batches(unittest.TestCase):
+    def setUp(self):
+        torch.manual_seed(1)
+
+    def assert_equal_sums(self, single, units, failures):
+        batched = with_batches(single)
+        self.assertIsInstance(batched, BatchedTask)
+        units = [[(each, 0.0) for each in unit] for unit in units]
+        for clip_norm in (1e-4, 1e6):
+            found, expected = (clipping.clipped_sum(task, units, clip_norm) for task in (batched, single))
+            self.assertLess(relative_error(found.total, expected.total), 1e-5)
+            self.assertEqual((found.non_finite, found.within), (failures, expected.within))
+
+    def test_units_of_any_size_with_empty_and_invalid_records_have_the_sums_of_single_records(self):
+        shapes = []
+        single = checked(small_task(lambda module, inputs, output: shapes.append(output.shape)))
+        invalid = row(9)
+        invalid[4] = 50
+        rows = [row(length, 1 + length % 5) for length in range(49, 1, -1)]
+        units = [rows, *([each] for each in rows[::3]), [row(0)], [row(5, 5), row(7)], [row(8), invalid, row(30)]]
+        self.assert_equal_sums(single, units, failures=1)
+        self.assertGreater(max(shape[0] for shape in shapes), 10)
+
+    def test_a_record_that_fails_or_overflows_costs_only_its_own_unit(self):
+        def is_marked(inputs):
+            return (inputs[0][:, :3] == 49).all(dim=1)
+
+        def fail(module, inputs, output):
+            if is_marked(inputs).any():
+                raise RuntimeError("failed")
+
+        def overflow(module, inputs, output):
+            return output.masked_fill(is_marked(inputs)[:, None, None], torch.inf)
+
+        marked = row(12)
+        marked[:3] = 49
+        for hook in (fail, overflow):
+            self.assert_equal_sums(checked(small_task(hook)), [[row(10)], [marked], [row(14)]], failures=1)
+
+    def test_ordinary_records_are_never_computed_alone(self):
+        batched, rows = with_batches(checked(small_task())), [row(length) for length in range(2, 20)]
+        with mock.patch.object(batched.task, "predictions", side_effect=AssertionError):
+            self.assertEqual(clipping.clipped_sum(batched, [[(each, 0.0)] for each in rows], 1.0).non_finite, 0)
+            self.assertEqual([tokens for _, tokens, _ in batched.losses(rows)], list(range(1, 19)))
+
+    def test_losses_keep_the_order_of_their_rows(self):
+        single = checked(small_task())
+        batched = with_batches(single)
+        rows = [row(7 * number % 50, 1 + number % 3) for number in range(50)]
+        with torch.no_grad():
+            found, expected = batched.losses(rows), [single.task.losses(each) for each in rows]
+        torch.testing.assert_close(torch.tensor(found), torch.tensor(expected))
+
+    def test_models_that_couple_records_or_change_their_logits_get_no_batches(self):
+        rope = {"rope_type": "dynamic", "factor": 8.0, "rope_theta": 10000.0}
+        capped = transformers.Gemma2ForCausalLM(transformers.Gemma2Config(**SMALL, vocab_size=50, head_dim=8))
+        for single in [
+            small_task(lambda module, inputs, output: output + output.mean(dim=0)),
+            small_task(rope_parameters=rope, max_position_embeddings=16, initializer_range=0.3),
+            IsolatedTask(LanguageTask(adapted(capped, "causal", 50)[0], 49, 50)),
+        ]:
+            self.assertIs(with_batches(checked(single)), single)
+
+
+class LargeScores(unittest.TestCase):
+    def test_the_gradient_of_pythia_equals_that_in_64_bit_floats(self):
+        files = [hf_hub_download("EleutherAI/pythia-14m", name) for name in ("config.json", "model.safetensors")]
+        empty = architecture.empty_model(architecture.read_config(Path(files[0]).read_text()), "causal")
+        maps = [{"name": name, "inputs": sides[0], "outputs": sides[1]} for name, sides in architecture.linear_maps(empty).items()]
+        request = {"task": "causal", "config": files[0], "weights": files[1:], "maps": maps, "rank": 2, "alpha": 4}
+        request |= dict.fromkeys(["allowed_types", "architecture", "pixels", "device_bytes", "checkpointing"])
+
+        def load(**settings):
+            header = {"network": {"adapters": request | settings, "inputs": 151, "outputs": 50_000}}
+            return Server(Device("cpu", "full"))._load(SimpleNamespace(header=header, report_progress=lambda: None))
+
+        single, batched, recomputed = load(), load(may_batch=True), load(checkpointing=True)
+        self.assertEqual([type(single), type(batched)], [IsolatedTask, BatchedTask])
+        units = [[(made_up_tokens(length, 5000, 1), 0.0)] for length in (20, 60, 150)]
+        found = [clipping.clipped_sum(task, units, 1.0).total for task in (single, batched, recomputed)]
+        single.task.model.base.double()
+        expected = clipping.clipped_sum(IsolatedTask(single.task), units, 1.0).total
+        for total in found:
+            self.assertLess(relative_error(total, expected), 2e-3)
+
+
+class Descriptions(unittest.TestCase):
+    def test_a_base_is_described_again_without_pytorch(self):
+        config = json.dumps({"model_type": "olmo2", **SMALL})
+        script = "import sys; from tributary.transformers_trainer.program import main; main(); assert 'torch' not in sys.modules"
+        with tempfile.TemporaryDirectory() as cache, mock.patch.dict(os.environ, XDG_CACHE_HOME=cache):
+            first = descriptions.describe(config, False)
+            self.assertEqual(json.loads(subprocess.check_output([sys.executable, "-c", script, "describe"], input=config, text=True)), first)
+            self.assertEqual(descriptions.describe(config, True)["task"], "text_classification")
+            self.assertEqual(descriptions.describe(config.replace("48", "64"), False)["hidden"], 64)
