@@ -21,6 +21,8 @@ pub struct JobMetrics {
     /// The maximum epsilon that this job can spend, including all spare attempts (the retries that the plan allows).
     /// `None` for a job without noise.
     pub reserved: Option<Epsilon>,
+    /// The guarantee of all stages of the job's model, if it has several.
+    pub model_total: Option<String>,
     /// This job's cumulative epsilon after each logged round.
     pub spent: Vec<f64>,
     /// The evaluation results.
@@ -104,7 +106,13 @@ impl JobMetrics {
         }
         let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
         let reserved = plan.epsilon()?;
-        Ok(Self { reserved, evaluations: planned.evaluation_points(sums), ..from_job_log })
+        let model_total = planned.model_total()?.map(|total| total.to_string());
+        Ok(Self {
+            reserved,
+            model_total,
+            evaluations: planned.evaluation_points(sums),
+            ..from_job_log
+        })
     }
 
     fn planned(plan: &Plan) -> anyhow::Result<Self> {
@@ -133,9 +141,22 @@ pub(crate) mod tests {
 
     /// Adds a job with two certified rounds.
     pub(crate) async fn add_started_job(store: &Store, id: &str, state: JobState) {
+        add_job(store, id, state, JobSpec::from_toml(JOB).unwrap()).await;
+    }
+
+    /// Adds a finished job on the weights of an equal job, and returns the epsilon of either.
+    pub(crate) async fn add_second_stage(store: &Store, id: &str) -> f64 {
+        let mut spec = JobSpec::from_toml(JOB).unwrap();
+        let first = tributary_job::Job::from_canonical(&manifest(spec.clone())).unwrap();
+        spec.base_stages = first.stages().unwrap();
+        add_job(store, id, JobState::Done, spec).await;
+        first.plan().epsilon().unwrap().unwrap().epsilon
+    }
+
+    async fn add_job(store: &Store, id: &str, state: JobState, spec: JobSpec) {
         add_queued_job(store, id).await;
         let key = Identity::generate().unwrap();
-        let manifest = manifest(JobSpec::from_toml(JOB).unwrap());
+        let manifest = manifest(spec);
         // Replace the fixture's placeholder aggregator key with the key that signs the job log.
         let manifest = manifest.replace(&"63".repeat(32), &key.verifying_key().to_string());
         let bytes = tributary_job::Job::from_canonical(&manifest).unwrap().initial_state().encode();

@@ -300,6 +300,19 @@ async fn untrusted_text_is_html_escaped() {
 }
 
 #[tokio::test]
+async fn job_and_model_pages_show_the_total_of_all_stages() {
+    let site = Site::start("").await;
+    let epsilon = content::job_metrics::tests::add_second_stage(&site.store, "second").await;
+    let ada = site.sign_in("researcher/ada").await;
+    for path in ["/jobs/second", "/models/second"] {
+        let page = site.get(path, &ada).await;
+        let stated = page.split_once("all stages: epsilon ").expect(&page).1;
+        let total: f64 = stated.split(' ').next().unwrap().parse().unwrap();
+        assert!((total - 2.0 * epsilon).abs() < 1e-3, "{path}: {total}");
+    }
+}
+
+#[tokio::test]
 async fn job_and_model_pages_show_their_status() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;

@@ -145,7 +145,9 @@ fn costs(spec: &JobSpec, metrics: &anyhow::Result<JobMetrics>) -> Section {
         ));
     };
     let (max_epsilon, delta) = (reserved.epsilon, reserved.delta);
-    let spent = metrics.spent.last().map(|spent| format!("{spent:.3}, according to the job log"));
+    let spent = metrics.spent.last().map(|spent| {
+        format!("{spent:.3}, according to the job log; an agency's ledger uses a looser bound")
+    });
     let drawing = (metrics.spent.len() > 1)
         .then(|| rounds::spent_chart(&metrics.spent, max_epsilon).html("spent"));
     section
@@ -156,6 +158,7 @@ fn costs(spec: &JobSpec, metrics: &anyhow::Result<JobMetrics>) -> Section {
                 format!("at most {max_epsilon:.3} at delta {delta:e}, charged to each agency's privacy budget"),
             ),
             ("spent", spent.unwrap_or_default()),
+            ("model", metrics.model_total.as_ref().map(|total| format!("all stages: {total}")).unwrap_or_default()),
         ])
         .drawings(drawing.map(|svg| ("Privacy budget spent by round".to_owned(), svg)))
 }
