@@ -310,8 +310,9 @@ fn every_listed_model_type_has_the_gradient_that_peft_computes_from_the_released
             let mut batched = RemoteTrainer::open_network(process.clone(), network).unwrap();
             let error = relative_error(&clipped_sum(&mut batched, &job, 1e9), &with_checkpointing);
             assert!(error < 1e-4, "{name} in batches: {error}");
-            // Batches round differently. Granite gets none, because it scales its logits.
-            assert_eq!(error == 0.0, name == "granite", "{name} in batches: {error}");
+            // Batches round differently. Granite scales its logits and VaultGemma caps them, so they get none.
+            let is_unbatched = ["granite", "vaultgemma"].contains(&name.as_str());
+            assert_eq!(error == 0.0, is_unbatched, "{name} in batches: {error}");
         }
         let (layout, (rows, labels), parameters) =
             (layout(&job), records(&job.1), parameters(&job));

@@ -86,6 +86,8 @@ fn install_pytorch(repo: &Repo) -> Result<Variables> {
     std::fs::set_permissions(&trainer, PermissionsExt::from_mode(0o755))?;
     Ok(vec![
         flag("TRIBUTARY_REQUIRE_HF"),
+        // Several tests run at once, and PyTorch's threads would spin on the cores that the others need.
+        ("OMP_WAIT_POLICY", "PASSIVE".to_owned()),
         ("TRIBUTARY_HF_PYTHON", python.display().to_string()),
         ("TRIBUTARY_MINILM", encoder.trim().to_owned()),
         ("TRIBUTARY_TRANSFORMERS_TRAINER", trainer.display().to_string()),
