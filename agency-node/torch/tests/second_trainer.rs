@@ -397,8 +397,10 @@ impl Trainer for ShiftedTrainer {
 fn the_conformance_suite_holds() {
     let Some(fixture) = fixture() else { return };
     let process = fixture.process(Compute::default());
-    // With 0 adapted layers, only the head is trained.
-    for layers in [0, 1] {
+    // The suite computes on the order of 100,000 gradients, which takes a quarter of an hour or more with adapters. By
+    // default, only the head is trained (0 adapted layers); `TRIBUTARY_ALL` adds a run with 1 adapted layer.
+    let with_adapters = std::env::var_os("TRIBUTARY_ALL").map(|_| 1);
+    for layers in std::iter::once(0).chain(with_adapters) {
         let job = fixture.job("beit", Some(layers));
         let network = fixture.network("beit", &job, &Compute::default());
         let make = |_: &ModelSpec, _, _| -> Box<dyn Trainer> {
@@ -406,7 +408,7 @@ fn the_conformance_suite_holds() {
                 RemoteTrainer::open_network(process.clone(), network.clone()).unwrap(),
             ))
         };
-        tributary_conformance::suite_without_batches(
+        tributary_conformance::suite_without_oracle(
             &make,
             &[(job.0.clone(), network.inputs, network.outputs)],
         );

@@ -36,15 +36,6 @@ struct SuiteConfig<'a> {
     label_kind: LabelKind,
     /// Whether the oracle implements these models.
     has_oracle: bool,
-    /// Whether the trainer computes several records in one operation, whose tiles treat positions differently.
-    has_batches: bool,
-}
-
-impl SuiteConfig<'_> {
-    /// Returns the positions in a batch that a check tries. Without batches, the one after the most other records suffices.
-    fn positions<'a>(&self, ascending: &'a [usize]) -> &'a [usize] {
-        if self.has_batches { ascending } else { &ascending[ascending.len() - 1..] }
-    }
 }
 
 /// Runs every check over fully connected networks.
@@ -66,7 +57,6 @@ pub fn suite_for_models(make: MakeTrainer<'_>, models: &[Model]) {
         single_path: true,
         label_kind: LabelKind::Classes,
         has_oracle: true,
-        has_batches: true,
     });
 }
 
@@ -83,7 +73,6 @@ pub fn suite_with_separate_unit_path(make: MakeTrainer<'_>, models: &[Model]) {
         single_path: false,
         label_kind: LabelKind::Classes,
         has_oracle: true,
-        has_batches: true,
     });
 }
 
@@ -99,22 +88,6 @@ pub fn suite_without_oracle(make: MakeTrainer<'_>, models: &[Model]) {
         single_path: false,
         label_kind: LabelKind::Classes,
         has_oracle: false,
-        has_batches: true,
-    });
-}
-
-/// As [`suite_without_oracle`], for a trainer that computes one record at a time.
-///
-/// # Panics
-/// As [`suite`].
-pub fn suite_without_batches(make: MakeTrainer<'_>, models: &[Model]) {
-    run(&SuiteConfig {
-        make,
-        models,
-        single_path: true,
-        label_kind: LabelKind::Classes,
-        has_oracle: false,
-        has_batches: false,
     });
 }
 
@@ -124,14 +97,7 @@ pub fn suite_without_batches(make: MakeTrainer<'_>, models: &[Model]) {
 /// As [`suite`].
 pub fn suite_for_labels(make: MakeTrainer<'_>, label_kind: LabelKind) {
     let models: Vec<_> = fixtures::perceptrons().into_iter().filter(|(_, _, n)| *n == 1).collect();
-    run(&SuiteConfig {
-        make,
-        models: &models,
-        single_path: true,
-        label_kind,
-        has_oracle: true,
-        has_batches: true,
-    });
+    run(&SuiteConfig { make, models: &models, single_path: true, label_kind, has_oracle: true });
 }
 
 fn run(config: &SuiteConfig<'_>) {

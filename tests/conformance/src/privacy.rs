@@ -10,12 +10,6 @@ use super::fixtures::{Random, cases, distance, norm};
 /// Relative tolerance by which one record's gradient norm may exceed the clip norm.
 const NORM_SLACK: f64 = 1e-9;
 
-/// Batch positions on both sides of every likely SIMD and tile boundary, and some in a second microbatch.
-const BATCH_POSITIONS: [usize; 38] = [
-    0, 1, 2, 3, 4, 5, 7, 8, 11, 12, 15, 16, 23, 24, 31, 32, 47, 48, 63, 64, 95, 100, 127, 128, 191,
-    192, 239, 240, 250, 251, 252, 253, 254, 255, 256, 257, 279, 295,
-];
-
 /// Checks the norm bound for single records and for batches, both with extreme features and model parameters.
 pub(super) fn no_contribution_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
     const EXTREME_VALUES: [f32; 12] =
@@ -88,7 +82,7 @@ pub(super) fn bits_do_not_depend_on_other_records(config: &SuiteConfig<'_>) {
                 let expected = case.clipped_sum(&single_record, clip);
                 assert!(norm(&expected) > 0.0, "the test record must have a nonzero gradient");
                 for neighbours in [&nan_records, &saturated] {
-                    for &position in config.positions(&BATCH_POSITIONS) {
+                    for position in batch_positions() {
                         let mut mixed_batch = neighbours.clone();
                         mixed_batch.replace_record(position, &records, i);
                         assert!(
@@ -118,6 +112,15 @@ pub(super) fn bits_do_not_depend_on_other_records(config: &SuiteConfig<'_>) {
             );
         }
     }
+}
+
+/// Returns batch positions on both sides of every likely SIMD and tile boundary, and some in a second microbatch.
+fn batch_positions() -> impl Iterator<Item = usize> {
+    let borders = [0, 1, 2, 3, 4, 5, 7, 8, 11, 12, 15, 16, 23, 24, 31, 32, 47, 48, 63, 64];
+    borders
+        .into_iter()
+        .chain([95, 100, 127, 128, 191, 192, 239, 240, 250, 251, 252, 253, 254, 255])
+        .chain([256, 257, 279, 295])
 }
 
 /// Non-finite features, labels or parameters make a record contribute zeros. Such a record is counted in `non_finite`,

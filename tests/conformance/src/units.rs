@@ -153,7 +153,7 @@ pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
                     let tolerance = if exact { 0.0 } else { 1e-12 * norm(&expected) };
                     for (others, position) in [&nan_records, &saturated]
                         .into_iter()
-                        .flat_map(|o| config.positions(positions).iter().map(move |s| (o, s)))
+                        .flat_map(|o| positions.iter().map(move |s| (o, s)))
                     {
                         let mut mixed_batch = others.clone();
                         for i in 0..length {

@@ -240,10 +240,10 @@ fn nodes_with_both_trainers_tune_smollm2_on_conversations_with_privacy() {
     assert_eq!(federation.evidence(&job).rounds.len(), 3);
     let merged = federation.root().join("merged");
     let (base, out) = (folder.to_str().unwrap(), merged.to_str().unwrap());
-    // The test build merges the 135 million weights in unoptimised code.
-    let whole_model_timeout = Duration::from_secs(600);
-    let export = ["model", "export", &job, "--merged", "--base", base, "--out", out];
-    call_within(&mut federation.aggregator.command(&export), whole_model_timeout).ok();
+    federation
+        .aggregator
+        .call(&["model", "export", &job, "--merged", "--base", base, "--out", out])
+        .ok();
     for name in ["config.json", "model.safetensors", "tokenizer.json", "privacy-statement.json"] {
         assert!(merged.join(name).is_file(), "{name}");
     }
@@ -251,7 +251,7 @@ fn nodes_with_both_trainers_tune_smollm2_on_conversations_with_privacy() {
         federation.nodes.iter().zip(["libtorch on the CPU", "in 32-bit floats", "of 2 processes"])
     {
         let mut command = node.command(&["model", "try", &hash, "--records", "2"]);
-        let trial = call_within(&mut command, whole_model_timeout).ok();
+        let trial = call_within(&mut command, Duration::from_secs(600)).ok();
         println!("{trial}");
         for part in [expected, "seconds per round", "peak memory", "relative L2 norm"] {
             assert!(trial.contains(part), "{trial}");
