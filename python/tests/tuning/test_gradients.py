@@ -13,7 +13,12 @@ from unittest import mock
 import torch
 import transformers
 from huggingface_hub import hf_hub_download
-from tributary.transformers_trainer import architecture, clipping, descriptions
+from tributary.transformers_trainer import (
+    architecture,
+    attention,
+    clipping,
+    descriptions,
+)
 from tributary.transformers_trainer.batching import BatchedTask, with_batches
 from tributary.transformers_trainer.device import Device
 from tributary.transformers_trainer.isolation import IsolatedTask
@@ -122,6 +127,17 @@ class LargeScores(unittest.TestCase):
         expected = clipping.clipped_sum(IsolatedTask(single.task), units, 1.0).total
         for total in found:
             self.assertLess(relative_error(total, expected), 2e-3)
+
+    def test_the_unfused_kernel_serves_grouped_queries_and_bfloat16(self):
+        for dtype, tolerance in [(torch.float32, 1e-5), (torch.bfloat16, 0.05)]:
+            torch.manual_seed(1)
+            base = transformers.LlamaForCausalLM(transformers.LlamaConfig(**SMALL, vocab_size=50, num_key_value_heads=2))
+            single = checked(IsolatedTask(LanguageTask(adapted(base.to(dtype), "causal", 50)[0], 49, 50)))
+            fused = single.task.gradient(row(40), 0.0)
+            with mock.patch.object(attention, "MAX_FUSED_SCORE", 0):
+                single.select_kernels()
+            error = relative_error(checked(single).task.gradient(row(40), 0.0), fused)
+            self.assertTrue(0 < error < tolerance, error)
 
 
 class Descriptions(unittest.TestCase):

@@ -226,7 +226,7 @@ impl Setting {
             operation: plan.main().clone(),
             state,
             release,
-            trainer: trainers::make(trainer, (&job.model, &job.data), &Assets::none())?,
+            trainer: trainers::make_as_node(trainer, (&job.model, &job.data), &Assets::none())?,
             empty_dataset: build_dataset(&job.data, &[])?,
             data: job.data,
         })

@@ -10,15 +10,22 @@ from __future__ import annotations
 import contextlib
 import itertools
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import torch
 from torch.nn.functional import scaled_dot_product_attention
 from torch.nn.utils.rnn import pad_sequence
 
 from .architecture import block_of
-from .isolation import IsolatedTask, Record
-from .language import PADDING, LanguageTask, Losses, made_up_tokens, read_tokens
+from .isolation import IsolatedTask, Record, Result
+from .language import (
+    POSITIONS_AT_ONCE,
+    LanguageTask,
+    Losses,
+    count_tokens,
+    made_up_tokens,
+    read_tokens,
+)
 
 #: The most tokens in a batch, padding included. Larger batches have more padding.
 MAX_TOKENS = 1024
@@ -26,16 +33,11 @@ MAX_TOKENS = 1024
 #: The most numbers that a batch holds as its linear layers' inputs and outputs, and again as its gradients.
 MAX_VALUES = 1 << 25
 
-#: The number of positions whose logits are held at a time.
-SCORED_AT_ONCE = 64
-
 #: The relative difference from single records that the self-test attributes to rounding.
 TOLERANCE = 5e-3
 
 #: The target of a position whose next token is not learned.
 NO_TARGET = -1
-
-Result = TypeVar("Result")
 
 
 class Text(NamedTuple):
@@ -74,15 +76,15 @@ class BatchedTask(IsolatedTask):
 
     def unit_gradients(self, units: Iterable[Iterable[Record]]) -> Iterator[Iterable[torch.Tensor | None]]:
         """The gradients of each unit's records. Units of similar length come together, which saves padding."""
-        ordered = [sorted((row for row, _ in unit), key=_length) for unit in units]
-        ordered.sort(key=lambda rows: _length(rows[-1]) if rows else 0)
+        ordered = [sorted((row for row, _ in unit), key=count_tokens) for unit in units]
+        ordered.sort(key=lambda rows: count_tokens(rows[-1]) if rows else 0)
         rows = itertools.chain.from_iterable(ordered)
         gradients = self._map(rows, self._gradients, lambda row: self.task.gradient(row, 0.0))
         return (itertools.islice(gradients, len(unit)) for unit in ordered)
 
     def losses(self, rows: Sequence[torch.Tensor]) -> list[Losses | None]:
         """The result of ``LanguageTask.losses`` for each row."""
-        order = sorted(range(len(rows)), key=lambda place: _length(rows[place]))
+        order = sorted(range(len(rows)), key=lambda place: count_tokens(rows[place]))
         found = dict(zip(order, self._map((rows[place] for place in order), self._losses, self.task.losses)))
         return [found[place] for place in range(len(rows))]
 
@@ -123,7 +125,7 @@ class BatchedTask(IsolatedTask):
         batch: list[torch.Tensor] = []
         longest = 0
         for row in rows:
-            length = _length(row)
+            length = count_tokens(row)
             longest = max(longest, length)
             if longest * (len(batch) + 1) > self._max_tokens or len(batch) == self._max_records:
                 yield batch
@@ -178,7 +180,7 @@ class BatchedTask(IsolatedTask):
     def _losses(self, texts: Sequence[Text]) -> list[Losses] | None:
         states, targets, owners = self._states(texts)
         parts = []
-        for own, wanted in zip(states.split(SCORED_AT_ONCE), targets.split(SCORED_AT_ONCE)):
+        for own, wanted in zip(states.split(POSITIONS_AT_ONCE), targets.split(POSITIONS_AT_ONCE)):
             logits = self._head(own)
             nats = torch.nn.functional.cross_entropy(logits, wanted, reduction="none")
             parts.append(torch.stack([nats, torch.ones_like(nats), logits.argmax(dim=1) == wanted], dim=1))
@@ -198,7 +200,3 @@ def _recording(layers: Sequence[torch.nn.Module]) -> Iterator[list[list[tuple[to
         for layer in layers:
             hooks.enter_context(layer.register_forward_hook(record))
         yield list(calls.values())
-
-
-def _length(row: torch.Tensor) -> int:
-    return int((row != PADDING).sum())

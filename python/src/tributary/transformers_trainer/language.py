@@ -22,9 +22,14 @@ POSITIONS_AT_ONCE = 128
 Losses = tuple[float, float, float]
 
 
+def count_tokens(row: torch.Tensor) -> int:
+    """The length of a row without its padding."""
+    return int((row != PADDING).sum())
+
+
 def read_tokens(row: torch.Tensor, vocabulary: int) -> tuple[torch.Tensor, torch.Tensor] | None:
     """A row's tokens, and which of them are learned; ``None`` if it holds anything else than tokens and then padding."""
-    values = row[: int((row != PADDING).sum())]
+    values = row[: count_tokens(row)]
     tokens = torch.where(values < 0, -2 - values, values)
     if not bool(((tokens >= 0) & (tokens < vocabulary) & (tokens == tokens.floor())).all()):
         return None
