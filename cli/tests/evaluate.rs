@@ -96,6 +96,107 @@ fn a_tuned_model_is_compared_with_its_base() {
     assert!(value != bits(&alone, 0) && (low..high).contains(&bits(&alone, 0)), "{noisy}");
 }
 
+/// Tunes `base` on a table without noise, and writes the results into `out`. `edit` changes the job file.
+fn tune(folder: &Path, options: &str, out: &str, edit: impl Fn(String) -> String) {
+    tributary(folder, &format!("new {options} --epsilon none --out {out}-job"), true);
+    let job = folder.join(format!("{out}-job/job.toml"));
+    fs::write(&job, edit(fs::read_to_string(&job).unwrap())).unwrap();
+    let line = format!("run {out}-job/scenario.toml --out {out} --no-comparisons --rounds 2");
+    tributary(folder, &line, true);
+}
+
+/// Evaluates with `options`. Checks that each difference is that of the values, and without noise that all models have
+/// the same number of records. Returns that number, and the models with a warning about training records.
+fn compare(folder: &Path, options: &str) -> (f64, Vec<String>) {
+    let [output, _] = tributary(folder, &format!("evaluate --json {options}"), true);
+    let result: Value = serde_json::from_str(&output).unwrap();
+    let models = result["models"].as_array().unwrap();
+    let bits = |model: usize, part: &str| figure(&result, model, "bits_per_token", part);
+    for (at, model) in models.iter().enumerate().skip(1) {
+        let [stated, low, high] = bits(at, "difference");
+        let difference = bits(at, "interval")[0] - bits(0, "interval")[0];
+        assert!((stated - difference).abs() < 1e-9 && (low..=high).contains(&stated), "{result}");
+        let is_noisy = !result["epsilon"].is_null();
+        assert!(is_noisy || model["records"] == models[0]["records"], "{result}");
+    }
+    let warnings = result["warnings"].as_array().unwrap().iter().filter_map(Value::as_str);
+    let warned = warnings.filter_map(|text| text.split_once(" is evaluated on records"));
+    (models[0]["records"].as_f64().unwrap(), warned.map(|(name, _)| name.to_owned()).collect())
+}
+
+#[test]
+fn a_base_and_its_stages_are_scored_on_the_same_records() {
+    if !trainer_is_built() {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    write_base_model(&folder.join("small"));
+    let rows = |rows: std::ops::Range<u32>| -> Vec<String> {
+        rows.map(|row| format!("kind {row},the same text,site{}\n", row % 3)).collect()
+    };
+    write_tables(folder, "question,answer,office", &rows(0..300));
+    let others = format!("question,answer,office\n{}", rows(300..330).concat());
+    fs::write(folder.join("others.csv"), others).unwrap();
+    fs::create_dir(folder.join("notes")).unwrap();
+    for note in 0..20 {
+        fs::write(folder.join(format!("notes/{note}.txt")), format!("note {note} is one")).unwrap();
+    }
+    tune(folder, "notes --base small --context 16", "one", |job| job);
+    tune(folder, "t.csv --base one --site office --context 24", "two", |job| job);
+    tune(folder, "t.csv --base two --prompt is:{question} --context 28", "three", |job| {
+        assert!(job.contains("holdout = 0.1"), "{job}");
+        job.replace("holdout = 0.1", "holdout = 0.3")
+    });
+
+    // The second stage held out the fewest records, and its own job finds as many.
+    let all = "--model small --model one --model two --model three";
+    let (held_out, warned) = compare(folder, &format!("--data tables t {all} --epsilon none"));
+    assert!((15.0..50.0).contains(&held_out) && warned.is_empty(), "{held_out} {warned:?}");
+    assert_eq!(compare(folder, "t.csv --model two --epsilon none"), (held_out, vec![]));
+    compare(folder, &format!("--data t.csv {all} --holdout 1 --epsilon 8 --seed 1"));
+
+    // Training records are recognised under any name.
+    fs::copy(folder.join("t.csv"), folder.join("copy.csv")).unwrap();
+    let line = format!("--data copy.csv --site office {all} --holdout 1 --epsilon none");
+    assert_eq!(compare(folder, &line), (300.0, vec!["two".into(), "three".into()]));
+    assert_eq!(
+        compare(folder, "others.csv --model one --model two --epsilon none"),
+        (30.0, vec![])
+    );
+    let line = "--data notes --model small --model one --model two --holdout 1 --epsilon none";
+    assert_eq!(compare(folder, line), (20.0, vec!["one".into(), "two".into()]));
+    let [_, error] = tributary(folder, "evaluate --data tables t --site office --model two", false);
+    assert!(error.contains("leave out --site"), "{error}");
+    for agency in ["a", "b", "c"] {
+        fs::write(folder.join(format!("tables/{agency}/u.jsonl")), "{\"text\": \"one\"}\n")
+            .unwrap();
+    }
+    let [_, messages] = tributary(folder, "evaluate --data tables --model small --plan", true);
+    assert!(messages.contains("looks like an agency's table"), "{messages}");
+}
+
+#[test]
+fn a_table_without_held_out_records_gets_the_reason_and_a_remedy_that_works() {
+    if !trainer_is_built() {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    write_base_model(&folder.join("small"));
+    let rows: Vec<String> = (0..24).map(|row| format!("kind {},the same\n", row % 2)).collect();
+    write_tables(folder, "question,answer", &rows);
+    // Each of the two texts is held out with this probability, together with all its copies.
+    let rarely = |job: String| job.replace("holdout = 0.1", "holdout = 0.001");
+    tune(folder, "t.csv --base small --context 16", "tuned", rarely);
+    let line = "--data tables t --model small --model tuned --epsilon none";
+    let [table, messages] = tributary(folder, &format!("evaluate {line}"), true);
+    assert!(table.contains("No model has a result"), "{table}");
+    assert!(messages.contains("none of the records is held out"), "{messages}");
+    assert!(!messages.contains("noise"), "{messages}");
+    assert_eq!(compare(folder, &format!("{line} --holdout 1")), (24.0, vec!["tuned".into()]));
+}
+
 #[test]
 fn classifiers_are_compared_on_their_held_out_records() {
     let folder = tempfile::tempdir().unwrap();
@@ -139,6 +240,7 @@ fn classifiers_are_compared_on_their_held_out_records() {
         table.contains("difference from the first") && notes.contains("2 jobs"),
         "{table}{notes}"
     );
+    assert!(notes.contains("different samples of the records"), "{notes}");
     let [_, error] =
         tributary(folder, "evaluate --data tables t --model trees --target noise", false);
     assert!(error.contains("leave out --target"), "{error}");

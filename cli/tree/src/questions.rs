@@ -1,6 +1,8 @@
 //! Lets `query`, `evaluate` and the analyses run on local files as well as at real agencies: the options for local files, the help
 //! that explains both, and the choice between them.
 
+use std::path::Path;
+
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args as _, Command, Error, FromArgMatches as _};
@@ -14,6 +16,9 @@ const LOCAL_HEADING: &str = "Local files";
 
 /// The clap id of the option that selects local files.
 const DATA: &str = "data";
+/// The clap ids of the table that `evaluate` reads, and of its site column.
+const TABLE: &str = "dataset";
+const SITE: &str = "site";
 /// The clap id of the `synthesize` option that reuses the noisy counts of an earlier run and therefore needs no data.
 const FROM_MEASUREMENT: &str = "from_measurement";
 
@@ -38,9 +43,9 @@ const ANALYSIS_EXPLANATION: &str = "With --data the analysis runs on local files
 
 With --identity it runs at real agencies and costs each of them --epsilon. Only sums over all agencies are unmasked, with noise, and repeating an analysis returns the earlier result at no cost. --plan shows the cost and the precision without running the analysis.";
 
-const EVALUATE_EXPLANATION: &str = "Reports bits per token and exact match for language models, and accuracy, log loss and AUC for classifiers, each with its difference from the first model and a 95 % interval. An earlier job's model is evaluated on the records that its job held out.
+const EVALUATE_EXPLANATION: &str = "Reports bits per token and exact match for language models, and accuracy, log loss and AUC for classifiers, each with its difference from the first model and a 95 % interval. All models are evaluated on the same records: those that the listed jobs held out, if they trained on this dataset.
 
-With --data the models run on local files: DATADIR/AGENCY/TABLE.csv is the table of one simulated agency, and no privacy budget is spent.
+With --data the models run on local files: DATADIR/AGENCY/TABLE.csv is the table of one simulated agency, and no privacy budget is spent. Without TABLE, --data names one table, or a folder of documents or pictures, which is split among simulated agencies as by `tributary new`.
 
 With --identity they run at real agencies, as one job for each model, and together cost each agency --epsilon. Repeating the command resumes the wait, or returns the earlier result at no cost.";
 
@@ -116,7 +121,16 @@ pub(crate) fn with_local_files(question: Command) -> Command {
     let question =
         LocalFiles::augment_args(question.next_help_heading(LOCAL_HEADING)).mut_args(|option| {
             let selects_aggregator = TARGET_OPTIONS.contains(&option.get_id().as_str());
-            if selects_aggregator { option.help_heading(AGENCIES_HEADING) } else { option }
+            match option.get_id().as_str() {
+                _ if selects_aggregator => option.help_heading(AGENCIES_HEADING),
+                TABLE if name == EVALUATE => option.required_unless_present(DATA),
+                SITE if name == EVALUATE => option.help_heading(LOCAL_HEADING),
+                DATA if name == EVALUATE => option.help(
+                    "The folder with a subfolder for each agency, as in DATADIR/AGENCY/TABLE.csv; or one table, or a \
+                     folder of documents or pictures",
+                ),
+                _ => option,
+            }
         });
     let about = crate::help::summary(&name).unwrap_or_default();
     let question = question.about(about);
@@ -158,6 +172,11 @@ pub(crate) fn local_files(
     let is_query = question.get_name() == QUERY;
     // An analysis reports the missing folder itself, once it knows that it needs one.
     let may_lack_data = has(FROM_MEASUREMENT) || (sources == Sources::LocalFiles && !is_query);
+    let has_aggregator = || TARGET_OPTIONS.iter().any(|id| matches.contains_id(id));
+    // Like `tributary new`, `evaluate` takes the path of a table.
+    let names_path = question.get_name() == EVALUATE
+        && matches.get_one::<String>(TABLE).is_some_and(|table| Path::new(table).exists());
+    let may_lack_data = may_lack_data || (names_path && !has_aggregator());
 
     if has(DATA) || (may_lack_data && first_under(AGENCIES_HEADING).is_none()) {
         if let Some(option) = first_under(AGENCIES_HEADING) {
@@ -173,7 +192,7 @@ pub(crate) fn local_files(
     if sources == Sources::LocalFiles {
         return missing("`simulate` reads only local files: select them with --data <DATADIR>");
     }
-    if !TARGET_OPTIONS.iter().any(|id| matches.contains_id(id)) {
+    if !has_aggregator() {
         return missing(NO_SOURCE);
     }
     match first_under(LOCAL_HEADING) {

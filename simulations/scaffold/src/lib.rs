@@ -27,7 +27,7 @@ use tributary_value::terminal::printable;
 
 pub use self::options::Options;
 use self::source::{Source, dataset_name};
-use self::split::scenario_text;
+pub use self::split::{Split, scenario_text};
 
 /// The file beside the job that lists the decisions.
 const DECISIONS_FILE: &str = "decisions.json";
@@ -114,16 +114,25 @@ fn draft(
     job: &JobOptions,
     ask: Ask<'_>,
 ) -> Result<DraftContents, SimulationError> {
+    with_source(options, job, &NumberColumns::every(), |source| match options.base {
+        Some(_) if is_classifier(job) => classifier::draft(source, ask),
+        Some(_) => tuning::draft(source),
+        None => prediction::draft(source, ask),
+    })
+}
+
+/// Opens the table, in which the columns `numbers` may hold numbers, and passes it to `work`.
+fn with_source<T>(
+    options: &Options,
+    job: &JobOptions,
+    numbers: &NumberColumns,
+    work: impl FnOnce(&Source<'_>) -> Result<T, SimulationError>,
+) -> Result<T, SimulationError> {
     let to_option = |text: String| SimulationError::Settings(text.replacen("tables.", "--", 1));
     options.tables.check().map_err(to_option)?;
-    let mut read = || {
-        let file = options.tables.detect_file_format(&options.table, &NumberColumns::every())?;
-        let source = Source::new(options, job.clone(), &file)?;
-        match options.base {
-            Some(_) if is_classifier(job) => classifier::draft(&source, ask),
-            Some(_) => tuning::draft(&source),
-            None => prediction::draft(&source, ask),
-        }
+    let read = || {
+        let file = options.tables.detect_file_format(&options.table, numbers)?;
+        work(&Source::new(options, job.clone(), &file)?)
     };
     read().map_err(with_options)
 }

@@ -177,6 +177,34 @@ impl<'a> Source<'a> {
         Ok(builder.finish())
     }
 
+    /// Counts the rows, and the values of the site column if there is one.
+    ///
+    /// # Errors
+    /// If a row cannot be read.
+    pub fn count_sites(&self) -> Result<Columns, SimulationError> {
+        let site = self.resolved.site.as_slice();
+        let only_site: Vec<&str> = site.iter().map(String::as_str).collect();
+        self.count(TextTable::open_columns(self.file, &only_site)?, site)
+    }
+
+    /// Returns the agencies' names, and the sites if there is a site column, which `columns` must include.
+    ///
+    /// # Errors
+    /// If there are too few or too many sites.
+    pub fn choose_agencies(
+        &self,
+        columns: &Columns,
+    ) -> Result<(Vec<String>, Option<Sites>), SimulationError> {
+        let site =
+            columns.all.iter().find(|column| Some(&column.name) == self.resolved.site.as_ref());
+        let sites = site.map(|column| Sites::read(self.file, column)).transpose()?;
+        let agencies = match &sites {
+            Some(sites) => sites.agencies().map_err(|problem| self.error(&problem))?,
+            None => numbered_agencies(columns.rows),
+        };
+        Ok((agencies, sites))
+    }
+
     /// Drafts the job from the table's description. `columns` must include the site column, if there is one.
     ///
     /// # Errors
@@ -187,13 +215,7 @@ impl<'a> Source<'a> {
         columns: &Columns,
         ask: Ask<'_>,
     ) -> Result<DraftedJob, SimulationError> {
-        let site =
-            columns.all.iter().find(|column| Some(&column.name) == self.resolved.site.as_ref());
-        let sites = site.map(|column| Sites::read(self.file, column)).transpose()?;
-        let agencies = match &sites {
-            Some(sites) => sites.agencies().map_err(|problem| self.error(&problem))?,
-            None => numbered_agencies(columns.rows),
-        };
+        let (agencies, sites) = self.choose_agencies(columns)?;
         let TrainingProposal { codebook, hints, .. } = proposal;
         hints.decisions.extend(sites.iter().flat_map(Sites::decisions));
         hints.decisions.splice(..0, self.card_note());

@@ -1,12 +1,41 @@
-//! Writes the scenario file, which splits the table among the agencies.
+//! Splits the table among the agencies, and writes the scenario file that says so.
 
 use std::path::{Path, PathBuf};
 
 use tributary_federation::error::SimulationError;
-use tributary_federation::tables::user_tables::TableFormat;
+use tributary_federation::tables::user_tables::{NumberColumns, TableFormat};
 
-/// Returns the text of the scenario file, with the table's path relative to the scenario's folder.
-pub(super) fn scenario_text(
+use crate::{Options, with_source};
+
+/// A table's columns, and the agencies among which `tributary new` splits it.
+#[derive(Debug, Clone)]
+pub struct Split {
+    /// The readable columns.
+    pub columns: Vec<String>,
+    /// The column that names the agencies. Without one, the rows are split at random.
+    pub site: Option<String>,
+    /// The agencies' names.
+    pub agencies: Vec<String>,
+}
+
+impl Split {
+    /// Reads the table that `options` names, without drafting a job.
+    ///
+    /// # Errors
+    /// If the table cannot be read, lacks a column that an option names, or has too few or too many sites.
+    pub fn read(options: &Options) -> Result<Self, SimulationError> {
+        with_source(options, &options.for_job(), &NumberColumns::none(), |source| {
+            let (agencies, _) = source.choose_agencies(&source.count_sites()?)?;
+            Ok(Self { columns: source.names.clone(), site: source.resolved.site.clone(), agencies })
+        })
+    }
+}
+
+/// Returns the text of the scenario file, with the table's path relative to the scenario's folder `out`.
+///
+/// # Errors
+/// If the table or the folder does not exist.
+pub fn scenario_text(
     table: &Path,
     out: &Path,
     site: Option<&str>,

@@ -16,9 +16,7 @@ use crate::source::Source;
 /// If the table cannot be read, has no column of texts, or has only conversations without a user's message.
 pub(super) fn draft(source: &Source<'_>) -> Result<DraftContents, SimulationError> {
     let sample = source.sample_texts()?;
-    let site = source.resolved.site.as_slice();
-    let only_site: Vec<&str> = site.iter().map(String::as_str).collect();
-    let columns = source.count(TextTable::open_columns(source.file, &only_site)?, site)?;
+    let columns = source.count_sites()?;
     let job = source.draft(&mut sample.propose(&source.card), &columns, &mut |_| None)?;
     if let Task::Tuning(draft) = &job.task {
         match &draft.texts {

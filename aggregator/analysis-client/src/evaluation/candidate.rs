@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use tributary_job::spec::{DataSpec, ModelSpec};
-use tributary_model_files::card::{self, ModelCard};
+use tributary_model_files::card::{self, ModelCard, Stages};
 use tributary_model_files::release::Release;
 use tributary_value::terminal::printable;
 
@@ -22,14 +22,18 @@ pub struct Candidate {
 /// What an earlier job's files state about its model.
 #[derive(Debug, Clone)]
 pub struct Trained {
+    /// The hash of its job, hex.
+    pub job_hash: String,
     /// How it reads records.
     pub data: DataSpec,
     /// Its family and base.
     pub model: ModelSpec,
     /// The share of records that it held out from training, if its card states one.
     pub holdout: Option<f64>,
-    /// Whether an earlier stage may have trained on those records.
-    pub is_holdout_seen: bool,
+    /// Its stages, if it has several.
+    pub stages: Option<Stages>,
+    /// Whether its job read the evaluated dataset. Its files do not state this, so the caller sets it if it can find out.
+    pub has_read_dataset: Option<bool>,
 }
 
 impl Candidate {
@@ -46,12 +50,12 @@ impl Candidate {
             |card: &ModelCard| release.as_ref().is_some_and(|own| own.job_hash == card.job_hash);
         let card = read_card(&folder).ok().filter(is_own);
         let trained = release.map(|release| Trained {
+            job_hash: release.job_hash,
             data: release.description.data,
             model: release.description.model,
             holdout: card.as_ref().and_then(|card| card.training.holdout),
-            is_holdout_seen: card
-                .and_then(|card| card.stages)
-                .is_some_and(|stages| stages.holdout_seen),
+            stages: card.and_then(|card| card.stages),
+            has_read_dataset: None,
         });
         Ok(Self { name: printable(name), base: folder.to_string_lossy().into_owned(), trained })
     }

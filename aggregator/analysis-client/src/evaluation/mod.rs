@@ -1,23 +1,27 @@
 //! `tributary evaluate`: decides which jobs evaluate a list of models on a dataset, and prints their comparison.
 //!
 //! Each job evaluates one model and trains nothing. An earlier job's model is scored together with its pretrained base,
-//! so that base needs no job of its own. The caller runs the jobs, locally or at real agencies.
+//! so that base needs no job of its own. All jobs read the same records. The caller runs the jobs, locally or at real agencies.
 
 mod candidate;
+mod dataset;
 mod job_files;
 mod options;
 mod output;
 mod planning;
+mod reading;
+mod records;
 #[cfg(test)]
 mod tests;
 
 use tributary_job::spec::DataSpec;
 
 pub use self::candidate::{Candidate, Trained, read_card};
+pub use self::dataset::{EvaluatedDataset, text_columns};
 pub use self::job_files::JOB_NAME;
 pub use self::options::EvaluateArgs;
 pub use self::output::FinishedJob;
-pub use self::planning::DraftTuning;
+pub use self::reading::DraftTuning;
 
 /// The job that evaluates one model.
 #[derive(Debug, Clone)]
@@ -38,6 +42,8 @@ pub struct Evaluation {
     /// The models in the user's order.
     rows: Vec<Row>,
     epsilon: Option<f64>,
+    /// Which records are used.
+    notes: Vec<String>,
     /// What limits the meaning of the results.
     pub warnings: Vec<String>,
 }

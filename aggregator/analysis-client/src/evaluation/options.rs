@@ -7,9 +7,9 @@ use tributary_drafting::EpsilonTarget;
 #[allow(missing_docs, reason = "clap would show a doc comment as the command's description")]
 #[derive(Debug, Clone, clap::Args)]
 pub struct EvaluateArgs {
-    /// The dataset's name at the agencies.
+    /// The dataset's name at the agencies, or the path of a local table or folder of documents or pictures.
     #[arg(value_name = "TABLE")]
-    pub dataset: String,
+    pub dataset: Option<String>,
     /// A model to evaluate: a language model's name on the Hugging Face hub or its folder, an earlier job, or the folder
     /// of a job's model. Repeatable. The others are compared with the first.
     #[arg(long = "model", value_name = "MODEL", required = true)]
@@ -29,8 +29,12 @@ pub struct EvaluateArgs {
     /// model [default: that of an earlier job, or the cards' `person`; `none` ignores it].
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
-    /// The share of records on which earlier jobs' models are evaluated. A share above the job's `evaluation.holdout`
-    /// includes records that it may have trained on [default: that setting].
+    /// For one local table, the column that names each row's simulated agency, as in `tributary new`.
+    #[arg(long, value_name = "COLUMN")]
+    pub site: Option<String>,
+    /// The share of records on which all models are evaluated. A share above a job's `evaluation.holdout` includes
+    /// records that it may have trained on [default: the smallest such setting among the jobs that trained on this
+    /// dataset, or 1].
     #[arg(long, value_name = "SHARE", value_parser = parse_share)]
     pub holdout: Option<f64>,
     /// The privacy cost of evaluating all models, or `none` for exact results without differential privacy.

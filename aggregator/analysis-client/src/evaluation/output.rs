@@ -37,18 +37,6 @@ impl Evaluation {
     /// Describes what each job reads, and the cost of all.
     #[must_use]
     pub fn describe(&self, delta: f64) -> Vec<String> {
-        let line = |PlannedJob { candidate, holdout, .. }: &PlannedJob| {
-            if *holdout < 1.0 {
-                format!(
-                    "{} is evaluated on {:.0} % of the records, which are selected as its job selected those that it \
-                     held out. If it was trained on none of this dataset's records, --holdout 1 uses all",
-                    candidate.name,
-                    100.0 * holdout
-                )
-            } else {
-                format!("{} is evaluated on all records", candidate.name)
-            }
-        };
         let cost = self.epsilon.zip(self.epsilon_per_job(delta)).map(|(total, each)| {
             match self.jobs.len() {
                 1 => format!("the job costs epsilon {total} at delta {delta:e}"),
@@ -57,12 +45,8 @@ impl Evaluation {
                 ),
             }
         });
-        self.jobs
-            .iter()
-            .flat_map(|job| [Some(line(job)), describe_texts(job)])
-            .flatten()
-            .chain(cost)
-            .collect()
+        let texts = self.jobs.iter().filter_map(describe_texts);
+        self.notes.iter().cloned().chain(texts).chain(cost).collect()
     }
 
     /// Compares the models. `finished` has the outcome of each job, in the order of [`Evaluation::jobs`].

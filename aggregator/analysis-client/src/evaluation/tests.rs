@@ -3,7 +3,9 @@
 use anyhow::Result;
 use clap::Parser;
 use toml::Table;
+use tributary_job::spec::stage::{Content, Stage, totals_by_dataset};
 use tributary_job::{JobSpec, Plan};
+use tributary_model_files::card::Stages;
 
 use super::*;
 
@@ -29,16 +31,100 @@ fn public(name: &str) -> Candidate {
 
 fn earlier(name: &str, job: &str, holdout: Option<f64>) -> Candidate {
     let JobSpec { data, model, .. } = JobSpec::from_toml(job).unwrap();
-    Candidate {
-        trained: Some(Trained { data, model, holdout, is_holdout_seen: false }),
-        ..public(name)
-    }
+    let (job_hash, stages, has_read_dataset) = (name.to_owned(), None, None);
+    let trained = Trained { job_hash, data, model, holdout, stages, has_read_dataset };
+    Candidate { trained: Some(trained), ..public(name) }
+}
+
+fn secret() -> String {
+    format!("{JOB}data.secret_split = true\n")
+}
+
+/// Returns a model whose card lists the jobs `first` and `second` with these datasets.
+fn second_stage(datasets: [&str; 2], holdout_seen: bool) -> Candidate {
+    let stage = |(job, dataset): (&str, &str)| Stage {
+        job: job.into(),
+        job_hash: job.into(),
+        continues: job == "second",
+        dataset: dataset.into(),
+        content: Content::Answers,
+        agencies: Vec::new(),
+        mode: "none".into(),
+        guarantee: None,
+        holdout: None,
+    };
+    let jobs: Vec<Stage> = ["first", "second"].into_iter().zip(datasets).map(stage).collect();
+    let mut model = earlier("second", &secret(), Some(0.2));
+    let trained = model.trained.as_mut().unwrap();
+    trained.stages = Some(Stages { datasets: totals_by_dataset(&jobs), jobs, holdout_seen });
+    trained.has_read_dataset = Some(datasets[1] == "d");
+    model
 }
 
 fn plan(options: &str, candidates: &[Candidate]) -> Result<Evaluation> {
     let cli = Cli::parse_from(format!("evaluate d --model m {options}").split_whitespace());
     let columns = ["question".to_owned(), "answer".to_owned()];
-    Evaluation::plan(&cli.args, candidates, &columns, &mut |_, _| Ok(JobSpec::from_toml(JOB)?))
+    let dataset = EvaluatedDataset { name: "d", columns: &columns };
+    Evaluation::plan(&cli.args, candidates, dataset, &mut |_, _| Ok(JobSpec::from_toml(JOB)?))
+}
+
+/// Returns the share that all jobs read, and the models with a warning about training records.
+fn share_and_warned(options: &str, candidates: &[Candidate]) -> (f64, String) {
+    let Evaluation { jobs, warnings, .. } = plan(options, candidates).unwrap();
+    let split = |job: &PlannedJob| (job.holdout, job.data.secret_split);
+    assert!(jobs.iter().all(|job| split(job) == split(&jobs[0])), "{jobs:?}");
+    let warned = warnings.iter().filter_map(|text| text.split_once(" is evaluated on records"));
+    (jobs[0].holdout, warned.map(|(name, _)| name).collect::<Vec<_>>().join(" "))
+}
+
+#[test]
+fn all_models_share_the_records_that_their_jobs_held_out() {
+    let longer = |job: &str| job.replace("context = 32", "context = 64");
+    let mut elsewhere = earlier("b", &secret(), Some(0.05));
+    elsewhere.trained.as_mut().unwrap().has_read_dataset = Some(false);
+    for (other, share, warned) in [
+        (public("b"), 0.2, ""),
+        (earlier("b", &longer(&secret()), Some(0.1)), 0.1, ""),
+        (earlier("b", &secret(), None), 0.2, "b"),
+        (earlier("b", JOB, Some(0.1)), 0.2, "b"),
+        (elsewhere.clone(), 0.2, ""),
+    ] {
+        let models = [earlier("a", &secret(), Some(0.2)), other];
+        assert_eq!(share_and_warned("", &models), (share, warned.into()), "{models:?}");
+    }
+    assert_eq!(share_and_warned("", &[elsewhere]), (1.0, String::new()));
+    // A public split hashes tokens, so only jobs that read alike can share it.
+    for (other, share, warned) in [
+        (earlier("b", JOB, Some(0.1)), 0.1, ""),
+        (earlier("b", &longer(JOB), Some(0.1)), 1.0, "a b"),
+        (public("b"), 1.0, "a"),
+    ] {
+        let models = [earlier("a", JOB, Some(0.2)), other];
+        assert_eq!(share_and_warned("", &models), (share, warned.into()), "{models:?}");
+    }
+}
+
+#[test]
+fn an_earlier_stage_causes_a_warning_only_if_it_may_have_trained_on_the_records() {
+    for (datasets, holdout_seen, share, warned) in [
+        (["other", "d"], false, 0.2, ""),
+        (["d", "d"], false, 0.2, ""),
+        (["d", "d"], true, 0.2, "second"),
+        (["d", "other"], false, 1.0, "second"),
+        (["other", "other"], true, 1.0, ""),
+    ] {
+        let found = share_and_warned("", &[second_stage(datasets, holdout_seen)]);
+        assert_eq!(found, (share, warned.into()), "{datasets:?} {holdout_seen}");
+    }
+    // The first stage's own files show which records it held out.
+    for (datasets, holdout, expected) in [
+        (["d", "d"], Some(0.1), (0.1, "")),
+        (["d", "other"], Some(0.1), (0.1, "")),
+        (["d", "d"], None, (0.2, "first second")),
+    ] {
+        let models = [earlier("first", &secret(), holdout), second_stage(datasets, true)];
+        assert_eq!(share_and_warned("", &models), (expected.0, expected.1.into()), "{datasets:?}");
+    }
 }
 
 #[test]
@@ -51,7 +137,7 @@ fn an_earlier_job_is_evaluated_on_its_held_out_records_or_with_a_warning() {
         ("--holdout 0.2", None, 0.2, true),
         // Another privacy unit splits the records differently.
         ("--person who", Some(0.1), 1.0, true),
-        ("--person who --holdout 0.1", Some(0.1), 1.0, true),
+        ("--person who --holdout 0.1", Some(0.1), 0.1, true),
     ] {
         let evaluation = plan(options, &[earlier("job", JOB, stated)]).unwrap();
         assert_eq!(evaluation.jobs[0].holdout, holdout, "{options} {stated:?}");
@@ -66,7 +152,8 @@ fn an_option_replaces_only_its_own_setting_of_the_earlier_job() {
     let columns = ["question", "answer", "who"].map(str::to_owned);
     let read = |options: &str| {
         let cli = Cli::parse_from(format!("evaluate d --model m {options}").split(' '));
-        planning::read_texts(&cli.args, &trained, &columns, |args| {
+        let dataset = EvaluatedDataset { name: "d", columns: &columns };
+        reading::read_texts(&cli.args, &trained, dataset, &mut |args| {
             anyhow::bail!("{:?} {:?} {:?}", args.target, args.context, args.person)
         })
     };
@@ -94,7 +181,7 @@ fn repeated_models_and_different_tasks_are_refused() {
     assert!(message.contains("\"title\"") && message.contains("--prompt"), "{message}");
     let by_person = earlier("job", &format!("{JOB}data.person_column = \"who\""), None);
     assert!(error(&[public("a"), by_person]).contains("--person"));
-    let longer = earlier("job", &JOB.replace("context = 32", "context = 64"), Some(0.1));
+    let longer = earlier("job", &secret().replace("context = 32", "context = 64"), Some(0.1));
     assert!(plan("", &[public("a"), longer]).unwrap().warnings[0].contains("context lengths"));
 }
 

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use tributary_analysis_client::evaluation::{
-    Candidate, EvaluateArgs, Evaluation, FinishedJob, JOB_NAME, read_card,
+    Candidate, EvaluateArgs, EvaluatedDataset, Evaluation, FinishedJob, JOB_NAME, read_card,
 };
 use tributary_arguments::Wait;
+use tributary_control_plane::models::predecessor::SEEN_HOLDOUT;
 use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope};
 use tributary_drafting::{JobOptions, TuningOptions};
 use tributary_job::JobSpec;
@@ -56,9 +57,17 @@ struct Submission {
 impl Evaluate {
     pub(super) async fn run(self, pin: PinJob) -> Result<()> {
         let (args, mut client) = (&self.args, self.target.open().await?);
+        let dataset = args.dataset.as_deref().context("name the dataset")?;
         let mut candidates = Vec::new();
         for name in &args.models {
-            candidates.push(Candidate::open(name, &client.resolve_base(name).await?)?);
+            let mut candidate = Candidate::open(name, &client.resolve_base(name).await?)?;
+            if let Some(trained) = &mut candidate.trained {
+                // A job that this aggregator does not know is refused below.
+                let status = client.status(&trained.job_hash).await.ok();
+                let own = status.map(|status| status.dataset).filter(|own| !own.is_empty());
+                trained.has_read_dataset = own.map(|own| own.eq_ignore_ascii_case(dataset));
+            }
+            candidates.push(candidate);
         }
         let entries = client.find_datasets(CatalogueSearch::Words(Text::clipped(""))).await?;
         let study = match &self.remote.study {
@@ -70,7 +79,7 @@ impl Evaluate {
             .project
             .as_deref()
             .or(study.as_ref().and_then(|s| s.study.project.as_deref()));
-        let project = client.choose_project(project, &args.dataset, &[]).await?;
+        let project = client.choose_project(project, dataset, &[]).await?;
         let scope = Scope {
             entries: &entries,
             project: project.as_ref(),
@@ -78,9 +87,9 @@ impl Evaluate {
             ..Scope::default()
         };
 
-        let columns =
-            drafting::offered_columns(&entries, &args.dataset).map_err(anyhow::Error::msg)?;
-        let evaluation = Evaluation::plan(args, &candidates, &columns, &mut |base, args| {
+        let columns = drafting::offered_columns(&entries, dataset).map_err(anyhow::Error::msg)?;
+        let dataset = EvaluatedDataset { name: dataset, columns: &columns };
+        let evaluation = Evaluation::plan(args, &candidates, dataset, &mut |base, args| {
             let draft = drafting::write(&self.request(args, Some(base)), &scope, &mut |_| None);
             pin(&draft.map_err(anyhow::Error::msg)?.0)
         })?;
@@ -140,7 +149,7 @@ impl Evaluate {
             ..TuningOptions::default()
         };
         DraftRequest {
-            dataset: args.dataset.clone(),
+            dataset: args.dataset.clone().unwrap_or_default(),
             options: JobOptions {
                 target: args.target.clone(),
                 person: args.person.clone(),
@@ -176,7 +185,7 @@ impl Evaluate {
                 Ok((id, notes)) => {
                     notes
                         .iter()
-                        .filter(|note| note.starts_with("warning"))
+                        .filter(|note| note.starts_with("warning") && !note.contains(SEEN_HOLDOUT))
                         .for_each(|note| eprintln!("{note}"));
                     eprintln!(
                         "note: submitted job {id}; if you interrupt the wait, repeat the command to resume it"

@@ -5,10 +5,12 @@
 use bytes::Bytes;
 use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_job::check_continuation;
-use tributary_job::{Job, JobSpec, Manifest, Predecessor, Start, StartError, StartModel};
+use tributary_job::{
+    Job, JobSpec, Manifest, Predecessor, RosterEntry, Start, StartError, StartModel, Version,
+};
 use tributary_store::{JobState, Store};
 
-use crate::error::OperationError;
+use crate::error::{OperationError, invalid};
 use crate::jobs::archived::check_not_archived;
 use crate::jobs::{StoredJob, job_names};
 use crate::models::{fairness, lineage};
@@ -16,6 +18,9 @@ use crate::view::View;
 
 /// The subfolder of a job's evidence that holds its predecessor's files.
 const FOLDER: &str = "start";
+
+/// Part of the warning about an earlier stage's training records. `evaluate` replaces that warning with its own.
+pub const SEEN_HOLDOUT: &str = "may have trained on records that this job holds out";
 
 /// A job that has ended, successfully or not, with its last certified model state.
 #[derive(Debug, Clone)]
@@ -64,11 +69,11 @@ pub async fn warnings(
     spec: &JobSpec,
 ) -> Result<Vec<String>, OperationError> {
     let job = load_finished_job(store, id).await?;
-    let stages = parse_manifest(&job)?.stages().map_err(crate::error::invalid)?;
+    let stages = parse_manifest(&job)?.stages().map_err(invalid)?;
     let mut warnings = Vec::new();
     if let Some(stage) = stages.iter().find(|stage| stage.may_have_trained_on_holdout_of(spec)) {
         warnings.push(format!(
-            "warning: job {} may have trained on records that this job holds out, so the measured quality may be too high",
+            "warning: job {} {SEEN_HOLDOUT}, so the measured quality may be too high",
             stage.job
         ));
     }
@@ -79,6 +84,40 @@ pub async fn warnings(
         ));
     }
     Ok(warnings)
+}
+
+/// Returns a note with the guarantee of all stages of the model that `spec` trains further from the job `id`. The job has no
+/// manifest yet, so one with placeholder keys and these `declared_records` stands in for it.
+///
+/// # Errors
+/// As [`check_can_continue`], and if the job cannot be planned.
+pub async fn describe_total(
+    store: &Store,
+    id: &str,
+    spec: &JobSpec,
+    declared_records: u64,
+) -> Result<Option<String>, OperationError> {
+    let earlier = parse_manifest(&*load_finished_job(store, id).await?)?;
+    let certificate = store.state_certificate(id).await?.ok_or_else(|| no_model_error(id))?;
+    let declared = vec![declared_records; spec.agencies.len()];
+    let entry = |(number, agency): (u32, &String)| RosterEntry {
+        agency: agency.clone(),
+        signing_key: format!("{number:064x}"),
+        declared_records,
+    };
+    let spec = spec.clone().with_resolved_defaults(&declared);
+    let mut manifest = Manifest {
+        version: Version::newest_for(&spec, &declared, true).number(),
+        roster: (1..).zip(&spec.agencies).map(entry).collect(),
+        spec,
+        aggregator_key: format!("{:064x}", 0),
+        nonce: "00".into(),
+        start: None,
+    };
+    manifest.start =
+        Some(Start::from_certificate(&earlier, &certificate, &manifest).map_err(invalid)?);
+    let total = Job::new(manifest).map_err(invalid)?.model_total().map_err(invalid)?;
+    Ok(total.map(|total| format!("note: the model's privacy over all stages: {total}")))
 }
 
 /// Returns the descriptions of columns on the cards that the agencies had when they accepted the job `id`.

@@ -1,7 +1,8 @@
 //! Compares several models by the cards of the jobs that evaluated them, as `tributary evaluate` prints them.
 //!
-//! A model and its pretrained base are scored in one job, so their difference is paired. Other differences add the
-//! variances of two jobs. Their noise is independent, so this is conservative unless the records that one model finds
+//! Each difference is that of the two values shown. A model and its pretrained base are scored in one job, so the
+//! interval of their difference is paired. Other intervals add the variances of two jobs.
+//! Their noise is independent, so this is conservative unless the records that one model finds
 //! hard are those that the other finds easy.
 
 use std::fmt;
@@ -87,10 +88,7 @@ impl Comparison {
             });
             let name = model.name;
             if model.quality().is_none() {
-                warnings.push(format!(
-                    "{name} has no result, because its evaluation was lost or noise dominates it: use more records or a \
-                     larger epsilon"
-                ));
+                warnings.push(format!("{name} has no result, because {}", model.explain_absence()));
             }
             warnings.extend(model.figure(BITS_PER_TOKEN).and_then(|bits| cap_warning(name, bits)));
             if let Some(first) = first.filter(|first| !model.has_tokens_of(first)) {
@@ -100,15 +98,6 @@ impl Comparison {
                 ));
             }
             if !model.is_base {
-                let is_warned =
-                    warnings.iter().any(|text| text.starts_with(&format!("{name} is evaluated")));
-                if !is_warned
-                    && model.card.stages.as_ref().is_some_and(|stages| stages.holdout_seen)
-                {
-                    warnings.push(format!(
-                        "{name} may have been trained on some of the evaluated records, so its results may be too good"
-                    ));
-                }
                 warnings
                     .extend(model.card.row_warnings.iter().map(|text| format!("{name}: {text}")));
             }
@@ -120,6 +109,37 @@ impl Comparison {
 impl Evaluated<'_> {
     fn quality(&self) -> Option<&Quality> {
         self.card.quality.as_ref()
+    }
+
+    /// Returns why the card has no metrics, and the remedy.
+    fn explain_absence(&self) -> String {
+        if self.card.evaluations.is_empty() {
+            return "its job ended without an evaluation: run the command again, with --again at real agencies".into();
+        }
+        let is_noisy = self.card.privacy.epsilon.is_some();
+        if !self.job.splits_records() {
+            let reason = if is_noisy {
+                "the records are too few for the noise: use more records or a larger epsilon"
+            } else {
+                "the dataset has no record that it can score"
+            };
+            return reason.into();
+        }
+        let (reason, remedy) = if is_noisy {
+            ("the held-out records are too few for the noise", "Use a larger epsilon or --holdout")
+        } else {
+            ("none of the records is held out", "Use a larger --holdout")
+        };
+        let copies = if self.job.data.person_column.is_some() {
+            " A person's records are held out together, so a table of few persons may have none."
+        } else if self.job.data.secret_split && self.job.data.text.is_some() {
+            " Copies of a text are held out together, so a table of few distinct texts may have none."
+        } else {
+            ""
+        };
+        format!(
+            "{reason}.{copies} {remedy}; --holdout 1 scores all records, including those used in training"
+        )
     }
 
     fn figures(&self) -> Vec<(&str, Interval)> {
@@ -155,18 +175,19 @@ impl Evaluated<'_> {
     }
 
     fn difference_from(&self, first: &Self, name: &str) -> Option<Interval> {
-        if let Some(Interval { value, low, high }) = first.paired_difference(self, name) {
-            return Some(Interval { value: -value, low: -high, high: -low });
-        }
         if name == BITS_PER_TOKEN && !self.has_tokens_of(first) {
             return None;
         }
-        self.paired_difference(first, name).or_else(|| {
-            let (own, other) = (self.figure(name)?, first.figure(name)?);
-            let value = own.value - other.value;
-            let margin = (own.margin().powi(2) + other.margin().powi(2)).sqrt();
-            Some(Interval { value, low: value - margin, high: value + margin })
-        })
+        let (own, other) = (self.figure(name)?, first.figure(name)?);
+        let value = own.value - other.value;
+        let reversed = || first.paired_difference(self, name).map(|base| (-base.high, -base.low));
+        let paired = self.paired_difference(first, name).map(|paired| (paired.low, paired.high));
+        let (low, high) = paired.or_else(reversed).unwrap_or_else(|| {
+            let margin = own.margin().hypot(other.margin());
+            (value - margin, value + margin)
+        });
+        // The value shown for a base may have another job's noise. A paired interval stays valid when it is widened.
+        Some(Interval { value, low: low.min(value), high: high.max(value) })
     }
 }
 
@@ -178,6 +199,9 @@ impl fmt::Display for Comparison {
             if !names.contains(&metric.name.as_str()) {
                 names.push(&metric.name);
             }
+        }
+        if names.is_empty() {
+            return write!(f, "No model has a result.");
         }
         let section = |name: &str| {
             let row = |model: &ComparedModel| {

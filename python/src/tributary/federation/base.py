@@ -423,7 +423,8 @@ class Federation(ABC):
 
         Language models have the metrics ``bits_per_token`` and ``exact_match``, and classifiers ``accuracy``, ``log_loss``
         and ``auc``. ``METRIC_difference`` is the difference from the first model, and the columns that end in ``_low``
-        and ``_high`` bound 95 % intervals. A trained model is evaluated on the records that its job held out.
+        and ``_high`` bound 95 % intervals. All models are evaluated on the same records: those that their jobs
+        held out, if they were trained on this dataset.
 
         Args:
             table: The dataset's name.

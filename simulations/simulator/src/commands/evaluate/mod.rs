@@ -1,64 +1,54 @@
 //! `tributary evaluate` on local files: simulates one job for each model, and compares their cards.
 
-use std::collections::BTreeSet;
+mod overlap;
+mod tables;
+
 use std::fs;
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use clap::Parser;
 use toml::Value;
 use tributary_analysis_client::evaluation::{
-    Candidate, EvaluateArgs, Evaluation, FinishedJob, PlannedJob,
+    Candidate, EvaluateArgs, EvaluatedDataset, Evaluation, FinishedJob,
 };
 use tributary_data::{Dataset, TokenizerCache};
 use tributary_drafting::{default_delta, sanitise_name};
 use tributary_evidence::replay::Replay;
-use tributary_federation::query::catalogue::{self, PooledTable};
-use tributary_federation::query::{FileSettings, LocalFiles};
+use tributary_federation::query::LocalFiles;
 use tributary_federation::rounds::{self, Setup};
 use tributary_federation::tables::data::declared_records;
 use tributary_federation::tables::partition::TestRecords;
-use tributary_federation::tables::user_tables::NumberColumns;
 use tributary_federation::trainers::{self, TrainerKind};
-use tributary_inference::prediction::{format_of_run, read_in_any_format};
 use tributary_job::JobSpec;
 use tributary_scenario_loader::scenario::{DataSource, Scenario, load_job};
 
+use self::overlap::Texts;
+use self::tables::Tables;
 use crate::progress;
 
-/// The names of the files in the command's temporary folder.
-const POOLED_TABLE: &str = "table.csv";
+/// The name of the job file that a scenario of `tributary new` refers to.
 const JOB: &str = "job.toml";
 
 /// Evaluates the models, and prints their comparison.
 pub fn run(args: &EvaluateArgs, files: &LocalFiles) -> Result<()> {
-    let folder =
-        files.data.as_ref().context("name the folder with the agencies' tables: --data DATADIR")?;
     let candidates = args.models.iter().map(|name| Candidate::open(name, name));
-    let candidates = candidates.collect::<Result<Vec<_>>>()?;
+    let mut candidates = candidates.collect::<Result<Vec<_>>>()?;
     let _tokenizers = TokenizerCache::enable();
     let scratch = tempfile::tempdir().context("cannot create a temporary folder")?;
-    let table = scratch.path().join(POOLED_TABLE);
-    let pooled =
-        catalogue::pool(folder, &args.dataset, &files.files, &NumberColumns::none(), &table)?;
-    let agencies: BTreeSet<String> =
-        pooled.agencies.iter().map(|name| sanitise_name(name)).collect();
-    let agencies: Vec<String> = agencies.into_iter().collect();
-    let evaluation = Evaluation::plan(args, &candidates, &pooled.columns, &mut |base, args| {
-        draft(args, base, &table, &pooled.site)
-    })?;
+    let tables = Tables::open(args, files, &candidates, scratch.path())?;
+    find_training_texts(&mut candidates, &tables)?;
+    let (name, agencies) = (sanitise_name(&tables.name), tables.split.agencies.clone());
+    let dataset = EvaluatedDataset { name: &name, columns: &tables.split.columns };
+    let evaluation =
+        Evaluation::plan(args, &candidates, dataset, &mut |base, args| tables.draft(base, args))?;
     let delta = default_delta(0);
     if args.plan {
         evaluation.print_plan(args, &agencies, delta);
         return Ok(());
     }
     evaluation.describe(delta).iter().for_each(|line| eprintln!("note: {line}"));
-    let frame = format!(
-        "agencies = {}\ndataset = \"{}\"",
-        Value::from(agencies),
-        sanitise_name(&args.dataset)
-    );
+    let frame = format!("agencies = {}\ndataset = \"{name}\"", Value::from(agencies));
     let seed = files.seed.unwrap_or_else(|| RandomState::new().hash_one(0));
     let mut finished = Vec::new();
     for (at, (job, file)) in
@@ -69,9 +59,9 @@ pub fn run(args: &EvaluateArgs, files: &LocalFiles) -> Result<()> {
         // Each job gets its own noise.
         let outcome =
             tempfile::tempdir().context("cannot create a temporary folder").and_then(|own| {
-                let pooled = pool_for(job, folder, &args.dataset, &files.files, own.path())?;
+                let text = tables.scenario_for(job, own.path())?;
                 simulate(
-                    load_scenario(own.path(), &pooled.site, &file)?,
+                    load_scenario(own.path(), &text, &file)?,
                     own.path(),
                     seed.wrapping_add(at),
                 )
@@ -98,64 +88,25 @@ pub fn pin(text: &str) -> Result<JobSpec> {
     load_job(&path).map_err(without_job_path)
 }
 
-/// Drafts the job that would tune `base`, as `tributary new` does.
-fn draft(args: &EvaluateArgs, base: &str, table: &Path, site: &str) -> Result<JobSpec> {
-    #[derive(Parser)]
-    struct New {
-        #[command(flatten)]
-        options: tributary_scaffold::Options,
+/// Notes for each model that was trained on texts whether these are the evaluated ones, if its folder shows that.
+fn find_training_texts(candidates: &mut [Candidate], tables: &Tables<'_>) -> Result<()> {
+    let runs =
+        candidates.iter_mut().filter_map(|model| Some((&model.base, model.trained.as_mut()?)));
+    let mut runs = runs.filter(|(_, trained)| trained.data.text.is_some()).peekable();
+    if runs.peek().is_some() {
+        let texts = Texts::read(&tables.file()?)?;
+        for (folder, trained) in runs {
+            trained.has_read_dataset = texts.trained_run(Path::new(folder), &trained.data);
+        }
     }
-    // A language model reads no numbers, so the decimal mark only keeps `new` from asking for one.
-    let words = ["new", POOLED_TABLE, "--base", "base", "--replace", "--decimal", "."];
-    let defaults = New::try_parse_from(words)?.options;
-    let out = table.with_file_name("draft");
-    let options = tributary_scaffold::Options {
-        table: table.to_owned(),
-        base: Some(base.to_owned()),
-        target: args.target.clone(),
-        prompt: args.prompt.clone(),
-        context: args.context,
-        person: args.person.clone(),
-        ignore: vec![site.to_owned()],
-        epsilon: args.epsilon,
-        out: Some(out.clone()),
-        ..defaults
-    };
-    tributary_scaffold::write(&options, &mut |_| None).map_err(|error| {
-        let pooled = table.display().to_string();
-        anyhow::Error::msg(error.to_string().replace(&pooled, &args.dataset))
-    })?;
-    load_job(&out.join(JOB)).map_err(without_job_path)
+    Ok(())
 }
 
-/// Pools the agencies' tables in `data` into the folder `out`. They are read as the simulation that trained the job's model
-/// read its own, because other values would also change which records are held out.
-fn pool_for(
-    job: &PlannedJob,
-    data: &Path,
-    dataset: &str,
-    settings: &FileSettings,
-    out: &Path,
-) -> Result<PooledTable> {
-    let formats =
-        settings.tables.candidates_from_run(&format_of_run(Path::new(&job.candidate.base), data));
-    let numbers = NumberColumns::from_spec(&job.data);
-    Ok(read_in_any_format(&formats, |format| {
-        let settings = FileSettings { tables: format.clone(), ..settings.clone() };
-        catalogue::pool(data, dataset, &settings, &numbers, &out.join(POOLED_TABLE))
-    })?)
-}
-
-/// Returns the scenario that runs the job `file` on all rows of the pooled table in `folder`, whose column `site` names
-/// each row's agency.
-fn load_scenario(folder: &Path, site: &str, file: &str) -> Result<Scenario> {
+/// Writes the scenario `text` and its job `file` into `folder`, and returns that scenario without test rows.
+fn load_scenario(folder: &Path, text: &str, file: &str) -> Result<Scenario> {
     write(&folder.join(JOB), file)?;
-    let text = format!(
-        "job = \"{JOB}\"\nseed = 1\n[partition]\ntable = \"{POOLED_TABLE}\"\nby = \"column\"\ncolumn = {}\n",
-        Value::from(site)
-    );
     let path = folder.join("scenario.toml");
-    write(&path, &text)?;
+    write(&path, text)?;
     let mut scenario = Scenario::load(&path).map_err(without_job_path)?;
     if let DataSource::Partition(partition) = &mut scenario.source {
         partition.test = TestRecords::Share(0.0);
