@@ -165,6 +165,48 @@ fn run_and_capture(folder: &Path, arguments: &[&str]) -> String {
 }
 
 #[test]
+fn long_documents_are_learned_from_one_window_per_round() {
+    if !trainer_is_built() {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    write_base_model(&folder.join("small"));
+    let document = |number: usize| {
+        format!(
+            "{number:03}{}{}\n",
+            " one two".repeat(4),
+            " note is always the same text".repeat(12)
+        )
+    };
+    let table: String = (0..240).map(document).collect();
+    fs::write(folder.join("notes.csv"), format!("note\n{table}")).unwrap();
+    let scenario =
+        "job = \"job.toml\"\nseed = 1\n[partition]\ntable = \"notes.csv\"\ntest_share = 0.1\n";
+    fs::write(folder.join("scenario.toml"), scenario).unwrap();
+    let job = "name = \"notes\"\ndescription = \"d\"\nagencies = [\"a\", \"b\", \"c\"]\ndataset = \"notes\"\n\
+        data = { max_windows_per_text = 1, text = { column = \"note\", context = 8 } }\nmodel.base = \"small\"\n\
+        training = { rounds = 20, learning_rate = 0.02, optimiser = \"adam\", momentum = 0.9 }\n\
+        privacy = { mode = \"record\", epsilon = 8.0, delta = 1e-5, clip_norm = 1.0, sampling_rate = 0.5 }\n";
+    fs::write(folder.join("job.toml"), job).unwrap();
+    let plan = run_and_capture(folder, &["check-config", "scenario.toml"]);
+    assert!(plan.contains("training at real agencies"), "{plan}");
+    let run =
+        run_and_capture(folder, &["run", "scenario.toml", "--out", "out", "--no-comparisons"]);
+    let warning = "216 rows (90 %) were changed, because note has more windows than data.max_windows_per_text = 1";
+    assert!(
+        run.contains(warning) && run.contains("note: training is expected to take about"),
+        "{run}"
+    );
+    let summary: Value =
+        serde_json::from_slice(&fs::read(folder.join("out/summary.json")).unwrap()).unwrap();
+    let curve = summary["learning_curve"].as_array().unwrap();
+    let [before, after] =
+        [&curve[0], curve.last().unwrap()].map(|point| point["test_log_loss"].as_f64().unwrap());
+    assert!(after < 0.9 * before, "{before} {after}");
+}
+
+#[test]
 fn conversations_are_drafted_checked_and_tuned() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

@@ -26,14 +26,14 @@ pub(crate) fn replaced_position(identifier: &[u8], count: u32, limit: u32) -> Op
 /// Like [`move_sample_to_front`], with a sample that is the same in every round.
 pub(crate) fn move_fixed_sample_to_front(rows: &mut [u32], seed: u32) {
     let mut draws = 0..;
-    move_sample_to_front(rows, || {
+    move_sample_to_front(rows, MAX_ROWS, || {
         pseudorandom(&seed.to_le_bytes(), draws.next().unwrap_or(0)).into()
     });
 }
 
-/// Moves a uniform sample of `MAX_ROWS` rows to the front, in ascending order (a partial Fisher-Yates shuffle).
-pub(crate) fn move_sample_to_front(rows: &mut [u32], mut random: impl FnMut() -> u64) {
-    let size = MAX_ROWS.min(rows.len());
+/// Moves a uniform sample of `size` rows to the front, in ascending order (a partial Fisher-Yates shuffle).
+pub(crate) fn move_sample_to_front(rows: &mut [u32], size: usize, mut random: impl FnMut() -> u64) {
+    let size = size.min(rows.len());
     for at in 0..size {
         rows.swap(at, at + (random() % (rows.len() - at) as u64) as usize);
     }

@@ -21,9 +21,9 @@ pub struct Persons {
     rows: Vec<u32>,
     /// The offset of each person's records in `rows`, followed by the length of `rows`.
     starts: Vec<u32>,
-    /// Whether persons with more than `MAX_ROWS` records are sampled. Before manifest version 14, a long text
-    /// contributes its first windows instead.
-    samples: bool,
+    /// The number of records that a training round draws from a person who has more, at most `MAX_ROWS`. It is `None`
+    /// before manifest version 14, when a long text contributes its first `MAX_ROWS` windows instead.
+    sample_size: Option<usize>,
 }
 
 impl Persons {
@@ -54,23 +54,36 @@ impl Persons {
         rows.get(..MAX_ROWS).unwrap_or(rows)
     }
 
-    /// Like [`Persons::rows_of`], but draws a new sample with the uniform numbers from `random`.
+    /// Returns the records that a training round uses: all of a person's, or a new sample that is drawn with the uniform
+    /// numbers from `random`.
     ///
     /// # Panics
     /// As [`Persons::all_rows_of`].
     pub fn draw_rows(&self, person: u32, random: impl FnMut() -> u64) -> Cow<'_, [u32]> {
-        if !self.is_sampled(person) {
+        if self.sample_size.is_none_or(|size| self.range_of(person).len() <= size) {
             return Cow::Borrowed(self.rows_of(person));
         }
-        let mut rows = self.all_rows_of(person).to_vec();
-        move_sample_to_front(&mut rows, random);
-        rows.truncate(MAX_ROWS);
-        Cow::Owned(rows)
+        Cow::Owned(self.draw_from(self.all_rows_of(person).to_vec(), random))
     }
 
-    /// Whether a training round uses only a random sample of a person's records.
-    pub(crate) fn is_sampled(&self, person: u32) -> bool {
-        self.samples && self.range_of(person).len() > MAX_ROWS
+    /// Reduces some records of one person to a random sample of at most [`Persons::max_drawn_rows`].
+    pub fn draw_from(&self, mut rows: Vec<u32>, random: impl FnMut() -> u64) -> Vec<u32> {
+        let size = self.max_drawn_rows();
+        if rows.len() > size {
+            move_sample_to_front(&mut rows, size, random);
+            rows.truncate(size);
+        }
+        rows
+    }
+
+    /// Returns the maximum number of a person's records that a training round uses.
+    pub fn max_drawn_rows(&self) -> usize {
+        self.sample_size.unwrap_or(MAX_ROWS)
+    }
+
+    /// Returns the number of records above which a training round uses a random sample of a person's, if it does.
+    pub(crate) fn sample_size(&self) -> Option<usize> {
+        self.sample_size
     }
 
     /// Returns the positions of a person's records in the grouped order. For texts, these are the records' indices.
@@ -78,9 +91,10 @@ impl Persons {
         self.starts[person as usize] as usize..self.starts[person as usize + 1] as usize
     }
 
-    /// Chooses the fixed samples. `seed` receives one of a person's records, and must depend on no other person.
-    pub(crate) fn choose_samples(&mut self, seed: impl Fn(u32) -> u32) {
-        self.samples = true;
+    /// Chooses the fixed samples, and sets the size of a training round's samples. `seed` receives one of a person's records,
+    /// and must depend on no other person.
+    pub(crate) fn choose_samples(&mut self, sample_size: usize, seed: impl Fn(u32) -> u32) {
+        self.sample_size = Some(sample_size.clamp(1, MAX_ROWS));
         for person in 0..self.len() as u32 {
             let range = self.range_of(person);
             let rows = &mut self.rows[range];
@@ -202,7 +216,7 @@ impl Grouping {
                 .for_each(|ends| rows[ends[0] as usize..ends[1] as usize].sort_unstable());
         }
         let excess = counts.into_iter().map(|count| count.saturating_sub(limit)).collect();
-        Groups { persons: Persons { rows, starts, samples: false }, is_retained, excess }
+        Groups { persons: Persons { rows, starts, sample_size: None }, is_retained, excess }
     }
 }
 
@@ -237,7 +251,7 @@ impl WindowGrouping {
     /// Builds the groups after the last window. Each text counts as one person in the result.
     pub(crate) fn finish(mut self) -> Persons {
         self.starts.push(self.windows);
-        Persons { rows: (0..self.windows).collect(), starts: self.starts, samples: false }
+        Persons { rows: (0..self.windows).collect(), starts: self.starts, sample_size: None }
     }
 }
 

@@ -15,7 +15,4 @@ pub mod engine;
 mod fixtures;
 pub mod policy;
 
-pub use contribution::{
-    ContributionError, RecordInfluence, computed_rows_per_round, computed_windows_of_long_texts,
-    score_records,
-};
+pub use contribution::{ContributionError, RecordInfluence, score_records};

@@ -7,6 +7,7 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 use tributary_dp::Adversary;
 use tributary_job::fairness::{Gate, GateSpec, Metric};
+use tributary_job::plan::TableSize;
 use tributary_job::spec::PrivacyMode;
 use tributary_job::{JobSpec, Operation, OperationPlan, Plan, PlanError};
 use tributary_render::{Section, Table, format_sections};
@@ -138,17 +139,17 @@ impl PlanReport {
     /// # Errors
     /// If no plan can be derived; the message names the section of the job file to change.
     pub fn new(spec: &JobSpec, declared: &[u64]) -> Result<Self, PlanError> {
-        Self::for_tables(spec, declared, None)
+        Self::for_tables(spec, declared, &[])
     }
 
-    /// Like [`Self::new`]. `rows` is the number of rows or windows in the largest table, if it is known.
+    /// Like [`Self::new`]. `tables` holds the sizes of the agencies' tables, or nothing if they are unknown.
     ///
     /// # Errors
     /// As [`Self::new`].
     pub fn for_tables(
         spec: &JobSpec,
         declared: &[u64],
-        rows: Option<u64>,
+        tables: &[TableSize],
     ) -> Result<Self, PlanError> {
         let plan = Plan::expected(spec, declared, false)?;
         let thresholds = plan.thresholds;
@@ -195,7 +196,7 @@ impl PlanReport {
                 .map(|planned| [plan.schedule.evaluations, planned.attempts]),
             parameters: plan.full_layout().total(),
             personal: plan.full_layout().total() - shared_parameters,
-            tuning: TuningPlan::new(spec, &plan, declared, rows),
+            tuning: TuningPlan::new(spec, &plan, declared, tables),
             gate: plan.gate.iter().flat_map(Gate::min_records).map(gate_report).collect(),
             mode: spec.privacy.mode,
             batch: plan.batch,

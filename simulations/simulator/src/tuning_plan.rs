@@ -2,20 +2,19 @@
 //! privacy noise.
 
 use serde::Serialize;
-use tributary_engine::{computed_rows_per_round, computed_windows_of_long_texts};
+use tributary_data::{Dataset, PADDING};
+use tributary_dp::Unit;
+use tributary_federation::tables::data::Tables;
+use tributary_job::plan::{TableSize, TuningTime};
 use tributary_job::spec::MAX_RECORDS_PER_PERSON;
-use tributary_job::{JobSpec, Plan};
+use tributary_job::{JobSpec, Normalisation, Plan};
 use tributary_render::Section;
 use tributary_training::Compute;
 use tributary_training::compute::Precision;
 use tributary_training::trainers::Footprint;
 
-/// Assumed floating-point operations per second of one processor core. This corresponds to 160 tokens per second for
-/// distilgpt2.
-const CORE_FLOPS: f64 = 5e10;
-
-/// Operations per parameter and token: two forward and two backward. A frozen base needs no weight gradients.
-const FLOPS_PER_PARAMETER: f64 = 4.0;
+/// The number of a table's rows from which the mean length of its rows is estimated.
+const MEASURED_ROWS: usize = 2000;
 
 /// Number of passes over the data below which a warning is given.
 const MIN_PASSES: f64 = 0.5;
@@ -30,12 +29,18 @@ pub struct TuningPlan {
     pub memory_bytes: Option<u64>,
     /// Device memory in bytes that the transformers trainer needs at the precisions `full`, `mixed` and `4bit`.
     pub transformers_memory_bytes: [u64; 3],
-    /// Processor seconds of a round at the largest agency, if every record has the maximum number of tokens. If
-    /// the lengths of plain texts are unknown, each is assumed to fill [`MAX_RECORDS_PER_PERSON`] windows.
+    /// Processor seconds of a round at the slowest real node, including its padding. If the lengths of the texts are unknown,
+    /// they are assumed to be as long as a round allows.
     pub core_seconds_per_round: f64,
-    /// If the lengths of plain texts are unknown, the processor seconds for texts of one window.
+    /// If the lengths of the texts are unknown, the processor seconds for short texts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub core_seconds_with_short_texts: Option<f64>,
+    /// The time of all training rounds at real nodes, in words; absent for a classifier.
+    #[serde(skip)]
+    time_at_nodes: Option<String>,
+    /// The same for a simulation, if its tables were read.
+    #[serde(skip)]
+    simulated_time: Option<String>,
     /// The L2 norm of a round's noise divided by that of the largest possible average gradient; absent in mode `none`.
     pub noise_to_signal: Option<f64>,
     #[serde(skip)]
@@ -43,26 +48,33 @@ pub struct TuningPlan {
 }
 
 impl TuningPlan {
-    /// Computes the estimates. `declared` holds each agency's declared record count, and `rows` the number of rows or
-    /// windows in the largest table, if it is known. Returns `None` for a model without a pretrained base, for a job
-    /// that only evaluates, and for a job with `training.local`, which reads all records in every round.
-    pub fn new(spec: &JobSpec, plan: &Plan, declared: &[u64], rows: Option<u64>) -> Option<Self> {
+    /// Computes the estimates. `declared` holds each agency's declared record count, and `tables` the sizes of their
+    /// tables, or nothing if these are unknown. Returns `None` in the same cases as [`TuningTime::new`].
+    pub fn new(
+        spec: &JobSpec,
+        plan: &Plan,
+        declared: &[u64],
+        tables: &[TableSize],
+    ) -> Option<Self> {
+        let time = TuningTime::new(spec, plan)?;
         let footprint = |precision| {
             Footprint::new((&spec.model, &spec.data), &Compute { precision, ..Compute::default() })
         };
-        let full = footprint(Precision::Full)
-            .filter(|_| spec.training.local.is_none() && !spec.only_evaluates())?;
+        let full = footprint(Precision::Full)?;
         let footprints = [full, footprint(Precision::Mixed)?, footprint(Precision::FourBit)?];
         let records = declared.iter().map(|count| *count as f64).sum::<f64>().max(1.0);
         let (rounds, sampling_rate) = (plan.schedule.training, plan.batch / records);
-        let seconds = |rows: u64| {
-            let tokens = rows as f64 * f64::from(full.positions);
-            tokens * FLOPS_PER_PARAMETER * full.base_parameters as f64 / CORE_FLOPS
+        let node_seconds = |table: &TableSize| time.node_seconds_per_round(*table);
+        let slowest = tables.iter().map(node_seconds).reduce(f64::max);
+        let [short, long] = time.assumed_tables(declared.iter().copied().max()?);
+        let time_at_nodes = match slowest {
+            Some(seconds) => time
+                .describe(seconds)
+                .map(|time| format!("{time} on one processor core of the largest agency")),
+            None => time.describe_for_declared(declared),
         };
-        let largest = rows.or(declared.iter().copied().max())?;
-        let computed = computed_rows_per_round(spec, plan.main(), largest);
-        let long_texts =
-            computed_windows_of_long_texts(spec, plan.main(), largest).filter(|_| rows.is_none());
+        let simulated_time =
+            slowest.and_then(|_| time.describe(time.simulated_seconds_per_round(tables)));
         let memory = spec.model.family().memory(&spec.data);
         let memory = memory.frozen.saturating_add(memory.microbatch.unwrap_or(0));
         Some(Self {
@@ -70,8 +82,11 @@ impl TuningPlan {
             memory_bytes: tributary_training::trainers::needs_libtorch_trainer(&spec.model)
                 .then_some(memory),
             transformers_memory_bytes: footprints.map(|footprint| footprint.total_bytes()),
-            core_seconds_per_round: seconds(long_texts.unwrap_or(computed)),
-            core_seconds_with_short_texts: long_texts.map(|_| seconds(computed)),
+            core_seconds_per_round: slowest.unwrap_or_else(|| node_seconds(&long)),
+            core_seconds_with_short_texts: (slowest.is_none() && spec.data.text.is_some())
+                .then(|| node_seconds(&short)),
+            time_at_nodes,
+            simulated_time: simulated_time.map(|time| format!("{time} of processor time")),
             noise_to_signal: plan.noise_to_signal(spec),
             noise_warning: plan.learning_warning(spec),
         })
@@ -88,15 +103,21 @@ impl TuningPlan {
         self.noise_warning.iter().cloned().chain(coverage_warning).collect()
     }
 
+    /// Returns a sentence with the expected time of a simulation, and that of real agencies.
+    pub fn time_note(&self) -> Option<String> {
+        let (simulated, at_nodes) =
+            self.simulated_time.as_ref().zip(self.time_at_nodes.as_ref())?;
+        Some(format!(
+            "training is expected to take {simulated} in this simulation; in a real federation, {at_nodes}"
+        ))
+    }
+
     /// Returns the fine-tuning section of the plan report.
     pub fn section(&self) -> Section {
         let seconds = self.core_seconds_per_round.ceil();
-        let lengths = self.core_seconds_with_short_texts.map(|short| {
-            format!(
-                " if each text fills {MAX_RECORDS_PER_PERSON} windows, or {} s if it fills one",
-                short.ceil()
-            )
-        });
+        let lengths = self
+            .core_seconds_with_short_texts
+            .map(|short| format!(" with long texts, or {} s with short ones", short.ceil()));
         let lengths = lengths.unwrap_or_default();
         let gib = |bytes: u64| bytes as f64 / f64::from(1 << 30);
         let [full, mixed, four_bit] = self.transformers_memory_bytes.map(gib);
@@ -112,8 +133,10 @@ impl TuningPlan {
             ),
             (
                 "time per round",
-                format!("up to about {seconds} s on one processor core of the largest agency{lengths}"),
+                format!("about {seconds} s on one processor core of the largest agency{lengths}"),
             ),
+            ("training at real agencies", self.time_at_nodes.clone().unwrap_or_default()),
+            ("training in a simulation", self.simulated_time.clone().unwrap_or_default()),
             (
                 "noise / largest gradient",
                 self.noise_to_signal.map(|ratio| format!("{ratio:.2}")).unwrap_or_default(),
@@ -121,4 +144,27 @@ impl TuningPlan {
         ]);
         section.warn(self.warnings())
     }
+}
+
+/// Measures the training tables of a job, whose defaults need not be resolved yet.
+pub fn measure_tables(spec: &JobSpec, tables: &Tables) -> Vec<TableSize> {
+    let windows = spec.resolved_windows_per_text(&tables.declared_records(spec.privacy.mode));
+    let windows = windows.unwrap_or(MAX_RECORDS_PER_PERSON) as usize;
+    let clips_texts = spec.privacy.mode.is_private() && spec.unit() == Unit::Record;
+    let measure = |data: &Dataset| {
+        let rows = data.texts().filter(|_| clips_texts).map_or(data.len(), |texts| {
+            (0..texts.len() as u32).map(|text| texts.all_rows_of(text).len().min(windows)).sum()
+        });
+        let tokens = spec.data.text.as_ref().map(|text| mean_tokens(data).min(text.context.into()));
+        TableSize { rows: rows as u64, tokens }
+    };
+    tables.silos.iter().map(|(_, data)| measure(data)).collect()
+}
+
+/// Returns the mean number of tokens in evenly spaced rows of a table of texts.
+fn mean_tokens(data: &Dataset) -> f64 {
+    let step = data.len().div_ceil(MEASURED_ROWS).max(1);
+    let (rows, mut tokens) = ((0..data.len() as u32).step_by(step).collect::<Vec<_>>(), Vec::new());
+    data.features(&rows, &Normalisation::identity(0), &mut tokens);
+    tokens.iter().filter(|token| **token != PADDING).count() as f64 / rows.len().max(1) as f64
 }

@@ -69,6 +69,7 @@ fn checks_of(operation: Operation) -> &'static [&'static str] {
             "network.statistics",
             "trees.statistics",
             "agency.statistics",
+            "drawn-windows.statistics",
             "planted.person-row-account",
         ],
         Operation::Training => &[
@@ -77,6 +78,7 @@ fn checks_of(operation: Operation) -> &'static [&'static str] {
             "agency.training",
             "answers.training",
             "documents.training",
+            "drawn-windows.training",
             "head.centring",
             "rounds.calibration-totals",
             "rounds.calibration-residuals",
@@ -124,6 +126,10 @@ fn no_unit_moves_any_kind_of_round_beyond_its_sensitivity() {
             [with_public_split, job("record", settings), job("person", settings)]
                 .map(|job| (name, job)),
         );
+    }
+    for windows in [1, 2] {
+        let setting = format!("{DOCUMENTS}data.max_windows_per_text = {windows}\n");
+        jobs.push(("drawn-windows", job("record", [DECODER, &setting])));
     }
     let mut largest = Shifts::new();
     for (seed, (name, job)) in (0..).zip(jobs) {

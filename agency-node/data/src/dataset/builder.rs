@@ -14,6 +14,7 @@ use super::inputs::Inputs;
 use super::row_log::{Origin, RowLog};
 use super::{CategoryCoverage, Dataset, Feature, TableId};
 use crate::holdout::{ContentHash, SplitSecret};
+use crate::person_sample::MAX_ROWS;
 use crate::persons::{Grouping, Groups, WindowGrouping};
 use crate::table::cells::TypedRow;
 use crate::table::omissions::Omissions;
@@ -32,6 +33,8 @@ pub(super) struct Builder {
     feature_count: u32,
     /// Whether a round samples the records of a large person or document.
     samples_large_units: bool,
+    /// The number of windows that a round samples from a large document.
+    windows_per_text: usize,
 }
 
 /// A finished dataset.
@@ -122,7 +125,8 @@ impl Builder {
             origin_indices: BTreeMap::new(),
             category_features: categories.map(|(index, _)| index).collect(),
             feature_count: spec.features.len() as u32,
-            samples_large_units: spec.row_account,
+            samples_large_units: spec.row_account || spec.max_windows_per_text.is_some(),
+            windows_per_text: spec.windows_per_text() as usize,
         }
     }
 
@@ -189,7 +193,7 @@ impl Builder {
 
     /// Completes the dataset after the last row. `omissions` are the reader's counts.
     pub(super) fn finish(self, omissions: Omissions) -> Built {
-        let Self { mut dataset, grouping, texts, samples_large_units, .. } = self;
+        let Self { mut dataset, grouping, texts, samples_large_units, windows_per_text, .. } = self;
         dataset.log.add_omissions(omissions, grouping.as_ref());
         let (mut is_retained, mut over_person_limit) = (None, 0);
         if let Some(Groups { mut persons, is_retained: retained, excess }) =
@@ -202,13 +206,13 @@ impl Builder {
                 (retained, excess.iter().copied().map(u64::from).sum());
             dataset.log.add_excess(&excess);
             if samples_large_units {
-                persons.choose_samples(|row| dataset.cell_hashes.row(row as usize)[0]);
+                persons.choose_samples(MAX_ROWS, |row| dataset.cell_hashes.row(row as usize)[0]);
             }
             dataset.persons = Some(persons);
         }
         dataset.texts = texts.map(WindowGrouping::finish);
         if let Some(texts) = dataset.texts.as_mut().filter(|_| samples_large_units) {
-            texts.choose_samples(|_| 0);
+            texts.choose_samples(windows_per_text, |_| 0);
         }
         dataset.cell_hashes.shrink();
         dataset.labels.shrink();

@@ -23,7 +23,8 @@ use std::sync::OnceLock;
 use tributary_job::{LabelRange, LabelScale, Normalisation};
 
 pub use crate::error::{DATE_ADVICE, DataError};
-use crate::holdout::SplitSecret;
+use crate::holdout::{ContentHash, SplitSecret};
+use crate::person_sample::splitmix;
 use crate::persons::Persons;
 use chunked::ChunkedRows;
 use codes::Codes;
@@ -163,6 +164,21 @@ impl Dataset {
     /// column.
     pub fn texts(&self) -> Option<&Persons> {
         self.texts.as_ref()
+    }
+
+    /// Returns the pseudorandom numbers with which a round draws the windows of the text that contains the record `window`.
+    /// They depend only on the round's random `key` and on that window's tokens, and so on no other text.
+    ///
+    /// # Panics
+    /// If there is no such record.
+    pub fn window_draws(&self, window: u32, key: u64) -> impl FnMut() -> u64 + use<> {
+        let mut tokens = Vec::new();
+        self.plain.add_bytes(window as usize, &mut tokens);
+        let (seed, mut draws) = (splitmix(key, ContentHash::digest(&tokens).into()), 0);
+        move || {
+            draws += 1;
+            splitmix(seed, draws)
+        }
     }
 
     /// Returns the labels of the given records: 1.0 for positive, 0.0 for negative, or the class index; 0.0 if there

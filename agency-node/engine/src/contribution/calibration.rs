@@ -44,7 +44,7 @@ pub(super) fn sum(
     // with gradients would make the duration depend on the sample size. This round is therefore padded with
     // predictions.
     let padding_by_stratum =
-        missing_rows((spec, operation), (data.len(), input.cached_rows), sampled_rows);
+        missing_rows((spec, operation), (data, input.cached_rows), sampled_rows);
     let [cached, uncached] =
         [&padding_by_stratum[0], &padding_by_stratum[1]].map(|(_, count)| *count);
     // Randomly chosen padding rows take as long as sampled rows of the same stratum (cached or uncached).

@@ -1,7 +1,6 @@
 //! The sum of clipped gradients over a sample of any size.
 
 use std::borrow::Cow;
-use std::ops::Range;
 
 use rand_core::RngCore as _;
 use tributary_data::{Dataset, Persons};
@@ -9,7 +8,7 @@ use tributary_dp::SecretRng;
 use tributary_dp::sum::BoundedSum;
 use tributary_job::{Centre, ModelState, OperationPlan};
 use tributary_training::batch::SUM_GROUP_ROWS;
-use tributary_training::{Batch, ClippedSum, Rows, SelectedUnits, Trainer};
+use tributary_training::{Batch, ClippedSum, MICROBATCH, Rows, SelectedUnits, Trainer};
 
 use super::ContributionError;
 use super::LocalSum;
@@ -32,22 +31,18 @@ pub(crate) fn clipped_gradients(
     sum_chunks(operation, data, trainer, state, chunk_units(persons, sample))
 }
 
-/// Like [`clipped_gradients`], but drops every row whose index in `data` is outside the range `stratum`. A privacy
-/// unit's rows inside that range still contribute.
+/// Like [`clipped_gradients`], for privacy units that are given as lists of rows.
 ///
 /// # Errors
 /// Returns errors of the trainer.
-pub(crate) fn clipped_gradients_within(
-    (operation, stratum): (&OperationPlan, &Range<usize>),
-    persons: Option<&Persons>,
+pub(crate) fn clipped_gradients_of_units(
+    operation: &OperationPlan,
     data: &Dataset,
     trainer: &mut dyn Trainer,
     state: &ModelState,
-    sample: &[u32],
+    units: &[Vec<u32>],
 ) -> Result<LocalSum, ContributionError> {
-    let mut chunks = chunk_units(persons, sample);
-    chunks.iter_mut().for_each(|chunk| chunk.retain(|row| stratum.contains(&(row as usize))));
-    sum_chunks(operation, data, trainer, state, chunks)
+    sum_chunks(operation, data, trainer, state, chunk_persons(units.iter()))
 }
 
 /// Where a round takes its gradients, which is at the state's model unless the job has [centring](tributary_job::Centring).
@@ -171,9 +166,10 @@ pub(super) fn chunk_units(persons: Option<&Persons>, sample: &[u32]) -> Vec<Unit
     chunk_persons(sample.iter().map(|person| persons.rows_of(*person)))
 }
 
-/// Like [`chunk_units`], but draws a new random sample from a unit that has more rows than a trainer can clip together,
-/// so that all of them count in the course of training. A unit's sample is independent of the other units.
+/// Like [`chunk_units`], but draws a new random sample from a unit that has more rows than a round uses, so that all
+/// of them count in the course of training. A unit's sample is independent of the other units.
 pub(super) fn draw_chunks(
+    data: &Dataset,
     persons: Option<&Persons>,
     sample: &[u32],
     rng: &mut SecretRng,
@@ -183,7 +179,18 @@ pub(super) fn draw_chunks(
         return vec![UnitChunk { rows: Vec::new(), lengths: None }];
     }
     let Some(persons) = persons else { return chunk_units(None, sample) };
-    chunk_persons(sample.iter().map(|person| persons.draw_rows(*person, || rng.next_u64())))
+    if persons.max_drawn_rows() == MICROBATCH {
+        return chunk_persons(
+            sample.iter().map(|unit| persons.draw_rows(*unit, || rng.next_u64())),
+        );
+    }
+    // Under `data.max_windows_per_text`, most texts may be sampled. With one key for the round, an added text changes no other
+    // text's windows even for fixed randomness, which the privacy audit relies on.
+    let key = rng.next_u64();
+    chunk_persons(sample.iter().map(|text| {
+        let first_window = persons.rows_of(*text).first().copied().unwrap_or_default();
+        persons.draw_rows(*text, data.window_draws(first_window, key))
+    }))
 }
 
 fn chunk_persons(units: impl Iterator<Item = impl AsRef<[u32]>>) -> Vec<UnitChunk> {

@@ -25,7 +25,6 @@ mod training;
 use tributary_data::{Dataset, Persons};
 use tributary_dp::sum::BoundedSum;
 use tributary_dp::{Part, PreparedNoise, SecretRng, Unit};
-use tributary_job::spec::MAX_RECORDS_PER_PERSON;
 use tributary_job::{Job, JobSpec, ModelState, Operation, OperationPlan, Plan};
 use tributary_secagg::Lanes;
 use tributary_training::{ExplainableModel, Trainer};
@@ -33,7 +32,7 @@ use tributary_training::{ExplainableModel, Trainer};
 pub(crate) use self::analysis::analysis_vector;
 pub use self::attribution::{RecordInfluence, score_records};
 pub use self::error::ContributionError;
-pub(crate) use self::gradients::{clipped_gradients, clipped_gradients_within};
+pub(crate) use self::gradients::{clipped_gradients, clipped_gradients_of_units};
 use self::padding::ComputedRows;
 pub(crate) use self::personal::merge_parameters;
 pub(crate) use self::query::query_vector;
@@ -48,12 +47,6 @@ pub(crate) trait Contribution {
 
     /// Describes the data that leaves this node, for the steward who approves the job.
     fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String;
-
-    /// Returns the number of rows to which each attempt's computation is padded, so that its duration hides the sample
-    /// size. Returns 0 if the duration reveals nothing about a sample.
-    fn constant_time_rows(&self, _: &JobSpec, _: &OperationPlan, _table_rows: u64) -> usize {
-        0
-    }
 }
 
 /// Returns the computation for a kind of release. This is the only dispatch on the kind in this crate.
@@ -311,32 +304,6 @@ impl<'a> RoundInput<'a> {
         };
         holdout > 0.0 && row.is_some_and(|row| self.data.is_held_out_in(version, row, holdout))
     }
-}
-
-/// Returns the number of rows that a training round computes for a table of `records` rows, including padding rows that
-/// only hide the sample's size.
-pub fn computed_rows_per_round(spec: &JobSpec, operation: &OperationPlan, records: u64) -> u64 {
-    let padded =
-        for_operation(operation.operation).constant_time_rows(spec, operation, records) as u64;
-    let sampled = match (spec.training.local, operation.local_steps) {
-        (Some(local), Some(steps)) => u64::from(steps) * u64::from(local.batch_size),
-        (Some(local), None) => u64::from(local.epochs).saturating_mul(records),
-        (None, _) => (operation.sampling_rate() * records as f64).ceil() as u64,
-    };
-    padded.max(sampled)
-}
-
-/// Returns [`computed_rows_per_round`] for a table of `declared` texts that each fill [`MAX_RECORDS_PER_PERSON`]
-/// windows. Returns `None` unless the job's declared records are whole texts, which may have any number of windows.
-pub fn computed_windows_of_long_texts(
-    spec: &JobSpec,
-    operation: &OperationPlan,
-    declared: u64,
-) -> Option<u64> {
-    let declares_texts =
-        spec.data.has_documents() && operation.unit == Unit::Record && operation.groups_texts(spec);
-    let windows = declared.saturating_mul(MAX_RECORDS_PER_PERSON.into());
-    declares_texts.then(|| computed_rows_per_round(spec, operation, windows))
 }
 
 /// Returns the grouping of records into privacy units (a person's records or a text's windows), or `None` if no

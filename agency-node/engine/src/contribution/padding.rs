@@ -6,13 +6,10 @@
 
 use std::ops::Range;
 
+use tributary_data::Dataset;
 use tributary_dp::{Part, Unit};
-use tributary_job::spec::{MAX_RECORDS_PER_PERSON, TextSpec};
+use tributary_job::spec::MAX_RECORDS_PER_PERSON;
 use tributary_job::{JobSpec, OperationPlan};
-
-/// The padding bound, in standard deviations above the mean sample size. Under the normal approximation, one sample in
-/// three million exceeds it; the bound is exceeded more often if the mean sample size is small.
-const PADDING_STANDARD_DEVIATIONS: f64 = 5.0;
 
 /// The numbers of rows for which a round has computed gradients or scores.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -44,16 +41,6 @@ impl ComputedRows {
     }
 }
 
-/// Returns a high-probability upper bound on the sample size for a table of `rows` rows. The size is a sum of
-/// independent draws of at most r rows each, with a variance of at most `q N r`, where q is the sampling rate, N is
-/// `rows`, and r is the maximum number of rows per privacy unit.
-pub(super) fn max_sampled_rows(spec: &JobSpec, operation: &OperationPlan, rows: usize) -> usize {
-    let rows_per_unit = rows_per_unit(spec, operation);
-    let mean = operation.sampling_rate() * rows as f64;
-    let bound = mean + PADDING_STANDARD_DEVIATIONS * (mean * f64::from(rows_per_unit)).sqrt();
-    (bound as usize).min(rows)
-}
-
 /// Returns the number of rows to which a round on held-out units is padded after it has scored `scored` rows.
 ///
 /// The first step follows from the agency's `declared` records, and has room for one more unit of the largest size. It
@@ -69,45 +56,59 @@ pub(crate) fn padded_held_out_rows(
     }
     let rate = operation.holdout * operation.sampling_rate();
     let mean = rate * declared as f64;
-    let bound = mean + PADDING_STANDARD_DEVIATIONS * (mean * (1.0 - rate)).sqrt();
-    let step = bound as usize + rows_per_unit(spec, operation).max(1) as usize;
-    step * scored.div_ceil(step).next_power_of_two()
-}
-
-/// Returns the most rows of one privacy unit that a trainer processes together.
-fn rows_per_unit(spec: &JobSpec, operation: &OperationPlan) -> u32 {
-    let is_one_row = |text: &TextSpec| text.has_answers() || text.conversation.is_some();
-    match operation.unit {
+    // `data.max_windows_per_text` limits only training rounds.
+    let largest_unit = match operation.unit {
         Unit::Person => spec.data.records_per_person(),
-        // A prompt with its answer, or a conversation, is one row regardless of its length.
-        Unit::Record if spec.data.text.as_ref().is_some_and(is_one_row) => 1,
-        Unit::Record if operation.groups_texts(spec) => MAX_RECORDS_PER_PERSON,
+        Unit::Record if spec.data.has_documents() && operation.groups_texts(spec) => {
+            MAX_RECORDS_PER_PERSON
+        }
         Unit::Record | Unit::Silo => 1,
-    }
+    };
+    let step =
+        OperationPlan::padding_bound(mean, mean * (1.0 - rate)) + largest_unit.max(1) as usize;
+    step * scored.div_ceil(step).next_power_of_two()
 }
 
 /// Returns each stratum's row range and the number of padding rows that it needs in addition to `computed`. The counts
 /// are 0 if the round's duration reveals nothing about a sample.
 pub(crate) fn missing_rows(
     (spec, operation): (&JobSpec, &OperationPlan),
-    (table_rows, cached_rows): (usize, usize),
+    (data, cached_rows): (&Dataset, usize),
     computed: ComputedRows,
 ) -> [(Range<usize>, usize); 2] {
-    let total = super::for_operation(operation.operation).constant_time_rows(
-        spec,
-        operation,
-        table_rows as u64,
-    );
-    let split = cached_rows.min(table_rows);
-    let bound = |rows| max_sampled_rows(spec, operation, rows).min(total);
+    let split = cached_rows.min(data.len());
+    let strata = [0..split, split..data.len()];
+    let drawable = |rows: &Range<usize>| drawable_rows((spec, operation), data, rows);
+    let total = operation.padded_rows(spec, drawable(&(0..data.len())));
+    let bound = |stratum| operation.max_sampled_rows(spec, drawable(stratum)).min(total);
     // The total is rounded up to whole microbatches. The rows that this rounding adds come from the cached stratum,
     // which is faster to compute.
-    let uncached = if split == 0 { total } else { bound(table_rows - split) };
-    let cached = bound(split).max(total - uncached);
+    let uncached = if split == 0 { total } else { bound(&strata[1]) };
+    let cached = bound(&strata[0]).max(total - uncached);
+    let [first, second] = strata;
     [
-        (0..split, cached.saturating_sub(computed.cached)),
-        (split..table_rows, uncached.saturating_sub(computed.uncached)),
+        (first, cached.saturating_sub(computed.cached)),
+        (second, uncached.saturating_sub(computed.uncached)),
     ]
+}
+
+/// Returns the most rows of a stratum that a round can use, which it does if it samples every privacy unit. The windows of a
+/// text beyond the job's limit do not count, so one text changes the result by at most that limit.
+fn drawable_rows(
+    (spec, operation): (&JobSpec, &OperationPlan),
+    data: &Dataset,
+    stratum: &Range<usize>,
+) -> usize {
+    let is_grouped = spec.data.has_documents() && operation.groups_texts(spec);
+    let Some(texts) = data.texts().filter(|_| is_grouped && !stratum.is_empty()) else {
+        return stratum.len();
+    };
+    let drawable = |text| {
+        let windows = texts.all_rows_of(text).iter();
+        let within = windows.filter(|row| stratum.contains(&(**row as usize)));
+        within.take(texts.max_drawn_rows()).count()
+    };
+    (0..texts.len() as u32).map(drawable).sum()
 }
 
 #[cfg(test)]
@@ -115,24 +116,42 @@ mod tests {
     use tributary_job::Plan;
 
     use super::*;
+    use crate::fixtures::read_texts;
 
-    #[test]
-    fn answers_are_padded_as_single_rows_and_whole_texts_as_many() {
+    /// Returns the rows to which a job with the text settings `text` pads an empty sample from a table.
+    fn padding_rows(text: &str, max_windows: Option<u32>, lengths: &[usize]) -> usize {
         let job = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
         let job = job.replace(
             "mode = \"none\"",
             "mode = \"record\"\nnoise_multiplier = 1.0\ndelta = 1e-6\nsampling_rate = 0.01",
         );
-        let padding_rows = |text: &str| {
-            let spec = JobSpec::from_toml(
-                &job.replace("column = \"text\"", text).replace("rank = 8", "rank = 1"),
-            )
-            .unwrap();
-            let plan = Plan::expected(&spec, &[10_000; 3], false).unwrap();
-            missing_rows((&spec, plan.main()), (10_000, 0), ComputedRows::default())[1].1
-        };
-        // The bound is the mean sample size of 100 plus five standard deviations of 10.
-        assert_eq!(padding_rows("column = \"text\"\nprompt = \"{q}\""), 150);
-        assert!(padding_rows("column = \"text\"") > 500);
+        let mut spec = JobSpec::from_toml(
+            &job.replace("column = \"text\"", text).replace("rank = 8", "rank = 1"),
+        )
+        .unwrap();
+        spec.data.max_windows_per_text = max_windows;
+        let plan = Plan::expected(&spec, &[10_000; 3], false).unwrap();
+        let data = read_texts(lengths, max_windows);
+        missing_rows((&spec, plan.main()), (&data, 0), ComputedRows::default())[1].1
+    }
+
+    const PLAIN: &str = "column = \"text\"";
+
+    #[test]
+    fn texts_are_padded_for_the_windows_that_a_round_may_use() {
+        let sentences = [1; 10_000];
+        // The bound is the mean sample size of 100 plus five standard deviations of 9.95.
+        assert_eq!(padding_rows("column = \"text\"\nprompt = \"{q}\"", None, &sentences), 149);
+        assert_eq!(padding_rows(PLAIN, Some(1), &sentences), 149);
+        assert_eq!(padding_rows(PLAIN, Some(4), &sentences), 199);
+        assert_eq!(padding_rows(PLAIN, None, &sentences), 895);
+        assert_eq!(padding_rows(PLAIN, Some(4), &[6; 10_000]), 4 * 100 + 198);
+    }
+
+    #[test]
+    fn the_padding_does_not_show_that_a_text_is_a_book() {
+        let mut lengths = [1; 10_000];
+        lengths[17] = 5000;
+        assert_eq!(padding_rows(PLAIN, Some(1), &lengths), 149);
     }
 }

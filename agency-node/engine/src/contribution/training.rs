@@ -5,12 +5,12 @@ use rand_core::RngCore as _;
 use tributary_dp::sum::BoundedSum;
 use tributary_job::calibration::TAIL_LEN;
 use tributary_job::spec::{LocalSpec, OptimiserKind};
-use tributary_job::{JobSpec, Measurement, OperationPlan, Plan};
+use tributary_job::{Measurement, OperationPlan, Plan};
+use tributary_training::TrainerError;
 use tributary_training::local::{Correction, LocalTraining, Optimiser, Source, train_corrected};
-use tributary_training::{MICROBATCH, TrainerError};
 
 use super::gradients::{draw_chunks, sum_chunks};
-use super::padding::{ComputedRows, max_sampled_rows};
+use super::padding::ComputedRows;
 use super::repair::Repair;
 use super::{
     Contribution, ContributionError, LocalSum, RoundInput, calibration, personal, scaffold,
@@ -30,7 +30,7 @@ impl Contribution for Training {
         match &operation.local {
             Some(local) => local_update(input, local, &sample),
             None => {
-                let mut chunks = draw_chunks(persons, &sample, input.rng);
+                let mut chunks = draw_chunks(data, persons, &sample, input.rng);
                 if let Some(repair) = job.and_then(|(job, _)| Repair::from_spec(job.spec())) {
                     let mut keeps = |row| repair.keeps(data, row, input.rng);
                     chunks.iter_mut().for_each(|chunk| chunk.retain(&mut keeps));
@@ -70,24 +70,6 @@ impl Contribution for Training {
             );
         }
         clauses.into_iter().fold(vectors, |text, clause| format!("{text}; {clause}"))
-    }
-
-    fn constant_time_rows(
-        &self,
-        spec: &JobSpec,
-        operation: &OperationPlan,
-        table_rows: u64,
-    ) -> usize {
-        let rate = operation.sampling_rate();
-        // A job with a `[repair]` section drops records at random, so it uses a sample even at a sampling rate of 1.
-        let uses_all_records = rate >= 1.0 && spec.repair.is_none();
-        if operation.release().is_none() || operation.local.is_some() || uses_all_records {
-            return 0;
-        }
-        // A pretrained language model processes one record at a time, at high cost, so the number of rows to which the
-        // sample is padded is not rounded up to whole microbatches.
-        let row_multiple = if spec.model.tunes_language_model() { 1 } else { MICROBATCH };
-        max_sampled_rows(spec, operation, table_rows as usize).next_multiple_of(row_multiple)
     }
 }
 
@@ -151,7 +133,6 @@ fn local_update(
 mod tests {
     use tributary_dp::SecretRng;
 
-    use super::*;
     use crate::fixtures::{Federation, JOB, job_without_noise};
 
     #[test]
@@ -161,14 +142,14 @@ mod tests {
         assert!(training.sampling_rate() < 1.0);
         let mut rng = SecretRng::danger_deterministic([3; 32]);
         for declared_records in [100, 3000, 40_000] {
-            let padded_rows = Training.constant_time_rows(spec, training, declared_records);
+            let padded_rows = training.padded_rows(spec, declared_records);
             let mean = training.sampling_rate() * declared_records as f64;
             // The padding must not be excessive. This loose limit allows for the variation of the sample size and for
             // rounding up to whole microbatches.
             assert!(padded_rows as f64 <= 1.5 * mean + 600.0, "{declared_records}: {padded_rows}");
             for _ in 0..200 {
                 let sampled = tributary_dp::poisson_sample(
-                    declared_records as usize,
+                    declared_records,
                     training.sampling_rate(),
                     &mut rng,
                 );
@@ -176,9 +157,6 @@ mod tests {
             }
         }
         let noise_free = Federation::new(&job_without_noise());
-        assert_eq!(
-            Training.constant_time_rows(noise_free.job.spec(), noise_free.job.plan().main(), 3000),
-            0
-        );
+        assert_eq!(noise_free.job.plan().main().padded_rows(noise_free.job.spec(), 3000), 0);
     }
 }

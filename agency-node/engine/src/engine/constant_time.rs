@@ -18,7 +18,9 @@ use tributary_training::Trainer;
 use tributary_training::scoring::{per_record, quality};
 
 use crate::contribution::ContributionError;
-use crate::contribution::{clipped_gradients_within, merge_parameters, unit_grouping};
+use crate::contribution::{
+    clipped_gradients, clipped_gradients_of_units, merge_parameters, unit_grouping,
+};
 
 /// Computes and discards the gradients of at least `rows` rows in a stratum (a range of row indices) of the table. One
 /// stratum has the rows that are in the trainer's cache, and so are faster to process; the other has the remaining
@@ -34,32 +36,21 @@ pub(super) fn compute_padding(
     state: &ModelState,
     rng: &mut SecretRng,
 ) -> Result<(), ContributionError> {
-    if stratum.is_empty() {
+    if stratum.is_empty() || rows == 0 {
         return Ok(());
     }
-    let persons = unit_grouping(operation, data)?;
-    let candidates = persons.filter(|_| rows > 0).map(|persons| units_in(persons, &stratum));
-    let unit_count = candidates.as_ref().map_or(stratum.len(), Vec::len) as u64;
-    let (mut padding_units, mut remaining_rows) =
-        (Vec::new(), if unit_count == 0 { 0 } else { rows });
-    while remaining_rows > 0 {
-        let index = (rng.next_u64() % unit_count) as usize;
-        let unit = candidates
-            .as_ref()
-            .map_or((stratum.start + index) as u32, |candidate_units| candidate_units[index]);
-        padding_units.push(unit);
-        remaining_rows = remaining_rows
-            .saturating_sub(persons.map_or(1, |persons| rows_in(persons, unit, &stratum)));
-    }
-    padding_units.sort_unstable();
-    let sum = clipped_gradients_within(
-        (operation, &stratum),
-        persons,
-        data,
-        trainer,
-        state,
-        &padding_units,
-    )?;
+    let sum = match unit_grouping(operation, data)? {
+        Some(persons) => {
+            let units = draw_units(persons, (&stratum, rows), rng);
+            clipped_gradients_of_units(operation, data, trainer, state, &units)?
+        }
+        None => {
+            let random_row = |_| stratum.start as u64 + rng.next_u64() % stratum.len() as u64;
+            let mut rows: Vec<u32> = (0..rows).map(random_row).map(|row| row as u32).collect();
+            rows.sort_unstable();
+            clipped_gradients(operation, None, data, trainer, state, &rows)?
+        }
+    };
     std::hint::black_box(sum);
     Ok(())
 }
@@ -102,12 +93,43 @@ pub(super) fn score_padding(
     Ok(())
 }
 
-/// Returns the persons who have a row in a stratum. In a table that is sorted by date, most persons have rows in both
-/// strata.
-fn units_in(persons: &Persons, stratum: &Range<usize>) -> Vec<u32> {
-    (0..persons.len() as u32).filter(|unit| rows_in(persons, *unit, stratum) > 0).collect()
+/// Draws privacy units until they have at least `rows` rows in a stratum, and returns these rows of each. A unit supplies as
+/// many rows as in a real sample. In a table that is sorted by date, most persons have rows in both strata.
+fn draw_units(
+    persons: &Persons,
+    (stratum, rows): (&Range<usize>, usize),
+    rng: &mut SecretRng,
+) -> Vec<Vec<u32>> {
+    let within = |unit: u32| {
+        persons.rows_of(unit).iter().copied().filter(|row| stratum.contains(&(*row as usize)))
+    };
+    let candidates: Vec<u32> =
+        (0..persons.len() as u32).filter(|unit| within(*unit).next().is_some()).collect();
+    let (mut units, mut count) = (Vec::new(), 0);
+    while count < rows && !candidates.is_empty() {
+        let unit = candidates[(rng.next_u64() % candidates.len() as u64) as usize];
+        let drawn = persons.draw_from(within(unit).collect(), || rng.next_u64());
+        count += drawn.len();
+        units.push(drawn);
+    }
+    units.sort_unstable();
+    units
 }
 
-fn rows_in(persons: &Persons, unit: u32, stratum: &Range<usize>) -> usize {
-    persons.rows_of(unit).iter().filter(|row| stratum.contains(&(**row as usize))).count()
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::read_texts;
+
+    #[test]
+    fn padding_draws_windows_as_a_real_sample_does() {
+        let (data, mut rng) =
+            (read_texts(&[5; 4], Some(2)), SecretRng::danger_deterministic([1; 32]));
+        let units = draw_units(data.texts().unwrap(), (&(5..20), 400), &mut rng);
+        assert!(units.len() == 200 && units.iter().all(|rows| rows.len() == 2));
+        let mut rows = units.concat();
+        rows.sort_unstable();
+        rows.dedup();
+        assert_eq!(rows, (5..20).collect::<Vec<_>>());
+    }
 }

@@ -79,17 +79,17 @@ pub fn table_float_error(max_records: usize) -> f64 {
 }
 
 /// As [`table_float_error`], for at most `max_units` documents or persons, of each of which a round uses at most
-/// [`MICROBATCH`] windows.
+/// `max_windows` windows, and no more than [`MICROBATCH`].
 ///
 /// # Derivation
 /// [`table_float_error`] derives the error that one unit adds, and here it is multiplied by the number of units instead
 /// of being divided among their records. The number of windows affects only `K`.
 ///
-/// The bound is 1.6e-4 at 3 * 2^20 units.
-pub fn document_float_error(max_units: usize) -> f64 {
+/// The bound is 1.6e-4 at 3 * 2^20 units of 256 windows, and 1.9e-4 at 2^24 units of 8 windows.
+pub fn document_float_error(max_units: usize, max_windows: usize) -> f64 {
     let units = max_units.max(1);
     let inner_depth = (MICROBATCH as f64 / MIN_NORM_FRACTION).max(SUM_GROUP_ROWS as f64);
-    let depth = inner_depth + outer_depth(units.saturating_mul(MICROBATCH));
+    let depth = inner_depth + outer_depth(units.saturating_mul(max_windows));
     2.0 * units as f64 * gamma(depth) * (1.0 + 1e-9)
 }
 

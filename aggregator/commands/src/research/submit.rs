@@ -8,7 +8,9 @@ use tributary_arguments::{Output, SharedOption as _, Wait};
 use tributary_control_plane::catalogue::wide_columns::picture_refusals;
 use tributary_control_plane::jobs::omitted_settings;
 use tributary_control_plane::planning::forecast;
-use tributary_control_plane::submission::{describe_plan, learning_warning, provisional_plan};
+use tributary_control_plane::submission::{
+    describe_plan, learning_warning, provisional_plan, time_note,
+};
 use tributary_job::JobSpec;
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
@@ -116,6 +118,7 @@ async fn print_plan(client: &mut Client, mut spec: JobSpec, output: Output) -> a
         .for_each(|note| eprintln!("{note}"));
     let plan = provisional_plan(&spec, spec.from_job.is_some())?;
     learning_warning(&spec, &entries).iter().for_each(|warning| eprintln!("{warning}"));
+    time_note(&spec, &entries).iter().for_each(|note| eprintln!("{note}"));
     let findings = forecast::findings(&spec, &plan, &entries, &[]);
     let mut refusals = forecast::format_findings(findings.iter().filter(|one| one.is_certain));
     refusals.extend(picture_refusals(&spec, &entries));

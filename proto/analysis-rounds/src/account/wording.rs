@@ -65,11 +65,16 @@ impl RowAccount {
 
     /// Returns a warning, with its remedy, for each entry that may have changed the result.
     pub fn warnings(&self) -> Vec<String> {
-        self.warnings_above(|_| 0.0)
+        self.warnings_above(|_| 0.0, None)
     }
 
     /// Like [`Self::warnings`], but omits a change that affects less than `min_share` of the used rows.
-    pub fn warnings_above(&self, min_share: impl Fn(&Entry<Change>) -> f64) -> Vec<String> {
+    /// `max_windows_per_text` is a training job's setting of that name.
+    pub fn warnings_above(
+        &self,
+        min_share: impl Fn(&Entry<Change>) -> f64,
+        max_windows_per_text: Option<u32>,
+    ) -> Vec<String> {
         let left_out = self.detected(&self.left_out).filter_map(|entry| {
             let is_minor = entry.reason == Omission::Missing
                 && entry.rows.count < MIN_MISSING_SHARE * self.selected();
@@ -83,7 +88,8 @@ impl RowAccount {
         });
         let changed = self.detected(&self.changed).filter_map(|entry| {
             let is_minor = entry.rows.count < min_share(entry) * self.used.count;
-            let cause = entry.reason.cause(&entry.column_name()).filter(|_| !is_minor)?;
+            let cause = entry.reason.cause(&entry.column_name(), max_windows_per_text);
+            let cause = cause.filter(|_| !is_minor)?;
             let fate = match entry.reason {
                 Change::OutOfBounds => "used, although",
                 _ => "changed, because",
@@ -220,7 +226,7 @@ impl Change {
     }
 
     /// Returns the cause and the remedy, or `None` for a normal part of SQL or of differential privacy.
-    fn cause(self, column: &str) -> Option<String> {
+    fn cause(self, column: &str, max_windows_per_text: Option<u32>) -> Option<String> {
         Some(match self {
             Self::Clamped => format!(
                 "{column} is outside its bounds and was clamped. Widen the bounds, or, if the value is a code for \
@@ -237,10 +243,16 @@ impl Change {
             Self::Cut => {
                 format!("{column} is too long and was cut. Raise data.text.context to keep more.")
             }
-            Self::Sampled => format!(
-                "one value of {column} has more than 256 windows or rows. Each round trains on a new random 256 of \
-                 them."
-            ),
+            Self::Sampled => match max_windows_per_text {
+                Some(limit @ ..256) => format!(
+                    "{column} has more windows than data.max_windows_per_text = {limit}, so each round trains on a new \
+                     random part of it. Raise that setting to read more in each round, which takes longer."
+                ),
+                _ => format!(
+                    "one value of {column} has more than 256 windows or rows. Each round trains on a new random 256 of \
+                     them."
+                ),
+            },
             Self::Averaged => format!(
                 "rows with the same {column} differ and were averaged. The result describes a random row of each \
                  person, and not, for example, their whole follow-up. Add a condition that selects one row of each \

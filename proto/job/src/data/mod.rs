@@ -50,6 +50,10 @@ pub const DEFAULT_RECORDS_PER_PERSON: u32 = 16;
 /// they must fit into one microbatch.
 pub const MAX_RECORDS_PER_PERSON: u32 = 256;
 
+/// Maximum documents, or persons with documents, of a node if a round may use [`MAX_RECORDS_PER_PERSON`] windows of each:
+/// see [`max_documents_per_node`](crate::plan::max_documents_per_node).
+pub const MAX_DOCUMENTS_PER_NODE: u64 = 3 << 20;
+
 /// Error message for a missing label.
 pub(crate) const NO_LABEL: &str = "is missing: specify the column to predict";
 
@@ -79,6 +83,12 @@ pub struct DataSpec {
     /// rows are used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_records_per_person: Option<u32>,
+    /// For plain texts without a person column, in a private job: the maximum number of a text's windows that one training
+    /// round uses, up to 256. Each round draws them anew from a longer text. A larger value makes nodes compute more
+    /// padding, also for short texts. In a job with `passes`, the default is 4,096 divided by all declared texts, and at
+    /// least 1; otherwise it is 256. Needs version 0.6.0 at every agency.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_windows_per_text: Option<u32>,
     /// Whether the job counts the rows that it leaves out or changes, and uses all rows of a person. It is the default
     /// if all agencies have version 0.5.0 and the job has a `person_column` or omits a derived setting. Without it, each
     /// person's first `max_records_per_person` rows are used, 16 by default.
@@ -143,7 +153,13 @@ impl DataSpec {
     /// Returns a copy without the groups and the settings of training, which do not affect the model's inputs.
     #[must_use]
     pub fn without_groups(&self) -> Self {
-        Self { groups: Vec::new(), row_account: false, balance_exposures: None, ..self.clone() }
+        Self {
+            groups: Vec::new(),
+            max_windows_per_text: None,
+            row_account: false,
+            balance_exposures: None,
+            ..self.clone()
+        }
     }
 
     /// Whether each record of a count label has its own unit in training: see [`Self::balance_exposures`].
@@ -225,6 +241,11 @@ impl DataSpec {
         self.person_limit().unwrap_or(MAX_RECORDS_PER_PERSON)
     }
 
+    /// Returns the maximum number of a text's windows that one private training round uses.
+    pub fn windows_per_text(&self) -> u32 {
+        self.max_windows_per_text.unwrap_or(MAX_RECORDS_PER_PERSON)
+    }
+
     /// Checks the lengths of names and values before features that cover a block of columns are expanded into single
     /// columns. Names may not have surrounding white space, because table headers are trimmed.
     fn check_texts(&self) -> Result<(), SpecError> {
@@ -297,6 +318,7 @@ impl DataSpec {
         errors.check(self.label.validate());
         errors.check(self.check_dates());
         errors.check(groups::check(self));
+        errors.check(self.check_windows_per_text());
         if let Some(text) = &self.text {
             errors.check(text.validate(self));
             let problem =
@@ -336,6 +358,20 @@ impl DataSpec {
         }
         errors.check(self.validate_persons(&columns));
         errors.into_result()
+    }
+
+    fn check_windows_per_text(&self) -> Result<(), SpecError> {
+        let problem = match self.max_windows_per_text {
+            Some(_) if !self.has_documents() => {
+                "applies only to plain texts without a label, which are split into windows: remove it".to_owned()
+            }
+            Some(_) if self.person_column.is_some() => {
+                "does not apply with a person column: use data.max_records_per_person".to_owned()
+            }
+            None | Some(1..=MAX_RECORDS_PER_PERSON) => return Ok(()),
+            Some(_) => format!("must be between 1 and {MAX_RECORDS_PER_PERSON}"),
+        };
+        Err(SpecError::new("data.max_windows_per_text", problem))
     }
 
     fn validate_persons(&self, columns: &BTreeSet<Cow<'_, str>>) -> Result<(), SpecError> {

@@ -136,7 +136,7 @@ impl DataSpec {
         self.is_language_model() && self.text.as_ref().is_some_and(is_plain)
     }
 
-    /// Whether a node keeps all windows of up to [`MAX_DOCUMENTS_PER_NODE`](crate::plan::MAX_DOCUMENTS_PER_NODE)
+    /// Whether a node keeps all windows of up to [`max_documents_per_node`](crate::plan::max_documents_per_node)
     /// documents.
     pub fn keeps_all_windows(&self) -> bool {
         self.row_account && self.has_documents()

@@ -10,6 +10,7 @@ mod measurement;
 mod operation;
 pub mod row_counts;
 pub(crate) mod slot;
+mod workload;
 
 use serde_json::json;
 use tributary_dp::{DpError, Epsilon, JobPrivacy};
@@ -18,7 +19,9 @@ use tributary_secagg::{Digest, ParameterError, Thresholds};
 
 pub use measurement::Measurement;
 pub use operation::OperationPlan;
+pub use workload::{TableSize, TuningTime};
 
+pub use crate::data::MAX_DOCUMENTS_PER_NODE;
 pub use crate::family::layout::MAX_PARAMETERS;
 pub use crate::operation::Operation;
 
@@ -32,7 +35,7 @@ use crate::manifest::ManifestError;
 use crate::model::history::Evaluations;
 use crate::model::state::ModelState;
 use crate::spec::schedule::Schedule;
-use crate::spec::{JobSpec, TrainingSpec};
+use crate::spec::{DataSpec, JobSpec, TrainingSpec};
 use crate::version::Version;
 
 /// Maximum records per node and job: the limit up to which [`FLOAT_ERROR`] holds for grouped summation.
@@ -41,11 +44,21 @@ pub const MAX_RECORDS_PER_NODE: u64 = 50 << 20;
 /// Maximum text windows per node and job: the limit up to which [`FLOAT_ERROR`] holds for any number of privacy units.
 pub const MAX_WINDOWS_PER_NODE: u64 = 1 << 24;
 
-/// Maximum documents, or persons with documents, that a node reads in full although they exceed
+/// The largest `data.max_windows_per_text` with which a node may hold [`MAX_WINDOWS_PER_NODE`] documents.
+pub const FEW_WINDOWS_PER_TEXT: u32 = 8;
+
+/// Returns the maximum documents, or persons with documents, that a node reads in full although they exceed
 /// [`MAX_WINDOWS_PER_NODE`], if the job sets `data.row_account`. The researcher chooses the size of a window, so the number
-/// of windows must not decide whether one text displaces another. A round uses at most 256 windows of a unit, and
-/// [`FLOAT_ERROR`] holds for this many such units (`document_float_error` in `training/src/numerics/float_error.rs`).
-pub const MAX_DOCUMENTS_PER_NODE: u64 = 3 << 20;
+/// of windows must not decide whether one text displaces another. [`FLOAT_ERROR`] holds for this many units with the windows
+/// that a round uses of each (`document_float_error` in `training/src/numerics/float_error.rs`).
+#[must_use]
+pub fn max_documents_per_node(data: &DataSpec) -> u64 {
+    if data.windows_per_text() <= FEW_WINDOWS_PER_TEXT {
+        MAX_WINDOWS_PER_NODE
+    } else {
+        MAX_DOCUMENTS_PER_NODE
+    }
+}
 
 /// Bound eta on how much floating-point error in a node's sum can increase the sensitivity, relative to the clip norm
 /// C. The bound takes the computed per-record gradients as given and ignores their own rounding errors; their weighted

@@ -8,7 +8,8 @@ use crate::family::layout::{MAX_PARAMETERS, ParameterLayout};
 use crate::manifest::ManifestError;
 use crate::plan::attempt::max_empty_rounds;
 use crate::plan::{
-    MAX_DOCUMENTS_PER_NODE, MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE, Plan, PlanError,
+    FEW_WINDOWS_PER_TEXT, MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE, Plan, PlanError,
+    max_documents_per_node,
 };
 use crate::release::{PlanInputs, Releases, gate, rules};
 use crate::spec::schedule::Schedule;
@@ -65,8 +66,15 @@ impl Plan {
         let grower = spec.forest_grower();
         let limit = max_records_per_node(spec, version);
         if let Some((agency, n)) = spec.agencies.iter().zip(declared).find(|(_, n)| **n > limit) {
+            // Only the limit on documents is lower than that on windows.
+            let alternative = (*n <= MAX_WINDOWS_PER_NODE).then(|| {
+                format!(
+                    ", or set data.max_windows_per_text to at most {FEW_WINDOWS_PER_TEXT}, which needs release 0.6.0"
+                )
+            });
             return Err(PlanError::Size(format!(
-                "{agency} declares {n} records; at most {limit} are supported: ask it to split the dataset"
+                "{agency} declares {n} records; at most {limit} are supported: ask it to split the dataset{}",
+                alternative.unwrap_or_default()
             )));
         }
         let total: u64 = declared.iter().sum();
@@ -158,7 +166,7 @@ fn max_records_per_node(spec: &JobSpec, version: Version) -> u64 {
                 && spec.data.person_column.is_none()
                 && spec.privacy.mode.is_private() =>
         {
-            MAX_DOCUMENTS_PER_NODE
+            max_documents_per_node(&spec.data)
         }
         Some(_) => MAX_WINDOWS_PER_NODE,
         None => MAX_RECORDS_PER_NODE,

@@ -102,8 +102,9 @@ impl Plan {
         let min_share = |entry: &Entry<Change>| {
             spec.data.warning_share(entry.reason, entry.column.as_deref().unwrap_or_default())
         };
-        let counted =
-            self.row_account(spec, state).map(|account| account.warnings_above(min_share));
+        let counted = self
+            .row_account(spec, state)
+            .map(|account| account.warnings_above(min_share, spec.data.max_windows_per_text));
         counted
             .into_iter()
             .flatten()

@@ -15,6 +15,7 @@ use tributary_federation::rounds::{self, SavedRounds, Setup};
 use tributary_federation::tables::checks::Findings;
 use tributary_federation::tables::data::DataDir;
 use tributary_federation::trainers;
+use tributary_job::plan::TableSize;
 use tributary_job::{JobSpec, ModelState, Plan};
 use tributary_model_files::xgboost;
 use tributary_results::finish::{BackgroundEvaluator, FinishTask, finish_simulated};
@@ -23,7 +24,7 @@ use tributary_scenario_loader::scenario::{DataSource, Scenario};
 
 use crate::cli::RunArgs;
 use crate::commands::run_summary::print_summary;
-use crate::tuning_plan::TuningPlan;
+use crate::tuning_plan::{TuningPlan, measure_tables};
 
 /// Runs the scenario and writes its results.
 pub fn run(args: &RunArgs) -> Result<()> {
@@ -59,7 +60,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let spinner = progress_format.steps();
     let folder = RunFolder::open(out)?;
     folder.check()?;
-    let PreparedTables { data, test, declared, most_rows, remarks, findings } =
+    let PreparedTables { data, test, declared, sizes, remarks, findings } =
         prepare(&scenario, &folder.staging_dir(), &|step| spinner.set_message(step.to_owned()))?;
     spinner.finish_and_clear();
     let chosen = scenario.choose_hyperparameters(&declared).map(|chosen| format!("note: {chosen}"));
@@ -69,11 +70,9 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let started = Instant::now();
     let plan = Plan::expected(&scenario.job, &declared, false)
         .with_context(|| format!("job {}", scenario.job_path.display()))?;
-    for warning in TuningPlan::new(&scenario.job, &plan, &declared, most_rows)
-        .iter()
-        .flat_map(TuningPlan::warnings)
-    {
-        eprintln!("warning: {warning}");
+    if let Some(tuning) = TuningPlan::new(&scenario.job, &plan, &declared, &sizes) {
+        tuning.time_note().iter().for_each(|note| eprintln!("note: {note}"));
+        tuning.warnings().iter().for_each(|warning| eprintln!("warning: {warning}"));
     }
     trainers::check(trainer, (&scenario.job.model, &scenario.job.data))
         .map_err(anyhow::Error::msg)?;
@@ -158,8 +157,8 @@ struct PreparedTables {
     test: Dataset,
     /// The declared record count of each agency.
     declared: Vec<u64>,
-    /// The number of rows or text windows of the largest agency.
-    most_rows: Option<u64>,
+    /// The size of each agency's table.
+    sizes: Vec<TableSize>,
     /// Notes and warnings to print before training.
     remarks: Vec<String>,
     findings: Findings,
@@ -185,7 +184,7 @@ fn prepare(
     Ok(PreparedTables {
         data,
         declared: tables.declared_records(privacy.mode),
-        most_rows: tables.sizes().into_iter().max(),
+        sizes: measure_tables(&scenario.job, &tables),
         test: tables.test,
         remarks,
         findings,
@@ -196,8 +195,8 @@ fn prepare(
 pub struct TableSizes {
     /// The declared record count of each agency.
     pub declared: Vec<u64>,
-    /// The number of rows or text windows of the largest agency, if its table was read.
-    pub most_rows: Option<u64>,
+    /// The size of each agency's table, or nothing if the tables were not read.
+    pub sizes: Vec<TableSize>,
 }
 
 /// Returns the sizes of a scenario's tables. Unless its source is `DataSource::Synthetic`, this reads and checks its
@@ -209,17 +208,17 @@ pub fn table_sizes(scenario: &Scenario) -> Result<TableSizes> {
             let records = synthetic.records.expand(count).map_err(anyhow::Error::msg)?;
             Ok(TableSizes {
                 declared: records.into_iter().map(u64::from).collect(),
-                most_rows: None,
+                sizes: Vec::new(),
             })
         }
         // The number of text windows or usable rows is known only after the tables are built.
         _ => {
             let folder = tempfile::tempdir()
                 .context("cannot create a temporary folder for the generated tables")?;
-            let PreparedTables { declared, most_rows, remarks, .. } =
+            let PreparedTables { declared, sizes, remarks, .. } =
                 prepare(scenario, folder.path(), &|_| ())?;
             remarks.iter().for_each(|remark| eprintln!("{remark}"));
-            Ok(TableSizes { declared, most_rows })
+            Ok(TableSizes { declared, sizes })
         }
     }
 }

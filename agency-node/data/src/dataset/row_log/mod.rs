@@ -52,10 +52,13 @@ struct RowGroup {
 
 impl Dataset {
     /// Returns the exact account of the table's rows. It must not leave the agency. `is_private` tells whether the job
-    /// clips the records of a person or document together.
+    /// clips the records of a person or document together. `spec` may limit a text's windows more than the specification
+    /// that the table was read with, because that limit's default depends on the number of texts.
     pub fn row_account(&self, spec: &DataSpec, is_private: bool) -> RowAccount {
         let (mut used, mut counts) = (0, BTreeMap::<RowOutcome, u64>::new());
-        self.visit_all(is_private, |RowGroup { rows, outcomes }| {
+        let sample_size = self.sample_size().filter(|_| is_private);
+        let sample_size = sample_size.map(|size| size.min(spec.windows_per_text() as usize));
+        self.visit_all(sample_size, |RowGroup { rows, outcomes }| {
             let is_left_out = outcomes.iter().any(|one| matches!(one.fate, Fate::LeftOut(_)));
             used += if is_left_out { 0 } else { rows };
             outcomes.into_iter().for_each(|outcome| *counts.entry(outcome).or_default() += rows);
@@ -80,7 +83,7 @@ impl Dataset {
     /// changes is divided among them.
     pub fn count_rows(&self, outcomes: &[RowOutcome], used_records: usize) -> Vec<f64> {
         let mut counts = vec![0; outcomes.len()];
-        self.visit_all(false, |group| {
+        self.visit_all(None, |group| {
             for (index, share) in shares(&group, 1, outcomes) {
                 counts[index] = share.saturating_add(counts[index]);
             }
@@ -135,7 +138,7 @@ impl Dataset {
                 }
             });
         };
-        units.iter().for_each(|unit| add_unit(self.groups_of(*unit, true)));
+        units.iter().for_each(|unit| add_unit(self.groups_of(*unit, self.sample_size())));
         if let Some(persons) = &self.persons {
             let first = persons.len() as u32;
             units_without_records.iter().for_each(|at| add_unit(self.left_out_of(first + at)));
@@ -172,20 +175,24 @@ impl Dataset {
         self.persons.as_ref().or(self.texts.as_ref())
     }
 
-    /// Visits every row that the reader has accounted for.
-    fn visit_all(&self, is_private: bool, mut visit: impl FnMut(RowGroup)) {
+    fn sample_size(&self) -> Option<usize> {
+        self.units()?.sample_size()
+    }
+
+    /// Visits every row that the reader has accounted for. `sample_size` is as in [`Self::groups_of`].
+    fn visit_all(&self, sample_size: Option<usize>, mut visit: impl FnMut(RowGroup)) {
         let units = self.units().map_or(self.len(), Persons::len) as u32;
-        (0..units).flat_map(|unit| self.groups_of(unit, is_private)).for_each(&mut visit);
+        (0..units).flat_map(|unit| self.groups_of(unit, sample_size)).for_each(&mut visit);
         let without_records = self.log.left_out_by_person.range(units..).map(|(person, _)| *person);
         without_records.flat_map(|person| self.left_out_of(person)).for_each(&mut visit);
         to_groups(&self.log.left_out).for_each(visit);
     }
 
-    /// Returns the rows of a person, document or record.
-    fn groups_of(&self, unit: u32, is_private: bool) -> Vec<RowGroup> {
+    /// Returns the rows of a person, document or record. They count as sampled if the unit has more than `sample_size` records.
+    fn groups_of(&self, unit: u32, sample_size: Option<usize>) -> Vec<RowGroup> {
         let (log, own_row) = (&self.log, [unit]);
         let records = self.units().map_or(&own_row[..], |units| units.all_rows_of(unit));
-        let is_sampled = is_private && self.units().is_some_and(|units| units.is_sampled(unit));
+        let is_sampled = sample_size.is_some_and(|size| records.len() > size);
         let sampled = is_sampled.then_some(RowOutcome::changed(Change::Sampled, log.unit_cause));
         let origins = records.iter().take(if log.has_joined_texts { 1 } else { usize::MAX });
         let origins = origins.filter_map(|record| {

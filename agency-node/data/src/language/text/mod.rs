@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use tributary_job::account::{Change, Omission};
-use tributary_job::plan::MAX_DOCUMENTS_PER_NODE;
+use tributary_job::plan::max_documents_per_node;
 use tributary_job::spec::{DataSpec, RowCause, RowOutcome, TextSpec};
 
 use crate::assets::Assets;
@@ -35,7 +35,7 @@ const MAX_INDEXED_WINDOWS: usize = 1 << 31;
 /// accepted `limit` of them. A person's windows are consecutive, and persons are ordered by their first row. Labelled
 /// texts, prompts with answers, and conversations are instead passed to `window` in file order, as one window each.
 ///
-/// If the job [keeps all windows](DataSpec::keeps_all_windows), the first [`MAX_DOCUMENTS_PER_NODE`] documents are exempt
+/// If the job [keeps all windows](DataSpec::keeps_all_windows), the first [`max_documents_per_node`] documents are exempt
 /// from `limit`. The result thus has at most `limit` windows, or at most that many documents.
 pub(crate) fn read_table(
     table: &mut dyn Table,
@@ -51,7 +51,7 @@ pub(crate) fn read_table(
     let mut out = WindowSink {
         on_window: &mut window,
         limit,
-        exempt_texts: if spec.keeps_all_windows() { MAX_DOCUMENTS_PER_NODE } else { 0 },
+        exempt_texts: if spec.keeps_all_windows() { max_documents_per_node(spec) } else { 0 },
         texts: 0,
         kept: 0,
         cells,

@@ -6,10 +6,12 @@ mod learning;
 use super::*;
 use crate::fixtures::{Federation, JOB};
 use tributary_dp::{DiscreteGaussian, Encoding, Mechanism, NoiseScope, Release, ReleaseParameters};
+use tributary_job::account::Change;
 use tributary_job::family;
 use tributary_job::plan::{FLOAT_ERROR, MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE};
 use tributary_job::spec::{
-    DataSpec, FeatureSpec, LabelSpec, LocalSpec, ModelSpec, OptimiserKind, Transform,
+    DataSpec, FeatureSpec, LabelSpec, LocalSpec, ModelSpec, OptimiserKind, RowCause, RowOutcome,
+    Transform,
 };
 use tributary_job::{ParameterLayout, Version};
 use tributary_training::batch::SUM_GROUP_ROWS;
@@ -22,8 +24,11 @@ fn planned_float_error_covers_every_summation_order() {
     let records = MAX_RECORDS_PER_NODE as usize;
     assert!(tributary_training::table_float_error(records) <= FLOAT_ERROR);
     assert!(records <= tributary_training::trainer::MAX_RECORDS);
-    let documents = tributary_job::plan::MAX_DOCUMENTS_PER_NODE as usize;
-    assert!(tributary_training::document_float_error(documents) <= FLOAT_ERROR);
+    for windows in 1..=MICROBATCH {
+        let data = DataSpec { max_windows_per_text: Some(windows as u32), ..DataSpec::default() };
+        let documents = tributary_job::plan::max_documents_per_node(&data) as usize;
+        assert!(tributary_training::document_float_error(documents, windows) <= FLOAT_ERROR);
+    }
     // Text windows are summed one by one within a chunk, and then over chunks.
     let windows = MAX_WINDOWS_PER_NODE as f64;
     // The standard bound on summation error: the longest chain of additions times the unit roundoff.
@@ -132,6 +137,32 @@ fn a_text_is_clipped_as_one_whatever_its_length() {
 }
 
 #[test]
+fn rounds_draw_all_windows_of_a_long_text_equally_often_whatever_the_other_texts() {
+    let data = crate::fixtures::read_texts(&[10, 2, 10], Some(3));
+    let draw = |sample: &[u32], round: u8| {
+        let mut rng = SecretRng::danger_deterministic([round; 32]);
+        draw_chunks(&data, data.texts(), sample, &mut rng).remove(0)
+    };
+    let (mut counts, mut rounds_alike) = ([0; 22], 0);
+    for round in 0..250 {
+        let all = draw(&[0, 1, 2], round);
+        assert_eq!(all.lengths, Some(vec![3, 2, 3]));
+        assert_eq!(all.rows[3..], draw(&[1, 2], round).rows);
+        all.rows.iter().for_each(|row| counts[*row as usize] += 1);
+        rounds_alike += usize::from((0..3).all(|at| all.rows[at] + 12 == all.rows[5 + at]));
+    }
+    // A long text's window is expected 75 times, with a standard deviation of 7, and two texts agree in 1 of 120 rounds.
+    assert!(
+        counts[..10].iter().chain(&counts[12..]).all(|count| (45..105).contains(count)),
+        "{counts:?}"
+    );
+    assert!(counts[10..12] == [250; 2] && rounds_alike < 12, "{rounds_alike}");
+    // The statistics round counts the two long texts as sampled.
+    let outcomes = [RowOutcome::USED, RowOutcome::changed(Change::Sampled, RowCause::Text)];
+    assert_eq!(data.count_units(&outcomes, &[0, 1, 2], &[]).into_values(), [1.0, 2.0]);
+}
+
+#[test]
 fn large_batch_is_chunked_and_gives_the_same_sum() {
     let numeric = FeatureSpec::numeric("x", 0.0, 1000.0, Transform::Identity);
     let spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);
@@ -161,7 +192,7 @@ fn large_batch_is_chunked_and_gives_the_same_sum() {
     let empty_sum = clipped_gradients(&operation, None, &data, &mut trainer, &state, &[]).unwrap();
     assert_eq!(empty_sum.sum, BoundedSum::trust_gradients(vec![0.0; layout.total()], 0.5, 0, 0));
     // A training round calls the trainer even then, so that a missing call does not reveal the empty sample.
-    let chunks = draw_chunks(None, &[], &mut SecretRng::danger_deterministic([1; 32]));
+    let chunks = draw_chunks(&data, None, &[], &mut SecretRng::danger_deterministic([1; 32]));
     let empty_sum = sum_chunks(&operation, &data, &mut trainer, &state, chunks).unwrap();
     assert_eq!(
         (empty_sum.sum.into_values(), &trainer.1[3..]),

@@ -418,13 +418,11 @@ impl ActiveJob {
             JobInput::Records { data, trainer, cache } => {
                 // The padding below is based on the table's actual row count, because the declared record count is in
                 // privacy units, each of which may have many rows.
-                let (spec, kind) =
-                    (self.job.spec(), contribution::for_operation(operation.operation));
+                let spec = self.job.spec();
                 // If the round is padded to constant time, add up to `padded_rows` rows to the trainer's cache.
                 // `cached_rows` counts the leading rows that are cached, or all rows if the round is not padded or
                 // there is no cache.
-                let cached_rows = match kind.constant_time_rows(spec, operation, data.len() as u64)
-                {
+                let cached_rows = match operation.padded_rows(spec, data.len()) {
                     padded_rows @ 1.. if setup.constant_time => cache
                         .advance(padded_rows, (operation, &self.state), data, trainer.as_mut())
                         .map_err(training_failed)?,
@@ -460,7 +458,7 @@ impl ActiveJob {
                         &mut rng,
                     )
                     .map_err(training_failed)?;
-                    let table = (data.len(), cached_rows);
+                    let table = (data.as_ref(), cached_rows);
                     for padding_rows in
                         contribution::padding::missing_rows((spec, operation), table, vector.rows)
                     {

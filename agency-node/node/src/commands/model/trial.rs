@@ -7,9 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context, ensure};
-use tributary_engine::{computed_rows_per_round, computed_windows_of_long_texts};
 use tributary_job::spec::DataSpec;
-use tributary_job::spec::MAX_RECORDS_PER_PERSON;
 use tributary_job::{Job, JobSpec};
 use tributary_render::{Section, format_sections};
 use tributary_training::compute::{Device, Precision, has_cuda};
@@ -81,10 +79,12 @@ fn report(
         .context("the policy refuses this job's model")?;
     let measurement = measure(job, trainers, policy, usize::from(options.records))?;
     let (spec, operation) = (job.spec(), job.plan().main());
-    let rows = computed_rows_per_round(spec, operation, declared_records);
-    let long_texts = computed_windows_of_long_texts(spec, operation, declared_records).map(|windows| {
-        let seconds = measurement.seconds_per_record * windows as f64;
-        format!("{seconds:.1}, if each text is {MAX_RECORDS_PER_PERSON} times as long as the context")
+    let rows = operation.computed_rows(spec, declared_records);
+    let windows = operation.rows_per_declared_record(spec);
+    let long_texts = (windows > 1).then(|| {
+        let rows = operation.computed_rows(spec, declared_records.saturating_mul(windows.into()));
+        let seconds = measurement.seconds_per_record * rows as f64;
+        format!("{seconds:.1}, if each text is {windows} times as long as the context")
     });
     let seconds = measurement.seconds_per_record * rows as f64;
     let gib = |bytes: u64| format!("{:.2} GiB", bytes as f64 / f64::from(1 << 30));

@@ -1,7 +1,15 @@
 //! The defaults that need manifest version 15. Like those of version 14, reading a job file never sets them.
 
+use tributary_dp::Unit;
+
 use super::JobSpec;
+use crate::data::{MAX_DOCUMENTS_PER_NODE, MAX_RECORDS_PER_PERSON};
 use crate::spec::DataSpec;
+
+/// The windows that one pass over a small corpus may use by default. The lengths of the texts are not public, so the limit
+/// on a text's windows follows from their number. A few documents each need many windows to outweigh the noise. Thousands
+/// of texts get one window each, which needs the least padding.
+const WINDOWS_PER_PASS: u64 = 4096;
 
 impl JobSpec {
     /// Keeps the job from getting settings of manifest version 15 that it does not ask for, because an agency or the
@@ -22,6 +30,24 @@ impl JobSpec {
         self.evaluation.is_some_and(|evaluation| evaluation.holdout < 1.0)
     }
 
+    /// Returns the value that `data.max_windows_per_text` has after [`Self::resolve_defaults`]. A job without `passes` gets
+    /// a default only if an agency declares too many texts for it to run otherwise.
+    #[must_use]
+    pub fn resolved_windows_per_text(&self, declared: &[u64]) -> Option<u32> {
+        let trains_on_whole_texts = self.data.has_documents()
+            && self.data.person_column.is_none()
+            && self.privacy.mode.is_private()
+            && self.unit() == Unit::Record
+            && !self.only_evaluates();
+        let is_wanted =
+            self.passes.is_some() || declared.iter().any(|texts| *texts > MAX_DOCUMENTS_PER_NODE);
+        let is_open = self.gets_defaults_of_version_14() && self.allows_version_15();
+        let texts = declared.iter().fold(0u64, |sum, texts| sum.saturating_add(*texts));
+        let default = (WINDOWS_PER_PASS / texts.max(1)).clamp(1, MAX_RECORDS_PER_PERSON.into());
+        let default = (trains_on_whole_texts && is_wanted && is_open).then_some(default as u32);
+        self.data.max_windows_per_text.or(default)
+    }
+
     /// Splits the records in the same way as the job whose model this job continues or evaluates. Another split would
     /// hold out records that the model was trained on. `earlier` is `None` if that job held out nothing.
     pub fn inherit_split_from(&mut self, earlier: Option<&DataSpec>) {
@@ -32,7 +58,8 @@ impl JobSpec {
 }
 
 /// Sets the omitted settings.
-pub(super) fn fill(job: &mut JobSpec) {
+pub(super) fn fill(job: &mut JobSpec, declared: &[u64]) {
+    job.data.max_windows_per_text = job.resolved_windows_per_text(declared);
     let inherits_split = job.open.inherits_split.unwrap_or(job.from_job.is_some());
     job.data.secret_split |= job.splits_records() && job.allows_version_15() && !inherits_split;
 }

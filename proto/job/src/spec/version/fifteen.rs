@@ -12,6 +12,12 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot keep secret which records are held out",
     },
     Feature {
+        is_used_by: |spec| spec.data.max_windows_per_text.is_some(),
+        field: "data.max_windows_per_text",
+        name: "a limit on the windows of a text",
+        outdated_message: "the installed version cannot limit the windows of a text that a round uses",
+    },
+    Feature {
         is_used_by: |spec| spec.from_round.is_some(),
         field: "from_round",
         name: "the cost of an earlier job's completed rounds",
