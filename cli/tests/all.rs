@@ -1,6 +1,7 @@
 //! All tests that start the `tributary` executable or compare a simulation with the daemons' code. They form one test
 //! program to save link time.
 
+mod adapt;
 mod calibration;
 mod cards;
 mod classifiers;

@@ -16,6 +16,9 @@ pub const FORMAT: &str = "tributary-model/1";
 /// Key for the hash of the job whose model this one continues; absent if training started from scratch.
 pub const KEY_FROM_JOB: &str = "tributary.from_job";
 
+/// Key of the warning in a model that one agency has [adapted](crate::adapted) without differential privacy.
+pub const KEY_ADAPTED: &str = "tributary.adapted";
+
 /// Key of the warning in the model of a simulation; absent from the model of a real job.
 pub const KEY_SIMULATION: &str = "tributary.simulation";
 
@@ -34,6 +37,8 @@ pub fn simulation_mark(job: &Job) -> Option<(String, String)> {
 
 const KEY_FORMAT: &str = "tributary.format";
 pub(crate) const KEY_JOB: &str = "tributary.job_hash";
+/// The keys that the weight files for other libraries keep.
+pub(crate) const EXPORTED_KEYS: [&str; 4] = ["format", KEY_JOB, KEY_SIMULATION, KEY_ADAPTED];
 const KEY_DATA: &str = "tributary.data";
 const KEY_MODEL: &str = "tributary.model";
 const KEY_NORMALISATION: &str = "tributary.normalisation";

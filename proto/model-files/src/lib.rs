@@ -4,6 +4,7 @@
 //! The aggregator writes these files, and the simulator and agencies read them, so the formats belong in `proto/`. This
 //! crate is independent of training and of the round protocol.
 
+pub mod adapted;
 pub mod card;
 pub mod description;
 pub mod export;

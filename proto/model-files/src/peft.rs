@@ -10,7 +10,7 @@ use safetensors::{SafeTensors, serialize};
 use serde_json::{Value, json};
 use tributary_job::family::AdapterExport;
 
-use crate::description::{KEY_JOB, KEY_SIMULATION};
+use crate::description::EXPORTED_KEYS;
 use crate::export::{ExportError, Files, sorted_header};
 
 /// Name of the adapter configuration file.
@@ -45,7 +45,7 @@ pub(crate) fn files(model: &[u8], export: &AdapterExport<'_>) -> Result<Files, E
         .map(|name| file.tensor(&name).map(|tensor| (name, tensor)))
         .collect::<Result<_, _>>()?;
     let mut metadata = header.metadata().clone().unwrap_or_default();
-    metadata.retain(|key, _| ["format", KEY_JOB, KEY_SIMULATION].contains(&key.as_str()));
+    metadata.retain(|key, _| EXPORTED_KEYS.contains(&key.as_str()));
     let tensors = sorted_header(&serialize(tensors, Some(metadata))?)?;
     let config = format!("{:#}\n", config(export, &modules)).into_bytes();
     Ok(vec![(TENSORS, tensors), (CONFIG, config)])
@@ -90,6 +90,7 @@ mod tests {
 
     use super::*;
     use crate::ModelDescription;
+    use crate::description::{KEY_JOB, KEY_SIMULATION};
     use crate::export::{read_with_description, write_model};
     use crate::hugging_face::{self, write_config, write_config_from_metadata};
 

@@ -13,7 +13,7 @@ use crate::description::{KEY_SIMULATION, ModelDescription};
 use crate::export::read_with_metadata;
 use crate::merged::job_of_weights;
 use crate::provenance::MODEL;
-use crate::{hugging_face, peft};
+use crate::{adapted, hugging_face, peft};
 
 /// The model of an earlier job.
 #[derive(Debug, Clone, PartialEq)]
@@ -76,11 +76,14 @@ impl Release {
     }
 
     /// Returns the model's stages as its card states them, oldest first. A card names no agencies, and the card of a
-    /// first stage does not name its dataset.
+    /// first stage does not name its dataset. An [adapted] model has one stage, without a guarantee.
     ///
     /// # Errors
     /// If the folder lacks the card of this model.
     pub fn stages_on_card(&self) -> Result<Vec<Stage>, ReleaseError> {
+        if adapted::is_adapted(&self.folder) {
+            return Ok(vec![adapted::stage(&self.job_hash, &self.description.data)]);
+        }
         stages_on_card(&self.folder, &self.job_hash, Some(&self.description.data))
     }
 }

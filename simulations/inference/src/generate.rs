@@ -87,7 +87,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, Si
     if !(0.0..=100.0).contains(&options.temperature) {
         return Err(SimulationError::Settings("--temperature: must be between 0 and 100".into()));
     }
-    let assets = assets(options, &path, &model)?;
+    let assets = find_assets(options.assets.as_deref(), &path, &model)?;
     let prompt_encoder =
         PromptEncoder::open(text, &assets).map_err(|e| make_error(e.to_string()))?;
     let question = prompt_tokens(options, &prompt_encoder, text)?;
@@ -155,15 +155,15 @@ fn prompt_tokens(
     })
 }
 
-/// Locates the tokenizer and the base model.
-fn assets(
-    options: &Options,
+/// Locates the tokenizer and the base model of the model file `path`, unless the user has `given` their folder.
+pub(crate) fn find_assets(
+    given: Option<&Path>,
     path: &Path,
     model: &ModelDescription,
 ) -> Result<Assets, SimulationError> {
     let model_folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let assets_folder =
-        options.assets.clone().or_else(|| model_folder.and_then(results_folder::assets));
+        given.map(Path::to_owned).or_else(|| model_folder.and_then(results_folder::assets));
     if let (None, Some(base)) = (&assets_folder, model.model.base_files()) {
         let found = tributary_scenario_loader::pretrained::base_folder(base);
         return found.map(Assets::new).map_err(SimulationError::Settings);

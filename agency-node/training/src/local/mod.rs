@@ -5,6 +5,7 @@
 //! leaves an agency. Training is deterministic for a given seed and trainer.
 
 mod steps;
+pub mod validated;
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};

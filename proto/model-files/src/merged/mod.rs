@@ -8,6 +8,7 @@ mod shard;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -19,15 +20,12 @@ use tributary_job::spec::TokenizerSpec;
 
 use self::adapters::Adapters;
 use self::shard::Shard;
-use crate::description::{KEY_JOB, KEY_SIMULATION};
+use crate::description::{EXPORTED_KEYS, KEY_JOB};
 use crate::export::{ExportError, ModelFile, read_with_metadata};
 use crate::provenance::PRIVACY_STATEMENT;
 use crate::{ModelDescription, card, hugging_face};
 
 const TOKENIZER: &str = "tokenizer.json";
-
-/// The keys in the header of a merged weight file.
-const HEADER_KEYS: [&str; 3] = [KEY_JOB, KEY_SIMULATION, "format"];
 
 /// The list of a sharded model's weight files.
 const INDEX: &str = "model.safetensors.index.json";
@@ -123,7 +121,7 @@ impl TunedModel {
             .map_err(|problem| MergeError::content(base, problem))?;
         fs::create_dir_all(out).map_err(ExportError::io(out))?;
         let mut metadata = self.file.metadata.clone();
-        metadata.retain(|key, _| HEADER_KEYS.contains(&key.as_str()));
+        metadata.retain(|key, _| EXPORTED_KEYS.contains(&key.as_str()));
         metadata.insert("format".to_owned(), "pt".to_owned());
         let mut total_bytes = 0;
         for shard in &shards {
@@ -189,7 +187,7 @@ pub fn merged_job(path: &Path) -> Option<String> {
         let name = file.file_name()?.to_str().filter(|name| name.ends_with(".safetensors"))?;
         let mut metadata = Shard::open(file.parent()?, name).ok()?.metadata;
         // The model file of a job also describes the model.
-        let is_merged = metadata.keys().all(|key| HEADER_KEYS.contains(&key.as_str()));
+        let is_merged = metadata.keys().all(|key| EXPORTED_KEYS.contains(&key.as_str()));
         metadata.remove(KEY_JOB).filter(|_| is_merged)
     };
     if path.is_file() {
@@ -201,7 +199,12 @@ pub fn merged_job(path: &Path) -> Option<String> {
 /// Returns the hash of the job that the header of a safetensors file names.
 #[must_use]
 pub fn job_of_weights(file: &Path) -> Option<String> {
-    Shard::open(file.parent()?, file.file_name()?.to_str()?).ok()?.metadata.remove(KEY_JOB)
+    header_of_weights(file)?.remove(KEY_JOB)
+}
+
+/// Returns the texts in the header of a safetensors file.
+pub(crate) fn header_of_weights(file: &Path) -> Option<BTreeMap<String, String>> {
+    Some(Shard::open(file.parent()?, file.file_name()?.to_str()?).ok()?.metadata)
 }
 
 /// Checks that the folder for a merged model is empty or does not exist.

@@ -1,5 +1,6 @@
 //! Dispatches the simulator's commands. Each subcommand that does more than call a library has its own file.
 
+mod adapt;
 mod analysis;
 mod audit;
 mod demo;
@@ -27,6 +28,7 @@ use tributary_federation::tables::data::DataDir;
 use tributary_federation::trainers::{self, TrainerKind};
 use tributary_inference::generate;
 use tributary_job::JobSpec;
+use tributary_model_files::adapted::is_adapted;
 use tributary_results::finish::{self, FinishTask, as_submitted, finish};
 use tributary_results::report;
 use tributary_results::results_folder::RunFolder;
@@ -100,6 +102,7 @@ fn run_model(command: ModelCommand) -> Result<()> {
             }
             Ok(())
         }
+        ModelCommand::Adapt { args, output } => adapt::run(&args, output),
         ModelCommand::Tokenizer(args) => tokenizer::run(&args),
     }
 }
@@ -109,6 +112,13 @@ fn pin_job(job: &Path, out: &Path) -> Result<()> {
     let pinned = pinned.with_context(|| {
         format!("{} names no base model: there is nothing to pin", job.display())
     })?;
+    if let Some(release) = pinned.release.as_ref().filter(|release| is_adapted(&release.folder)) {
+        anyhow::bail!(
+            "{} was adapted at one agency without differential privacy, so other agencies cannot build on it: name the \
+             shared model as the base",
+            release.folder.display()
+        );
+    }
     JobSpec::from_toml(&pinned.text).with_context(|| format!("job {}", job.display()))?;
     let text =
         format!("# Generated from {} by `tributary model pin`.\n\n{}", job.display(), pinned.text);
@@ -127,9 +137,9 @@ fn pin_job(job: &Path, out: &Path) -> Result<()> {
 
 /// Prints the plan of the scenario that was read from `path`.
 fn print_plan(mut scenario: Scenario, path: &Path) -> Result<()> {
-    let run::TableSizes { declared, most_rows } = run::table_sizes(&scenario)?;
+    let run::TableSizes { declared, sizes } = run::table_sizes(&scenario)?;
     let chosen = scenario.choose_hyperparameters(&declared);
-    let report = PlanReport::for_tables(&scenario.job, &declared, most_rows)
+    let report = PlanReport::for_tables(&scenario.job, &declared, &sizes)
         .with_context(|| format!("job {}", scenario.job_path.display()))?;
     println!("{report}");
     for line in chosen.into_iter().chain(scenario.conditions.describe(&scenario.job)) {

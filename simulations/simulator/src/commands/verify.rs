@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
+use tributary_model_files::adapted::is_adapted;
 use tributary_results::{signed_release, verify};
 
 use crate::cli::VerifyArgs;
@@ -25,6 +26,12 @@ pub fn run(args: &VerifyArgs) -> Result<()> {
 }
 
 fn verify_run(run: &Path, args: &VerifyArgs) -> Result<()> {
+    ensure!(
+        !is_adapted(run),
+        "{} holds a model that one agency has adapted, which has no evidence, signature or privacy guarantee: verify \
+         the shared model instead",
+        run.display()
+    );
     let verdict = verify::verify_with_roster(run, args.statement.as_deref(), args.roster)?;
     println!("{verdict}\n\nAll checks passed.");
     Ok(())

@@ -1,0 +1,175 @@
+//! One agency adapts a privately tuned, tiny language model to its own texts with `tributary model adapt`.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::fs;
+use std::process::{Command, Output};
+
+use serde_json::Value;
+use tempfile::TempDir;
+use tributary_federation::trainers::trainer_is_built;
+
+use crate::tuning::write_base_model;
+
+/// A folder with the results `shared` of a private job, and one agency's table `own.csv`, whose answers differ from those
+/// of the job.
+struct Agency(TempDir);
+
+impl Agency {
+    fn new() -> Self {
+        let agency = Self(tempfile::tempdir().unwrap());
+        write_base_model(&agency.0.path().join("small"));
+        agency.write_table("all.csv", 0..90, "note is always one");
+        agency.write_table("own.csv", 100..200, "the same text");
+        agency.tune("small", "shared");
+        agency
+    }
+
+    fn write_table(&self, name: &str, numbers: impl Iterator<Item = u32>, answer: &str) {
+        let rows: String = numbers.map(|number| format!("{number},{answer}\n")).collect();
+        fs::write(self.0.path().join(name), format!("question,answer\n{rows}")).unwrap();
+    }
+
+    fn tune(&self, base: &str, out: &str) -> String {
+        self.succeed(&format!(
+            "new all.csv --base {base} --context 24 --epsilon 3 --out {out}-job"
+        ));
+        self.succeed(&format!(
+            "run {out}-job/scenario.toml --out {out} --rounds 2 --no-comparisons"
+        ))
+    }
+
+    fn call(&self, line: &str) -> Output {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_tributary"));
+        command.args(line.split(' ')).current_dir(self.0.path()).output().unwrap()
+    }
+
+    fn succeed(&self, line: &str) -> String {
+        let output = self.call(line);
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn assert_refused(&self, line: &str, reason: &str) {
+        let output = self.call(line);
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && errors.contains(reason), "{line}: {errors}");
+    }
+
+    fn adapt(&self, arguments: &str) -> Value {
+        serde_json::from_str(&self.succeed(&format!("model adapt {arguments} --json"))).unwrap()
+    }
+
+    fn read(&self, file: &str) -> String {
+        String::from_utf8_lossy(&fs::read(self.0.path().join(file)).unwrap()).into_owned()
+    }
+
+    fn read_json(&self, file: &str) -> Value {
+        serde_json::from_str(&self.read(file)).unwrap()
+    }
+}
+
+fn perplexity(card: &Value, model: &str) -> f64 {
+    card["scores"][model]["perplexity"].as_f64().unwrap()
+}
+
+#[test]
+fn adapted_model_learns_the_agencys_texts_and_claims_no_privacy() {
+    if !trainer_is_built() {
+        return;
+    }
+    let agency = Agency::new();
+    let printed = agency.succeed("model adapt shared own.csv --learning-rate 0.02 --passes 6");
+    for words in
+        ["\nbase ", "\nalone ", "\nshared ", "\nadapted ", "80 for training", "as sensitive"]
+    {
+        assert!(printed.contains(words), "{words}: {printed}");
+    }
+    let card = agency.read_json("adapted/model-card.json");
+    assert!(perplexity(&card, "adapted") < 0.5 * perplexity(&card, "shared"), "{card}");
+    assert!(perplexity(&card, "alone") < 0.5 * perplexity(&card, "base"), "{card}");
+    assert_ne!(perplexity(&card, "shared"), perplexity(&card, "base"));
+    let start = |model: &str| &card["scores"][model]["training"]["initial_validation_perplexity"];
+    assert_ne!(start("adapted"), start("alone"));
+
+    // The written parameters are those that were scored. At this rate no step helps, so they also stay the best.
+    let again = agency.adapt("adapted own.csv --learning-rate 1e6 --no-alone --out again");
+    assert_eq!(perplexity(&again, "shared"), perplexity(&card, "adapted"));
+    assert_eq!(perplexity(&again, "adapted"), perplexity(&card, "adapted"));
+    assert!(again["scores"]["adapted"]["training"]["passes"].as_f64().unwrap() < 5.0, "{again}");
+    assert!(again["warnings"].to_string().contains("did not improve"), "{again}");
+    assert!(again["scores"].get("alone").is_none());
+
+    let generate =
+        |model: &str| agency.succeed(&format!("model generate {model} --question 7 --no-base"));
+    assert_ne!(generate("adapted"), generate("shared"));
+    agency.succeed("model export adapted --merged --out merged");
+    for folder in ["adapted", "merged"] {
+        let text = agency.read(&format!("{folder}/model-card.md"));
+        assert!(
+            text.contains("without differential privacy") && !text.contains("epsilon"),
+            "{text}"
+        );
+    }
+    let shared_job = agency.read_json("shared/model-card.json")["job_hash"].clone();
+    assert!(card["from_job"] == shared_job && card["job_hash"] != shared_job);
+    for file in ["adapted/model", "adapted/adapter_model", "merged/model"] {
+        assert!(
+            agency.read(&format!("{file}.safetensors")).contains("tributary.adapted"),
+            "{file}"
+        );
+    }
+    agency.assert_refused("model verify adapted", "no evidence, signature or privacy guarantee");
+
+    // No later job states a total, even if the shared model's card lies beside the adapted weights.
+    agency.assert_refused("new all.csv --base merged --out merged-job", "is the merged model");
+    fs::write(
+        agency.0.path().join("adapted/model-card.json"),
+        agency.read("shared/model-card.json"),
+    )
+    .unwrap();
+    agency.tune("adapted", "later");
+    let stages = &agency.read_json("later/model-card.json")["stages"];
+    assert_eq!(stages["datasets"][0]["composed"], "unprotected", "{stages}");
+    agency
+        .assert_refused("model pin later-job/job.toml --out pinned.toml", "adapted at one agency");
+}
+
+#[test]
+fn tables_are_accounted_for_and_unusable_ones_are_refused() {
+    if !trainer_is_built() {
+        return;
+    }
+    let agency = Agency::new();
+    agency.write_table("validation.csv", 200..207, "the same text");
+    agency.write_table("test.csv", 197..209, "the same text");
+    let own = agency.read("own.csv") + &format!("1,\n2,{}\n", "zq".repeat(40));
+    fs::write(agency.0.path().join("own.csv"), own).unwrap();
+    let card =
+        agency.adapt("shared own.csv --validation validation.csv --test test.csv --passes 0.5");
+    let counts =
+        ["training", "validation", "test"].map(|side| card["texts"][side].as_u64().unwrap());
+    assert_eq!(counts, [101, 7, 12]);
+    let rows = card["row_account"]["summary"].as_str().unwrap();
+    assert!(
+        rows.contains("121 read, 120 used; left out: 1") && rows.contains("changed: 1"),
+        "{rows}"
+    );
+    assert!(card["warnings"].to_string().contains("10 of the test texts in test.csv"), "{card}");
+    assert!(card["scores"]["alone"]["training"]["passes"].as_f64().unwrap() < 0.7, "{card}");
+
+    let release = agency.read("shared/model.safetensors");
+    agency.assert_refused("model adapt shared own.csv --out shared", "already contains files");
+    assert!(agency.read("shared/model.safetensors") == release);
+    agency.write_table("copies.csv", (0..190).map(|row| row % 19), "note");
+    agency.assert_refused(
+        "model adapt shared copies.csv",
+        "at least 20 distinct texts, but found 19",
+    );
+    fs::write(agency.0.path().join("other.csv"), "remark\nnote\n").unwrap();
+    agency.assert_refused(
+        "model adapt shared other.csv",
+        "\"question\" for the prompt, \"answer\" for",
+    );
+    agency.assert_refused("model adapt shared own.csv --passes 0", "must be a positive number");
+}

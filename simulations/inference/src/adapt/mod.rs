@@ -1,0 +1,219 @@
+//! Trains a tuned language model further on one agency's own texts, without noise, and compares the result with that
+//! agency's alternatives.
+//!
+//! This module runs no federation, spends no privacy budget and sends nothing.
+
+mod scores;
+mod split;
+mod texts;
+
+use std::path::{Path, PathBuf};
+
+use tributary_federation::error::SimulationError;
+use tributary_federation::tables::user_tables::TableFormat;
+use tributary_federation::trainers::{self, TrainerKind};
+
+use tributary_job::spec::recipe::local_learning_rate;
+use tributary_model_files::adapted::{self, AdaptedCard, Effort, Report, Scores};
+use tributary_model_files::export::read_with_metadata;
+use tributary_results::finish::MODEL;
+use tributary_results::results_folder::RunFolder;
+use tributary_training::Trainer;
+use tributary_training::local::Source;
+use tributary_training::local::validated::{self, Settings, Training};
+
+use self::scores::TestLosses;
+use self::texts::Texts;
+use crate::generate::find_assets;
+
+/// The learning rate of adapters that are already trained, as a share of the rate of new ones.
+const ADAPTATION_RATE_SHARE: f32 = 1.0 / 3.0;
+
+/// The options of `tributary model adapt`.
+#[derive(Debug, Clone, clap::Args)]
+pub struct Options {
+    /// The tuned language model: the folder of its results, export or release, or its model.safetensors.
+    #[arg(value_name = "RELEASE")]
+    pub model: PathBuf,
+    /// The agency's texts: a table with the columns that the model was tuned on, or a folder of documents.
+    #[arg(value_name = "DATA")]
+    pub table: PathBuf,
+    /// The folder for the adapted model, which must be empty or not exist yet.
+    #[arg(long, value_name = "DIR", default_value = "adapted")]
+    pub out: PathBuf,
+    /// The texts that choose the parameters and end the training [default: a tenth of DATA].
+    #[arg(long, value_name = "FILE")]
+    pub validation: Option<PathBuf>,
+    /// The texts on which the models are scored [default: a tenth of DATA].
+    #[arg(long, value_name = "FILE")]
+    pub test: Option<PathBuf>,
+    /// The initial learning rate of both trainings [default: derived from the model, and lower for the adapted one].
+    #[arg(long, value_name = "RATE", value_parser = parse_positive)]
+    pub learning_rate: Option<f32>,
+    /// Maximum number of passes over the training texts. Validation usually ends the training earlier.
+    #[arg(long, value_name = "N", default_value_t = 10.0, value_parser = parse_positive)]
+    pub passes: f32,
+    /// Do not train the model "alone", which serves only for comparison and takes about half of the time.
+    #[arg(long)]
+    pub no_alone: bool,
+    /// Seed of the split, the order of the texts, and the initial adapters of the model "alone".
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    pub seed: u64,
+    /// Folder with the tokenizer and the base model [default: the assets folder that the training run used, or else the
+    /// base model's folder].
+    #[arg(long, value_name = "DIR")]
+    pub assets: Option<PathBuf>,
+    /// Format settings that cannot be detected from the tables.
+    #[command(flatten)]
+    pub table_format: TableFormat,
+}
+
+/// Adapts the model, writes it into `options.out`, and returns its card.
+///
+/// # Errors
+/// If the file is not a tuned language model, the tables lack its columns or have too few texts, the output folder has
+/// files, or the trainer is unavailable.
+pub fn run(
+    options: &Options,
+    trainer: TrainerKind,
+    on_status: &dyn Fn(&str),
+) -> Result<AdaptedCard, SimulationError> {
+    let path =
+        if options.model.is_dir() { options.model.join(MODEL) } else { options.model.clone() };
+    let refuse = |problem: &str| SimulationError::results(&path, problem);
+    let (model, shared) = read_with_metadata(&path).map_err(|error| refuse(&error.to_string()))?;
+    if !model.model.tunes_language_model() || !model.personal.is_empty() {
+        return Err(refuse(
+            "only a language model that was tuned from a pretrained base, without personalised layers, can be adapted",
+        ));
+    }
+    let assets = find_assets(options.assets.as_deref(), &path, &model)?;
+    on_status("reading the texts");
+    let texts =
+        Texts::read(options, path.parent().unwrap_or(Path::new(".")), &model.data, &assets)?;
+    adapted::create_folder(&options.out).map_err(SimulationError::Settings)?;
+    on_status("loading the base model");
+    let trainer = trainers::make(trainer, (&model.model, &model.data), &assets)?;
+    let warnings = texts.warnings.clone();
+    let mut comparison = Comparison { trainer, texts: &texts, options, on_status, warnings };
+    // New adapters output zero, so they also stand for the base model.
+    let new_adapters = model.layout().initial_parameters(options.seed);
+    let (parameters, scores) = trainers::with_all_cores(|| {
+        comparison.run(&shared.parameters, &new_adapters, local_learning_rate(&model.model))
+    })?;
+    let report = Report {
+        texts: texts.counts(),
+        row_account: texts.row_account.clone(),
+        scores,
+        warnings: comparison.warnings,
+    };
+    // Another command may have written into the folder during the training.
+    adapted::create_folder(&options.out).map_err(SimulationError::Settings)?;
+    RunFolder::open(&options.out)?.record_assets(&assets)?;
+    adapted::write(&options.out, (&path, &model, &shared), &parameters, report)
+        .map_err(SimulationError::settings)
+}
+
+/// Trains and scores the models on the same texts.
+struct Comparison<'a> {
+    trainer: Box<dyn Trainer>,
+    texts: &'a Texts,
+    options: &'a Options,
+    on_status: &'a dyn Fn(&str),
+    warnings: Vec<String>,
+}
+
+impl Comparison<'_> {
+    /// Returns the adapted parameters and all scores. `rate` is the default learning rate of new adapters.
+    fn run(
+        &mut self,
+        shared: &[f32],
+        new_adapters: &[f32],
+        rate: f32,
+    ) -> Result<(Vec<f32>, Scores), SimulationError> {
+        let (base_losses, shared_losses) =
+            (self.measure("base", new_adapters)?, self.measure("shared", shared)?);
+        let (adapted, effort) = self.train("adapted", shared, ADAPTATION_RATE_SHARE * rate)?;
+        let adapted_losses = self.measure("adapted", &adapted)?;
+        let (mut alone_losses, mut alone_effort) = (None, None);
+        if !self.options.no_alone {
+            let (alone, effort) = self.train("alone", new_adapters, rate)?;
+            (alone_losses, alone_effort) = (Some(self.measure("alone", &alone)?), Some(effort));
+        }
+        let alone = alone_losses.as_ref();
+        let scores = Scores {
+            base: base_losses.score(alone, None),
+            alone: alone.map(|losses| losses.score(None, alone_effort)),
+            shared: shared_losses.score(alone, None),
+            adapted: adapted_losses.score(alone, Some(effort)),
+        };
+        Ok((adapted, scores))
+    }
+
+    fn train(
+        &mut self,
+        name: &str,
+        initial: &[f32],
+        default_rate: f32,
+    ) -> Result<(Vec<f32>, Effort), SimulationError> {
+        let Options { learning_rate, passes: max_passes, seed, .. } = *self.options;
+        let learning_rate = learning_rate.unwrap_or(default_rate);
+        let settings = Settings { learning_rate, max_passes: max_passes.into(), seed };
+        let parts = [&self.texts.training, &self.texts.validation];
+        let rows = parts.map(|part| part.side.groups.concat());
+        let source = |at: usize| Source { dataset: &parts[at].dataset, rows: &rows[at] };
+        let on_status = self.on_status;
+        let mut report_step = |Training { passes, loss, initial_loss, .. }: &Training| {
+            on_status(&format!(
+                "training \"{name}\": {passes:.1} passes, validation loss {loss:.3} (from {initial_loss:.3})"
+            ));
+        };
+        let Training { parameters, loss, initial_loss, passes, has_converged } = validated::train(
+            self.trainer.as_mut(),
+            (source(0), source(1)),
+            initial.to_vec(),
+            &settings,
+            &mut report_step,
+        )?;
+        if loss >= initial_loss {
+            self.warnings.push(format!(
+                "Training did not improve the model \"{name}\" on the validation texts, so it keeps its initial \
+                 parameters. More texts or a lower --learning-rate may help."
+            ));
+        } else if !has_converged {
+            self.warnings.push(format!(
+                "The model \"{name}\" reached the limit on passes, and may improve with a higher --passes."
+            ));
+        }
+        let effort = Effort {
+            learning_rate,
+            passes,
+            initial_validation_perplexity: initial_loss.exp(),
+            validation_perplexity: loss.exp(),
+        };
+        Ok((parameters, effort))
+    }
+
+    fn measure(&mut self, name: &str, parameters: &[f32]) -> Result<TestLosses, SimulationError> {
+        (self.on_status)(&format!("scoring \"{name}\" on the test texts"));
+        let test = &self.texts.test;
+        let losses = TestLosses::measure(
+            self.trainer.as_mut(),
+            parameters,
+            &test.dataset,
+            &test.side.groups,
+        )?;
+        if losses.mean().is_finite() {
+            return Ok(losses);
+        }
+        Err(SimulationError::Trainer(format!(
+            "the model \"{name}\" has no finite loss on the test texts: if its job diverged, repeat that job with a lower \
+             learning rate"
+        )))
+    }
+}
+
+fn parse_positive(text: &str) -> Result<f32, &'static str> {
+    let number = text.parse().ok().filter(|number: &f32| number.is_finite() && *number > 0.0);
+    number.ok_or("must be a positive number")
+}
