@@ -27,6 +27,8 @@ from typing import TYPE_CHECKING, Any
 
 from ._messages import SimulatedPrivacyWarning, TributaryWarning
 from ._program import SimulationError
+from .adapting import Adapted, adapt
+from .evaluating import evaluate
 from .export import ExportError, Network, export, group_norm, load, write_job
 from .federation import Federation, FederationError, connect, load_fit, local
 from .fitting import Fitted, fit
@@ -42,6 +44,7 @@ if TYPE_CHECKING:
 
 # Without the estimators, so that `from tributary import *` works where scikit-learn is not installed.
 __all__ = [
+    "Adapted",
     "ExportError",
     "Federation",
     "FederationError",
@@ -54,7 +57,9 @@ __all__ = [
     "Sweep",
     "TributaryWarning",
     "Tuned",
+    "adapt",
     "connect",
+    "evaluate",
     "export",
     "fit",
     "group_norm",

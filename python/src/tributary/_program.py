@@ -66,7 +66,7 @@ def _places() -> Iterator[Path]:
     yield Path(sys.executable).with_name(NAME)
 
 
-def call(command: str, file: Path, out: Path, options: Mapping[str, Any], display: Display) -> None:
+def call(command: str, file: Union[Path, list[Path]], out: Path, options: Mapping[str, Any], display: Display) -> None:
     """Runs a command over a file and shows how far it is. Whatever interrupts this ends the program, too.
 
     Raises ``SimulationError`` if the program fails.
@@ -75,9 +75,11 @@ def call(command: str, file: Path, out: Path, options: Mapping[str, Any], displa
     # Commands that take no time have no progress: their callers say None.
     options = {**options, "progress": options.get("progress", form), "out": out}
     words = [word for name, value in options.items() for word in _option(name, value)]
+    # `simulate` has a command of several words only under the name `tributary`.
+    names = ["tributary", *command.split()] if " " in command else [command]
     failure: list[str] = []
     with subprocess.Popen(
-        [find(), command, *words, "--", file],
+        [find(), *names, *words, "--", *(file if isinstance(file, list) else [file])],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.PIPE,

@@ -5,30 +5,21 @@ from __future__ import annotations
 import json
 import math
 import os
-import shutil
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Union
+from typing import Any
 
 from . import _scenario, _scores, _settings, _training
-from ._frames import is_missing
-from ._language_model import run_command, save_merged
+from ._language_model import Prompt, generate_text, save_adapters, save_merged
 from ._messages import as_argument, warn
 from ._progress import Display, display
 from ._scenario import GIVEN, AnyPath
+from ._texts import texts_file, to_plain, to_rows
+from .adapting import Adapted, adapt
 from .fitting import Fitted
-from .model import check_holds_no_pretrained_model
 from .results import Run
 from .run import run_scenario
-
-#: A question, the messages of a conversation so far, or a text for each column of the prompt.
-Prompt = Union[str, Sequence[Mapping[str, Any]], Mapping[str, Any]]
-
-#: What PEFT loads.
-ADAPTER_FILES = ("adapter_config.json", "adapter_model.safetensors")
-#: What ``save`` puts beside them, if the run has it. A later stage starts from ``model.safetensors``.
-DOCUMENT_FILES = ("model.safetensors", "model-card.md", "model-card.json", "privacy-statement.json")
 
 
 @dataclass(frozen=True, repr=False)
@@ -73,14 +64,14 @@ class Tuned:
         Raises:
             SimulationError: If the prompt has the wrong form for the model.
         """
-        if isinstance(prompt, str):
-            question = [f"--question={prompt}"]
-        elif isinstance(prompt, Mapping):
-            question = [f"--ask={column}={text}" for column, text in prompt.items()]
-        else:
-            question = [f"--messages={json.dumps(list(prompt))}"]
-        options = [f"--tokens={max_new_tokens}", f"--temperature={temperature}", f"--seed={seed}", "--no-base"]
-        return run_command(["generate", *question, *options], self.run.folder).removesuffix("\n")
+        return generate_text(self.run.folder, prompt, max_new_tokens, temperature, seed)
+
+    def adapt(self, data: Any, **options: Any) -> Adapted:
+        """Trains the model further on one agency's own texts, without noise, and returns the result with its scores.
+
+        ``data`` may be anything that ``tune`` accepts. ``tributary.adapt`` describes the options.
+        """
+        return adapt(self, data, **options)
 
     def save(self, folder: AnyPath, *, merged: bool = False) -> Path:
         """Writes the adapters in PEFT's format, with the model card and the privacy statement. Returns the folder.
@@ -94,15 +85,7 @@ class Tuned:
             SimulationError: If the model cannot be merged.
         """
         target = Path(folder).expanduser()
-        if merged:
-            return save_merged(self.run.folder, target)
-        check_holds_no_pretrained_model(target)
-        target.mkdir(parents=True, exist_ok=True)
-        documents = [name for name in DOCUMENT_FILES if (self.run.folder / name).is_file()]
-        if not target.samefile(self.run.folder):
-            for name in (*ADAPTER_FILES, *documents):
-                shutil.copyfile(self.run.folder / name, target / name)
-        return target
+        return save_merged(self.run.folder, target) if merged else save_adapters(self.run.folder, target)
 
 
 def tune(
@@ -118,6 +101,7 @@ def tune(
     epsilon: float | None = 2.0,
     context: int | None = None,
     rank: int | None = None,
+    passes: float | str | None = None,
     positive: Any = None,
     picture: str | None = None,
     seed: Any = None,
@@ -146,6 +130,7 @@ def tune(
         epsilon: The simulated epsilon. ``None`` disables differential privacy.
         context: The maximum number of tokens per record. Longer records are truncated, and a warning counts them.
         rank: The rank of the adapters.
+        passes: How often each text is used on average. ``"auto"``, the default, derives that from the job.
         positive: For a classifier, the label whose probability is predicted.
         picture: The size to which pictures are converted, such as ``"224x224x3"``.
         seed: The seed of the split into agencies, the adapters' initial values and the noise.
@@ -164,6 +149,7 @@ def tune(
         **_training.seed_settings(seed),
         **_settings.take_shortcuts(more),
         **({} if rank is None else {"model.lora.rank": rank}),
+        **({} if passes is None else {"passes": passes}),
         **dict(_settings.flatten(settings or {})),
     }
     folder = _scenario.folder(out)
@@ -172,8 +158,8 @@ def tune(
         "context": context, "keep": _names(keep), "ignore": _names(ignore), "picture": picture,
         "positive": None if positive is None else _label_text(positive),
     }
-    rows = None if isinstance(texts, (str, os.PathLike)) else list(_rows(texts))
-    decisions = _training.draft(_texts_file(texts if rows is None else rows, folder / GIVEN), folder / GIVEN, epsilon, options)
+    rows = None if isinstance(texts, (str, os.PathLike)) else list(to_rows(texts))
+    decisions = _training.draft(texts_file(texts if rows is None else rows, folder / GIVEN), folder / GIVEN, epsilon, options)
     is_classifier = _settings.has_setting((folder / GIVEN / "job.toml").read_text(encoding="utf-8"), "data.label")
     if is_classifier and rank is not None and "model.lora.layers" not in changes:
         raise TypeError('a frozen encoder has no adapters: remove rank, or add settings={"model.lora.layers": 1}')
@@ -211,7 +197,7 @@ def _classifier(run: Run, rows: Sequence[Mapping[str, Any]], decisions: Sequence
 
 def _label_text(label: Any) -> str:
     """A label as the programs read it from JSON lines."""
-    value = json.loads(json.dumps(label, default=_plain))
+    value = json.loads(json.dumps(label, default=to_plain))
     if isinstance(value, float) and value.is_integer():
         value = int(value)
     return value.strip() if isinstance(value, str) else json.dumps(value)
@@ -219,39 +205,3 @@ def _label_text(label: Any) -> str:
 
 def _names(columns: str | Sequence[str]) -> list[str]:
     return [columns] if isinstance(columns, str) else list(columns)
-
-
-def _texts_file(texts: Any, folder: Path) -> Path:
-    """The file or folder with the texts. Rows in memory are written as JSON lines, which can hold lists of messages."""
-    if isinstance(texts, (str, os.PathLike)):
-        return _scenario.table_file(texts, folder / "texts.csv")
-    folder.mkdir(parents=True, exist_ok=True)
-    path = folder / "texts.jsonl"
-    with path.open("w", encoding="utf-8") as file:
-        file.writelines(json.dumps(row, default=_plain) + "\n" for row in _rows(texts))
-    return path
-
-
-def _rows(texts: Any) -> Iterable[Mapping[str, Any]]:
-    if hasattr(texts, "to_pylist"):
-        texts = texts.to_pylist()
-    elif hasattr(texts, "to_dicts"):
-        texts = texts.to_dicts()
-    elif hasattr(texts, "to_dict") and hasattr(texts, "iloc") and hasattr(texts, "columns"):
-        texts = texts.to_dict("records")
-    elif isinstance(texts, Mapping):
-        texts = [dict(zip(texts, values)) for values in zip(*texts.values())]
-    for row in texts:
-        if isinstance(row, Mapping):
-            yield {str(name): None if _is_absent(value) else value for name, value in row.items()}
-        else:
-            yield {"text": row} if isinstance(row, str) or _is_absent(row) else {"messages": row}
-
-
-def _is_absent(value: Any) -> bool:
-    return not hasattr(value, "__len__") and is_missing(value)
-
-
-def _plain(value: Any) -> Any:
-    """A value of numpy or pandas as one that JSON has."""
-    return value.tolist() if hasattr(value, "tolist") else str(value)

@@ -6,6 +6,7 @@ count towards the loss, are the same. The logits of a merged export must equal t
 
 import csv
 import json
+import math
 import os
 import subprocess
 import tempfile
@@ -288,6 +289,32 @@ class Llama(Family):
             self.assertEqual([stage["content"] for stage in stages], ["documents", "answers"])
         with self.assertRaisesRegex(tributary.SimulationError, "cannot change model.lora"):
             tributary.tune(PAIRS, first, rank=3, **options)
+
+    def test_an_adapted_model_has_its_scores_in_peft_and_never_replaces_the_shared_one(self):
+        self.publish_llama("bytes", WITH_START)
+        shared = tributary.tune(PAIRS, self.base, epsilon=4, context=CONTEXT, passes=0.5, progress=False)
+        self.assertIn("\npasses = 0.5\n", shared.job.read_text())
+        own = [{"prompt": f"Who flew {number}?", "completion": "A small bird."} for number in range(40)]
+        own, test = own[:32], own[32:]
+        with self.assertWarnsRegex(tributary.TributaryWarning, "higher passes="):
+            adapted = shared.adapt(own, test=test, learning_rate=0.02, passes=3, progress=False)
+        scores = {name: math.log(score["perplexity"]) for name, score in adapted.scores.items()}
+        self.assertEqual(list(scores), ["base", "alone", "shared", "adapted"])
+        self.assertLess(scores["adapted"], scores["shared"] - 0.1)
+        self.tokenizer = transformers.AutoTokenizer.from_pretrained(self.base)
+        records = [record for row in test for record in chat(self.tokenizer, row)]
+        for name, model in (("shared", shared), ("adapted", adapted)):
+            loaded = peft.AutoPeftModelForCausalLM.from_pretrained(os.fspath(model.save(self.folder / name)), dtype=torch.float32)
+            self.assertAlmostEqual(scores[name], mean_loss(loaded, records), delta=2e-4)
+        self.merged = self.auto_class.from_pretrained(adapted.save(self.folder / "merged", merged=True))
+        question = self.tokenizer.apply_chat_template(as_messages(test[0])["prompt"], add_generation_prompt=True)
+        self.assert_generates(adapted, test[0]["prompt"], question["input_ids"])
+        adapted.save(self.folder / "adapted")
+        with self.assertRaisesRegex(ValueError, "not those of an adapted model"):
+            adapted.save(self.folder / "shared")
+        # The model of a real job holds the same files in memory.
+        with self.assertRaisesRegex(tributary.SimulationError, "at least 20 distinct texts"):
+            tributary.federation.TrainedModel("job", self.folder / "shared").adapt(test, progress=False)
 
     def test_texts_and_their_later_windows_begin_with_the_start_token(self):
         self.publish_llama("bytes")

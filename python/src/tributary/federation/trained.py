@@ -11,6 +11,7 @@ from weakref import WeakKeyDictionary
 from .._language_model import save_merged
 from .._scenario import AnyPath, temporary_folder
 from .._scores import most_probable
+from ..adapting import Adapted, adapt
 from ..model import check_holds_no_pretrained_model, load_model
 
 if TYPE_CHECKING:
@@ -116,6 +117,10 @@ class TrainedModel:
     def to_xgboost(self, table: Table, **more: Any) -> tuple[Any, Any]:
         """The trees as an XGBoost booster, and the table as its inputs: see ``Model.to_xgboost``."""
         return self.model.to_xgboost(table, **more)
+
+    def adapt(self, data: Any, **options: Any) -> Adapted:
+        """Trains a tuned language model further on this agency's own texts, without noise, as ``tributary.adapt`` does."""
+        return adapt(self, data, **options)
 
     def save(self, folder: AnyPath, *, merged: bool = False) -> Path:
         """Writes the model, its card and the files for other software into a folder, which ``load_model`` reads.
