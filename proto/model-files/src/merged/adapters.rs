@@ -105,14 +105,22 @@ impl Adapter<'_> {
         for (output, factors) in self.up.chunks_exact(self.rank).enumerate() {
             change.fill(0.0);
             for (factor, row) in factors.iter().zip(self.down.chunks_exact(inputs)) {
-                change.iter_mut().zip(row).for_each(|(sum, value)| *sum += factor * value);
+                add_multiple(&mut change, (0, 1), *factor, row);
             }
-            let (first, step) =
-                if self.is_transposed { (output, outputs) } else { (output * inputs, 1) };
-            for (weight, change) in weights.iter_mut().skip(first).step_by(step).zip(&change) {
-                *weight += self.scale * change;
-            }
+            let places = if self.is_transposed { (output, outputs) } else { (output * inputs, 1) };
+            add_multiple(weights, places, self.scale, &change);
         }
+    }
+}
+
+/// Adds `factor * values` to every `step`-th element of `sums`, from `first` on. This crate is not optimised in the dev
+/// profile, where a loop with iterators is several times slower.
+fn add_multiple(sums: &mut [f32], (first, step): (usize, usize), factor: f32, values: &[f32]) {
+    let (mut place, mut index, places, count) = (first, 0, sums.len(), values.len());
+    while index < count && place < places {
+        sums[place] += factor * values[index];
+        place += step;
+        index += 1;
     }
 }
 

@@ -110,7 +110,8 @@ impl Shard {
                     ))
                 })?;
                 adapter.add_to(&mut weights);
-                weights.iter().try_for_each(|weight| writer.write_all(&weight.to_le_bytes()))?;
+                let bytes: Vec<[u8; 4]> = weights.into_iter().map(f32::to_le_bytes).collect();
+                writer.write_all(bytes.as_flattened())?;
             }
             writer.flush()
         };
