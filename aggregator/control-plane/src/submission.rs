@@ -7,6 +7,7 @@ use rand_core::RngCore;
 use tributary_coordinator::Capacity;
 use tributary_dp::Unit;
 use tributary_job::catalogue::{Study, StudyRequester};
+use tributary_job::plan::TuningTime;
 use tributary_job::spec::{BoundsFrom, PrivacyMode};
 use tributary_job::{JobSpec, Plan};
 use tributary_store::Store;
@@ -201,6 +202,12 @@ pub async fn preview(
             .map(|possible_refusal| format!("warning: the job may be refused {possible_refusal}")),
     );
     notes.extend(describe_plan(spec, &plan)?);
+    if let Some(parent_job) = from_job.filter(|_| !spec.only_evaluates()) {
+        // A predecessor whose certificate is invalid fails the job when it starts, with that reason.
+        let total = predecessor::describe_total(store, parent_job, spec, PLACEHOLDER_RECORDS).await;
+        notes.extend(total.ok().flatten());
+    }
+    notes.extend(withdrawal_warning(view, spec).await?);
     if let Some(warning) = spec.data.bounds_from.warning() {
         // Use two notes, because the protocol limits the length of each.
         notes.extend([format!("warning: {warning}"), format!("note: {}", BoundsFrom::REMEDY)]);
@@ -220,21 +227,36 @@ pub async fn preview(
     }
     let disagreements = catalogue::job_cards::training_warnings(spec, &entries).into_iter();
     notes.extend(disagreements.take(MAX_WARNINGS).map(|text| format!("warning: {text}")));
+    notes.extend(time_note(spec, &entries));
     Ok(Preview { spec: resolved_spec, plan, default_notes, notes, refusals })
 }
 
 /// Returns a warning if the job's noise is too large for the records that its agencies declare in `entries`. Returns
 /// `None` if an agency has not declared any yet.
 pub fn learning_warning(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<String> {
+    let declared = declared_records(spec, entries)?;
+    let warning = Plan::expected(spec, &declared, false).ok()?.learning_warning(spec)?;
+    Some(format!("warning: {warning}"))
+}
+
+/// Returns a note with the time that tuning a language model is expected to take at the agencies in `entries`. Returns `None`
+/// for other jobs, and if an agency has not declared any records yet.
+pub fn time_note(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<String> {
+    let declared = declared_records(spec, entries).filter(|_| spec.model.tunes_language_model())?;
+    let plan = Plan::expected(spec, &declared, false).ok()?;
+    let time = TuningTime::new(spec, &plan)?.describe_for_declared(&declared)?;
+    Some(format!("note: training is expected to take {time}"))
+}
+
+/// Returns the records that each of the job's agencies declares in `entries`, if all do.
+fn declared_records(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<Vec<u64>> {
     let declared = |agency: &String| {
         let is_own = |entry: &&catalogue::Entry| {
             entry.agency() == agency && entry.report.dataset.as_str() == spec.dataset
         };
         entries.iter().find(is_own).map(|entry| entry.report.declared_records)
     };
-    let declared: Vec<u64> = spec.agencies.iter().map(declared).collect::<Option<_>>()?;
-    let warning = Plan::expected(spec, &declared, false).ok()?.learning_warning(spec)?;
-    Some(format!("warning: {warning}"))
+    spec.agencies.iter().map(declared).collect()
 }
 
 /// Summarises a job's privacy cost and rounds in one line. Returns `None` for a job without differential privacy.
@@ -257,6 +279,20 @@ pub fn describe_plan(spec: &JobSpec, plan: &Plan) -> Result<Option<String>, Oper
         plan.rounds,
         plan.thresholds.u_min
     )))
+}
+
+/// Returns a warning if some of the job's agencies have withdrawn its dataset.
+async fn withdrawal_warning(view: &View, spec: &JobSpec) -> Result<Option<String>, OperationError> {
+    let mut withdrawals = view.withdrawals().await?;
+    withdrawals.retain(|one| one.dataset == spec.dataset && spec.agencies.contains(&one.agency));
+    let agencies: Vec<&str> = withdrawals.iter().map(|one| one.agency.as_str()).collect();
+    Ok((!agencies.is_empty()).then(|| {
+        format!(
+            "warning: the dataset {} was withdrawn by {}, so no job can use it there again: change the job's `agencies`",
+            spec.dataset,
+            omitted_settings::short_list(&agencies)
+        )
+    }))
 }
 
 /// Returns the epsilon limits of the job's study and project, with the spending of their other jobs.

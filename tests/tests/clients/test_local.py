@@ -312,6 +312,13 @@ class Local(unittest.TestCase):
         plan = federation.evaluate("visits", [blind.job, informed.id], epsilon=1, plan=True)
         self.assertEqual((plan.epsilon, len(plan.widths)), (1, 2))
         self.assertRaises(TypeError, federation.evaluate, "visits", [3])
+        # The same rows in memory are split among other agencies, and have the same score.
+        whole = {"models": [informed], "epsilon": None, "holdout": 1}
+        with self.assertWarnsRegex(tributary.TributaryWarning, "may have been trained on"):
+            at_agencies = federation.evaluate("visits", **whole)
+            in_memory = tributary.evaluate(self.rows, progress=False, **whole)
+        self.assertEqual(in_memory["records"][0], at_agencies["records"][0])
+        self.assertAlmostEqual(in_memory["log_loss"][0], at_agencies["log_loss"][0], places=4)
 
     def test_a_job_survives_a_timeout_and_can_be_cancelled(self):
         job = self.federation.fit(

@@ -127,6 +127,28 @@ fn agencies_evaluate_a_base_its_tuned_model_and_a_classifier() {
     let alone = tributary(root, "evaluate notes --model base --context 48 --epsilon 1").ok();
     assert!(alone.to_lowercase().contains("exact match"), "{alone}");
 
+    // A second stage that reads with another context is scored on the records that both stages held out.
+    let options = "--context 40 --epsilon 1 --set training.rounds=2 --set evaluation.holdout=0.5";
+    let submitted = submit(root, &format!("--base {tuned} {options}"));
+    assert!(submitted.stderr.contains("all stages: epsilon 1.9"), "{}", submitted.stderr);
+    let second = submitted.last_line();
+    aggregator.wait_until_done(&second);
+    let line =
+        format!("evaluate notes --model base --model {tuned} --model {second} --epsilon 3 --json");
+    let stages = tributary(root, &line);
+    assert!(!stages.stderr.contains("may have"), "{}", stages.stderr);
+    let result: Value = serde_json::from_str(&stages.ok()).unwrap();
+    let bits =
+        |model, part| figure(&result, model, "bits_per_token", part)["value"].as_f64().unwrap();
+    for model in [1, 2] {
+        assert!(
+            (result["models"][model]["records"].as_f64().unwrap() - 240.0).abs() < 90.0,
+            "{result}"
+        );
+        let difference = bits(model, "interval") - bits(0, "interval");
+        assert!((bits(model, "difference") - difference).abs() < 1e-9, "{result}");
+    }
+
     let options = "--target y --ignore question --ignore answer --evaluate --epsilon 1 --set training.rounds=8";
     let trees = submit(root, options).last_line();
     aggregator.wait_until_done(&trees);
@@ -136,6 +158,15 @@ fn agencies_evaluate_a_base_its_tuned_model_and_a_classifier() {
     assert!(figure(&result, 0, "accuracy", "interval")["high"].as_f64().unwrap() > 0.7, "{result}");
     tributary(root, &format!("evaluate notes --model base --model {trees}"))
         .refused(&["separately"]);
+
+    let withdraw = ["dataset", "withdraw", "--name", "notes", "--reason", "A test.", "--yes"];
+    federation.nodes[0].call(&withdraw).ok();
+    eventually("the withdrawal at the aggregator", SHORT_TIMEOUT, || {
+        let uses = tributary(root, "model lineage --dataset north/notes").ok();
+        if uses.contains("withdr") { Ok(()) } else { Err(uses) }
+    });
+    let notes = tributary(root, "job submit job.toml").stderr;
+    assert!(notes.contains("notes was withdrawn by north"), "{notes}");
 }
 
 #[test]
