@@ -6,6 +6,7 @@
 
 use std::fs::File;
 use std::io::Read as _;
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
@@ -16,6 +17,9 @@ use tributary_job::family::EncoderKind;
 
 /// Maximum header size in bytes, as in the official safetensors reader.
 const MAX_HEADER_BYTES: u64 = 100_000_000;
+
+/// The bytes of a matrix from which its values' size is estimated.
+const SAMPLE_BYTES: usize = 1 << 18;
 
 /// Current tensor name suffixes, each with its equivalent in the original TensorFlow checkpoints.
 const LEGACY_SUFFIXES: [(&str, &str); 2] =
@@ -65,6 +69,22 @@ impl Checkpoint {
             missing_tensor_message(names.first().map_or("", String::as_str), &available_names);
         Err(self.0.first().map_or(problem.clone(), |shard| shard.format_error(problem)))
     }
+
+    /// Returns the median, over the matrices in the model's blocks, of their values' root mean square. It reads only a
+    /// sample of each matrix. Returns `None` if there are no such matrices.
+    ///
+    /// # Errors
+    /// If a file cannot be read, or has values that are not finite.
+    pub fn median_weight_size(&self) -> Result<Option<f64>, String> {
+        let mut sizes = Vec::new();
+        for shard in &self.0 {
+            for (name, info) in shard.header.tensors() {
+                sizes.extend(shard.matrix_size(&name, info).transpose()?);
+            }
+        }
+        sizes.sort_by(f64::total_cmp);
+        Ok(sizes.get(sizes.len() / 2).copied())
+    }
 }
 
 impl Shard {
@@ -112,8 +132,34 @@ impl Shard {
                 "{name} is {dtype} of shape {shape:?}, but the job needs floats of shape {wanted:?}"
             ));
         }
-        let mut bytes = vec![0; end - start];
-        let read = self.file.read_exact_at(&mut bytes, self.start + *start as u64);
+        self.read_values(name, *dtype, *start..*end)
+    }
+
+    /// Returns the root mean square of the values in the middle of a block's matrix; `None` for other tensors.
+    fn matrix_size(&self, name: &str, info: &TensorInfo) -> Option<Result<f64, String>> {
+        let is_in_block = name.split('.').any(|part| part.parse::<u32>().is_ok());
+        let is_float = matches!(info.dtype, Dtype::F32 | Dtype::F16 | Dtype::BF16);
+        let (start, end) = info.data_offsets;
+        if !(is_in_block && is_float && info.shape.len() == 2 && start < end) {
+            return None;
+        }
+        // A multiple of four bytes is a whole number of values of every type.
+        let margin = (end - start).saturating_sub(SAMPLE_BYTES) / 8 * 4;
+        let values = self.read_values(name, info.dtype, start + margin..end - margin);
+        Some(values.map_err(|problem| self.format_error(problem)).map(|values| {
+            let squares: f64 = values.iter().map(|value| f64::from(*value).powi(2)).sum();
+            (squares / values.len() as f64).sqrt()
+        }))
+    }
+
+    fn read_values(
+        &self,
+        name: &str,
+        dtype: Dtype,
+        range: Range<usize>,
+    ) -> Result<Vec<f32>, String> {
+        let mut bytes = vec![0; range.len()];
+        let read = self.file.read_exact_at(&mut bytes, self.start + range.start as u64);
         read.map_err(|e| format!("{name}: {e}"))?;
         let values: Vec<f32> = match dtype {
             Dtype::F32 => {

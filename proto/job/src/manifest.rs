@@ -172,6 +172,9 @@ impl Manifest {
         {
             return Err(ManifestError::Start(format!("must be the model of job {job}")));
         }
+        if self.spec.passes.is_some() {
+            return Err(SpecError::new("passes", "must be resolved into rounds").into());
+        }
         if self.spec.base_stages.len() > MAX_STAGES {
             return Err(
                 SpecError::new("base_stages", format!("may list {MAX_STAGES} stages")).into()

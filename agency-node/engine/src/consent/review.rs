@@ -107,7 +107,8 @@ pub fn review_reasons(
         from_job: _,
         from_round: _,
         base_stages: _,
-        // `open` marks the settings that the job's author left unset. It is not part of a signed manifest.
+        // `passes` and `open` only guide the choice of omitted settings. They are not part of a signed manifest.
+        passes: _,
         open: _,
     } = spec;
     let (mut names_agencies, mut has_agency_text) =

@@ -27,6 +27,13 @@ impl Client {
     ) -> anyhow::Result<(String, Vec<String>)> {
         let mut spec = with_base_stages(spec)?;
         match self.submit_as_given(&spec, from_job).await {
+            // An older aggregator lacks the tuning recipe, so the client applies it.
+            Err(error) if format!("{error:#}").contains("unknown field `passes`") => {
+                spec.avoid_version_15();
+                let chosen = self.choose_defaults(&mut spec).await?;
+                let (id, notes) = Box::pin(self.submit(&spec, from_job)).await?;
+                Ok((id, [chosen, notes].concat()))
+            }
             Err(error) if format!("{error:#}").contains("unknown field `base_stages`") => {
                 spec.base_stages.clear();
                 let (id, mut notes) = self.submit_as_given(&spec, from_job).await?;
@@ -39,6 +46,16 @@ impl Client {
         }
     }
 
+    /// Fills in the open settings from the records that the agencies declare, and returns notes for the submitter.
+    async fn choose_defaults(&mut self, spec: &mut JobSpec) -> anyhow::Result<Vec<String>> {
+        let search = CatalogueSearch::Words(Text::clipped(&spec.dataset));
+        let offered = self.catalogue(search).await?.into_iter().map(|offer| {
+            let (agency, dataset) = (offer.agency.as_str(), offer.dataset.as_str());
+            (agency.to_owned(), dataset.to_owned(), offer.declared_records)
+        });
+        Ok(omitted_settings::choose_defaults(spec, offered))
+    }
+
     async fn submit_as_given(
         &mut self,
         spec: &JobSpec,
@@ -49,12 +66,7 @@ impl Client {
             // An older aggregator cannot choose defaults for the settings that the job file omits (`spec.open`), so the
             // client chooses their values here, in case the aggregator is such a version.
             notes.extend(older_software::limit_to_older_aggregator(&mut resolved_spec));
-            let search = CatalogueSearch::Words(Text::clipped(&spec.dataset));
-            let offered = self.catalogue(search).await?.into_iter().map(|offer| {
-                let (agency, dataset) = (offer.agency.as_str(), offer.dataset.as_str());
-                (agency.to_owned(), dataset.to_owned(), offer.declared_records)
-            });
-            notes.extend(omitted_settings::choose_defaults(&mut resolved_spec, offered));
+            notes.extend(self.choose_defaults(&mut resolved_spec).await?);
         }
         let parent_job =
             from_job.map(|job| JobName::parse("from_job", job.to_owned())).transpose()?;

@@ -131,8 +131,10 @@ impl TuningDraft {
             )
         });
         let evaluation = evaluation.unwrap_or_default();
+        let passes = "# How often each text is read. Fewer passes are faster, but leave more noise in the model.\n\
+                      passes = \"auto\"\n";
         format!(
-            "# {}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n\n{person}\
+            "# {}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n{passes}\n{person}\
              [data.text]\n{texts}\n{context}\n[model]\nbase = {}\n\n[privacy]\n{privacy}\n{evaluation}{}",
             self.settings.origin,
             quoted(&format!(

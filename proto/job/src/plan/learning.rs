@@ -1,7 +1,11 @@
 //! Predicts from a plan whether the gradients of a job can outweigh its noise. It needs no records.
 
 use super::Plan;
-use crate::spec::JobSpec;
+use crate::spec::{JobSpec, concentrated_mu};
+
+/// A language model that was tuned with noise is about as good as one that was tuned without noise on this share of
+/// `records / noise`, where `noise` is what remains in the whole job's mean gradient (`docs/reference/training/recipe.md`).
+const EQUIVALENT_SHARE: f64 = 0.13;
 
 impl Plan {
     /// Returns the L2 norm of a training round's noise divided by that of the largest possible sum of gradients; `None`
@@ -16,9 +20,45 @@ impl Plan {
         Some(noise * (self.layout.total() as f64).sqrt() / (self.batch * spec.privacy.clip_norm))
     }
 
-    /// Returns a warning if the noise is too large for the job to learn.
+    /// Returns a warning if the noise is too large for the job to learn, or to beat an agency that trains alone.
     #[must_use]
     pub fn learning_warning(&self, spec: &JobSpec) -> Option<String> {
+        self.noise_warning(spec).or_else(|| self.comparison_with_one_agency(spec))
+    }
+
+    /// Returns a warning if a tuned language model will probably be worse than that of an agency of average size.
+    fn comparison_with_one_agency(&self, spec: &JobSpec) -> Option<String> {
+        self.noise_to_signal(spec).filter(|_| spec.model.tunes_language_model())?;
+        let agencies = f64::from(self.thresholds.n);
+        let rounds = f64::from(self.schedule.training);
+        let noise = self.main.noise_in_units(self.thresholds.n.into()) / spec.privacy.clip_norm;
+        let records = self.batch / self.main.sampling_rate() / (1.0 - self.main.holdout);
+        let equivalent = EQUIVALENT_SHARE * self.batch * rounds.sqrt() / noise;
+        let shortfall = records / agencies / equivalent;
+        if !(shortfall.is_finite() && shortfall > 1.0) {
+            return None;
+        }
+        let passes = rounds * self.main.sampling_rate();
+        let remedy = match spec.privacy.epsilon {
+            _ if passes < 2.0 => ", or more passes (passes = \"auto\")".to_owned(),
+            // The noise falls at most in proportion to mu, and this inverts `concentrated_mu`.
+            Some(epsilon) => {
+                let mu = shortfall * concentrated_mu(epsilon, spec.privacy.delta);
+                let needed = mu * (mu / 2.0 + (-2.0 * spec.privacy.delta.ln()).sqrt());
+                format!(", or an epsilon of at least {:.0}", needed.ceil())
+            }
+            None => ", or less noise".to_owned(),
+        };
+        // An aggregator's note has at most 256 characters.
+        Some(format!(
+            "an agency of average size will probably do better alone: with this noise, {records:.0} records are worth about \
+             {equivalent:.0} without it, and that agency has {:.0}. Matching it takes {:.0} such agencies{remedy}",
+            records / agencies,
+            (agencies * shortfall).ceil(),
+        ))
+    }
+
+    fn noise_warning(&self, spec: &JobSpec) -> Option<String> {
         let rounds = self.schedule.training;
         // Averaging over n independent rounds divides the noise by `sqrt(n)`.
         let ratio = self.noise_to_signal(spec).filter(|ratio| *ratio > f64::from(rounds).sqrt())?;

@@ -15,6 +15,7 @@ mod person;
 mod privacy;
 mod query_job;
 mod reads;
+pub mod recipe;
 pub(crate) mod schedule;
 mod secure_aggregation;
 pub mod stage;
@@ -49,6 +50,7 @@ pub use crate::family::{
 };
 pub use crate::validation::SpecError;
 pub(crate) use crate::validation::{ErrorCollector, check_line, check_name, require};
+pub(crate) use derived_defaults::concentrated_mu;
 pub use derived_defaults::{OmittedSettings, PLACEHOLDER_RECORDS, epsilon_per_evaluation};
 pub use privacy::{AdaptiveClip, PrivacyMode, PrivacySpec};
 pub use query_job::DEFAULT_QUERY_SURVIVORS;
@@ -90,6 +92,11 @@ pub struct JobSpec {
     pub agencies: Vec<String>,
     /// Name under which every agency has registered its dataset.
     pub dataset: String,
+    /// For a pretrained language model: how often each training record is read on average, or `"auto"`. With this setting,
+    /// the rank, alpha, rounds, sampling rate, clip norm and optimiser that the job omits come from the tuning recipe, and each
+    /// explicit one overrides only itself. Without it, a job makes one pass. Drafts have `"auto"`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub passes: Option<recipe::Passes>,
     /// How rows become features and a label.
     // A query has no `data`, `model` or `training` section. The schema describes only hand-written job files.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -328,6 +335,9 @@ impl JobSpec {
             training && is_privacy_valid && errors.check(self.validate_local());
         if is_model_valid_for_data && is_local_training_valid {
             errors.check(training::personal::check(self));
+        }
+        if model && training && is_privacy_valid {
+            errors.check(recipe::check(self));
         }
         errors.check(self.validate_persons());
         if data {

@@ -114,6 +114,7 @@ impl JobSpec {
             from_job: _,
             from_round: _,
             base_stages: _,
+            passes: _,
             open: _,
         } = self;
         let mut columns = data.columns_read();
@@ -132,6 +133,7 @@ impl DataSpec {
             text,
             person_column,
             max_records_per_person: _,
+            max_windows_per_text: _,
             row_account: _,
             secret_split: _,
             balance_exposures: _,

@@ -183,7 +183,7 @@ impl Evaluated<'_> {
         let reversed = || first.paired_difference(self, name).map(|base| (-base.high, -base.low));
         let paired = self.paired_difference(first, name).map(|paired| (paired.low, paired.high));
         let (low, high) = paired.or_else(reversed).unwrap_or_else(|| {
-            let margin = own.margin().hypot(other.margin());
+            let margin = (own.margin().powi(2) + other.margin().powi(2)).sqrt();
             (value - margin, value + margin)
         });
         // The value shown for a base may have another job's noise. A paired interval stays valid when it is widened.

@@ -101,7 +101,7 @@ pub(super) fn complete_encoder(
             _ => section.insert(job_key.into(), (size - skipped).into()),
         };
     }
-    super::fill_lora_defaults(section, super::DEFAULT_RANKS[0])?;
+    super::adapters::fill_classifier(section)?;
     section.insert("family".into(), "encoder".into());
     section.insert("base".into(), sha256.into());
     let stringify_error =

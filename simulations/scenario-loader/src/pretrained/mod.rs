@@ -4,6 +4,7 @@
 //! into the values that every party verifies, so no hash or size is typed by hand. A job that records these values is
 //! *pinned*. This module reads only model files and the job file.
 
+mod adapters;
 mod chat;
 mod encoder;
 mod end_token;
@@ -24,10 +25,11 @@ use tributary_data::assets::file_sha256;
 use tributary_hub_client::{
     CONFIG, HubError, Model, TOKENIZER, download_folder, list_weight_files, read_json,
 };
-use tributary_job::family::LoraTarget;
 use tributary_job::family::pretrained::{BaseFiles, DecoderNetwork, PublicFile, Resolved};
 use tributary_job::family::transformers::Task;
+use tributary_job::spec::recipe::BaseSize;
 
+use self::adapters::AdapterDefaults;
 use self::tokenization::Reader;
 use tributary_federation::conditions::base_release::BaseRelease;
 use tributary_federation::error::{SimulationError, read_text};
@@ -37,10 +39,6 @@ const DEFAULT_CONTEXT: u32 = 256;
 
 /// Default context length for conversations, which have several turns and often a system prompt.
 const CONVERSATION_CONTEXT: u32 = 512;
-
-/// Default LoRA ranks: the usual one, and that of a decoder trained with differential privacy. The second rank is lower
-/// because the noise's norm grows with the number of trained parameters.
-const DEFAULT_RANKS: [i64; 2] = [8, 1];
 
 /// A job whose base model has been resolved.
 #[derive(Debug)]
@@ -174,8 +172,7 @@ fn complete(
 ) -> Result<String, String> {
     let to_message = |error: HubError| error.to_string();
     let config = read_json(&model.folder.join(CONFIG)).map_err(to_message)?;
-    let mode = job.get("privacy").and_then(|privacy| privacy.get("mode")?.as_str());
-    let is_private = mode.is_some_and(|mode| mode != "none");
+    let defaults = AdapterDefaults::new(job);
     let text = job.get("data").and_then(|data| data.get("text"));
     let has_text_pairs = text.is_some_and(|text| text.get("pair").is_some());
     let section =
@@ -185,7 +182,7 @@ fn complete(
     let description = match encoder::kind(&config) {
         _ if inspector.is_needed(&config) => {
             let (pinned, description) =
-                inspector.complete(section, model, (&config, name), is_private)?;
+                inspector.complete(section, model, (&config, name), defaults, on_note)?;
             base = Some(pinned);
             description
         }
@@ -193,10 +190,10 @@ fn complete(
             if has_text_pairs {
                 section.entry("pairs").or_insert(true.into());
             }
-            encoder::set_default_adapters(section, is_private && !has_text_pairs);
+            encoder::set_default_adapters(section, defaults.is_private && !has_text_pairs);
             encoder::complete_encoder(section, model, (kind, &config), name)?
         }
-        None => complete_decoder(section, model, (&config, name), is_private)?,
+        None => complete_decoder(section, model, (&config, name), defaults, on_note)?,
     };
     let task = base.as_ref().map(|base| base.architecture.task);
     if task == Some(Task::ImageClassification) {
@@ -265,11 +262,11 @@ fn complete(
     Ok(description)
 }
 
-/// Selects Adam for adapters if the job sets a learning rate but no optimiser.
+/// Selects Adam for adapters if a job without `passes` sets a learning rate but no optimiser.
 fn choose_optimiser(job: &mut Table) {
     let layers = job.get("model").and_then(|model| model.get("lora")?.get("layers")?.as_integer());
     // With `lora.layers = 0` there are no adapters, and only the classification head is trained.
-    if layers == Some(0) {
+    if layers == Some(0) || job.contains_key("passes") {
         return;
     }
     let Some(training) = job.get_mut("training").and_then(Value::as_table_mut) else { return };
@@ -279,19 +276,6 @@ fn choose_optimiser(job: &mut Table) {
         training.insert("optimiser".into(), "adam".into());
         training.insert("momentum".into(), 0.9.into());
     }
-}
-
-/// Fills in the defaults of the job's LoRA settings.
-fn fill_lora_defaults(section: &mut Table, default_rank: i64) -> Result<(), String> {
-    let lora = section.entry("lora").or_insert_with(|| Table::new().into());
-    let lora = lora.as_table_mut().ok_or("model.lora: must be a section, such as { rank = 8 }")?;
-    let rank =
-        lora.entry("rank").or_insert(default_rank.into()).as_integer().unwrap_or(default_rank);
-    lora.entry("alpha").or_insert_with(|| (2.0 * rank as f64).into());
-    let all_targets =
-        || Value::try_from(LoraTarget::ALL.to_vec()).unwrap_or_else(|_| Value::Array(Vec::new()));
-    lora.entry("targets").or_insert_with(all_targets);
-    Ok(())
 }
 
 /// A base's `config.json` and weights, with their hashes.
@@ -325,18 +309,19 @@ fn complete_decoder(
     section: &mut Table,
     model: &Model,
     (config, name): (&Json, &str),
-    is_private: bool,
+    defaults: AdapterDefaults,
+    on_note: &mut dyn FnMut(&str),
 ) -> Result<String, String> {
     let network = DecoderNetwork::from_config(config)
         .map_err(|problem| format!("its {CONFIG}: {problem}"))?;
     let (files, pinned) = (public_files(model)?, pinned::<Resolved>(section)?);
     let description = summary(model, network.parameter_count(), &files);
     pinned.iter().try_for_each(|pinned| check_pinned(&pinned.files, &files, &model.folder))?;
+    let size = BaseSize { width: network.width, layers: network.layers };
     let (revision, licence) = (model.revision.clone(), model.licence.clone());
     let resolved = pinned.unwrap_or(Resolved { revision, licence, network, files });
     let resolved = Value::try_from(resolved).map_err(|error| error.to_string())?;
-    let [default_rank, private_rank] = DEFAULT_RANKS;
-    fill_lora_defaults(section, if is_private { private_rank } else { default_rank })?;
+    defaults.fill_language_model(section, (model, size), on_note)?;
     section.insert("family".into(), "pretrained".into());
     section.insert("base".into(), name.into());
     section.insert("resolved".into(), resolved);

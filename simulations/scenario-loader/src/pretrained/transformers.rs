@@ -11,11 +11,11 @@ use toml::{Table, Value};
 use tributary_hub_client::{Model, PREPROCESSOR_CONFIG, VOCABULARY, input_file, read_json};
 use tributary_job::family::pretrained::DecoderNetwork;
 use tributary_job::family::transformers::{Alphabet, Architecture, NAME, PinnedBase, Pixels, Task};
+use tributary_job::spec::recipe::BaseSize;
 use tributary_training::remote::transformers_program;
 
-use super::{
-    DEFAULT_RANKS, check_pinned, encoder, fill_lora_defaults, pinned, public_files, summary,
-};
+use super::adapters::{AdapterDefaults, fill_classifier};
+use super::{check_pinned, encoder, pinned, public_files, summary};
 
 /// Decides whether a job's base model needs the transformers trainer, and asks that trainer for the model's
 /// architecture at most once.
@@ -58,7 +58,8 @@ impl Inspector {
         section: &mut Table,
         model: &Model,
         (config, name): (&Json, &str),
-        is_private: bool,
+        defaults: AdapterDefaults,
+        on_note: &mut dyn FnMut(&str),
     ) -> Result<(PinnedBase, String), String> {
         let files = public_files(model)?;
         let base = match pinned::<PinnedBase>(section)? {
@@ -80,15 +81,27 @@ impl Inspector {
                 }
             }
         };
-        let Architecture { model_type, task, parameters, maps: adaptable_layers, .. } =
-            &base.architecture;
+        let Architecture {
+            model_type,
+            task,
+            parameters,
+            maps: adaptable_layers,
+            width,
+            layers,
+            ..
+        } = &base.architecture;
         if task.has_head() {
             // By default, only the head is trained if the job uses differential privacy or no layer can have an
             // adapter.
-            encoder::set_default_adapters(section, is_private || adaptable_layers.is_empty());
+            encoder::set_default_adapters(
+                section,
+                defaults.is_private || adaptable_layers.is_empty(),
+            );
+            fill_classifier(section)?;
+        } else {
+            let size = BaseSize { width: *width, layers: *layers };
+            defaults.fill_language_model(section, (model, size), on_note)?;
         }
-        // The second, smaller default rank is for private training of a model without a classification head.
-        fill_lora_defaults(section, DEFAULT_RANKS[usize::from(is_private && !task.has_head())])?;
         section.insert("family".into(), NAME.into());
         section.insert("base".into(), name.into());
         section.insert("resolved".into(), Value::try_from(&base).map_err(|e| e.to_string())?);

@@ -74,6 +74,9 @@ impl LoraTarget {
 }
 
 impl LoraSpec {
+    /// The largest alpha.
+    pub const MAX_ALPHA: f64 = 1e4;
+
     /// Returns the indices of the adapted blocks in a base model with `layers` blocks.
     pub fn blocks(&self, layers: u32) -> std::ops::Range<u32> {
         layers.saturating_sub(self.layers.unwrap_or(layers))..layers
@@ -85,7 +88,7 @@ impl LoraSpec {
             check_bounded("model.lora.layers", last, layers)?;
         }
         require(
-            self.alpha > 0.0 && self.alpha <= 1e4,
+            self.alpha > 0.0 && self.alpha <= Self::MAX_ALPHA,
             "model.lora.alpha",
             "must be positive and at most 10,000",
         )?;

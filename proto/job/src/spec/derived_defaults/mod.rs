@@ -14,10 +14,11 @@ mod tree_sizes;
 mod trees;
 
 use super::training::calibration;
-use super::{JobSpec, ModelSpec, OptimiserKind, PrivacySpec, TrainingSpec};
+use super::{JobSpec, ModelSpec, OptimiserKind, PrivacySpec, TrainingSpec, recipe};
 use crate::family::trees::Method;
 use crate::version::Version;
 use measurements::OpenNoise;
+pub(crate) use measurements::concentrated_mu;
 pub use measurements::epsilon_per_evaluation;
 use trees::OpenTreeSettings;
 
@@ -61,15 +62,19 @@ impl DefaultSettings {
 pub struct OmittedSettings {
     rounds: bool,
     learning_rate: bool,
-    /// Whether the optimiser, momentum and final learning rate are open. They are open only if the file omits all
+    /// In a job without `passes`, the optimiser, momentum and final learning rate are open only if the file omits all
     /// three, as well as `learning_rate`, `server` and `local`.
     optimiser: bool,
+    momentum: bool,
+    final_learning_rate: bool,
     clip_norm: bool,
     sampling_rate: bool,
     /// Whether the number of rounds that recalibrate predictions is open. It is open only if the file omits both it and
     /// the clip norm. A job with an explicit clip norm is assumed to be tuned, and gets no calibration rounds by
     /// default.
     calibration_rounds: bool,
+    /// Whether the job has `passes`, which must be resolved even if the file omits nothing.
+    has_recipe: bool,
     trees: OpenTreeSettings,
     noise: OpenNoise,
     /// Whether the job omits `data.row_account`, and without it would use only the start of a person's rows or of a text.
@@ -100,17 +105,19 @@ impl OmittedSettings {
         let optimiser_keys = ["final_learning_rate", "momentum", "optimiser", "optimizer"];
         let forest = model.family().forest();
         let update_rule_keys = ["learning_rate", "server", "local"];
+        let optimiser =
+            optimiser_keys.into_iter().chain(update_rule_keys).all(|key| lacks("training", key));
         Self {
             rounds: lacks("training", "rounds"),
             learning_rate: lacks("training", "learning_rate"),
-            optimiser: optimiser_keys
-                .into_iter()
-                .chain(update_rule_keys)
-                .all(|key| lacks("training", key)),
+            optimiser,
+            momentum: optimiser,
+            final_learning_rate: optimiser,
             clip_norm: lacks("privacy", "clip_norm"),
             sampling_rate: lacks("privacy", "sampling_rate"),
             calibration_rounds: lacks("training", "calibration_rounds")
                 && lacks("privacy", "clip_norm"),
+            has_recipe: false,
             trees: forest.map(|trees| OpenTreeSettings::new(trees, &lacks)).unwrap_or_default(),
             noise: OpenNoise::default(),
             unit_rows: false,
@@ -124,11 +131,35 @@ impl OmittedSettings {
 
     /// Finds the open settings of a whole job, including measurement noise.
     pub(super) fn from_job(job: &JobSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
-        Self {
+        let mut open = Self {
             noise: OpenNoise::new(job, &lacks),
             unit_rows: job.first_records_limit().is_some(),
+            has_recipe: job.passes.is_some(),
             ..Self::from_model(&job.model, &lacks)
+        };
+        if open.has_recipe {
+            // A server rule replaces the optimiser and its momentum.
+            let lacks_all = |keys: &[&str]| keys.iter().all(|key| lacks("training", key));
+            open.optimiser = lacks_all(&["optimiser", "optimizer", "server"]);
+            open.momentum = lacks_all(&["momentum", "server"]);
+            open.final_learning_rate = lacks_all(&["final_learning_rate"]);
         }
+        open
+    }
+
+    /// Whether the optimiser is open.
+    pub(super) fn lacks_optimiser(self) -> bool {
+        self.optimiser
+    }
+
+    /// Returns the job's rounds, unless they are open.
+    pub(super) fn explicit_rounds(self, job: &JobSpec) -> Option<u32> {
+        (!self.rounds).then_some(job.training.rounds)
+    }
+
+    /// Returns the job's sampling rate, unless it is open.
+    pub(super) fn explicit_sampling_rate(self, job: &JobSpec) -> Option<f64> {
+        (!self.sampling_rate).then_some(job.privacy.sampling_rate)
     }
 
     /// Whether any default has yet to be derived.
@@ -136,7 +167,8 @@ impl OmittedSettings {
     pub fn any(self) -> bool {
         let Self { rounds, learning_rate, optimiser, clip_norm, sampling_rate, trees, .. } = self;
         let training = rounds || learning_rate || optimiser || clip_norm || sampling_rate;
-        training || trees.histogram_bins || self.noise.is_pending() || self.unit_rows
+        let others = trees.histogram_bins || self.noise.is_pending() || self.unit_rows;
+        training || others || self.has_recipe
     }
 
     /// Whether the learning rate is open.
@@ -152,8 +184,8 @@ impl OmittedSettings {
             (self.rounds, "training", "rounds"),
             (self.calibration_rounds, "training", "calibration_rounds"),
             (self.learning_rate, "training", "learning_rate"),
-            (self.optimiser, "training", "final_learning_rate"),
-            (self.optimiser, "training", "momentum"),
+            (self.final_learning_rate, "training", "final_learning_rate"),
+            (self.momentum, "training", "momentum"),
             (self.optimiser, "training", "optimiser"),
             (self.clip_norm, "privacy", "clip_norm"),
             (self.sampling_rate, "privacy", "sampling_rate"),
@@ -173,9 +205,13 @@ impl OmittedSettings {
         if self.learning_rate {
             training.learning_rate = defaults.learning_rate;
         }
-        if self.optimiser {
+        if self.final_learning_rate {
             training.final_learning_rate = defaults.final_learning_rate;
+        }
+        if self.momentum {
             training.momentum = defaults.momentum;
+        }
+        if self.optimiser {
             training.optimiser = defaults.optimiser;
         }
     }
@@ -198,14 +234,14 @@ impl JobSpec {
         let omits_centring = self.training.centring_rounds.is_none();
         if self.gets_defaults_of_version_14() {
             fourteen::fill(self);
-            fifteen::fill(self);
+            fifteen::fill(self, declared);
         }
         self.fill_open(declared.iter().fold(0, |sum, records| sum.saturating_add(*records)));
         if self.gets_defaults_of_version_14() {
             fourteen::fill_dependent(self);
         }
         let chosen = self.describe_defaults(omits_centring);
-        self.open = OmittedSettings::default();
+        (self.open, self.passes) = (OmittedSettings::default(), None);
         chosen
     }
 
@@ -226,6 +262,11 @@ impl JobSpec {
         let was_explicit = self.open.clip_norm && !self.open.calibration_rounds;
         if let Some(training) = section(&mut file, "training").filter(|_| was_explicit) {
             training.entry("calibration_rounds").or_insert(0.into());
+        }
+        // The same holds for `optimiser = "sgd"`, in whose place the recipe would choose Adam.
+        let is_sgd = self.open.has_recipe && !self.open.optimiser && self.training.server.is_none();
+        if let Some(training) = section(&mut file, "training").filter(|_| is_sgd) {
+            training.entry("optimiser").or_insert("sgd".into());
         }
         toml::to_string(&file)
     }
@@ -287,6 +328,9 @@ impl JobSpec {
         if let ModelSpec::Trees(model) = &mut self.model {
             model.trees = model.trees.max(rounds.saturating_mul(model.trees_per_round));
         }
+        if self.passes.is_some() {
+            self.fill_open(PLACEHOLDER_RECORDS.saturating_mul(self.agencies.len() as u64));
+        }
         self.fill_calibration();
         self.open.noise.fill(self);
     }
@@ -304,6 +348,8 @@ impl JobSpec {
             sampling_rate: privacy.sampling_rate,
         };
         self.data.secret_split |= resolved.data.secret_split;
+        self.data.max_windows_per_text =
+            self.data.max_windows_per_text.or(resolved.data.max_windows_per_text);
         if self.open.any() {
             fourteen::take_from(self, resolved);
         }
@@ -313,7 +359,7 @@ impl JobSpec {
         }
         self.open.trees.take_from(self, resolved);
         self.open.noise.take_from(self, resolved);
-        self.open = OmittedSettings::default();
+        (self.open, self.passes) = (OmittedSettings::default(), None);
     }
 
     /// Describes the chosen defaults in job file syntax.
@@ -345,6 +391,8 @@ impl JobSpec {
         values.extend(norm.map(|norm| format!("embedding_norm = {norm:?}")));
         let centring = training.centring_rounds.filter(|_| omits_centring);
         values.extend(centring.map(|rounds| format!("centring_rounds = {rounds}")));
+        let windows = self.data.max_windows_per_text.filter(|_| self.open.has_recipe);
+        values.extend(windows.map(|windows| format!("max_windows_per_text = {windows}")));
         let reason = "(chosen by default for this model, privacy setting and number of records)";
         (!values.is_empty()).then(|| format!("{} {reason}", values.join(", ")))
     }
@@ -354,9 +402,10 @@ impl JobSpec {
     pub(super) fn fill_open(&mut self, records: u64) {
         trees::fill_model(self, records);
         if self.open.any() {
-            let defaults = match &self.model {
-                ModelSpec::None => return,
-                ModelSpec::Trees(model) => trees::default_settings(self, model, records),
+            let defaults = match (&self.model, self.passes) {
+                (ModelSpec::None, _) => return,
+                (ModelSpec::Trees(model), _) => trees::default_settings(self, model, records),
+                (_, Some(passes)) => recipe::default_settings(self, passes, records),
                 _ => networks::default_settings(self, records),
             };
             self.fill(&defaults);
@@ -383,7 +432,7 @@ impl JobSpec {
 }
 
 /// Rounds to two significant digits, for readability.
-fn round_to_two_digits(value: f64) -> f64 {
+pub(super) fn round_to_two_digits(value: f64) -> f64 {
     let text = format!("{value:.1e}");
     text.parse().unwrap_or(value)
 }

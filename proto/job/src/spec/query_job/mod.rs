@@ -72,6 +72,7 @@ impl JobSpec {
             from_job: None,
             from_round: None,
             base_stages: Vec::new(),
+            passes: None,
             open: OmittedSettings::default(),
         };
         spec.validate()?;

@@ -201,7 +201,7 @@ fn budget_of(epsilon: f64, delta: f64) -> Option<f64> {
 /// Solves `epsilon = mu^2 / 2 + mu sqrt(2 ln(1 / delta))` for mu (Bun and Steinke 2016, "Concentrated differential
 /// privacy", proposition 1.3, with rho = mu^2 / 2). The result is a lower bound on the largest mu that meets the
 /// target.
-pub(super) fn concentrated_mu(epsilon: f64, delta: f64) -> f64 {
+pub(crate) fn concentrated_mu(epsilon: f64, delta: f64) -> f64 {
     let tail = 2.0 * (1.0 / delta.clamp(1e-300, 0.5)).ln();
     (tail + 2.0 * epsilon).sqrt() - tail.sqrt()
 }
