@@ -34,6 +34,8 @@ pub struct Trained {
     pub stages: Option<Stages>,
     /// Whether its job read the evaluated dataset. Its files do not state this, so the caller sets it if it can find out.
     pub has_read_dataset: Option<bool>,
+    /// Whether a simulation trained it.
+    pub is_simulated: bool,
 }
 
 impl Candidate {
@@ -56,6 +58,7 @@ impl Candidate {
             holdout: card.as_ref().and_then(|card| card.training.holdout),
             stages: card.and_then(|card| card.stages),
             has_read_dataset: None,
+            is_simulated: release.is_simulated,
         });
         Ok(Self { name: printable(name), base: folder.to_string_lossy().into_owned(), trained })
     }

@@ -11,6 +11,8 @@ pub struct EvaluatedDataset<'a> {
     pub name: &'a str,
     /// The columns that it is known to have.
     pub columns: &'a [String],
+    /// Whether it consists of local files, instead of tables at real nodes.
+    pub is_simulated: bool,
 }
 
 impl EvaluatedDataset<'_> {
@@ -21,6 +23,12 @@ impl EvaluatedDataset<'_> {
     /// Whether it has all [`text_columns`] of a job.
     pub(super) fn has_texts_of(&self, data: &DataSpec) -> bool {
         text_columns(data).iter().all(|name| self.has_column(name))
+    }
+
+    /// Whether the records that a model's job held out can be found in it. A secret split has a key of each real node, and
+    /// a public one in simulations.
+    pub(super) fn has_split_key_of(&self, model: &Trained) -> bool {
+        !model.data.secret_split || model.is_simulated == self.is_simulated
     }
 
     /// Whether a model's last stage may have read it. Unless that is known, only a missing column rules it out.

@@ -40,7 +40,8 @@ impl<'a> Records<'a> {
         let all = Self { dataset, models, share: 1.0 };
         let held_out = |(model, data): &(&Candidate, DataSpec)| {
             let own = model.trained.as_ref().filter(|own| dataset.may_have_trained(own))?;
-            own.holdout.filter(|_| Selection::new(&own.data) == Selection::new(data))
+            let is_alike = Selection::new(&own.data) == Selection::new(data);
+            own.holdout.filter(|_| is_alike && dataset.has_split_key_of(own))
         };
         // Classifiers with different inputs can share only their training records, which would favour the one that
         // overfits. So each keeps its own sample.
@@ -130,6 +131,9 @@ impl<'a> Records<'a> {
                 Some("its card states no held-out share that confirms these records")
             }
             None => Some("its card states no held-out share, which --holdout can give"),
+            Some(_) if !self.dataset.has_split_key_of(model) => Some(
+                "only real nodes know their secret split, and it differs from that of simulations",
+            ),
             Some(_) if Selection::new(&model.data) != Selection::new(data) => {
                 Some("its job read other columns, or selected its held-out records in another way")
             }

@@ -32,7 +32,8 @@ fn public(name: &str) -> Candidate {
 fn earlier(name: &str, job: &str, holdout: Option<f64>) -> Candidate {
     let JobSpec { data, model, .. } = JobSpec::from_toml(job).unwrap();
     let (job_hash, stages, has_read_dataset) = (name.to_owned(), None, None);
-    let trained = Trained { job_hash, data, model, holdout, stages, has_read_dataset };
+    let trained =
+        Trained { job_hash, data, model, holdout, stages, has_read_dataset, is_simulated: false };
     Candidate { trained: Some(trained), ..public(name) }
 }
 
@@ -64,7 +65,7 @@ fn second_stage(datasets: [&str; 2], holdout_seen: bool) -> Candidate {
 fn plan(options: &str, candidates: &[Candidate]) -> Result<Evaluation> {
     let cli = Cli::parse_from(format!("evaluate d --model m {options}").split_whitespace());
     let columns = ["question".to_owned(), "answer".to_owned()];
-    let dataset = EvaluatedDataset { name: "d", columns: &columns };
+    let dataset = EvaluatedDataset { name: "d", columns: &columns, is_simulated: false };
     Evaluation::plan(&cli.args, candidates, dataset, &mut |_, _| Ok(JobSpec::from_toml(JOB)?))
 }
 
@@ -146,13 +147,31 @@ fn an_earlier_job_is_evaluated_on_its_held_out_records_or_with_a_warning() {
 }
 
 #[test]
+fn the_secret_split_of_real_nodes_is_not_found_in_local_files() {
+    let cli = Cli::parse_from(["evaluate", "d", "--model", "m"]);
+    let columns = ["question", "answer"].map(str::to_owned);
+    for (job, is_simulated, expected) in [
+        (secret(), true, (1.0, true)),
+        (secret(), false, (0.1, false)),
+        (JOB.into(), true, (0.1, false)),
+    ] {
+        let dataset = EvaluatedDataset { name: "d", columns: &columns, is_simulated };
+        let models = [earlier("job", &job, Some(0.1))];
+        let evaluation =
+            Evaluation::plan(&cli.args, &models, dataset, &mut |_, _| Ok(JobSpec::from_toml(JOB)?))
+                .unwrap();
+        assert_eq!((evaluation.jobs[0].holdout, !evaluation.warnings.is_empty()), expected);
+    }
+}
+
+#[test]
 fn an_option_replaces_only_its_own_setting_of_the_earlier_job() {
     let job = JOB.replace("{question}", "Q: {question}") + "data.person_column = \"who\"";
     let trained = JobSpec::from_toml(&job).unwrap().data;
     let columns = ["question", "answer", "who"].map(str::to_owned);
     let read = |options: &str| {
         let cli = Cli::parse_from(format!("evaluate d --model m {options}").split(' '));
-        let dataset = EvaluatedDataset { name: "d", columns: &columns };
+        let dataset = EvaluatedDataset { name: "d", columns: &columns, is_simulated: false };
         reading::read_texts(&cli.args, &trained, dataset, &mut |args| {
             anyhow::bail!("{:?} {:?} {:?}", args.target, args.context, args.person)
         })

@@ -88,7 +88,7 @@ impl Evaluate {
         };
 
         let columns = drafting::offered_columns(&entries, dataset).map_err(anyhow::Error::msg)?;
-        let dataset = EvaluatedDataset { name: dataset, columns: &columns };
+        let dataset = EvaluatedDataset { name: dataset, columns: &columns, is_simulated: false };
         let evaluation = Evaluation::plan(args, &candidates, dataset, &mut |base, args| {
             let draft = drafting::write(&self.request(args, Some(base)), &scope, &mut |_| None);
             pin(&draft.map_err(anyhow::Error::msg)?.0)

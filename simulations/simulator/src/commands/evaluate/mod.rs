@@ -39,7 +39,8 @@ pub fn run(args: &EvaluateArgs, files: &LocalFiles) -> Result<()> {
     let tables = Tables::open(args, files, &candidates, scratch.path())?;
     find_training_texts(&mut candidates, &tables)?;
     let (name, agencies) = (sanitise_name(&tables.name), tables.split.agencies.clone());
-    let dataset = EvaluatedDataset { name: &name, columns: &tables.split.columns };
+    let dataset =
+        EvaluatedDataset { name: &name, columns: &tables.split.columns, is_simulated: true };
     let evaluation =
         Evaluation::plan(args, &candidates, dataset, &mut |base, args| tables.draft(base, args))?;
     let delta = default_delta(0);
