@@ -69,6 +69,14 @@ pub(crate) fn padded_held_out_rows(
     step * scored.div_ceil(step).next_power_of_two()
 }
 
+/// Returns the number of rows to which a training round on this table is padded.
+pub(crate) fn padded_training_rows(
+    (spec, operation): (&JobSpec, &OperationPlan),
+    data: &Dataset,
+) -> usize {
+    operation.padded_rows(spec, drawable_rows((spec, operation), data, &(0..data.len())))
+}
+
 /// Returns each stratum's row range and the number of padding rows that it needs in addition to `computed`. The counts
 /// are 0 if the round's duration reveals nothing about a sample.
 pub(crate) fn missing_rows(
@@ -79,7 +87,7 @@ pub(crate) fn missing_rows(
     let split = cached_rows.min(data.len());
     let strata = [0..split, split..data.len()];
     let drawable = |rows: &Range<usize>| drawable_rows((spec, operation), data, rows);
-    let total = operation.padded_rows(spec, drawable(&(0..data.len())));
+    let total = padded_training_rows((spec, operation), data);
     let bound = |stratum| operation.max_sampled_rows(spec, drawable(stratum)).min(total);
     // The total is rounded up to whole microbatches. The rows that this rounding adds come from the cached stratum,
     // which is faster to compute.

@@ -422,12 +422,13 @@ impl ActiveJob {
                 // If the round is padded to constant time, add up to `padded_rows` rows to the trainer's cache.
                 // `cached_rows` counts the leading rows that are cached, or all rows if the round is not padded or
                 // there is no cache.
-                let cached_rows = match operation.padded_rows(spec, data.len()) {
-                    padded_rows @ 1.. if setup.constant_time => cache
-                        .advance(padded_rows, (operation, &self.state), data, trainer.as_mut())
-                        .map_err(training_failed)?,
-                    _ => data.len(),
-                };
+                let cached_rows =
+                    match contribution::padding::padded_training_rows((spec, operation), data) {
+                        padded_rows @ 1.. if setup.constant_time => cache
+                            .advance(padded_rows, (operation, &self.state), data, trainer.as_mut())
+                            .map_err(training_failed)?,
+                        _ => data.len(),
+                    };
                 let training_rounds_before =
                     self.job.plan().schedule.training_rounds_in(running.round);
                 let job = Some((&self.job, usize::from(self.own_index.0)));
