@@ -22,7 +22,10 @@ pub fn is_encoder(name: &str) -> Result<bool, HubError> {
     if !folder.join(CONFIG).is_file()
         && let Ok(card) = read_json(&folder.join("model-card.json"))
     {
-        return Ok(card.pointer("/model/tokens").is_none());
+        // Only language models are adapted.
+        let format = card.get("format").and_then(Value::as_str).unwrap_or_default();
+        let is_adapted = format.starts_with("tributary-adapted-model-card/");
+        return Ok(!is_adapted && card.pointer("/model/tokens").is_none());
     }
     let downloaded = OnceCell::new();
     // The error ends a download before the weights.

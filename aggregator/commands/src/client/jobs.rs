@@ -28,7 +28,10 @@ impl Client {
         let mut spec = with_base_stages(spec)?;
         match self.submit_as_given(&spec, from_job).await {
             // An older aggregator lacks the tuning recipe, so the client applies it.
-            Err(error) if format!("{error:#}").contains("unknown field `passes`") => {
+            Err(error)
+                if spec.passes.is_some()
+                    && format!("{error:#}").contains("unknown field `passes`") =>
+            {
                 spec.avoid_version_15();
                 let chosen = self.choose_defaults(&mut spec).await?;
                 let (id, notes) = Box::pin(self.submit(&spec, from_job)).await?;

@@ -7,6 +7,9 @@ use crate::spec::{JobSpec, concentrated_mu};
 /// `records / noise`, where `noise` is what remains in the whole job's mean gradient (`docs/reference/training/recipe.md`).
 const EQUIVALENT_SHARE: f64 = 0.13;
 
+/// A larger epsilon protects so little that it is never suggested.
+const MAX_SUGGESTED_EPSILON: f64 = 20.0;
+
 impl Plan {
     /// Returns the L2 norm of a training round's noise divided by that of the largest possible sum of gradients; `None`
     /// unless the job sums gradients with noise.
@@ -23,7 +26,23 @@ impl Plan {
     /// Returns a warning if the noise is too large for the job to learn, or to beat an agency that trains alone.
     #[must_use]
     pub fn learning_warning(&self, spec: &JobSpec) -> Option<String> {
-        self.noise_warning(spec).or_else(|| self.comparison_with_one_agency(spec))
+        self.noise_warning(spec)
+            .or_else(|| self.damping_warning(spec))
+            .or_else(|| self.comparison_with_one_agency(spec))
+    }
+
+    /// Returns a warning if a server rule's `tau` is far above the entries of a language model's mean gradient.
+    fn damping_warning(&self, spec: &JobSpec) -> Option<String> {
+        self.noise_to_signal(spec).filter(|_| spec.model.tunes_language_model())?;
+        let entry = self.main.noise_in_units(self.thresholds.n.into()) / self.batch;
+        let tau = spec.training.server?.tau;
+        (f64::from(tau) > 3.0 * entry).then(|| {
+            format!(
+                "this job will learn little: training.server.tau is {tau}, but the entries of a round's gradient are about \
+                 {entry:.0e}, so every step shrinks. Set tau to {:.0e}",
+                entry / 10.0
+            )
+        })
     }
 
     /// Returns a warning if a tuned language model will probably be worse than that of an agency of average size.
@@ -39,16 +58,14 @@ impl Plan {
             return None;
         }
         let passes = rounds * self.main.sampling_rate();
-        let remedy = match spec.privacy.epsilon {
-            _ if passes < 2.0 => ", or more passes (passes = \"auto\")".to_owned(),
-            // The noise falls at most in proportion to mu, and this inverts `concentrated_mu`.
-            Some(epsilon) => {
-                let mu = shortfall * concentrated_mu(epsilon, spec.privacy.delta);
-                let needed = mu * (mu / 2.0 + (-2.0 * spec.privacy.delta.ln()).sqrt());
-                format!(", or an epsilon of at least {:.0}", needed.ceil())
-            }
-            None => ", or less noise".to_owned(),
+        let remedy = if passes < 2.0 {
+            Some(", or more passes (training.rounds × privacy.sampling_rate)".to_owned())
+        } else {
+            let epsilon = self.epsilon_with_less_noise(spec, shortfall);
+            let epsilon = epsilon.filter(|epsilon| *epsilon <= MAX_SUGGESTED_EPSILON);
+            epsilon.map(|epsilon| format!(", or an epsilon of about {:.0}", epsilon.ceil()))
         };
+        let remedy = remedy.unwrap_or_default();
         // An aggregator's note has at most 256 characters.
         Some(format!(
             "an agency of average size will probably do better alone: with this noise, {records:.0} records are worth about \
@@ -56,6 +73,17 @@ impl Plan {
             records / agencies,
             (agencies * shortfall).ceil(),
         ))
+    }
+
+    /// Estimates the epsilon at which the same rounds have `factor` times less noise. With sampling, mu is proportional to
+    /// `sqrt(exp(1 / z^2) - 1)` for the noise multiplier z (Bu et al. 2020, "Deep learning with Gaussian differential privacy").
+    fn epsilon_with_less_noise(&self, spec: &JobSpec, factor: f64) -> Option<f64> {
+        let honest = self.thresholds.n.saturating_sub(self.thresholds.corrupt);
+        let noise = self.main.noise_in_units(honest.into()) / spec.privacy.clip_norm;
+        let growth = ((factor / noise).powi(2).exp_m1() / noise.powi(-2).exp_m1()).sqrt();
+        let mu = growth * concentrated_mu(spec.privacy.epsilon?, spec.privacy.delta);
+        // This inverts `concentrated_mu`.
+        Some(mu * (mu / 2.0 + (-2.0 * spec.privacy.delta.ln()).sqrt()))
     }
 
     fn noise_warning(&self, spec: &JobSpec) -> Option<String> {

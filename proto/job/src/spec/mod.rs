@@ -307,6 +307,7 @@ impl JobSpec {
 
     /// Validates the sections of a training job.
     fn validate_learning(&self) -> Result<(), SpecError> {
+        recipe::check_count(self)?;
         let mut errors = ErrorCollector::default();
         let require_section = |name: &str, is_missing: bool| {
             if is_missing {
@@ -337,7 +338,7 @@ impl JobSpec {
             errors.check(training::personal::check(self));
         }
         if model && training && is_privacy_valid {
-            errors.check(recipe::check(self));
+            errors.check(recipe::check_schedule(self));
         }
         errors.check(self.validate_persons());
         if data {

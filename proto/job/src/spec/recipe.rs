@@ -29,10 +29,13 @@ const REFERENCE_SCALE: f64 = 0.5;
 
 /// Adam's first learning rate on the reference base: with noise at [`REFERENCE_SIGNAL`], and without noise.
 const PRIVATE_RATE: f64 = 4e-3;
-const NOISELESS_RATE: f64 = 2.5e-3;
+const NOISELESS_RATE: f64 = 2e-3;
 
-/// The learning rate of plain SGD, for a job that asks for that optimiser.
-const SGD_RATE: f64 = 0.5;
+/// The learning rate of plain SGD without noise, for a job that asks for that optimiser.
+const NOISELESS_SGD_RATE: f64 = 0.5;
+
+/// A typical noise multiplier of a private job.
+const TYPICAL_NOISE: f64 = 1.5;
 
 /// Records times the Gaussian privacy parameter mu, for 10,000 records at epsilon 8 and delta 1e-6.
 const REFERENCE_SIGNAL: f64 = 13_500.0;
@@ -138,14 +141,20 @@ pub(super) fn default_settings(job: &JobSpec, passes: Passes, records: u64) -> D
     let signal = (records * mu(job) / REFERENCE_SIGNAL).min(1.0);
     let (rounds, sampling_rate) = schedule(job, passes, records, signal);
     let is_adam = job.open.lacks_optimiser() || job.training.has_second_moment();
-    let rate = if !is_adam {
-        SGD_RATE
-    } else if is_private {
+    let momentum = if is_private { 0.5 } else { 0.9 };
+    let clip_norm = if is_private { PRIVATE_CLIP_NORM } else { CLIP_NORM };
+    let rate = if is_private {
         // The noise in the adapters grows with the rate times the square root of the rounds, and a weak signal repays less.
         let share = (signal * PRIVATE_ROUNDS / rounds.max(MIN_ROUNDS)).sqrt().min(1.5);
-        PRIVATE_RATE * share * BaseSize::from_model(&job.model).rate_factor()
-    } else {
+        let adam = PRIVATE_RATE * share * BaseSize::from_model(&job.model).rate_factor();
+        // Adam divides each entry by about the noise of a round's mean gradient, and its momentum does not lengthen a step.
+        let noise = TYPICAL_NOISE * job.open.explicit_clip_norm(job).unwrap_or(clip_norm);
+        let sgd = adam * (1.0 - f64::from(momentum)) * sampling_rate * records / noise;
+        if is_adam { adam } else { sgd }
+    } else if is_adam {
         f64::from(local_learning_rate(&job.model))
+    } else {
+        NOISELESS_SGD_RATE * (1.0 - f64::from(momentum))
     };
     let rate = round_to_two_digits(rate) as f32;
     let first_rate = if job.open.learning_rate() { rate } else { job.training.learning_rate };
@@ -154,9 +163,9 @@ pub(super) fn default_settings(job: &JobSpec, passes: Passes, records: u64) -> D
         rounds: rounds as u32,
         learning_rate: rate,
         final_learning_rate: Some(final_rate),
-        momentum: if is_private { 0.5 } else { 0.9 },
+        momentum,
         optimiser: OptimiserKind::Adam,
-        clip_norm: if is_private { PRIVATE_CLIP_NORM } else { CLIP_NORM },
+        clip_norm,
         sampling_rate,
     }
 }
@@ -206,29 +215,137 @@ fn mu(job: &JobSpec) -> f64 {
     if mu.is_finite() { mu.max(1e-3) } else { 1.0 }
 }
 
-/// Checks the setting `passes`.
-pub(super) fn check(job: &JobSpec) -> Result<(), SpecError> {
-    let Some(passes) = job.passes else { return Ok(()) };
-    let refuse_unless = |is_valid, problem: &str| require(is_valid, "passes", problem);
-    let applies = job.model.tunes_language_model() && job.training.local.is_none();
-    refuse_unless(
-        applies,
-        "applies only to a pretrained language model without training.local: remove it, and set training.rounds",
-    )?;
-    let Passes::Count(count) = passes else { return Ok(()) };
-    refuse_unless(
-        count > 0.0 && count <= MAX_PASSES,
-        "must be \"auto\", or above 0 and at most 1,000",
-    )?;
+/// Returns the job's `passes` if the recipe applies. A draft keeps `auto` when it is edited into another kind of job.
+pub(super) fn passes(job: &JobSpec) -> Option<Passes> {
+    job.passes.filter(|_| job.model.tunes_language_model() && job.training.local.is_none())
+}
+
+/// Checks a number of passes by itself. Other settings are derived from it, so their errors would mislead.
+pub(super) fn check_count(job: &JobSpec) -> Result<(), SpecError> {
+    let Some(Passes::Count(count)) = job.passes else { return Ok(()) };
+    let problem = "must be \"auto\", or above 0 and at most 1,000";
+    require(count > 0.0 && count <= MAX_PASSES, "passes", problem)?;
+    let problem = "applies only to a pretrained language model without training.local: remove it, and set training.rounds";
+    require(passes(job).is_some(), "passes", problem)
+}
+
+/// Checks that the job makes the number of passes that it states.
+pub(super) fn check_schedule(job: &JobSpec) -> Result<(), SpecError> {
+    let Some(Passes::Count(count)) = job.passes else { return Ok(()) };
     let planned = f64::from(job.training.rounds) * job.privacy.sampling_rate;
     // Whole rounds cannot give every number of passes.
-    let is_planned = (planned - count).abs() <= job.privacy.sampling_rate.max(1e-3 * count);
-    refuse_unless(
+    let is_planned = (planned - count).abs() <= 0.5 * job.privacy.sampling_rate + 1e-3 * count;
+    require(
         is_planned || job.only_evaluates(),
-        &format!(
+        "passes",
+        format!(
             "is {count}, but {} rounds at a sampling rate of {} make {planned:.1} passes: set it to \"auto\", or change \
              training.rounds or privacy.sampling_rate",
             job.training.rounds, job.privacy.sampling_rate
         ),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Plan;
+
+    const JOB: &str = include_str!("../family/transformers/llama-8b.toml");
+    const DECLARED: [u64; 3] = [3000, 3000, 4000];
+
+    /// A private job with `passes`, and with these keys in `[training]` and `[privacy]`.
+    fn parse(passes: &str, training: &str, privacy: &str) -> Result<JobSpec, SpecError> {
+        let mut job: toml::Table = JOB.replace("rank = 8", "rank = 1").parse().unwrap();
+        let privacy = format!("mode = 'record'\nepsilon = 8.0\ndelta = 1e-6\n{privacy}");
+        let given = format!("{passes}\n[training]\n{training}\n[privacy]\n{privacy}");
+        job.extend(given.parse::<toml::Table>().unwrap());
+        JobSpec::from_toml(&job.to_string())
+    }
+
+    /// Resolves the job as an aggregator does, which receives it without its open settings.
+    fn resolved(passes: &str, training: &str, privacy: &str) -> JobSpec {
+        let local = parse(&format!("passes = {passes}"), training, privacy).unwrap();
+        let submitted = JobSpec::from_toml(&local.to_toml().unwrap()).unwrap();
+        let job = submitted.with_resolved_defaults(&DECLARED);
+        assert_eq!(job, local.with_resolved_defaults(&DECLARED));
+        assert_eq!(job.passes, None);
+        job
+    }
+
+    #[test]
+    fn passes_are_the_product_of_rounds_and_sampling_rate() {
+        for (passes, training, privacy, expected) in [
+            ("'auto'", "", "", (128, 0.125)),
+            ("'auto'", "rounds = 3", "", (3, 0.125)),
+            ("'auto'", "", "sampling_rate = 0.5", (128, 0.5)),
+            ("4", "", "", (128, 0.03125)),
+            ("4", "rounds = 20", "", (20, 0.2)),
+            ("2.5", "", "sampling_rate = 0.25", (10, 0.25)),
+        ] {
+            let job = resolved(passes, training, privacy);
+            assert_eq!((job.training.rounds, job.privacy.sampling_rate), expected, "{passes}");
+        }
+        for (passes, training) in [("0", ""), ("nan", ""), ("'many'", ""), ("3", "rounds = 2")] {
+            let error = parse(&format!("passes = {passes}"), training, "").unwrap_err();
+            assert!(error.to_string().contains("passes"), "{error}");
+        }
+    }
+
+    #[test]
+    fn an_explicit_setting_overrides_only_itself() {
+        let usual = resolved("'auto'", "", "").training;
+        let with = |setting: &str| resolved("'auto'", setting, "").training;
+        assert_eq!(with(&format!("learning_rate = {}", usual.learning_rate)), usual);
+        assert_eq!(with("optimiser = 'adam'"), usual);
+        let mut expected = usual.clone();
+        expected.momentum = 0.0;
+        assert_eq!(with("momentum = 0.0"), expected);
+        let sgd = with("optimiser = 'sgd'");
+        assert_eq!((sgd.optimiser, sgd.learning_rate), (OptimiserKind::Sgd, 29.0));
+        assert_eq!(with("learning_rate = 0.5").final_learning_rate, Some(0.01));
+    }
+
+    #[test]
+    fn a_job_without_passes_keeps_its_single_pass() {
+        let job = parse("", "", "").unwrap().with_resolved_defaults(&DECLARED);
+        assert_eq!((job.training.rounds, job.privacy.sampling_rate), (39, 0.026));
+        assert_eq!((job.training.learning_rate, job.privacy.clip_norm), (0.01, 0.05));
+    }
+
+    #[test]
+    fn a_draft_that_gains_local_training_gets_the_defaults_for_that() {
+        let local = "local = { epochs = 1, batch_size = 4, learning_rate = 0.1 }";
+        let mut job: toml::Table = JOB.parse().unwrap();
+        job.extend(format!("passes = 'auto'\n[training]\n{local}").parse::<toml::Table>().unwrap());
+        let job = JobSpec::from_toml(&job.to_string()).unwrap().with_resolved_defaults(&DECLARED);
+        assert_eq!((job.passes, job.training.rounds, job.training.learning_rate), (None, 30, 1.0));
+    }
+
+    #[test]
+    fn the_step_follows_the_rank_and_the_base() {
+        assert_eq!((rank(REFERENCE), alpha(32, REFERENCE, 0.026)), (32, 16.0));
+        assert_eq!((alpha(8, REFERENCE, 0.026), alpha(32, REFERENCE, 0.13)), (8.0, 80.0));
+        assert_eq!(rank(BaseSize { width: 576, layers: 30 }), 8);
+        assert_eq!(rank(BaseSize { width: u32::MAX, layers: u32::MAX }), 1);
+    }
+
+    #[test]
+    fn following_the_warning_about_training_alone_removes_it() {
+        let warning = |agencies: usize, epsilon: f64, training: &str| {
+            let mut job = parse("passes = 'auto'", training, "").unwrap();
+            job.agencies = (0..agencies).map(|number| format!("a{number}")).collect();
+            job.privacy.epsilon = Some(epsilon);
+            let declared = vec![2000; agencies];
+            job.resolve_defaults(&declared);
+            Plan::expected(&job, &declared, false).unwrap().learning_warning(&job)
+        };
+        let few = warning(6, 8.0, "").unwrap();
+        assert!(few.contains("do better alone") && few.len() < 240, "{few}");
+        let advised = |words: &str| few.split_once(words).unwrap().1.split(' ').next().unwrap();
+        assert_eq!(warning(advised("takes ").parse().unwrap(), 8.0, ""), None, "{few}");
+        assert_eq!(warning(6, advised("of about ").parse().unwrap(), ""), None, "{few}");
+        assert!(!warning(3, 8.0, "").unwrap().contains("epsilon"));
+        assert!(warning(20, 8.0, "server.rule = 'adam'").unwrap().contains("training.server.tau"));
+    }
 }

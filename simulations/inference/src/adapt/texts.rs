@@ -141,6 +141,12 @@ fn load(
         (SimulationError::Data(problem), DataError::MissingColumn { .. }) => SimulationError::Data(
             format!("{problem}. Name the columns as in the model's job: {}", list_columns(spec)),
         ),
+        // JSON lines have no header, so other columns show only as a lack of rows.
+        (SimulationError::Data(_), DataError::Empty) => SimulationError::Data(format!(
+            "{} has no row with the columns of the model's job: {}",
+            path.display(),
+            list_columns(spec)
+        )),
         (explained, _) => explained,
     })
 }

@@ -41,6 +41,9 @@ pub(super) fn default_training(job: &Job) -> Option<TrainingSpec> {
     }
     // `calibration_rounds` must be less than the number of rounds, which is unknown until the defaults are resolved.
     file.get_mut("training").and_then(Value::as_table_mut)?.remove("calibration_rounds");
+    if job.spec().model.tunes_language_model() {
+        file.insert("passes".to_owned(), "auto".into());
+    }
     let mut spec = JobSpec::from_toml(&file.to_string()).ok()?;
     spec.resolve_defaults(&[job.declared_records()]);
     Some(spec.training)

@@ -30,7 +30,9 @@ impl AdapterDefaults {
         let only_evaluates = training("rounds").and_then(Value::as_integer) == Some(0);
         Self {
             is_private: mode.is_some_and(|mode| mode != "none"),
-            has_recipe: job.contains_key("passes") && !only_evaluates,
+            has_recipe: job.contains_key("passes")
+                && training("local").is_none()
+                && !only_evaluates,
             has_learning_rate: training("learning_rate").is_some(),
         }
     }
@@ -52,11 +54,12 @@ impl AdapterDefaults {
         let (rank, alpha) = fill(section, recipe::rank(size), suited)?;
         let factor = alpha / suited(rank);
         if !self.has_learning_rate && factor.max(factor.recip()) > ALPHA_TOLERANCE {
+            // A step grows with alpha times the square of the rate.
             on_note(&format!(
-                "model.lora.alpha is {alpha}, but the default learning rate suits an alpha of {} on this base, so the steps \
-                 will be too {}: set training.learning_rate, or leave out alpha unless the job continues a model",
+                "the adapters have alpha {alpha}, but the default learning rate suits an alpha of {} on this base: set \
+                 training.learning_rate to about {:.2} times its default",
                 suited(rank),
-                if factor < 1.0 { "small" } else { "large" }
+                factor.sqrt().recip()
             ));
         }
         Ok(())

@@ -31,7 +31,7 @@ const MAX_FILES: usize = 256;
 pub struct Pretrained {
     /// The base model: a name on the model hub, such as `distilbert/distilgpt2`, or a folder.
     pub base: String,
-    /// The adapter settings. `tributary model pin` fills in the defaults: rank 8 on every linear layer.
+    /// The adapter settings. `tributary model pin` fills in the defaults, which put adapters on every linear layer.
     pub lora: LoraSpec,
     /// Texts per microbatch on a GPU. A CPU processes one text at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]

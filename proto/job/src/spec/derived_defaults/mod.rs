@@ -137,7 +137,7 @@ impl OmittedSettings {
             has_recipe: job.passes.is_some(),
             ..Self::from_model(&job.model, &lacks)
         };
-        if open.has_recipe {
+        if recipe::passes(job).is_some() {
             // A server rule replaces the optimiser and its momentum.
             let lacks_all = |keys: &[&str]| keys.iter().all(|key| lacks("training", key));
             open.optimiser = lacks_all(&["optimiser", "optimizer", "server"]);
@@ -155,6 +155,11 @@ impl OmittedSettings {
     /// Returns the job's rounds, unless they are open.
     pub(super) fn explicit_rounds(self, job: &JobSpec) -> Option<u32> {
         (!self.rounds).then_some(job.training.rounds)
+    }
+
+    /// Returns the job's clip norm, unless it is open.
+    pub(super) fn explicit_clip_norm(self, job: &JobSpec) -> Option<f64> {
+        (!self.clip_norm).then_some(job.privacy.clip_norm)
     }
 
     /// Returns the job's sampling rate, unless it is open.
@@ -402,7 +407,7 @@ impl JobSpec {
     pub(super) fn fill_open(&mut self, records: u64) {
         trees::fill_model(self, records);
         if self.open.any() {
-            let defaults = match (&self.model, self.passes) {
+            let defaults = match (&self.model, recipe::passes(self)) {
                 (ModelSpec::None, _) => return,
                 (ModelSpec::Trees(model), _) => trees::default_settings(self, model, records),
                 (_, Some(passes)) => recipe::default_settings(self, passes, records),
