@@ -45,3 +45,9 @@ fn gradients_agree_in_batches_and_with_64_bit_floats() {
 fn tuned_models_agree_with_transformers() {
     run(&["tuning/test_tuning.py"]);
 }
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn the_language_demo_runs() {
+    run(&["tuning/test_demo.py"]);
+}

@@ -1,14 +1,12 @@
 //! Installs what the tests of a part need, and tells them about it through environment variables.
 
-use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use anyhow::Result;
 use serde::Deserialize;
-use tributary_flights::files;
-use tributary_launcher::python::{self, Venv};
+use tributary_launcher::python;
 
-use crate::setup::apt;
+use crate::setup::{apt, pytorch};
 use crate::support::command::capture;
 use crate::support::repo::Repo;
 
@@ -64,26 +62,10 @@ pub(super) fn flag(name: &'static str) -> (&'static str, String) {
     (name, "1".to_owned())
 }
 
-/// Installs PyTorch, transformers and PEFT, and a script that starts the transformers trainer from its sources.
+/// Installs the environment with PyTorch, and downloads a sentence encoder.
 fn install_pytorch(repo: &Repo) -> Result<Variables> {
-    let venv = Venv {
-        name: "PyTorch, transformers and PEFT (several gigabytes)",
-        requirements: &repo.root().join("tests/python/requirements/torch.txt"),
-        // pip's cache would hold another three gigabytes.
-        pip_options: &["--no-cache-dir"],
-        probe: "import huggingface_hub",
-    };
-    let folder = repo.root().join("target/hf-venv");
-    let python = venv.ensure(&folder, |_, command| python::run_quietly(command))?;
+    let pytorch::Environment { python, trainer } = pytorch::install(repo)?;
     let encoder = capture(Command::new(&python).args(["-c", DOWNLOAD_ENCODER]))?;
-    let trainer = folder.join("transformers-trainer");
-    let script = format!(
-        "#!/bin/sh\nPYTHONPATH='{}' exec '{}' -m tributary.transformers_trainer \"$@\"\n",
-        repo.root().join("python/src").display(),
-        python.display()
-    );
-    files::write(&trainer, script)?;
-    std::fs::set_permissions(&trainer, PermissionsExt::from_mode(0o755))?;
     Ok(vec![
         flag("TRIBUTARY_REQUIRE_HF"),
         // Several tests run at once, and PyTorch's threads would spin on the cores that the others need.

@@ -9,6 +9,7 @@ mod crash_schedule;
 mod enrol;
 mod finish;
 mod job;
+mod language;
 mod output;
 mod report;
 mod training;
@@ -40,12 +41,16 @@ Ten agencies are going to train one model on this machine, with real processes a
 /// Options of `cargo xtask demo`.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
+    /// The demo to run.
+    #[arg(value_enum, default_value_t = Demo::Flights)]
+    pub demo: Demo,
     /// Trainer to use. The demo trains boosted trees, so neither choice needs libtorch.
     #[arg(long, value_enum, default_value_t = Trainer::Auto)]
     pub trainer: Trainer,
-    /// Folder for the results, relative to the repository. It must be new, empty, or from an earlier demo.
-    #[arg(long, default_value = "target/demo", value_name = "DIR")]
-    pub out: PathBuf,
+    /// Folder for the results, relative to the repository. It must be new, empty, or from an earlier demo [default:
+    /// target/demo, or target/demo-language].
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
     /// Number of training rounds, to shorten the demo.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub rounds: Option<u32>,
@@ -70,6 +75,15 @@ pub struct DemoArgs {
     pub open: bool,
 }
 
+/// The demos.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Demo {
+    /// Ten real nodes predict late flights.
+    Flights,
+    /// Ten simulated airlines tune a language model. This installs PyTorch, which takes several gigabytes.
+    Language,
+}
+
 /// Build profile of the binaries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Profile {
@@ -91,9 +105,13 @@ impl Profile {
 
 /// Runs the demo.
 pub fn run(repo: &Repo, args: &DemoArgs) -> Result<()> {
+    if args.demo == Demo::Language {
+        return language::run(repo, args);
+    }
     let mut phases = Phases::start();
     println!("{INTRODUCTION}");
-    let out = Output::prepare(&repo.root().join(&args.out))?;
+    let out = args.out.as_deref().unwrap_or("target/demo".as_ref());
+    let out = Output::prepare(&repo.root().join(out))?;
     setup::run(repo, &Plan { libtorch: false, data: true })?;
     phases.end("setup");
 

@@ -8,6 +8,7 @@ mod assemble;
 pub mod libtorch;
 mod packages;
 mod prerequisites;
+pub mod pytorch;
 mod wheel;
 
 use anyhow::Result;

@@ -56,6 +56,8 @@ pub enum Command {
     /// The tables are public; pip downloads them once, into the user's cache. The demo needs no other file, no libtorch
     /// and no service. OUT/scenario.toml and OUT/job.toml record the settings: you can edit these files and run the
     /// scenario with `tributary run`.
+    ///
+    /// `tributary demo language` tunes a shared language model instead.
     Demo(DemoArgs),
     /// Check a scenario and print its plan: secure-aggregation thresholds, noise, epsilon and upload size. Does not
     /// train.
@@ -401,16 +403,29 @@ pub struct RunArgs {
     pub training: TrainingArgs,
 }
 
+/// The demos.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Demo {
+    /// Boosted trees predict late flights, in about a minute.
+    Flights,
+    /// A shared language model writes reports of bird strikes, and one airline adapts it. This takes up to ten minutes,
+    /// and needs the Python package with its extra `demo`.
+    Language,
+}
+
 /// Arguments of `demo`.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
-    /// Results folder, which must be new, empty, or from an earlier demo.
-    #[arg(long, value_name = "DIR", default_value = "tributary-demo")]
-    pub out: PathBuf,
-    /// Number of training rounds. Fewer rounds take less time but give a worse model.
-    #[arg(long, value_name = "N", default_value_t = 200,
-        value_parser = clap::value_parser!(u32).range(1..=10_000))]
-    pub rounds: u32,
+    /// The demo to run.
+    #[arg(value_enum, default_value_t = Demo::Flights)]
+    pub demo: Demo,
+    /// Results folder, which must be new, empty, or from an earlier demo [default: tributary-demo, or
+    /// tributary-demo-language].
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
+    /// Number of training rounds. Fewer rounds take less time but give a worse model [default: 200 for the flights].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub rounds: Option<u32>,
     /// Skip the pooled and single-agency baselines, which take longer to train than the federated model.
     #[arg(long)]
     pub no_comparisons: bool,

@@ -6,6 +6,7 @@ mod audit;
 mod demo;
 pub mod evaluate;
 mod experiment;
+mod language_demo;
 mod predict;
 mod privacy;
 mod query;
