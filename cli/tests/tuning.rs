@@ -300,7 +300,8 @@ fn planned_time_grows_with_the_length_of_documents() {
     let config = config.replace(":24", ":4096").replace("\"n_head\":2", "\"n_head\":32");
     fs::write(folder.join("base/config.json"), config).unwrap();
     let seconds = |plan: &str| -> f64 {
-        plan.split_once("up to about ").unwrap().1.split_once(' ').unwrap().0.parse().unwrap()
+        let time = plan.split_once("time per round").unwrap().1;
+        time.split_once("about ").unwrap().1.split_once(' ').unwrap().0.parse().unwrap()
     };
     let [short, long] = [1, 600].map(|words| {
         let rows = ["a", "b", "c"].map(|site| format!("{site},{}\n", "note ".repeat(words)));
@@ -317,7 +318,7 @@ fn planned_time_grows_with_the_length_of_documents() {
     // Without the tables, the plan covers long and short texts.
     let plan =
         run_and_capture(folder, &["privacy", "--job", "job1/job.toml", "--declared", "8,8,8"]);
-    assert!(seconds(&plan) > long && plan.contains("s if it fills one"), "{plan}");
+    assert!(seconds(&plan) > long && plan.contains("s with short ones"), "{plan}");
 }
 
 /// A custom network's first layer is frozen at the weights of a public file, so only the classification head is trained

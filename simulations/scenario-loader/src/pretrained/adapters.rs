@@ -14,6 +14,9 @@ const PRIVATE_RANK_WITHOUT_RECIPE: u32 = 1;
 /// The recipe's learning rate still works with an alpha that differs from the recipe's by this factor.
 const ALPHA_TOLERANCE: f64 = 3.0;
 
+/// The standard deviation with which transformers initialises most models.
+const USUAL_WEIGHT_SIZE: f64 = 0.02;
+
 /// The settings of a job that decide the defaults of its adapters.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct AdapterDefaults {
@@ -49,7 +52,7 @@ impl AdapterDefaults {
                 if self.is_private { PRIVATE_RANK_WITHOUT_RECIPE } else { RANK_WITHOUT_RECIPE };
             return fill(section, rank, twice_the_rank).map(drop);
         }
-        let weight_size = weight_size(model)?;
+        let weight_size = weight_size(model, on_note)?;
         let suited = |rank| recipe::alpha(rank, size, weight_size);
         let (rank, alpha) = fill(section, recipe::rank(size), suited)?;
         let factor = alpha / suited(rank);
@@ -93,10 +96,15 @@ fn fill(
     Ok((rank, alpha))
 }
 
-fn weight_size(model: &Model) -> Result<f64, String> {
+fn weight_size(model: &Model, on_note: &mut dyn FnMut(&str)) -> Result<f64, String> {
     let names = list_weight_files(&model.folder).map_err(|error| error.to_string())?;
     let paths: Vec<_> = names.iter().map(|name| model.folder.join(name)).collect();
-    Checkpoint::open(&paths)?.median_weight_size()?.filter(|size| *size > 0.0).ok_or_else(|| {
-        "its blocks have no weights from which the size of a step could be derived: remove `passes` from the job".into()
-    })
+    let measured = Checkpoint::open(&paths)?.median_weight_size()?.filter(|size| *size > 0.0);
+    Ok(measured.unwrap_or_else(|| {
+        on_note(&format!(
+            "the size of the base's weights cannot be measured, so the default alpha assumes {USUAL_WEIGHT_SIZE}: check it in \
+             a simulation"
+        ));
+        USUAL_WEIGHT_SIZE
+    }))
 }

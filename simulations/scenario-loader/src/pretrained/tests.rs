@@ -65,6 +65,41 @@ fn a_merged_model_may_be_evaluated_but_not_tuned() {
 }
 
 #[test]
+fn the_recipe_derives_alpha_from_the_matrices_in_the_blocks() {
+    let folder = folder_with_base_model(&gpt2());
+    let (mut header, mut values) = (serde_json::Map::new(), Vec::new());
+    for (name, shape, size) in [
+        ("wte.weight", vec![2, 2], 9.0f32),
+        ("h.0.ln_1.weight", vec![4], 9.0),
+        ("h.0.attn.c_attn.weight", vec![2, 2], 0.001),
+        ("h.0.mlp.c_fc.weight", vec![2, 2], 0.052),
+        ("h.1.mlp.c_fc.weight", vec![2, 2], 3.0),
+    ] {
+        let offsets = [values.len(), values.len() + 16];
+        let tensor = serde_json::json!({ "dtype": "F32", "shape": shape, "data_offsets": offsets });
+        header.insert(name.to_owned(), tensor);
+        values.extend([size, -size, size, -size].iter().flat_map(|value| value.to_le_bytes()));
+    }
+    let header = Json::from(header).to_string();
+    let weights = [&(header.len() as u64).to_le_bytes()[..], header.as_bytes(), &values].concat();
+    std::fs::write(folder.path().join("base/model.safetensors"), weights).unwrap();
+    // The median is twice the size of the reference base's weights.
+    for (lora, expected, notes) in
+        [("", (32, 32.0), 0), ("rank = 2", (2, 8.0), 0), ("alpha = 2", (32, 2.0), 1)]
+    {
+        let path = folder.path().join("job.toml");
+        std::fs::write(&path, format!("passes = 'auto'\n{JOB}[model.lora]\n{lora}")).unwrap();
+        let mut said = Vec::new();
+        let text = find(&path, &mut |note| said.push(note.to_owned())).unwrap().unwrap().text;
+        let ModelSpec::Pretrained(model) = JobSpec::from_toml(&text).unwrap().model else {
+            panic!("{text}")
+        };
+        assert_eq!((model.lora.rank, model.lora.alpha), expected);
+        assert_eq!(said.iter().filter(|note| note.contains("4.00 times")).count(), notes);
+    }
+}
+
+#[test]
 fn base_name_resolves_to_sizes_hashes_tokenizer_and_adapters() {
     let job = resolve_job(&gpt2(), JOB).unwrap();
     let ModelSpec::Pretrained(model) = &job.model else { panic!("{:?}", job.model) };
