@@ -63,7 +63,8 @@ impl DemoFixture {
         let out = Output::prepare(&dir.path().join("out")).unwrap();
         let args = DemoArgs {
             trainer: Trainer::Reference,
-            out: dir.path().join("out"),
+            demo: Demo::Flights,
+            out: Some(dir.path().join("out")),
             rounds: None,
             agencies: None,
             profile: Profile::Dev,

@@ -28,7 +28,13 @@ pub(super) fn run(args: &DemoArgs) -> Result<()> {
     let sibling = Some(program.with_file_name("python3")).filter(|python| python.is_file());
     let python = std::env::var_os("TRIBUTARY_PYTHON").map(PathBuf::from).or(sibling);
     let python = python.unwrap_or_else(|| "python3".into());
-    let has_package = Command::new(&python).args(["-c", "import tributary.demo"]).output();
+    let interpreter = || {
+        let mut command = Command::new(&python);
+        // Python would otherwise import modules from the current folder.
+        command.env("PYTHONSAFEPATH", "1");
+        command
+    };
+    let has_package = interpreter().args(["-c", "import tributary.demo"]).output();
     if !has_package.is_ok_and(|output| output.status.success()) {
         bail!(
             "this demo needs the Python package, which {} lacks: run `pip install \".[demo]\"` in a clone, or set \
@@ -39,7 +45,7 @@ pub(super) fn run(args: &DemoArgs) -> Result<()> {
     prepare_folder(&out)?;
     println!("Ten airlines tune one language model with differential privacy, in a simulation.");
     println!("This takes up to ten minutes on two cores, and downloads a model of 30 MB once.");
-    let mut demo = Command::new(&python);
+    let mut demo = interpreter();
     demo.args(["-m", "tributary.demo"]).args(args.rounds.map(|n| format!("--rounds={n}")));
     let error = demo.arg("--").arg(&out).exec();
     Err(error).with_context(|| format!("cannot start {}", python.display()))
