@@ -78,14 +78,14 @@ def search(base: str, records: Sequence[Record], validation: Sequence[Record]) -
     return best
 
 
-@torch.no_grad()
 def score(model: Any, records: Sequence[Record]) -> torch.Tensor:
     """Returns ``[records, 3]``: each answer's nats, its tokens, and how many of them the model ranks first."""
     order = sorted(range(len(records)), key=lambda place: records[place].length)
     totals = torch.zeros(len(records), 3, dtype=torch.float64)
     for places in torch.tensor(order).split(8):
-        states, labels, owners = _states(model, [records[place] for place in places])
-        logits = model.get_output_embeddings()(states)
+        with torch.no_grad():
+            states, labels, owners = _states(model, [records[place] for place in places])
+            logits = model.get_output_embeddings()(states)
         is_right = logits.amax(1) == logits.gather(1, labels[:, None])[:, 0]
         columns = [cross_entropy(logits, labels, reduction="none"), torch.ones(len(labels)), is_right]
         totals.index_add_(0, places[owners], torch.stack(columns, 1).double())
