@@ -156,7 +156,8 @@ pub(super) fn default_settings(job: &JobSpec, passes: Passes, records: u64) -> D
     } else {
         NOISELESS_SGD_RATE * (1.0 - f64::from(momentum))
     };
-    let rate = round_to_two_digits(rate) as f32;
+    // The first full steps overshoot, and a job of a few rounds ends before it has recovered.
+    let rate = round_to_two_digits(rate * (rounds / MIN_ROUNDS).min(1.0)) as f32;
     let first_rate = if job.open.learning_rate() { rate } else { job.training.learning_rate };
     let final_rate = round_to_two_digits(f64::from(first_rate * FINAL_RATE_FRACTION)) as f32;
     DefaultSettings {
@@ -176,7 +177,8 @@ fn schedule(job: &JobSpec, passes: Passes, records: f64, signal: f64) -> (f64, f
     let count = match passes {
         Passes::Count(count) => count,
         Passes::Derived(_) if is_private => private_passes(records, mu(job)),
-        Passes::Derived(_) => 2.0,
+        // A small table gets more passes, so that its rounds have as many texts as a large one's.
+        Passes::Derived(_) => (MIN_ROUNDS * NOISELESS_BATCH / records).clamp(2.0, MIN_ROUNDS),
     };
     let usual_rounds = if is_private {
         PRIVATE_ROUNDS * signal.sqrt()
@@ -304,6 +306,26 @@ mod tests {
         let sgd = with("optimiser = 'sgd'");
         assert_eq!((sgd.optimiser, sgd.learning_rate), (OptimiserKind::Sgd, 29.0));
         assert_eq!(with("learning_rate = 0.5").final_learning_rate, Some(0.01));
+    }
+
+    #[test]
+    fn a_job_of_few_rounds_takes_smaller_steps() {
+        let rate =
+            |rounds| resolved("'auto'", &format!("rounds = {rounds}"), "").training.learning_rate;
+        assert!(rate(2) < rate(128) / 5.0 && rate(2) < rate(10) && rate(128) < rate(20));
+    }
+
+    #[test]
+    fn a_small_table_without_noise_gets_full_batches() {
+        let mut job: toml::Table = JOB.parse().unwrap();
+        job.extend(
+            "passes = 'auto'\n[training]\n[privacy]\nmode = 'none'".parse::<toml::Table>().unwrap(),
+        );
+        let job = JobSpec::from_toml(&job.to_string()).unwrap();
+        for (records, expected) in [(10, (20, 1.0)), (64, (20, 0.25)), (800, (100, 0.02))] {
+            let job = job.with_resolved_defaults(&[records]);
+            assert_eq!((job.training.rounds, job.privacy.sampling_rate), expected, "{records}");
+        }
     }
 
     #[test]
