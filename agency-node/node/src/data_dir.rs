@@ -30,6 +30,7 @@ use crate::policy_file;
 use crate::state::ledger_copy::{LedgerCopy, LedgerCopyConfig};
 use crate::state::ledger_head::LedgerHeadFile;
 use crate::state::lock::{DirLock, LockError};
+use crate::state::releases::ReleaseStore;
 use crate::state::storage::{DatasetRow, Storage};
 use crate::trainers::Trainers;
 
@@ -236,6 +237,11 @@ impl DataDir {
     /// Public files that jobs name by their hash: tokenizers and base models.
     pub(crate) fn assets(&self) -> Assets {
         Assets::new(self.0.join("assets"))
+    }
+
+    /// The signed releases that this agency has received.
+    pub fn releases(&self) -> ReleaseStore {
+        ReleaseStore::in_dir(&self.0)
     }
 
     /// Returns this node's trainer configuration.

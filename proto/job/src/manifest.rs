@@ -216,6 +216,18 @@ impl Manifest {
             .is_some_and(|rest| rest.len() == 64 && rest.bytes().all(|b| b.is_ascii_hexdigit()))
     }
 
+    /// Returns the identifier by which people name the job, such as `visits-a8432d27`. It is the nonce that the
+    /// aggregator chose, so the job's hash covers it, but only the hash is certain to be unique. For a nonce of any other
+    /// form, returns the job's name.
+    #[must_use]
+    pub fn identifier(&self) -> &str {
+        let suffix = self.nonce.strip_prefix(&self.spec.name).and_then(|s| s.strip_prefix('-'));
+        let is_identifier = suffix.is_some_and(|digits| {
+            digits.len() == 8 && digits.bytes().all(|b| b.is_ascii_hexdigit())
+        });
+        if is_identifier { &self.nonce } else { &self.spec.name }
+    }
+
     /// Returns the hash that identifies the job.
     pub fn hash(&self) -> Result<JobHash, ManifestError> {
         Ok(JobHash::from_canonical(self.to_canonical()?.as_bytes()))
@@ -268,6 +280,17 @@ impl fmt::Debug for JobHash {
 mod tests {
     use super::*;
     use crate::plan::tests::{JOB, job};
+
+    #[test]
+    fn only_a_nonce_of_the_aggregators_form_is_an_identifier() {
+        let manifest = job(JOB).manifest().clone();
+        let name = manifest.spec.name.clone();
+        let identifier = |nonce| Manifest { nonce, ..manifest.clone() }.identifier().to_owned();
+        assert_eq!(identifier(format!("{name}-1f2e3d4c")), format!("{name}-1f2e3d4c"));
+        for nonce in ["00".into(), "other-1f2e3d4c".into(), format!("{name}-\u{1b}[2J1f2e")] {
+            assert_eq!(identifier(nonce), name);
+        }
+    }
 
     /// An aggregator's nonce is the job's name followed by a hyphen and hex digits. No name may make a real job look
     /// simulated.

@@ -9,5 +9,6 @@ pub mod ledger_copy;
 pub mod ledger_handover;
 pub mod ledger_head;
 pub mod lock;
+pub mod releases;
 pub(crate) mod schema;
 pub mod storage;

@@ -69,7 +69,7 @@ async fn build_report(
     top: usize,
 ) -> anyhow::Result<Report> {
     let storage = dir.storage_unchecked().await?;
-    let (row, AgencyModel { job, state, .. }) = model::load(&storage, job).await?;
+    let (row, AgencyModel { job, state, .. }) = model::held::load(dir, &storage, job).await?;
     let estimate = attribution(&job, &state)?;
     let spec = job.spec();
     let datasets = storage.datasets().await?;
@@ -92,10 +92,10 @@ async fn build_report(
     let scores = score_records(&job, &state, &data).map_err(anyhow::Error::msg)?;
     let effects = record_effects((&job, &state), &scores, gap_change.is_some())?;
     let categories: Vec<ColumnCategories> = columns.into_iter().map(Column::finish).collect();
-    let trained_version = lineage::last_dataset_version(&storage, &row.job).await?;
+    let trained_version = lineage::last_dataset_version(&storage, &row.hash).await?;
     let current_version = VersionTracker::for_dataset(registered, &storage.salt().await?).current();
     Ok(Report {
-        job: row.job,
+        job: row.hash,
         name: spec.name.clone(),
         change: gap_change,
         records: scores.len() as u64,

@@ -4,6 +4,10 @@
 //! `--name`) are still accepted, but hidden from the help. Clap waives `required` for an argument if a conflicting one
 //! is given, so exactly one of each struct's two fields is set.
 
+use tributary_job::Manifest;
+
+use super::context::MIN_HASH_PREFIX;
+
 /// The job that a command works on.
 #[derive(Debug, clap::Args)]
 pub struct JobArgument {
@@ -47,6 +51,21 @@ impl DatasetArgument {
     pub fn as_str(&self) -> &str {
         self.dataset.as_deref().or(self.dataset_option.as_deref()).unwrap_or_default()
     }
+}
+
+/// Returns whether `argument` is the identifier of the job with this hash and manifest, or a prefix of its hash. Several
+/// jobs may match, and the caller must then refuse to choose.
+pub fn identifies_job(argument: &str, hash: &str, manifest: &str) -> bool {
+    let is_identifier = |job: Manifest| job.identifier() == argument && job.nonce == argument;
+    (argument.len() >= MIN_HASH_PREFIX && hash.starts_with(argument))
+        || (manifest.contains(argument)
+            && Manifest::from_canonical(manifest).is_ok_and(is_identifier))
+}
+
+/// Like [`identifies_job`], but also accepts the `name` in the job file, which all submissions of that file share.
+pub fn names_job(argument: &str, hash: &str, manifest: &str) -> bool {
+    identifies_job(argument, hash, manifest)
+        || Manifest::from_canonical(manifest).is_ok_and(|job| job.spec.name == argument)
 }
 
 /// Replaces the help of [`JobArgument`] in a command that also finds a job by the `name` in its job file.
