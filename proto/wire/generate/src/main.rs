@@ -19,6 +19,11 @@ fn main() -> Result<()> {
         Some("--check") => true,
         Some(other) => bail!("unknown argument {other}; the only option is `--check`"),
     };
+    write_or_check(is_check)
+}
+
+/// Writes the generated files or, if `is_check` is set, compares them with the committed ones.
+fn write_or_check(is_check: bool) -> Result<()> {
     let proto = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let schema = proto.join("wire/proto/tributary.proto");
     let schema_bytes = fs::read(&schema).with_context(|| schema.display().to_string())?;
@@ -78,4 +83,10 @@ fn generate(schema: &Path, builder: Builder) -> Result<String> {
         .compile_fds(compiler.file_descriptor_set())?;
     let file = out.join(FILE);
     fs::read_to_string(&file).with_context(|| file.display().to_string())
+}
+
+/// `TRIBUTARY_UPDATE_DOCS=1` rewrites the files, as it does the generated pages of the manual.
+#[test]
+fn committed_code_matches_the_schema() -> Result<()> {
+    write_or_check(std::env::var_os("TRIBUTARY_UPDATE_DOCS").is_none())
 }
