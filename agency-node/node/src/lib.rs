@@ -5,6 +5,7 @@
 //! interface.
 
 pub mod approval;
+mod bases;
 mod clock;
 pub mod commands;
 pub mod config;

@@ -37,8 +37,19 @@ const SERVICES: [Service; 2] = [
 ];
 
 /// The variables that reach the service's user, in upper or lower case, besides those of the terminal and the locale.
-const KEPT_VARIABLES: [&str; 5] =
-    ["HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY", "NO_PROXY", "RUST_LOG"];
+/// They are passed in the environment, so a token appears in no command line.
+const KEPT_VARIABLES: [&str; 10] = [
+    "HTTPS_PROXY",
+    "HTTP_PROXY",
+    "ALL_PROXY",
+    "NO_PROXY",
+    "RUST_LOG",
+    "HF_ENDPOINT",
+    "HF_TOKEN",
+    "HUGGING_FACE_HUB_TOKEN",
+    "HF_HUB_OFFLINE",
+    "HF_HUB_DOWNLOAD_TIMEOUT",
+];
 
 /// The variables that `sudo` keeps by default, and that a command uses.
 const TERMINAL_VARIABLES: [&str; 4] = ["TERM", "LANG", "LC_ALL", "TZ"];
@@ -188,6 +199,14 @@ mod tests {
 
     fn words(line: &str) -> Vec<OsString> {
         line.split(' ').map(OsString::from).collect()
+    }
+
+    #[test]
+    fn the_hubs_address_and_token_reach_the_services_user() {
+        let kept: Vec<OsString> =
+            kept_environment(|_| Some("set".into())).map(|(name, _)| name).collect();
+        assert!(kept.contains(&"HF_ENDPOINT".into()) && kept.contains(&"HF_TOKEN".into()));
+        assert!(!kept.contains(&"HF_HOME".into()), "that user cannot read another user's cache");
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Locates pretrained models by name: in a local directory, in the Hugging Face cache, or on the model hub or a mirror.
 //!
-//! Only interactive commands use this crate; daemons never do. A download is checked against its SHA-256 whenever the
-//! caller supplies one.
+//! A download is checked against its SHA-256 whenever the caller supplies one.
 //!
 //! The official Rust client, `hf-hub` 1.0, depends on tokio, which the simulator's library must not link.
 
@@ -187,7 +186,8 @@ pub fn download_folder() -> PathBuf {
     cache.unwrap_or_else(std::env::temp_dir).join("tributary").join("models")
 }
 
-fn is_commit(text: &str) -> bool {
+/// Whether `text` is a commit: 40 hex digits.
+pub fn is_commit(text: &str) -> bool {
     text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
@@ -225,6 +225,18 @@ pub fn is_model_name(name: &str) -> bool {
         Some((owner, model_name)) => is_part(owner) && is_part(model_name),
         None => is_part(name),
     }
+}
+
+/// Lists the files of the model in `folder` that a download fetches.
+///
+/// # Errors
+/// If the folder has no configuration or no weights.
+pub fn list_files(folder: &Path) -> Result<Vec<String>, HubError> {
+    let config = read_json(&folder.join(CONFIG))?;
+    let optional = OPTIONAL_FILES.into_iter().chain([INDEX]);
+    let optional = optional.filter(|file| folder.join(file).is_file());
+    let settings = [CONFIG, input_file(&config)].into_iter().chain(optional).map(str::to_owned);
+    Ok(settings.chain(list_weight_files(folder)?).collect())
 }
 
 /// Lists a model's weight files: the single file, or the shards named in its index.

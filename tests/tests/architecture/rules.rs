@@ -349,7 +349,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str], &str)] = &[
     (
         "ureq",
         &["tributary-proxy", "tributary-hub-client", "tributary-daemon"],
-        "only user commands download models; daemons contact only configured hosts",
+        "one crate downloads models; daemons contact only configured hosts",
     ),
     (
         "sqlx",

@@ -114,9 +114,11 @@ impl JobInput {
         let trainer = trainer.unwrap_or_else(|| TrainerHandle::for_job(setup, spec)).wait();
         if let Err(MakeTrainerError::MissingFile(problem)) = &trainer {
             let short_hash: String = job.hash().to_string().chars().take(12).collect();
-            return Err(Deferral::model_missing(format!(
-                "{problem}, or run `tributary node model fetch {short_hash}`"
-            )));
+            return Err(Deferral::model_missing(if setup.policy.fetch_bases {
+                format!("{problem}, unless the node can download it under the policy's fetch_bases")
+            } else {
+                format!("{problem}, or run `tributary node model fetch {short_hash}`")
+            }));
         }
         let (data, version) = load(source, job)?;
         // The error's text stays local, because a tensor library's message may reveal details of this machine.

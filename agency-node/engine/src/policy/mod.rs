@@ -53,6 +53,13 @@ pub struct Policy {
     /// out, and true in the presets. Without them, the trainer could read this node's keys or reach the network.
     #[serde(default)]
     pub require_sandbox: bool,
+    /// Whether the daemon downloads the pretrained model of a job once that job is approved; false if left out. It asks
+    /// only the hub in its own `HF_ENDPOINT`, by default huggingface.co, and checks each file against the job's hash.
+    #[serde(default)]
+    pub fetch_bases: bool,
+    /// The size in MiB beyond which `fetch_bases` does not let the node's folder of pretrained models grow.
+    #[serde(default = "default_assets_mib")]
+    pub max_assets_mib: u64,
     /// This node's trainers, device and precision, on which estimates of memory depend. The node takes them from `node.toml`.
     #[serde(skip)]
     pub machine: Machine,
@@ -205,6 +212,10 @@ fn default_memory_mib() -> u64 {
 
 fn default_disk_mib() -> u64 {
     4096
+}
+
+fn default_assets_mib() -> u64 {
+    65_536
 }
 
 fn default_corrupt_fraction() -> f64 {

@@ -184,6 +184,11 @@ impl Metrics {
         self.status_file.offline(reason);
     }
 
+    /// Records the state of the download of a pretrained model, if a job waits for one.
+    pub fn set_download(&self, status: Option<String>) {
+        self.status_file.download(status);
+    }
+
     /// Records why the node has no usable policy, or `None` if it has one.
     pub fn set_policy_problem(&self, problem: Option<&str>) {
         let mut observed = self.lock_observed();

@@ -70,6 +70,8 @@ struct State {
     previously_paused: Vec<PausedJob>,
     /// The aggregator's reason for leaving this node idle.
     idle: Option<String>,
+    /// The running or failed download of a pretrained model.
+    download: Option<String>,
 }
 
 impl StatusFile {
@@ -113,6 +115,11 @@ impl StatusFile {
         self.change(|state| state.status.policy = problem.map(str::to_owned));
     }
 
+    /// Records the state of the download of a pretrained model, which replaces other reasons for waiting.
+    pub fn download(&self, status: Option<String>) {
+        self.change(|state| state.download = status);
+    }
+
     /// Updates the idle reason from a frame of the aggregator.
     pub fn record_frame(&self, frame: &ToNode) {
         let idle = match frame {
@@ -146,7 +153,8 @@ impl StatusFile {
     /// Updates the reason for waiting from the engine's state.
     pub fn observe_engine(&self, engine: &Engine) {
         self.change(|state| {
-            let known_reason = state.paused.last().map(|(_, why)| why).or(state.idle.as_ref());
+            let paused = state.paused.last().map(|(_, why)| why);
+            let known_reason = state.download.as_ref().or(paused).or(state.idle.as_ref());
             let most_advanced_job =
                 engine.training_jobs().iter().max_by_key(|job| job.state().completed);
             let (idle_reason, should_log) = match (known_reason, most_advanced_job) {

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::requesters::Requesters;
 use crate::approval::hook::Hook;
+use crate::bases::{BaseModel, Downloader};
 use crate::data_dir::DataDir;
 use crate::datasets::duplicates::content_hash;
 use crate::datasets::retired_datasets::RetiredDatasets;
@@ -40,6 +41,8 @@ pub struct OperatorState {
     pub(super) waiting: u64,
     pub(super) requesters: Requesters,
     hook: Hook,
+    /// Fetches pretrained models into the data directory.
+    downloader: Option<Downloader>,
 }
 
 impl OperatorState {
@@ -62,6 +65,7 @@ impl OperatorState {
             waiting: 0,
             requesters: Requesters::default(),
             hook,
+            downloader: None,
         })
     }
 
@@ -71,10 +75,11 @@ impl OperatorState {
         Self { hook: Hook::new(command, storage), ..self }
     }
 
-    /// Makes the engine's datasets follow their cards' reading rules.
+    /// Makes the engine's datasets follow their cards' reading rules, and gives downloads their folder.
     #[must_use]
     pub fn with_data_dir(self, dir: &DataDir) -> Self {
-        Self { data_dir: Some(dir.clone()), ..self }
+        let downloader = dir.assets().folder().map(|assets| Downloader::new(assets.to_owned()));
+        Self { data_dir: Some(dir.clone()), downloader, ..self }
     }
 
     /// The clock.
@@ -123,6 +128,20 @@ impl OperatorState {
         }
         self.read_policy(engine, storage, &now).await?;
         Ok(now)
+    }
+
+    /// Starts the downloads that the engine allows. Returns the audit event of one that has ended.
+    pub(super) fn fetch_bases(&mut self, engine: &Engine) -> Option<Event> {
+        let jobs = engine.jobs_to_fetch_for();
+        let wanted: Vec<_> = jobs
+            .filter_map(|job| Some((job.hash().to_string(), BaseModel::from_job(job.spec())?)))
+            .collect();
+        self.downloader.as_mut()?.poll(&wanted, engine.max_assets_bytes(), Instant::now())
+    }
+
+    /// Describes the running download or the last failed one.
+    pub(super) fn download_status(&self) -> Option<String> {
+        self.downloader.as_ref()?.status()
     }
 
     /// Gives the engine a new reader for each dataset whose card now reads cells differently. Running jobs keep the

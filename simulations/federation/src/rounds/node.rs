@@ -261,6 +261,8 @@ pub fn accepting_policy_for(job: &Job) -> Policy {
         min_manifest_version: 1,
         min_survivors: plan.thresholds.u_min,
         require_sandbox: false,
+        fetch_bases: false,
+        max_assets_mib: 0,
         min_colluders: 0,
         min_corrupt_fraction: 0.0,
         max_rounds: plan.rounds,

@@ -73,6 +73,24 @@ impl Engine {
         self.earlier_requests = jobs.into_iter().collect();
     }
 
+    /// Returns the jobs whose pretrained models the node may download now: those that have passed every check, including
+    /// their approval, and failed to load. There are none unless the policy sets `fetch_bases`.
+    pub fn jobs_to_fetch_for(&self) -> impl Iterator<Item = &Job> {
+        let is_allowed = self.setup.policy.fetch_bases && self.missing_policy().is_none();
+        let lacks_model = |offer: &&PendingOffer| match &offer.deferral {
+            Some(deferral) => deferral.detail == Some(RefusalDetail::ModelMissing),
+            // The node is looking for the model again.
+            None => offer.retry.is_some(),
+        };
+        let offers = self.waiting.iter().filter(move |_| is_allowed);
+        offers.filter(lacks_model).map(|offer| &offer.offered.job)
+    }
+
+    /// Returns the size in bytes beyond which downloads must not grow the folder of pretrained models.
+    pub fn max_assets_bytes(&self) -> u64 {
+        self.setup.policy.max_assets_mib.saturating_mul(1 << 20)
+    }
+
     pub(crate) fn handle_offer(&mut self, now: &Now, offer: &JobOffer, out: &mut Vec<Output>) {
         let hash = JobHash::from_canonical(&offer.manifest).0;
         self.earlier_requests.remove(&hash);

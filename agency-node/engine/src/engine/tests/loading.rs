@@ -151,3 +151,24 @@ fn a_job_waits_for_a_missing_model_as_long_as_it_takes() {
     let [FromNode::JobReply(reply)] = &sent[..] else { panic!("one answer expected: {sent:?}") };
     assert_eq!(reply.answer, JobDecision::Accepted);
 }
+
+#[test]
+fn a_model_may_be_fetched_only_for_an_approved_job_and_if_the_policy_says_so() {
+    for (fetch_bases, needs_approval, expected) in
+        [(true, false, 1), (true, true, 0), (false, false, 0)]
+    {
+        let mut federation = Federation::new(JOB);
+        let mut setup = federation.setup(0);
+        setup.policy.fetch_bases = fetch_bases;
+        setup.policy.approval.required = needs_approval;
+        setup.trainers = Box::new(|_, _, _| {
+            TrainerHandle::Ready(Err(MakeTrainerError::MissingFile("no such file".into())))
+        });
+        federation.engines[0] =
+            Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
+        assert_ne!(federation.answer(0), JobDecision::Accepted);
+        assert_eq!(federation.engines[0].jobs_to_fetch_for().count(), expected);
+        federation.engines[0].suspend("no policy at x");
+        assert_eq!(federation.engines[0].jobs_to_fetch_for().count(), 0);
+    }
+}

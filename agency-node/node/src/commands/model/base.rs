@@ -1,148 +1,167 @@
-//! The `tributary node model fetch` command, with which an operator fetches a job's pretrained model. The daemon
-//! downloads nothing.
-//!
-//! Every file must have the length and SHA-256 given in the job, whether the file comes from a local folder, the
-//! Hugging Face cache or the model hub.
+//! The `tributary node model fetch` and `download` commands, with which an operator installs a pretrained model or
+//! carries it to a node without a route to the hub.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail};
-use tributary_data::Assets;
-use tributary_hub_client::{Client, TOKENIZER, WEIGHTS, cached_file, copy_verified, is_model_name};
+use anyhow::{Context, bail, ensure};
+use tributary_hub_client::{Client, Model, download_folder, find, is_model_name, list_files};
 use tributary_job::Job;
-use tributary_job::family::pretrained::PublicFile;
-use tributary_job::family::{Encoder, Graph};
-use tributary_job::spec::{ModelSpec, TokenizerSpec};
 
+use crate::bases::{BaseModel, INCOMING, Source, total_bytes};
 use crate::commands::DataDirArg;
-use crate::commands::support::context::{self, CommandContext};
+use crate::commands::support::context::{self, CommandContext, MIN_HASH_PREFIX};
 
-/// Maximum size of a tokenizer file. Typical ones have a few MB.
-const MAX_TOKENIZER_BYTES: u64 = 256 << 20;
-
-/// A pretrained model as a job names it.
-struct BaseModel<'a> {
-    name: &'a str,
-    revision: Option<&'a str>,
-    licence: Option<&'a str>,
-    files: Vec<PublicFile>,
+// The options of `model fetch`.
+#[derive(Debug, clap::Args)]
+pub struct Fetch {
+    #[command(flatten)]
+    dir: DataDirArg,
+    /// A job's hash or the beginning of it, or a model's name on the hub.
+    #[arg(value_name = "JOB|NAME", required_unless_present_any = ["from", "job_option"])]
+    job: Option<String>,
+    #[arg(long = "job", value_name = "JOB", hide = true, conflicts_with = "job")]
+    job_option: Option<String>,
+    /// A folder with the model's files, for example on removable media.
+    #[arg(long, value_name = "FOLDER")]
+    from: Option<PathBuf>,
+    /// With NAME, the commit to fetch [default: the cached one, or else the newest].
+    #[arg(long, value_name = "COMMIT", conflicts_with = "from")]
+    revision: Option<String>,
 }
 
-impl<'a> BaseModel<'a> {
-    fn from_job(job: &'a Job) -> Option<Self> {
-        let (name, revision, licence, mut files) = match &job.spec().model {
-            ModelSpec::Encoder(Encoder { base: Some(sha256), origin: Some(origin), .. }) => {
-                let (name, sha256) = (WEIGHTS.to_owned(), sha256.clone());
-                let file = PublicFile { name, bytes: origin.bytes, sha256 };
-                (&origin.name, &origin.revision, &origin.licence, vec![file])
-            }
-            ModelSpec::Graph(Graph { base: Some(base), .. }) => {
-                (&base.name, &base.revision, &base.licence, vec![base.file.clone()])
-            }
-            other => {
-                let base = other.base_files()?;
-                (base.name, base.revision, base.licence, base.files.to_vec())
-            }
-        };
-        if let Some(TokenizerSpec::File { sha256, .. }) =
-            job.spec().data.text.as_ref().map(|text| &text.tokenizer)
-        {
-            let (name, sha256) = (TOKENIZER.to_owned(), sha256.clone());
-            // The job gives no length for the tokenizer, so `bytes` is only an upper limit.
-            files.push(PublicFile { name, bytes: MAX_TOKENIZER_BYTES, sha256 });
-        }
-        Some(Self { name, revision: revision.as_deref(), licence: licence.as_deref(), files })
-    }
-
-    fn missing(&self, assets: &Assets) -> Vec<&PublicFile> {
-        self.files.iter().filter(|file| assets.find("file", &file.sha256).is_err()).collect()
-    }
+// The options of `model download`.
+#[derive(Debug, clap::Args)]
+pub struct Download {
+    /// The model's name on the hub.
+    name: String,
+    /// The commit to download [default: the cached one, or else the newest].
+    #[arg(long, value_name = "COMMIT")]
+    revision: Option<String>,
+    /// The folder to write, which must be new or empty.
+    #[arg(long, value_name = "FOLDER")]
+    out: PathBuf,
 }
 
 /// Returns a note for the steward if a file of the job's pretrained model is not installed at this node.
 pub(crate) fn missing_model_note(context: &CommandContext, job: &Job) -> Option<String> {
-    let base = BaseModel::from_job(job)?;
-    let missing = base.missing(&Assets::new(context.storage.dir().join("assets")));
+    let base = BaseModel::from_job(job.spec())?;
+    let missing = base.missing(&assets_folder(context));
     if missing.is_empty() {
         return None;
     }
-    let licence = base.licence.map_or(String::new(), |licence| format!(", licence {licence}"));
-    let model_files = missing.iter().filter(|file| file.name != TOKENIZER);
-    let bytes = model_files.fold(0u64, |sum, file| sum.saturating_add(file.bytes));
-    let commit = base.revision.map_or(String::new(), |commit| format!(", commit {commit}"));
+    let remedy = if context.policy.fetch_bases && base.revision.is_some() {
+        "the node downloads it once the job is approved".to_owned()
+    } else {
+        format!("run `tributary node model fetch {:.12}`", job.hash().to_string())
+    };
     Some(format!(
-        "the job needs the pretrained model {} ({} MB{licence}{commit}), which is not installed: run `tributary \
-         node model fetch {}`",
+        "the job needs the pretrained model {} ({} MB{}), which is not installed: {remedy}",
         base.name,
-        bytes.div_ceil(1_000_000),
-        job.hash().to_string().get(..12).unwrap_or_default()
+        total_bytes(&missing).div_ceil(1_000_000),
+        describe_origin(base.licence.as_deref(), base.revision.as_deref()),
     ))
 }
 
-/// Fetches the missing files of a job's pretrained model.
-pub(crate) async fn fetch(dir: &DataDirArg, job: &str, from: Option<&Path>) -> anyhow::Result<()> {
-    let context = CommandContext::open(dir).await?;
-    let job = context.parse_job(&context.request(job).await?)?;
-    let Some(base) = BaseModel::from_job(&job) else {
-        bail!(
-            "{} names no pretrained model; files that a job identifies only by hash must be copied into `assets` by hand",
-            job.spec().name
-        )
-    };
-    let folder = context.storage.dir().join("assets");
-    tributary_files::create_folder(&folder)?;
-    let assets = Assets::new(&folder);
-    // The daemon hashes every file directly in `assets`, so unfinished downloads go into a subfolder.
-    let incoming = folder.join("incoming");
-    tributary_files::create_folder(&incoming)?;
-    let missing = base.missing(&assets);
-    for file in &missing {
-        // Prefix the name with the hash, because different models use the same file names.
-        let name = format!("{}-{}", file.sha256.get(..12).unwrap_or_default(), file.name);
-        let (received, to) = (incoming.join(&name), folder.join(&name));
-        tokio::task::block_in_place(|| fetch_file(&base, file, from, &received))?;
-        std::fs::rename(&received, &to).with_context(|| format!("{}", to.display()))?;
-        println!("{}: matches the job", to.display());
+impl Fetch {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        let context = CommandContext::open(&self.dir).await?;
+        let assets = assets_folder(&context);
+        let named = self.job.as_deref().or(self.job_option.as_deref());
+        let outcome = match (named, self.from.as_deref()) {
+            (Some(job), from) if self.job_option.is_some() || looks_like_job(job) => {
+                ensure!(self.revision.is_none(), "a job names its commit: remove --revision");
+                let job = context.parse_job(&context.request(job).await?)?;
+                let base = BaseModel::from_job(job.spec()).with_context(|| {
+                    format!(
+                        "{} names no pretrained model; files that a job identifies only by hash must be copied into \
+                         `assets` by hand",
+                        job.spec().name
+                    )
+                })?;
+                let source = from.map_or(Source::Hub(&Client::from_env), Source::Folder);
+                format!("{}, for job {}", install(&base, source, &assets)?, job.hash())
+            }
+            (name, Some(folder)) => {
+                let name = name.map_or_else(|| folder.display().to_string(), str::to_owned);
+                install(&BaseModel::from_folder(&name, folder)?, Source::Folder(folder), &assets)?
+            }
+            (Some(name), None) => install_by_name(name, self.revision.as_deref(), &assets)?,
+            (None, None) => bail!("name a job or a model, or give --from FOLDER"),
+        };
+        context::audit_command(&context.storage, "model fetch", &outcome).await
     }
-    // The removal fails, as intended, while the folder holds a download that can be resumed.
-    let _ = std::fs::remove_dir(&incoming);
-    let outcome = format!("{}: {} files, for job {}", base.name, missing.len(), job.hash());
-    context::audit_command(&context.storage, "model fetch", &outcome).await?;
-    println!("{} is installed", base.name);
-    Ok(())
 }
 
-/// Fetches one file from the given folder, the Hugging Face cache or the model hub.
-fn fetch_file(
-    base: &BaseModel<'_>,
-    file: &PublicFile,
-    from: Option<&Path>,
-    to: &Path,
-) -> anyhow::Result<()> {
-    let (bytes, sha256) = (file.bytes, file.sha256.as_str());
-    let local_path: Option<PathBuf> = match from {
-        Some(folder) => Some(folder.join(&file.name)),
-        None => base.revision.and_then(|commit| cached_file(base.name, commit, &file.name)),
-    };
-    if let Some(path) = local_path {
-        let source = File::open(&path).with_context(|| format!("{}", path.display()))?;
-        let copied = copy_verified(source, to, (bytes, Some(sha256)));
-        match copied {
-            Err(problem) if from.is_some() => bail!("{} {problem}", path.display()),
-            // The cached file may be corrupt, so fall back to downloading it.
-            Err(_) => {}
-            Ok(()) => return Ok(()),
+impl Download {
+    pub(super) fn run(self) -> anyhow::Result<()> {
+        let out = self.out.display();
+        let is_used = std::fs::read_dir(&self.out).is_ok_and(|mut files| files.next().is_some());
+        ensure!(!is_used, "{out} is not empty: name a new folder");
+        let model = find_on_hub(&self.name, self.revision.as_deref(), &download_folder())?;
+        std::fs::create_dir_all(&self.out).with_context(|| format!("cannot create {out}"))?;
+        for file in list_files(&model.folder)? {
+            let to = self.out.join(&file);
+            if let Some(folder) = to.parent() {
+                std::fs::create_dir_all(folder)?;
+            }
+            std::fs::copy(model.folder.join(&file), &to)
+                .with_context(|| format!("cannot write {}", to.display()))?;
         }
+        let origin = describe_origin(model.licence.as_deref(), model.revision.as_deref());
+        println!("{out} has {}{origin}", self.name);
+        println!("install it at the node with `tributary node model fetch --from FOLDER`");
+        Ok(())
     }
-    let Some(revision) = base.revision.filter(|_| is_model_name(base.name)) else {
-        bail!(
-            "{} is not a model on the hub: supply its files yourself, with --from FOLDER",
-            base.name
-        );
-    };
-    let client = Client::from_env()?;
-    let expected = Some((bytes, sha256));
-    Ok(client
-        .fetch((base.name, revision, &file.name), to, expected, &mut |text| println!("{text}"))?)
+}
+
+/// Downloads a model for which no job has stated hashes yet. A later job finds the files by their hashes.
+fn install_by_name(name: &str, revision: Option<&str>, assets: &Path) -> anyhow::Result<String> {
+    let store = assets.join(INCOMING).join(name.replace('/', "--"));
+    let model = find_on_hub(name, revision, &store)?;
+    let base = BaseModel::from_folder(name, &model.folder)?;
+    let outcome = install(&base, Source::Folder(&model.folder), assets)?;
+    // The model may have come from the cache, and then there is nothing to remove.
+    let _ = std::fs::remove_dir_all(&store);
+    let _ = std::fs::remove_dir(assets.join(INCOMING));
+    let origin = describe_origin(model.licence.as_deref(), model.revision.as_deref());
+    println!("jobs can use {name}{origin}");
+    Ok(outcome + &origin)
+}
+
+fn find_on_hub(name: &str, revision: Option<&str>, store: &Path) -> anyhow::Result<Model> {
+    ensure!(
+        is_model_name(name) && !Path::new(name).is_dir(),
+        "{name:?} is not a model's name on the hub, such as distilbert/distilgpt2. To install a folder, run \
+         `tributary node model fetch --from FOLDER`"
+    );
+    let find = || find((name, revision), store, &|_| Ok(()), &mut |text| println!("{text}"));
+    Ok(tokio::task::block_in_place(find)?)
+}
+
+/// Installs a model's missing files, and returns the outcome for the audit log.
+fn install(base: &BaseModel, source: Source<'_>, assets: &Path) -> anyhow::Result<String> {
+    let missing = base.missing(assets);
+    for file in &missing {
+        let install = || base.install(file, source, assets, &mut |text| println!("{text}"));
+        println!("{}", tokio::task::block_in_place(install)?.display());
+    }
+    println!("{} is installed", base.name);
+    Ok(format!("{}: {} files", base.name, missing.len()))
+}
+
+fn assets_folder(context: &CommandContext) -> PathBuf {
+    context.storage.dir().join("assets")
+}
+
+fn describe_origin(licence: Option<&str>, commit: Option<&str>) -> String {
+    let licence = licence.map(|licence| format!(", licence {licence}"));
+    licence.into_iter().chain(commit.map(|commit| format!(", commit {commit}"))).collect()
+}
+
+/// Whether an argument has the form of a job's hash, a prefix of it, or a job's identifier, which ends in hex digits.
+fn looks_like_job(argument: &str) -> bool {
+    let digits = argument.rsplit('-').next().unwrap_or_default();
+    !argument.contains('/')
+        && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+        && (digits == argument || digits.len() >= MIN_HASH_PREFIX)
 }

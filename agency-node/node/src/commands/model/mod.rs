@@ -30,20 +30,16 @@ pub enum Model {
         #[arg(long, default_value = "model.safetensors")]
         out: PathBuf,
     },
-    /// Fetch the pretrained model that a job needs: from a folder, the local Hugging Face cache, or the model hub (set
-    /// HF_ENDPOINT to use a mirror).
+    /// Install a pretrained model, named by a job or by its name on the hub: from a folder, the local Hugging Face
+    /// cache, or the model hub (set HF_ENDPOINT to use a mirror).
     ///
-    /// Every file is checked against the length and SHA-256 that the job gives for it. The daemon itself downloads
-    /// nothing and never connects to the model hub.
-    Fetch {
-        #[command(flatten)]
-        dir: DataDirArg,
-        #[command(flatten)]
-        job: JobArgument,
-        /// A folder with the model's files, for example on removable media.
-        #[arg(long, value_name = "FOLDER")]
-        from: Option<PathBuf>,
-    },
+    /// A job uses only files with the SHA-256 that it states, however they were installed. With `fetch_bases = true` in
+    /// the policy, the daemon fetches the model of each approved job by itself.
+    Fetch(base::Fetch),
+    /// Copy a pretrained model from the hub into a folder, for `model fetch --from` at a node that cannot reach the hub.
+    ///
+    /// This command needs no node on its machine.
+    Download(base::Download),
     /// Run a job's model on synthetic records, and report memory use, seconds per round, and how much a gradient
     /// differs from the one that the CPU computes in full precision.
     ///
@@ -73,9 +69,8 @@ impl Model {
             Self::Export { dir, job, out } => {
                 export::export(&dir.open()?, job.as_str(), &out).await
             }
-            Self::Fetch { dir, job, from } => {
-                base::fetch(&dir, job.as_str(), from.as_deref()).await
-            }
+            Self::Fetch(fetch) => fetch.run().await,
+            Self::Download(download) => download.run(),
             Self::Try { dir, job, options } => trial::run(&dir, job.as_str(), &options).await,
             Self::Forget { dir, job } => export::forget(&dir.open()?, job.as_str()).await,
         }
