@@ -4,6 +4,7 @@
 //! This crate only parses a command line and hands it to the simulator, the aggregator or the node.
 
 mod aliases;
+mod events;
 mod help;
 mod parse;
 mod questions;
@@ -21,19 +22,22 @@ pub use self::tree::command;
 
 /// Runs the program that the first argument names, or `default` if that is no program's name.
 pub fn run(default: Program, mut arguments: Vec<OsString>) -> ExitCode {
+    if let Some(code) = events::enter(&arguments) {
+        return code;
+    }
     let program = default.select(&mut arguments);
     if program == Program::Tributary
         && let Some(failure) = tributary_daemon::installed::enter(&arguments, command)
     {
         return failure;
     }
-    match parse(program, &arguments).unwrap_or_else(|error| error.exit()) {
+    match parse(program, &arguments).unwrap_or_else(|error| events::exit_with_usage(&error)) {
         Invocation::Simulator(task) => tributary_simulator::program::run(*task),
         Invocation::LocalQuestion(question, files) => match question.to_local() {
             Some(question) => tributary_simulator::program::answer(question, &files),
-            None => {
-                command().error(ErrorKind::ArgumentConflict, "--job is for real agencies").exit()
-            }
+            None => events::exit_with_usage(
+                &command().error(ErrorKind::ArgumentConflict, "--job is for real agencies"),
+            ),
         },
         Invocation::LocalEvaluation(evaluate, files) => {
             tributary_simulator::program::evaluate(&evaluate.args, &files)

@@ -1,10 +1,11 @@
-//! Process and terminal helpers for command-line programs: error formatting, memory, the user's operating system
+//! Process and terminal helpers for command-line programs: error formatting, JSON events, memory, the user's operating system
 //! account, shell quoting, prompts and the browser.
 //!
 //! This crate must not depend on an async runtime, networking, or any workspace crate except `tributary-files`.
 
 mod account;
 pub mod browser;
+pub mod events;
 mod exit;
 mod memory;
 pub mod prompt;

@@ -2,6 +2,7 @@
 //!
 //! This crate is independent of any particular file. Each type validates its own value ranges.
 
+pub mod edit;
 pub mod nearest;
 pub mod reference;
 mod schema_check;

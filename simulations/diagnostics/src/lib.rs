@@ -7,3 +7,4 @@ pub mod calibration;
 pub mod effects;
 pub mod parameters;
 pub mod personal;
+pub mod shortfall;

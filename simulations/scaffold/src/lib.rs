@@ -21,8 +21,10 @@ use tributary_drafting::{Ask, Decision, DraftedJob, JobOptions, Task, Topic, is_
 use tributary_federation::error::{SimulationError, make_folder, write_file};
 use tributary_federation::tables::user_tables::{NumberColumns, TableFormat, with_options};
 use tributary_hub_client::is_encoder;
+use tributary_process::events;
 use tributary_process::shell::quoted;
 use tributary_scenario_loader::scenario::Scenario;
+use tributary_settings::edit;
 use tributary_value::terminal::printable;
 
 pub use self::options::Options;
@@ -31,6 +33,10 @@ pub use self::split::{Split, scenario_text};
 
 /// The file beside the job that lists the decisions.
 const DECISIONS_FILE: &str = "decisions.json";
+
+/// The top-level keys that `--set` and `--unset` change in the scenario. All others belong to the job.
+const SCENARIO_KEYS: [&str; 8] =
+    ["seed", "partition", "tables", "participation", "faults", "attacks", "defence", "defense"];
 
 /// Maximum number of notes printed per topic. Warnings and notes on excluded columns are always printed.
 const MAX_NOTES_PER_TOPIC: usize = 10;
@@ -70,10 +76,14 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
     job_options.tuning.is_encoder =
         options.base.as_deref().is_some_and(|base| is_encoder(base).unwrap_or(false));
     let drafted = draft(options, &job_options, ask)?;
+    let is_classifier = options.base.is_some() && is_classifier(&job_options);
+    events::emit("draft", serde_json::json!({ "is_classifier": is_classifier }));
 
     make_folder(&out)?;
-    write_file(&job, drafted.job.as_bytes())?;
     let text = scenario_text(&options.table, &out, drafted.site.as_deref(), &drafted.tables)?;
+    let (job_text, text) =
+        (with_settings(&drafted.job, options, false)?, with_settings(&text, options, true)?);
+    write_file(&job, job_text.as_bytes())?;
     write_file(&scenario, text.as_bytes())?;
     write_file(
         &out.join(DECISIONS_FILE),
@@ -93,6 +103,21 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
         scenario,
         decisions: drafted.decisions,
     })
+}
+
+/// Applies `--set` and `--unset` to the text of the scenario or of the job.
+fn with_settings(
+    text: &str,
+    options: &Options,
+    is_scenario: bool,
+) -> Result<String, SimulationError> {
+    let applies =
+        |key: &str| SCENARIO_KEYS.contains(&key.split('.').next().unwrap_or(key)) == is_scenario;
+    let changed: Vec<_> =
+        options.settings.iter().filter(|one| applies(&one.key)).cloned().collect();
+    let removed: Vec<_> = options.unset.iter().filter(|key| applies(key)).cloned().collect();
+    edit::apply(text, &changed, &removed)
+        .map_err(|error| SimulationError::Settings(error.to_string()))
 }
 
 /// The contents of the drafted files, for any kind of job.

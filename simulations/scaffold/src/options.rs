@@ -6,6 +6,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_arguments::{SharedOption as _, parse_epsilon};
 use tributary_drafting::{EpsilonTarget, FAMILIES, JobOptions, Kind, TuningOptions};
 use tributary_federation::tables::user_tables::TableFormat;
+use tributary_settings::edit::Setting;
 
 /// The options of `tributary new`.
 #[derive(Debug, Clone, clap::Args)]
@@ -87,6 +88,13 @@ pub struct Options {
     /// The model family [default: trees].
     #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
     pub family: Option<String>,
+    /// Change a setting of the job or the scenario, as in `--set training.rounds=25` or `--set partition.agencies=8`.
+    /// VALUE is TOML or plain text. Repeatable.
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    pub settings: Vec<Setting>,
+    /// Remove a setting or a section of the job or the scenario. Repeatable.
+    #[arg(long, value_name = "KEY")]
+    pub unset: Vec<String>,
     /// Folder for job.toml, scenario.toml and decisions.json [default: tributary-NAME in the current folder, where NAME
     /// is derived from the table's file name].
     #[arg(long, value_name = "DIR")]

@@ -32,16 +32,22 @@ enum Event<'a> {
     /// A short description of the command's current activity.
     Doing { text: &'a str },
     /// The number of certified rounds (`round`) and planned rounds (`of`), the number of agencies in the last round,
-    /// and the cumulative epsilon.
+    /// the cumulative epsilon, and the newest loss on the test table.
     Round {
         round: u32,
         of: u32,
         agencies: usize,
         #[serde(skip_serializing_if = "Option::is_none")]
         epsilon: Option<f64>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        loss: Option<f64>,
     },
-    /// All results have been written to the folder `out`.
-    End { out: &'a str },
+    /// All results have been written to the folder `out`. After training, `loss` is the released model's.
+    End {
+        out: &'a str,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        loss: Option<f64>,
+    },
 }
 
 impl Event<'_> {
@@ -80,7 +86,12 @@ impl ProgressFormat {
 
     /// Reports that all results are in `out`.
     pub fn end(self, out: &Path) {
-        self.emit(&Event::End { out: &out.to_string_lossy() });
+        self.end_with_loss(out, None);
+    }
+
+    /// Reports that all results are in `out`, and the test loss of their model.
+    pub fn end_with_loss(self, out: &Path, loss: Option<f64>) {
+        self.emit(&Event::End { out: &out.to_string_lossy(), loss });
     }
 
     fn begin(self, rounds: Option<u32>, template: &str) -> Progress {
@@ -113,18 +124,25 @@ impl Progress {
         self.bar.set_message(text);
     }
 
+    /// Returns whether a terminal or another program receives the progress.
+    pub fn is_shown(&self) -> bool {
+        self.format == ProgressFormat::Json || !self.bar.is_hidden()
+    }
+
     /// Skips `done` restored rounds without counting them in the time estimate.
     pub fn resume_at(&self, done: u32) {
         self.bar.set_position(u64::from(done));
         self.bar.reset_eta();
     }
 
-    /// Reports `done` certified rounds, the number of agencies in the latest one, and the job's cumulative epsilon.
-    pub fn round(&self, done: u32, agencies: usize, epsilon: Option<f64>) {
-        self.format.emit(&Event::Round { round: done, of: self.rounds, agencies, epsilon });
+    /// Reports `done` certified rounds, the number of agencies in the latest one, the job's cumulative epsilon and
+    /// the newest test loss.
+    pub fn round(&self, done: u32, agencies: usize, epsilon: Option<f64>, loss: Option<f64>) {
+        self.format.emit(&Event::Round { round: done, of: self.rounds, agencies, epsilon, loss });
         let spent = epsilon.map(|epsilon| format!(", epsilon {epsilon:.2}")).unwrap_or_default();
         self.bar.set_position(u64::from(done));
-        self.bar.set_message(format!("{agencies} agencies{spent}"));
+        let loss = loss.map(|loss| format!(", loss {loss:.3}")).unwrap_or_default();
+        self.bar.set_message(format!("{agencies} agencies{spent}{loss}"));
     }
 
     /// Removes the bar from the terminal.
@@ -139,14 +157,14 @@ mod tests {
 
     #[test]
     fn progress_events_serialise_as_json_lines() {
-        let round = |epsilon| Event::Round { round: 7, of: 60, agencies: 50, epsilon }.line();
+        let round = |epsilon| Event::Round { round: 7, of: 60, agencies: 50, epsilon, loss: None }.line();
         let line = r#"{"event":"round","round":7,"of":60,"agencies":50,"epsilon":0.41}"#;
         assert_eq!(round(Some(0.41)), line);
         assert_eq!(round(None), r#"{"event":"round","round":7,"of":60,"agencies":50}"#);
         let text = "\"a\"\nb";
         assert_eq!(Event::Doing { text }.line(), r#"{"event":"doing","text":"\"a\"\nb"}"#);
         let out = "target/toy";
-        assert_eq!(Event::End { out }.line(), r#"{"event":"end","out":"target/toy"}"#);
+        assert_eq!(Event::End { out, loss: None }.line(), r#"{"event":"end","out":"target/toy"}"#);
     }
 
     #[test]

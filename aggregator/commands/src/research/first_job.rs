@@ -1,17 +1,19 @@
 //! The `tributary job new` command. It fetches the dataset cards, project and study from which [`drafting`] generates
 //! a job file.
 
+use anyhow::Context as _;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_arguments::{SharedOption as _, parse_epsilon};
 use tributary_control_plane::planning::drafting::{self, DraftRequest, Evaluations, Scope};
 use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::studies::StudyStatus;
 use tributary_drafting::{EpsilonTarget, FAMILIES, Kind};
+use tributary_job::JobSpec;
+use tributary_settings::edit::{self, Setting};
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
 
 use super::agencies::AgencyArgs;
-use super::job_settings::{self, Setting};
 use crate::client::Client;
 
 /// The options that describe the prediction task.
@@ -101,6 +103,32 @@ pub struct TuningOptions {
     pub context: Option<u32>,
 }
 
+/// The options that change single settings of the drafted job file.
+#[derive(Debug, Clone, clap::Args)]
+pub struct Changes {
+    /// Change a setting of the job file, as in `--set training.rounds=25` or `--set name=returns`. VALUE is TOML or
+    /// plain text. May be repeated.
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<Setting>,
+    /// Remove a setting or a section of the job file. May be repeated.
+    #[arg(long, value_name = "KEY")]
+    unset: Vec<String>,
+}
+
+impl Changes {
+    /// Applies the changes to a job file, and checks that the result is a valid job.
+    fn apply(&self, draft: &str) -> anyhow::Result<String> {
+        let text = edit::apply(draft, &self.set, &self.unset)?;
+        // A job that names only its base model is incomplete, and is validated when the base is pinned.
+        let file: toml::Table = toml::from_str(&text)?;
+        let is_unpinned = file.get("model").is_some_and(|model| model.get("family").is_none());
+        if text != draft && !is_unpinned {
+            JobSpec::from_toml(&text).context("with --set the job is not valid")?;
+        }
+        Ok(text)
+    }
+}
+
 impl From<JobOptions> for DraftRequest {
     fn from(options: JobOptions) -> Self {
         let TuningOptions { base, prompt, conversations, context } = options.tuning;
@@ -142,7 +170,7 @@ pub(super) async fn run(
     request: &DraftRequest,
     project: Option<&str>,
     study: Option<&str>,
-    settings: &[Setting],
+    settings: &Changes,
 ) -> anyhow::Result<()> {
     let search_for = |words: &str| CatalogueSearch::Words(Text::clipped(words));
     let mut entries = client.find_datasets(search_for(&request.dataset)).await?;
@@ -175,7 +203,7 @@ pub(super) async fn run(
         tributary_process::prompt::choose(&question.text, &question.choices)
     });
     let (text, notes) = draft.map_err(anyhow::Error::msg)?;
-    let text = job_settings::apply(text, settings)?;
+    let text = settings.apply(&text)?;
     notes.iter().for_each(|note| eprintln!("{note}"));
     let could_evaluate = request.evaluation.is_none() && request.options.duration.is_none();
     if could_evaluate && !text.contains("\n[evaluation]") {

@@ -11,7 +11,6 @@ use tributary_wire::control::JobAction;
 use crate::administration::archive;
 use crate::output;
 use crate::research::first_job::{self, JobOptions};
-use crate::research::job_settings::Setting;
 use crate::research::submit::Submit;
 use crate::research::waiting;
 use crate::target::TargetArgs;
@@ -43,10 +42,9 @@ pub enum JobCommand {
         /// open projects has the dataset, that project is the default.
         #[arg(long)]
         project: Option<String>,
-        /// Change a setting of the job file, as in `--set training.rounds=25` or `--set name=returns`. VALUE is TOML or
-        /// plain text. May be repeated.
-        #[arg(long = "set", value_name = "KEY=VALUE")]
-        settings: Vec<Setting>,
+        /// The changes to the drafted job file.
+        #[command(flatten)]
+        settings: first_job::Changes,
     },
     /// Check a job file and queue it. Prints the job's identifier as the last line.
     ///

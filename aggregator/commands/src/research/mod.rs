@@ -7,7 +7,6 @@ pub(crate) mod evaluate;
 pub(crate) mod fairness;
 pub(crate) mod first_job;
 pub(crate) mod job;
-mod job_settings;
 pub(crate) mod lineage;
 pub(crate) mod model;
 pub(crate) mod project;

@@ -18,6 +18,7 @@ use tributary_training::boosting::BoostedTrees;
 use tributary_training::local::Source;
 use tributary_training::{Evaluation, evaluate};
 
+use crate::shortfall;
 use network::{Recipe, exact_normalisation, fit};
 use tributary_federation::error::SimulationError;
 use tributary_federation::parallel;
@@ -48,6 +49,8 @@ pub struct BaselineResult {
     pub name: &'static str,
     /// Metrics on each test table.
     pub evaluations: Vec<Evaluation>,
+    /// Metrics on each of the [`shortfall::parts`] of the agency's own test table, if it has one.
+    parts: Vec<Evaluation>,
     /// Mean validation loss, by which models are ranked.
     loss: f64,
 }
@@ -65,9 +68,11 @@ pub struct Baselines {
 }
 
 impl Baselines {
-    /// Returns the metrics of an agency's best model on that agency's own test rows, if it has any.
-    pub fn on_own_test(&self, agency: usize) -> Option<Evaluation> {
-        self.silos.get(agency)?.1.first()?.evaluations.get(1).copied()
+    /// Returns the metrics of an agency's best model on that agency's own test rows, if it has any, and on each
+    /// of their [`shortfall::parts`].
+    pub fn on_own_test(&self, agency: usize) -> Option<(Evaluation, &[Evaluation])> {
+        let best = self.silos.get(agency)?.1.first()?;
+        Some((*best.evaluations.get(1)?, &best.parts))
     }
 }
 
@@ -91,7 +96,14 @@ pub fn run(
     let single_agency_groups = all_agencies.iter().map(|index| vec![*index]);
     let groups: Vec<Vec<usize>> =
         [all_agencies.clone()].into_iter().chain(single_agency_groups).collect();
-    let baseline = BaselineTrainer { job, kind, tables, start, candidates: BaselineModels::Best };
+    let baseline = BaselineTrainer {
+        job,
+        kind,
+        tables,
+        start,
+        candidates: BaselineModels::Best,
+        has_own_tests: true,
+    };
     let tests = |group: &[usize]| {
         let own = if let [agency] = group { own_tests.get(*agency) } else { None };
         [&tables.test].into_iter().chain(own.into_iter().flatten()).collect()
@@ -115,11 +127,9 @@ pub fn train(
     tests: &[&Dataset],
     (kind, candidates): (TrainerKind, BaselineModels),
 ) -> Result<Vec<Vec<Evaluation>>, SimulationError> {
-    let ranked_by_group = BaselineTrainer { job, kind, tables, start: None, candidates }.train(
-        groups,
-        |_| tests.to_vec(),
-        &|_, _| {},
-    )?;
+    let ranked_by_group =
+        BaselineTrainer { job, kind, tables, start: None, candidates, has_own_tests: false }
+            .train(groups, |_| tests.to_vec(), &|_, _| {})?;
     let best = |all: RankedBaselines| all.into_iter().next().map(|best| best.evaluations);
     Ok(ranked_by_group.into_iter().filter_map(best).collect())
 }
@@ -138,8 +148,14 @@ pub fn train_cyclic(
     kind: TrainerKind,
 ) -> Result<Vec<Evaluation>, SimulationError> {
     let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
-    let baseline =
-        BaselineTrainer { job, kind, tables, start: None, candidates: BaselineModels::SameNetwork };
+    let baseline = BaselineTrainer {
+        job,
+        kind,
+        tables,
+        start: None,
+        candidates: BaselineModels::SameNetwork,
+        has_own_tests: false,
+    };
     Ok(baseline
         .train_network(&all_agencies, &baseline.split_rows(&all_agencies)?, tests, true)?
         .evaluations)
@@ -175,6 +191,8 @@ struct BaselineTrainer<'a> {
     /// The network's initial parameters, unless they are drawn from the job's seed.
     start: Option<&'a [f32]>,
     candidates: BaselineModels,
+    /// Whether a group's second test table is the agency's own.
+    has_own_tests: bool,
 }
 
 impl BaselineTrainer<'_> {
@@ -209,6 +227,12 @@ impl BaselineTrainer<'_> {
         Ok(results)
     }
 
+    /// Returns the parts of the agency's own test table, each with that table.
+    fn own_parts<'t>(&self, tests: &[&'t Dataset]) -> Vec<(&'t Dataset, Vec<u32>)> {
+        let Some(&own) = tests.get(1).filter(|_| self.has_own_tests) else { return Vec::new() };
+        shortfall::parts(own).into_iter().map(|rows| (own, rows)).collect()
+    }
+
     fn data(&self, agencies: &[usize]) -> Vec<&Dataset> {
         agencies.iter().map(|index| &self.tables.silos[*index].1).collect()
     }
@@ -241,12 +265,16 @@ impl BaselineTrainer<'_> {
         let initial = self.start.map_or_else(from_seed, <[f32]>::to_vec);
         let recipe = Recipe::for_job(self.job, self.candidates);
         let (best, loss) = fit(trainer.as_mut(), (&data, splits), &norm, initial, recipe, cyclic)?;
+        let parts = self.own_parts(tests).into_iter();
+        let parts = parts.map(|(test, rows)| evaluate(trainer.as_mut(), &best, test, &rows, &norm));
+        let parts = parts.collect::<Result<_, _>>()?;
         let evaluations = tests
             .iter()
             .map(|test| evaluate(trainer.as_mut(), &best, test, &all_rows(test), &norm));
         Ok(BaselineResult {
             name: display_name(model),
             evaluations: evaluations.collect::<Result<_, _>>()?,
+            parts,
             loss,
         })
     }
@@ -276,7 +304,9 @@ impl BaselineTrainer<'_> {
         let task = (&self.job.data, self.job.model.family().intervals());
         let model = BoostedTrees::fit(task, &training_sources, &validation, seed)?;
         let evaluations = tests.iter().map(|test| model.evaluate(test, &all_rows(test))).collect();
-        Some(BaselineResult { name: "boosted trees", evaluations, loss: model.loss() })
+        let parts = self.own_parts(tests).into_iter();
+        let parts = parts.map(|(test, rows)| model.evaluate(test, &rows)).collect();
+        Some(BaselineResult { name: "boosted trees", evaluations, parts, loss: model.loss() })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Evaluates the learning curve of a fine-tuned model in the background during training. The evaluation uses idle
+//! Evaluates the learning curve in the background during training, which gives the progress display a loss and uses idle
 //! cores. Some cores are idle at the end of each round, and some are always idle if there are more cores than agencies.
 //!
 //! Background results need not be trusted. Each result is cached under the hash of its parameters, and is used only if
@@ -28,14 +28,22 @@ pub struct BackgroundEvaluator {
     /// The round under evaluation, with the number of test records evaluated so far and the total number of test
     /// records.
     progress: Receiver<(u32, usize, usize)>,
+    /// The losses of the evaluated states, and the newest one that was received.
+    losses: Receiver<f64>,
+    loss: Option<f64>,
     thread: JoinHandle<(Dataset, Option<ModelEvaluator>)>,
 }
 
 impl BackgroundEvaluator {
-    /// Starts the thread if the job has a base model; other models are quick to evaluate. Returns `None` on a CUDA
-    /// device, which may lack memory for a second copy of the base.
-    pub fn begin(kind: TrainerKind, job: &JobSpec, tables: (Dataset, Assets)) -> Option<Self> {
-        (has_base(&job.model) && !trainers::uses_cuda())
+    /// Starts the thread if the job has a base model, which is slow to evaluate, or if the loss is shown. Returns
+    /// `None` on a CUDA device, which may lack memory for a second copy of the model.
+    pub fn begin(
+        kind: TrainerKind,
+        job: &JobSpec,
+        tables: (Dataset, Assets),
+        shows_loss: bool,
+    ) -> Option<Self> {
+        ((shows_loss || has_base(&job.model)) && !trainers::uses_cuda())
             .then(|| Self::spawn(kind, job, tables))
             .flatten()
     }
@@ -47,6 +55,7 @@ impl BackgroundEvaluator {
         let (states, queued_states) =
             mpsc::sync_channel::<(u32, Vec<f32>, Normalisation)>(queue_capacity);
         let ((sender, progress), owned_job) = (mpsc::channel(), job.clone());
+        let (loss_sender, losses) = mpsc::channel();
         let work = move || {
             let Ok(mut model_evaluator) = ModelEvaluator::new(kind, &owned_job, &assets) else {
                 return (test, None);
@@ -54,12 +63,16 @@ impl BackgroundEvaluator {
             for (round, parameters, norm) in queued_states {
                 let report = |records| sender.send((round, records, test.len())).is_ok();
                 // The receiver is dropped if the run fails.
-                if !report(0)
-                    || model_evaluator
-                        .measure(&test, (&parameters, &norm), &mut |n| _ = report(n))
-                        .is_err()
-                {
+                if !report(0) {
                     break;
+                }
+                let model = (&parameters[..], &norm);
+                let Ok(measured) = model_evaluator.measure(&test, model, &mut |n| _ = report(n))
+                else {
+                    break;
+                };
+                if let Some(loss) = measured.log_loss.filter(|loss| loss.is_finite()) {
+                    _ = loss_sender.send(loss);
                 }
             }
             (test, Some(model_evaluator))
@@ -70,6 +83,8 @@ impl BackgroundEvaluator {
             last_round: None,
             states,
             progress,
+            losses,
+            loss: None,
             thread,
         })
     }
@@ -87,6 +102,12 @@ impl BackgroundEvaluator {
                 state.normalisation.clone(),
             ));
         }
+    }
+
+    /// Returns the test loss of the newest state that has been evaluated.
+    pub fn loss(&mut self) -> Option<f64> {
+        self.loss = self.losses.try_iter().last().or(self.loss);
+        self.loss
     }
 
     /// Finishes the queued evaluations on all cores. Returns the test table, and the evaluator with its cached results
@@ -136,7 +157,7 @@ mod tests {
                 Setup { job, data: &data, declared: &declared, trainer, seed: 1, conditions };
             let tables = || (data.load(&[], &job.data).unwrap().test, data.assets());
             assert!(
-                BackgroundEvaluator::begin(trainer, job, tables()).is_none(),
+                BackgroundEvaluator::begin(trainer, job, tables(), false).is_none(),
                 "a job without a base model needs no background evaluation"
             );
             let [mut evaluator, mut mismatched_evaluator] =

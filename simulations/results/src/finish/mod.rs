@@ -4,6 +4,7 @@
 
 mod background;
 mod curve;
+mod harm;
 mod model_evaluator;
 mod remarks;
 mod replay_evaluator;

@@ -4,10 +4,11 @@
 
 use tributary_data::language::masking::fingerprint;
 use tributary_data::{Assets, Dataset};
+use tributary_diagnostics::shortfall;
 use tributary_job::family::{Encoder, Graph};
 use tributary_job::spec::ModelSpec;
 use tributary_job::{JobSpec, Normalisation};
-use tributary_training::scoring::evaluation::{CHUNK, evaluate_in_parts, predict};
+use tributary_training::scoring::evaluation::{CHUNK, evaluate, evaluate_in_parts, predict};
 use tributary_training::trainer::WINDOW_BATCH_SIZE;
 use tributary_training::{Evaluation, Trainer};
 
@@ -86,6 +87,17 @@ impl ModelEvaluator {
             predictions.extend(predict(self.trainer.as_mut(), parameters, table, part, norm)?);
         }
         Ok(predictions)
+    }
+
+    /// Evaluates a model on each of the [`shortfall::parts`] of a table.
+    pub(super) fn measure_parts(
+        &mut self,
+        table: &Dataset,
+        (parameters, norm): Model<'_>,
+    ) -> Result<Vec<Evaluation>, SimulationError> {
+        let measure =
+            |rows: Vec<u32>| Ok(evaluate(self.trainer.as_mut(), parameters, table, &rows, norm)?);
+        shortfall::parts(table).into_iter().map(measure).collect()
     }
 
     /// Evaluates a model on any table, without caching. The result does not depend on the thread count.

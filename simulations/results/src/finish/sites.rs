@@ -12,6 +12,7 @@ use tributary_scenario_loader::scenario::DataSource;
 use tributary_training::Evaluation;
 
 use super::FinishTask;
+use super::harm::Reference;
 use super::model_evaluator::ModelEvaluator;
 use crate::summary::Summary;
 use crate::summary::sites::{Site, Sites};
@@ -46,12 +47,23 @@ pub(super) fn measure(
             let means = found.into_iter().flat_map(|calibration| calibration.means);
             mean = means.max_by(|a, b| a.overall.gap().total_cmp(&b.overall.gap()));
         }
-        let alone = baselines.on_own_test(index);
+        let own = baselines.on_own_test(index);
+        let reference = match own {
+            Some((alone, parts)) => Reference::from_model(&spec.data, &alone, parts),
+            None => Reference::from_guessing(&spec.data, &shared),
+        };
+        let mut is_harmed = false;
+        if let Some(reference) = reference.filter(|found| found.is_far_above(&spec.data, &shared)) {
+            let parts = trainers::with_all_cores(|| evaluator.measure_parts(test, model))?;
+            is_harmed = reference.is_surely_above(&spec.data, &parts, spec.agencies.len());
+        }
+        let alone = own.map(|(alone, _)| alone);
         agencies.push(Site {
             agency: agency.clone(),
             test_records: test.len() as u64,
             shared: metric(&spec.data, &shared),
             alone: alone.and_then(|alone| metric(&spec.data, &alone)),
+            is_harmed,
             mean,
         });
         shared_scores.push(shared);
@@ -87,7 +99,8 @@ fn within(data: &DataSpec, scores: &[Evaluation]) -> Option<f64> {
     Some(sum / weight).filter(|mean: &f64| mean.is_finite())
 }
 
-/// Returns a warning if the model is no better than guessing within the agencies, or its mean is off at some of them.
+/// Returns a warning if the model is no better than guessing within the agencies, harms some of them, or its mean is off
+/// at some of them.
 pub(super) fn warning(task: &FinishTask<'_>, summary: &Summary) -> Option<String> {
     let within = summary.sites.as_ref()?.shared.filter(|_| summary.only_tells_sites_apart());
     let no_better = within.map(|within| {
@@ -97,6 +110,21 @@ pub(super) fn warning(task: &FinishTask<'_>, summary: &Summary) -> Option<String
             summary.metric_name(),
             summary.quality()
         )
+    });
+    let scores = |site: &&Site| {
+        let reference = site
+            .alone
+            .map_or("worse than guessing".into(), |alone| format!("against {alone:.3} alone"));
+        Some(format!(
+            "{} ({} {:.3}, {reference})",
+            site.agency,
+            summary.metric_name(),
+            site.shared?
+        ))
+    };
+    let harmed = summary.harmed_sites();
+    let harms = (!harmed.is_empty()).then(|| {
+        format!("the shared model harms {}", join_truncated(harmed.iter().filter_map(scores), ", "))
     });
     let describe = |site: &&Site| {
         let [predicted, observed] = summary.site_means(site)?;
@@ -114,7 +142,7 @@ pub(super) fn warning(task: &FinishTask<'_>, summary: &Summary) -> Option<String
             join_truncated(sites.iter().filter_map(describe), ", ")
         )
     });
-    let findings: Vec<String> = no_better.into_iter().chain(is_off).collect();
+    let findings: Vec<String> = no_better.into_iter().chain(harms).chain(is_off).collect();
     (!findings.is_empty()).then(|| findings.join("; ") + &remedy(task))
 }
 
@@ -127,7 +155,7 @@ fn remedy(task: &FinishTask<'_>) -> String {
             if features.iter().any(|feature| feature.name().eq_ignore_ascii_case(column)) {
                 return String::new();
             }
-            format!(". To let the model tell the agencies' levels apart, make the site a feature: draft the job with --keep {column:?}")
+            format!(". To let the model tell the agencies apart, make the site a feature: draft the job with --keep {column:?}")
         }
         _ => ". Unless the site is a feature already, add a column with each agency's name, and make it one".to_owned(),
     }

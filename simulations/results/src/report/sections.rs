@@ -78,10 +78,10 @@ pub fn figures(summary: &Summary) -> Markup {
 /// Renders the warnings and notes.
 pub fn remarks(summary: &Summary) -> Markup {
     html! {
-        @for (number, remark) in summary.remarks.iter().enumerate() {
-            p.banner { (if number < summary.warning_count() { "Warning: " } else { "Note: " }) (remark) }
+        @for finding in summary.findings() {
+            p.banner { (if finding.is_warning { "Warning: " } else { "Note: " }) (finding.text) }
         }
-        @for warning in summary.warnings.iter().chain(&summary.table_warnings) {
+        @for warning in &summary.table_warnings {
             p.banner { "Warning: " (warning) }
         }
         @if let Some(account) = &summary.row_account { p.note { (account.summary()) } }

@@ -3,6 +3,8 @@
 /// Formats `12345` as `12,345`.
 pub use tributary_value::number::format_thousands;
 
+use tributary_federation::error::join_truncated;
+
 use crate::summary::Summary;
 use crate::summary::sites::Verdict;
 use crate::summary::trend::Convergence;
@@ -33,8 +35,18 @@ const NOT_BETTER: &str = "In this run it does not beat the best single-agency mo
 /// absolute value of the baseline's loss.
 const LOSS_TOLERANCE: f64 = 0.01;
 
-/// Returns the report's headline, which states the privacy guarantee and how the model compares with the baselines.
+/// Returns the headline of a run, which states the privacy guarantee, how the model compares with the baselines, and
+/// which agencies it harms.
 pub fn headline(summary: &Summary) -> String {
+    let harmed = summary.harmed_sites();
+    if harmed.is_empty() {
+        return overall_outcome(summary);
+    }
+    let names = join_truncated(harmed.iter().map(|site| site.agency.as_str()), ", ");
+    format!("{} The shared model harms {names}.", overall_outcome(summary))
+}
+
+fn overall_outcome(summary: &Summary) -> String {
     let (n, private) = (summary.agencies.len(), summary.epsilon.is_some());
     let privacy_phrase = if private {
         format!("with a privacy guarantee for every {}", privacy_unit(summary))
@@ -247,6 +259,7 @@ mod tests {
                 test_records: 300,
                 shared: Some(shared),
                 alone: Some(0.67),
+                is_harmed: false,
                 mean: None,
             };
             let agencies = ["a", "b", "c"].into_iter().zip(shared).map(site).collect();

@@ -12,8 +12,8 @@ use super::Summary;
 /// A difference in the primary metric below this would be printed as 0.000.
 const MIN_GAIN: f64 = 0.000_5;
 
-/// One in this many runs may warn by chance that an agency's mean prediction is off.
-const FALSE_ALARM_DIVISOR: u32 = 50;
+/// One in this many runs may warn by chance that an agency's mean prediction is off, or that it is harmed.
+pub(crate) const FALSE_ALARM_DIVISOR: u32 = 50;
 
 /// The results on the agencies' own test rows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -39,6 +39,10 @@ pub struct Site {
     pub shared: Option<f64>,
     /// The primary metric of the model that the agency trains alone, without privacy.
     pub alone: Option<f64>,
+    /// Whether the shared model is worse than the agency's own, or without that than guessing, by a margin that matters
+    /// and that chance does not explain.
+    #[serde(default)]
+    pub is_harmed: bool,
     /// The shared model's mean prediction and the observed mean, for the outcome in which they differ most.
     pub mean: Option<Mean>,
 }
@@ -74,6 +78,15 @@ impl Summary {
             better: gains.iter().filter(|gain| **gain >= MIN_GAIN).count(),
             worse: gains.iter().filter(|gain| **gain <= -MIN_GAIN).count(),
         })
+    }
+
+    /// Returns the agencies that the shared model harms, the worst affected first.
+    pub fn harmed_sites(&self) -> Vec<&Site> {
+        let mut sites: Vec<&Site> =
+            self.site_results().iter().filter(|site| site.is_harmed).collect();
+        let gain = |site: &Site| self.site_gain(site).or(site.shared).unwrap_or_default();
+        sites.sort_by(|a, b| gain(a).total_cmp(&gain(b)));
+        sites
     }
 
     /// Formats an agency's mean prediction and observed mean, in this order.

@@ -67,6 +67,8 @@ fn options(table: &Path, target: &str) -> Options {
         family: Some("mlp".to_owned()),
         out: Some(table.with_file_name("new")),
         replace: false,
+        settings: Vec::new(),
+        unset: Vec::new(),
         tables: TableFormat::default(),
     }
 }

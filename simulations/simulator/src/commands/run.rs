@@ -1,5 +1,6 @@
 //! `tributary run`: loads a scenario, simulates it, and writes its report.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -93,14 +94,18 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let bar = progress_format.rounds(plan.rounds);
     bar.resume_at(restored_rounds);
     let epsilon_by_round = planned_epsilon_by_round(&plan)?;
+    let loss = Cell::new(None);
     let mut observe = |round: &RoundEntry| {
         let epsilon = epsilon_by_round.get(round.round as usize).copied();
-        bar.round(round.round + 1, round.survivors.len(), epsilon);
+        bar.round(round.round + 1, round.survivors.len(), epsilon, loss.get());
     };
     let mut on_status = |text: &str| bar.set_message(text.to_owned());
-    let mut background = BackgroundEvaluator::begin(trainer, &scenario.job, (test, data.assets()));
+    let mut background = BackgroundEvaluator::begin(trainer, &scenario.job, (test, data.assets()), bar.is_shown());
     let mut on_state = |plan: &Plan, state: &ModelState| {
-        background.iter_mut().for_each(|background| background.submit(plan, state))
+        if let Some(background) = &mut background {
+            background.submit(plan, state);
+            loss.set(background.loss());
+        }
     };
     let outcome =
         rounds::run_resumable(&setup, &mut saved, &mut observe, &mut on_status, &mut on_state)?;
@@ -132,7 +137,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
     folder.publish()?;
     saved.remove_files();
     spinner.finish_and_clear();
-    progress_format.end(out);
+    progress_format.end_with_loss(out, Some(summary.test_log_loss));
     print_summary(&summary, out);
     Ok(())
 }

@@ -299,6 +299,7 @@ async fn interruptible<T>(
     wait: &QueryWait,
     work: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
+    tributary_process::events::emit("job", serde_json::json!({ "id": job }));
     tokio::select! {
         done = work => done,
         Ok(()) = tokio::signal::ctrl_c() => {

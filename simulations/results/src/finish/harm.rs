@@ -1,0 +1,83 @@
+//! Decides whether the shared model harms an agency: whether, on that agency's test rows, it is clearly worse than the
+//! agency's own model or, if none was trained, than guessing.
+
+use tributary_diagnostics::shortfall;
+use tributary_job::spec::{DataSpec, LabelValues};
+use tributary_training::Evaluation;
+
+use crate::summary::sites::FALSE_ALARM_DIVISOR;
+
+/// The smallest shortfall that counts as harm: in AUC, concordance, accuracy or the share of explained variation, and
+/// for a squared error as a share of the reference's.
+const MIN_SHORTFALL: f64 = 0.05;
+
+/// The scores that the shared model is compared with. Higher scores are better.
+pub(super) struct Reference {
+    /// The score on all test rows of the agency.
+    whole: f64,
+    /// The score on each of the [`shortfall::parts`]; `None` if it is `whole` on every part.
+    parts: Option<Vec<Option<f64>>>,
+}
+
+impl Reference {
+    /// The scores of the agency's own model.
+    pub(super) fn from_model(
+        data: &DataSpec,
+        whole: &Evaluation,
+        parts: &[Evaluation],
+    ) -> Option<Self> {
+        let parts = parts.iter().map(|part| score(data, part)).collect();
+        Some(Self { whole: score(data, whole)?, parts: Some(parts) })
+    }
+
+    /// The score of guessing, which for a number or a count is to predict the agency's mean. A model without a label
+    /// has none.
+    pub(super) fn from_guessing(data: &DataSpec, shared: &Evaluation) -> Option<Self> {
+        let whole = match data.label.values {
+            _ if data.is_language_model() || data.targets_are_features() => return None,
+            LabelValues::Binary { .. } => 0.5,
+            LabelValues::Number { .. } | LabelValues::Count { .. } => -shared.errors?.constant_loss,
+            _ => 1.0 / data.output_width() as f64,
+        };
+        Some(Self { whole, parts: None })
+    }
+
+    /// Whether the shared model's shortfall on all test rows is large enough to matter.
+    pub(super) fn is_far_above(&self, data: &DataSpec, shared: &Evaluation) -> bool {
+        let scale = match shared.errors {
+            _ if data.targets_are_features() => self.whole.abs(),
+            Some(errors) if data.label.is_number() => errors.constant_loss,
+            _ => 1.0,
+        };
+        score(data, shared).is_some_and(|score| self.whole - score > MIN_SHORTFALL * scale)
+    }
+
+    /// Whether chance does not explain the shortfall on the parts, given that so many agencies are tested.
+    pub(super) fn is_surely_above(
+        &self,
+        data: &DataSpec,
+        shared_parts: &[Evaluation],
+        agencies: usize,
+    ) -> bool {
+        let on_part = |(index, shared): (usize, &Evaluation)| {
+            let reference = match &self.parts {
+                Some(parts) => (*parts.get(index)?)?,
+                None => self.whole,
+            };
+            Some(reference - score(data, shared)?)
+        };
+        let shortfalls: Vec<f64> = shared_parts.iter().enumerate().filter_map(on_part).collect();
+        shortfall::p_value(&shortfalls) * agencies as f64 * f64::from(FALSE_ALARM_DIVISOR) <= 1.0
+    }
+}
+
+/// Returns the primary metric or, for numeric predictions, the negated loss. That ranks models as the share of explained
+/// variation does, and is also defined on a few rows.
+fn score(data: &DataSpec, evaluation: &Evaluation) -> Option<f64> {
+    let value = match data.label.values {
+        _ if data.has_numeric_predictions() => evaluation.log_loss.map(|loss| -loss),
+        LabelValues::Binary { .. } => evaluation.auc,
+        _ => evaluation.accuracy,
+    };
+    value.filter(|value| value.is_finite())
+}

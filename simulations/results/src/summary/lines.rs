@@ -1,0 +1,149 @@
+//! The summary of a run in words, which the terminal and the Python package show. The lines that explain a warning
+//! appear only with that warning; the report always has them.
+
+use serde::Serialize;
+use tributary_job::evaluation::Calibration;
+use tributary_model_files::card::calibration;
+use tributary_value::terminal::printable;
+
+use super::{Summary, site_table};
+
+/// A warning or a note about the results of a run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding<'a> {
+    /// Whether the model may be unfit for use.
+    pub is_warning: bool,
+    /// What the finding is about.
+    pub topic: Topic,
+    /// The finding and its remedy.
+    pub text: &'a str,
+}
+
+/// The subject of a [`Finding`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Topic {
+    /// The calibration on the test table.
+    Calibration,
+    /// Single agencies, rows, or the bias of clipping.
+    Results,
+    /// The job's settings.
+    Training,
+}
+
+impl Summary {
+    /// Returns the main results, each line beginning with its label.
+    pub fn lines(&self) -> Vec<String> {
+        let mut lines = self.quality_lines();
+        lines.extend(site_table::lines(self));
+        lines.extend(self.backdoor_success.map(|share| {
+            format!(
+                "backdoor   {share:.4} of the records with the trigger get the attacker's target label"
+            )
+        }));
+        lines.extend(self.canaries.iter().map(|found| format!("canaries   {}", found.describe())));
+        lines.extend(self.row_account.iter().map(|rows| format!("data       {}", rows.summary())));
+        lines.extend(self.privacy_lines());
+        if let Some(released) = &self.released {
+            let which = if released.best { "best" } else { "last" };
+            let trained = released.trained;
+            lines.push(format!("released   the {which} model, after {trained} training rounds"));
+            if released.stopped_early {
+                lines.push(format!(
+                    "           stopped early: {} no longer improved",
+                    released.metric
+                ));
+            }
+        }
+        if let Some(fairness) = &self.fairness {
+            lines.push(format!("groups     {}", fairness.verdict_sentence()));
+            lines.extend(fairness.lines().iter().map(|line| format!("           {line}")));
+        }
+        lines
+    }
+
+    /// Returns the warnings about the results, and then the notes.
+    pub fn findings(&self) -> Vec<Finding<'_>> {
+        let warnings = self.warnings.iter().map(|text| Finding {
+            is_warning: true,
+            topic: Topic::Results,
+            text,
+        });
+        let warning_count = self.warning_count();
+        let remarks = self.remarks.iter().enumerate().map(|(index, text)| {
+            let is_warning = index < warning_count;
+            let topic = if is_warning { Topic::Calibration } else { Topic::Training };
+            Finding { is_warning, topic, text }
+        });
+        warnings.chain(remarks).collect()
+    }
+
+    fn quality_lines(&self) -> Vec<String> {
+        let pooled =
+            |value: Option<f64>| value.map_or_else(String::new, |v| format!(", {v:.4} pooled"));
+        let baseline = self.pooled_quality().map_or_else(String::new, |value| {
+            format!(", {value:.4} on the pooled rows without privacy")
+        });
+        let mut lines = vec![format!(
+            "test {:<5} {:.4} federated{baseline}",
+            self.metric_name(),
+            self.quality()
+        )];
+        lines.extend(self.trees.map(|trees| {
+            format!("           {trees:.4} federated, with boosted trees instead of this model")
+        }));
+        if let Some((name, quality)) = self.best_silo().filter(|_| self.sites.is_none()) {
+            lines.push(format!("           {quality:.4} best single-agency model ({name})"));
+        }
+        let miscalibration = self.calibration.as_ref().filter(|_| self.warning_count() > 0);
+        if let Some(Calibration { kind, loss, means, .. }) = miscalibration {
+            let (pooled_text, name) =
+                (pooled(self.pooled_test_log_loss), calibration::loss_name(*kind));
+            lines.push(format!(
+                "test loss  {:.4} federated{pooled_text}, {:.4} for a constant prediction ({name})",
+                loss.model, loss.constant
+            ));
+            let widest = means.iter().max_by(|a, b| a.overall.gap().total_cmp(&b.overall.gap()));
+            let which = if means.len() > 1 { ", the class with the largest gap" } else { "" };
+            lines.extend(widest.map(|mean| {
+                format!("test mean  {}{which}", printable(&calibration::format_mean(*kind, mean)))
+            }));
+        }
+        if let Some(bits) = &self.bits_per_token {
+            let pooled_text = pooled(bits.pooled);
+            lines.push(format!(
+                "test bits  {:.4} federated{pooled_text}, per token",
+                bits.federated
+            ));
+            // For a pretrained model, the first point of the learning curve measures the base model before tuning.
+            if let [first, .., last] = &self.learning_curve[..] {
+                let [before, after] = [first, last].map(|point| point.test_log_loss.exp());
+                lines.push(format!("perplexity {after:.1}, {before:.1} before training"));
+            }
+        }
+        lines
+    }
+
+    fn privacy_lines(&self) -> Vec<String> {
+        let own =
+            self.epsilon.map(|epsilon| format!("epsilon {epsilon:.3} at delta {:e}", self.delta));
+        let total =
+            self.model_privacy.as_ref().map(|model| format!("all stages: {}", model.all_stages));
+        let mut lines = vec![match total.or(own) {
+            Some(privacy) if self.simulated => {
+                format!(
+                    "privacy    {privacy} in a real federation; simulated noise protects nobody"
+                )
+            }
+            Some(privacy) => format!("privacy    {privacy}"),
+            None => "privacy    no differential privacy guarantee".to_owned(),
+        }];
+        if self.epsilon.is_some() && self.not_covered.is_some() {
+            lines.push(
+                "           epsilon does not cover the bounds and values read from the table"
+                    .into(),
+            );
+        }
+        lines
+    }
+}
