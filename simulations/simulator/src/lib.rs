@@ -8,4 +8,6 @@ mod commands;
 pub mod plan_report;
 pub mod program;
 mod progress;
+mod released;
+pub mod tokenizer;
 pub mod tuning_plan;

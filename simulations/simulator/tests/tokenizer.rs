@@ -4,11 +4,11 @@
 
 use tributary_data::assets::file_sha256;
 use tributary_federation::trainers;
-use tributary_inference::tokenizer::{Options, job_snippet, run};
 use tributary_job::spec::TokenizerSpec;
 use tributary_job::{JobSpec, Normalisation, ParameterLayout};
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::write_model;
+use tributary_simulator::tokenizer::{Options, job_snippet, run};
 
 #[test]
 fn tokenizer_is_trained_on_text_generated_by_a_released_model() {

@@ -274,7 +274,11 @@ impl Records {
         check(MappedTable::new(self.open()?, &self.mapping)).map_err(with_file)
     }
 
-    fn open_for_job(&self, spec: &DataSpec) -> Result<MappedTable<'_>, DataError> {
+    /// Opens the table as the job with this `[data]` section sees it.
+    ///
+    /// # Errors
+    /// If it cannot be opened, or the mapping is unsuitable for the job.
+    pub fn open_for_job(&self, spec: &DataSpec) -> Result<MappedTable<'_>, DataError> {
         self.mapping.check(spec)?;
         self.check_pixel_count(spec)?;
         let table = MappedTable::new(self.open()?, &self.mapping);

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use tributary_arguments::Output;
-use tributary_inference::{adapt, generate, tokenizer};
 
 use super::{Command, FinishArgs, PrivacyAction, TablesArgs, VerifyArgs, WithTraining};
+use crate::released::{AdaptOptions, GenerateOptions};
+use crate::tokenizer;
 
 const VERIFY_EXAMPLES: &str = "\
 Examples:
@@ -48,7 +49,7 @@ pub enum ModelCommand {
     /// Generate text with a released language model, and with its base model for comparison.
     ///
     /// Answers a question in the prompt format used for training, or continues a text.
-    Generate(WithTraining<generate::Options>),
+    Generate(WithTraining<GenerateOptions>),
     /// Train a tuned language model further on one agency's own texts, without differential privacy.
     ///
     /// Runs on this machine alone, spends no privacy budget, and stops when the validation texts no longer improve. Scores
@@ -57,7 +58,7 @@ pub enum ModelCommand {
     Adapt {
         /// The model, the texts and the trainer.
         #[command(flatten)]
-        args: Box<WithTraining<adapt::Options>>,
+        args: Box<WithTraining<AdaptOptions>>,
         /// The format of the scores.
         #[command(flatten)]
         output: Output,

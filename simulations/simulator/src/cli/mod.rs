@@ -13,7 +13,6 @@ use tributary_arguments::{Output, SharedOption as _, parse_finite_epsilon};
 use tributary_federation::conditions::Protocol;
 use tributary_federation::integer_arguments::whole_size;
 use tributary_federation::secagg;
-use tributary_inference::prediction;
 use tributary_sweep::benchmarks::{inventory, language, utility};
 use tributary_sweep::cluster::ClusterOptions;
 use tributary_sweep::experiment;
@@ -22,6 +21,7 @@ use tributary_training::compute::{Compute, Device, Precision};
 
 pub use self::groups::{CatalogueCommand, JobCommand, ModelCommand, Task};
 use crate::progress::ProgressFormat;
+use crate::released::PredictOptions;
 
 pub use audit::AuditArgs;
 pub use tables::TablesArgs;
@@ -80,7 +80,7 @@ pub enum Command {
     /// (survival model). Runs locally, reading rows as agencies do and predicting as the evaluation of a run does. For
     /// a model from a simulation, the table's format defaults to that of the simulation's tables.
     #[command(after_help = PREDICT_EXAMPLES)]
-    Predict(WithTraining<prediction::Options>),
+    Predict(WithTraining<PredictOptions>),
     #[allow(missing_docs, reason = "a doc comment would replace the help of the arguments' type")]
     Contrast(Box<tributary_analysis_client::ContrastArgs>),
     /// Regenerate report.html from summary.json and rounds.jsonl.
@@ -541,7 +541,7 @@ mod tests {
         }
         let line = ["tributary", "predict", "t.csv", "--model", "m", "--out", "o.npy", "--inputs"];
         let Command::Predict(args) = Cli::try_parse_from(line).unwrap().command else { panic!() };
-        assert!(args.options.inputs && args.options.assets.is_none());
+        assert!(args.options.request.inputs && args.options.assets.is_none());
         let format = ["--missing", "-99,unknown", "--decimal", ",", "--delimiter", ";"];
         assert!(Cli::try_parse_from([&line[..], &format].concat()).is_ok());
         let sweep = |command: &str, rest: &[&str]| {

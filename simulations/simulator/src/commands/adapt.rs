@@ -6,22 +6,16 @@ use tributary_inference::adapt;
 
 use super::experiment::with_progress;
 use crate::cli::WithTraining;
+use crate::released::{self, AdaptOptions};
 
 /// Writes the adapted model, and prints its card as JSON or in brief.
 pub fn run(
-    WithTraining { options, training }: &WithTraining<adapt::Options>,
+    WithTraining { options, training }: &WithTraining<AdaptOptions>,
     output: Output,
 ) -> Result<()> {
     let card =
-        with_progress(training, |trainer, on_status| adapt::run(options, trainer, on_status))?;
-    let report = &card.report;
-    report.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-    if output.is_json() {
-        print!("{}", card.to_json()?);
-        return Ok(());
-    }
-    report.row_account.iter().for_each(|account| println!("{}", account.summary()));
-    println!("{}\n\n{}\n", report.texts, report.scores.table().lines().join("\n"));
-    println!("{}\n{}\nresults    {}", card.caveat, card.warning, options.out.display());
+        with_progress(training, |trainer, on_status| released::adapt(options, trainer, on_status))?;
+    card.report.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    print!("{}", adapt::format_card(&card, &options.request.out, output.is_json())?);
     Ok(())
 }

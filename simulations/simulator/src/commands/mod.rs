@@ -27,7 +27,6 @@ use tributary_federation::evidence::RunDir;
 use tributary_federation::query::LocalFiles;
 use tributary_federation::tables::data::DataDir;
 use tributary_federation::trainers::{self, TrainerKind};
-use tributary_inference::generate;
 use tributary_job::JobSpec;
 use tributary_model_files::adapted::is_adapted;
 use tributary_results::finish::{self, FinishTask, as_submitted, finish};
@@ -42,6 +41,7 @@ use crate::cli::{
 };
 use crate::commands::run_summary::print_summary;
 use crate::plan_report::PlanReport;
+use crate::released;
 
 /// Runs a command.
 pub fn run(task: Task) -> Result<()> {
@@ -96,11 +96,8 @@ fn run_model(command: ModelCommand) -> Result<()> {
         ModelCommand::Verify(args) => verify::run(&args),
         ModelCommand::Pin { job, out } => pin_job(&job, &out),
         ModelCommand::Generate(args) => {
-            let written = generate::run(&args.options, configure_trainer(&args.training)?)?;
-            println!("{}", written.tuned.trim());
-            if let Some(base) = written.base {
-                println!("\nthe base model without fine-tuning:\n{}", base.trim());
-            }
+            let trainer = configure_trainer(&args.training)?;
+            println!("{}", released::generate(&args.options, trainer)?);
             Ok(())
         }
         ModelCommand::Adapt { args, output } => adapt::run(&args, output),

@@ -1,18 +1,22 @@
 //! `tributary predict`: applies a released model to the rows of a table.
 
 use anyhow::Result;
-use tributary_inference::prediction;
+use tributary_inference::prediction::STANDARD_OUTPUT;
 
 use super::experiment::with_progress;
 use crate::cli::WithTraining;
+use crate::released::{self, PredictOptions};
 
 /// Writes the predictions and prints any warnings.
-pub fn run(WithTraining { options, training }: &WithTraining<prediction::Options>) -> Result<()> {
+pub fn run(WithTraining { options, training }: &WithTraining<PredictOptions>) -> Result<()> {
     let notes = with_progress(training, |trainer, on_status| {
         on_status("reading and predicting");
-        prediction::run(options, trainer)
+        released::predict(options, trainer)
     })?;
     notes.iter().for_each(|note| eprintln!("warning: {note}"));
-    println!("results    {}", options.out.display());
+    let out = &options.request.out;
+    if out.as_os_str() != STANDARD_OUTPUT {
+        println!("results    {}", out.display());
+    }
     Ok(())
 }

@@ -2,9 +2,9 @@
 //! text.
 
 use anyhow::Result;
-use tributary_inference::tokenizer::{self, LearnedTokenizer, Options, job_snippet};
 
 use crate::progress;
+use crate::tokenizer::{self, LearnedTokenizer, Options, job_snippet};
 
 /// Learns the tokenizer, and prints the job file settings that select it.
 pub fn run(args: &Options) -> Result<()> {

@@ -13,12 +13,12 @@ use tributary_federation::SimulationError;
 use tributary_federation::query::{FileSettings, LocalFiles, catalogue};
 use tributary_federation::tables::text_table::TextTable;
 use tributary_federation::tables::user_tables::{NumberColumns, TableFile, TableFormat};
-use tributary_inference::prediction::{format_of_run, read_in_any_format};
 use tributary_job::JobSpec;
 use tributary_scaffold::{Options, Split, scenario_text};
 use tributary_scenario_loader::scenario::load_job;
 
 use super::{JOB, without_job_path};
+use crate::released::{format_of_run, read_in_any_format};
 
 /// The name of the agencies' pooled tables in a temporary folder.
 const POOLED_TABLE: &str = "table.csv";

@@ -13,11 +13,10 @@ use tributary_data::{Assets, Detokenizer};
 use tributary_federation::error::{SimulationError, write_file};
 use tributary_federation::integer_arguments::whole_size;
 use tributary_federation::{parallel, trainers};
+use tributary_inference::generate::sample_token;
 use tributary_job::spec::{MAX_VOCABULARY, ModelSpec, TokenizerSpec, is_printable};
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::read_with_description;
-
-use crate::generate::sample_token;
 
 /// Number of texts generated per batch.
 const BATCH_SIZE: usize = 32;

@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 
-use tributary_data::source::{Cell, Number, Row, Table};
+use tributary_data::source::{Cell, Defect, Number, Row, Table};
 use tributary_data::{DataError, DatePartsTable};
 use tributary_job::spec::DataSpec;
 
@@ -17,8 +17,10 @@ pub(super) const PLACEHOLDER_LABEL: &str = "1";
 /// The data to retain for each row, besides the model's inputs.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RetainedColumns<'a> {
-    /// The identifier column, whose cells are copied to the output.
-    pub(super) id: Option<&'a str>,
+    /// The identifier columns, whose cells are copied to the output.
+    pub(super) ids: &'a [String],
+    /// Whether the rows are read as jobs read them: each is identified by its line too, and an invalid one is no error.
+    pub(super) are_records: bool,
     /// Whether [`TableObservations::numbers`] is filled.
     pub(super) numbers: bool,
 }
@@ -28,7 +30,7 @@ pub(super) struct RetainedColumns<'a> {
 pub(super) struct TableObservations {
     /// Number of rows in the table.
     pub(super) rows: usize,
-    /// The text of the identifier's column in each row.
+    /// The identifiers of each row, row by row.
     pub(super) ids: Vec<Vec<u8>>,
     /// The count and range of the numbers in each of the model's columns.
     pub(super) ranges: Vec<NumberRange>,
@@ -36,9 +38,8 @@ pub(super) struct TableObservations {
     pub(super) numbers: Vec<f64>,
     /// The number of rows in which all of the model's columns are empty, and the line of the first such row.
     pub(super) empty: Option<(usize, u64)>,
-    /// Ascending indices of the rows without a text or a usable vector, which the model cannot read. The dataset omits
-    /// these rows.
-    pub(super) without_input: Vec<usize>,
+    /// The rows that the model cannot read, in ascending order. The dataset omits these rows.
+    pub(super) unscored: Vec<UnscoredRow>,
     /// The exposure of each row, 1 where its cell is empty. The vector is empty if the table has no exposure column.
     pub(super) exposures: Vec<f64>,
     /// Number of rows whose exposure is read from the table instead of defaulting to 1.
@@ -47,6 +48,26 @@ pub(super) struct TableObservations {
     pub(super) bad_exposure: Option<u64>,
     /// The first cell that is derived from a date that cannot be read.
     pub(super) invalid_date: Option<InvalidDate>,
+}
+
+/// A row without a prediction.
+#[derive(Debug)]
+pub(super) struct UnscoredRow {
+    /// The row's index among all rows.
+    pub(super) index: usize,
+    pub(super) line: u64,
+    pub(super) problem: RowProblem,
+}
+
+/// Why a row has no prediction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RowProblem {
+    /// The row has no text or no usable vector.
+    NoInput,
+    /// The row is not valid in its file format.
+    Defect(Defect),
+    /// The exposure is negative or not a number.
+    Exposure,
 }
 
 /// The location of a date that cannot be read.
@@ -76,9 +97,9 @@ pub(super) struct LabelledTable<'a> {
     vector_lengths: HashMap<String, usize>,
     /// The label's index among the selected columns.
     label: Option<usize>,
-    /// The current source row: the model's columns, then the exposure, then the identifier.
     /// The selected columns of the wrapped table.
     columns: Vec<String>,
+    /// The current source row: the model's columns, then the exposure, then the identifiers.
     row: Row,
     observations: TableObservations,
 }
@@ -112,27 +133,45 @@ impl<'a> LabelledTable<'a> {
         self.observations
     }
 
-    /// Adds the current row to the observations. Returns whether the model can read the row.
-    fn record(&mut self) -> bool {
+    /// Counts the current row, and keeps its identifiers.
+    fn record_identifiers(&mut self) {
         let (observed, row) = (&mut self.observations, &self.row);
-        let width = observed.ranges.len();
         observed.rows += 1;
-        if self.extras.id.is_some() {
-            observed.ids.push(row.cell(row.len() - 1).text(&mut Vec::new()).to_owned());
-        }
-        if self.reads_text {
-            let lacks_text = (0..width).any(|at| row.cell(at) == Cell::Missing);
-            observed.without_input.extend(lacks_text.then_some(observed.rows - 1));
-            return !lacks_text;
+        let positions = self.columns.len() - self.extras.ids.len()..self.columns.len();
+        observed.ids.extend(positions.map(|at| row.cell(at).text(&mut Vec::new()).to_owned()));
+        observed.ids.extend(self.extras.are_records.then(|| row.line().to_string().into_bytes()));
+    }
+
+    /// Returns why the model cannot read the current row, of which `inputs` has the model's columns.
+    fn find_problem(&self, inputs: &Row) -> Option<RowProblem> {
+        let (row, width) = (&self.row, self.observations.ranges.len());
+        if self.extras.are_records {
+            let not_utf8 = || (!inputs.is_utf8()).then_some(Defect::Malformed("is not UTF-8"));
+            if let Some(defect) = row.defect().or_else(not_utf8) {
+                return Some(RowProblem::Defect(defect));
+            }
+            match self.exposure.map(|_| row.number(width)) {
+                None | Some(Number::Missing) => {}
+                Some(Number::Finite(exposure)) if exposure >= 0.0 => {}
+                Some(_) => return Some(RowProblem::Exposure),
+            }
         }
         let has_bad_vector = |(at, column): (usize, &String)| {
             let length = self.vector_lengths.get(column);
             length.is_some_and(|length| row.read_vector(at, &mut Vec::new()) != Ok(*length))
         };
-        if !self.vector_lengths.is_empty() && self.columns.iter().enumerate().any(has_bad_vector) {
-            observed.without_input.push(observed.rows - 1);
-            return false;
-        }
+        let lacks_input = if self.reads_text {
+            (0..width).any(|at| row.cell(at) == Cell::Missing)
+        } else {
+            !self.vector_lengths.is_empty() && self.columns.iter().enumerate().any(has_bad_vector)
+        };
+        lacks_input.then_some(RowProblem::NoInput)
+    }
+
+    /// Adds the cells of the current row, which the model can read, to the observations.
+    fn record_features(&mut self) {
+        let (observed, row) = (&mut self.observations, &self.row);
+        let width = observed.ranges.len();
         if observed.invalid_date.is_none() {
             let invalid = (0..width).find(|at| row.is_invalid_date(*at));
             let column = invalid.and_then(|at| self.columns.get(at)).cloned();
@@ -157,7 +196,6 @@ impl<'a> LabelledTable<'a> {
             }
             Some(_) => _ = observed.bad_exposure.get_or_insert(row.line()),
         }
-        true
     }
 }
 
@@ -168,7 +206,8 @@ impl Table for LabelledTable<'_> {
             columns.iter().filter(|name| *name != LABEL).cloned().collect();
         let empty_range = NumberRange { count: 0, min: f64::INFINITY, max: f64::NEG_INFINITY };
         self.observations.ranges = vec![empty_range; source_columns.len()];
-        source_columns.extend(self.exposure.into_iter().chain(self.extras.id).map(str::to_owned));
+        source_columns.extend(self.exposure.map(str::to_owned));
+        source_columns.extend_from_slice(self.extras.ids);
         self.columns = source_columns;
         self.table.select(&self.columns)
     }
@@ -177,18 +216,28 @@ impl Table for LabelledTable<'_> {
         let width = self.observations.ranges.len() + usize::from(self.label.is_some());
         while self.table.next(&mut self.row)? {
             row.start(self.row.line(), width);
-            if let Some(defect) = self.row.defect() {
-                row.set_defect(defect);
-                return Ok(true);
+            match self.row.defect() {
+                Some(defect) if !self.extras.are_records => {
+                    row.set_defect(defect);
+                    return Ok(true);
+                }
+                Some(_) => {}
+                None => {
+                    let source_columns = (0..width).filter(|at| Some(*at) != self.label);
+                    source_columns.zip(0..).for_each(|(at, place)| row.copy(at, &self.row, place));
+                }
             }
-            if self.record() {
-                let source_columns = (0..width).filter(|at| Some(*at) != self.label);
-                source_columns.zip(0..).for_each(|(at, place)| row.copy(at, &self.row, place));
-                self.label
-                    .into_iter()
-                    .for_each(|at| row.set_text(at, PLACEHOLDER_LABEL.as_bytes()));
-                return Ok(true);
+            self.record_identifiers();
+            if let Some(problem) = self.find_problem(row) {
+                let (index, line) = (self.observations.rows - 1, self.row.line());
+                self.observations.unscored.push(UnscoredRow { index, line, problem });
+                continue;
             }
+            if !self.reads_text {
+                self.record_features();
+            }
+            self.label.into_iter().for_each(|at| row.set_text(at, PLACEHOLDER_LABEL.as_bytes()));
+            return Ok(true);
         }
         Ok(false)
     }

@@ -9,25 +9,26 @@ use tributary_job::spec::DataSpec;
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::xgboost::{self, Column, Inputs};
 
-use tributary_federation::error::{SimulationError, write_file};
+use crate::error::InferenceError;
 
 /// Writes the XGBoost form of the model in the file `source` to `target`.
 pub(super) fn write(
     model: &ModelDescription,
     source: &Path,
     target: &Path,
-) -> Result<(), SimulationError> {
+) -> Result<(), InferenceError> {
     let family = model.model.family();
     let Some(trees) = family.forest() else {
         let problem = format!(
             "the model family is {:?}, but only trees can be exported to XGBoost",
             family.name()
         );
-        return Err(SimulationError::results(source, problem));
+        return Err(InferenceError::file(source, problem));
     };
-    let bytes = fs::read(source).map_err(SimulationError::io(source))?;
+    let bytes = fs::read(source).map_err(InferenceError::io(source))?;
     let file = xgboost::file(&bytes, trees, &model.data, Inputs::Encoded);
-    write_file(target, &file.map_err(|error| SimulationError::results(source, error.to_string()))?)
+    let file = file.map_err(|error| InferenceError::file(source, error))?;
+    fs::write(target, file).map_err(InferenceError::io(target))
 }
 
 /// Returns XGBoost's feature names, and its inputs row by row. A number keeps its original unit, but its column may

@@ -1,11 +1,14 @@
 //! Predictions for tables without labels.
 
-use tributary_data::Dataset;
+use tributary_data::{Assets, Dataset};
+use tributary_federation::tables::data::all_rows;
 use tributary_job::Normalisation;
 use tributary_job::family::Mlp;
-use tributary_job::spec::{ModelSpec, Transform};
+use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, ModelSpec, Transform};
+use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::write_model;
 use tributary_results::summary::{self, Summary};
+use tributary_training::scoring::evaluation;
 
 use super::*;
 
@@ -77,21 +80,29 @@ fn predict_table_in(
     let (table_path, out) = (folder.join(name), folder.join(out));
     std::fs::create_dir_all(table_path.parent().unwrap()).unwrap();
     std::fs::write(&table_path, table).unwrap();
-    let model = folder.to_owned();
-    let (table, assets) = (table_path, None);
-    let options = Options {
-        table,
-        model,
-        out: out.clone(),
-        id: None,
-        inputs,
-        xgboost: None,
-        labels: false,
-        assets,
-        format,
-    };
-    let notes = run(&options, TrainerKind::Reference)?;
+    let mut options = predict_options(folder, table_path, out.clone());
+    (options.request.inputs, options.tables.format) = (inputs, format);
+    let notes = predict(&options, TrainerKind::Reference)?;
     Ok((std::fs::read(out).unwrap(), notes))
+}
+
+/// Returns the default options for the model in `folder`.
+fn predict_options(folder: &Path, table: PathBuf, out: PathBuf) -> PredictOptions {
+    PredictOptions {
+        table,
+        model: folder.to_owned(),
+        request: prediction::Request { out, id: None, inputs: false, xgboost: None, labels: false },
+        assets: None,
+        tables: TableOptions { mapping: None, format: TableFormat::default() },
+    }
+}
+
+/// Writes `model` and `table` into `folder`, and returns the options that predict the table into `out.csv`.
+fn prepare(folder: &Path, model: &ModelDescription, table: &[u8]) -> PredictOptions {
+    let (layout, metadata) = (model.layout(), model.to_metadata().unwrap());
+    write_model(&folder.join(MODEL), &layout, &layout.initial_parameters(1), &metadata).unwrap();
+    std::fs::write(folder.join("rows.csv"), table).unwrap();
+    predict_options(folder, folder.join("rows.csv"), folder.join("out.csv"))
 }
 
 /// Parses a CSV file into its column names and its values, row by row.
@@ -148,7 +159,8 @@ fn rows_without_labels_are_read_and_predicted_as_a_run_does() {
     let specs = (&model.model, &model.data);
     let mut trainer = trainers::make(TrainerKind::Reference, specs, &Assets::none()).unwrap();
     let predictions =
-        predict(trainer.as_mut(), &parameters, &data, &rows, &model.normalisation).unwrap();
+        evaluation::predict(trainer.as_mut(), &parameters, &data, &rows, &model.normalisation)
+            .unwrap();
     let (written, _) =
         predict_table(&model, ("rows.csv", ROWS), ("predictions.csv", false)).unwrap();
     assert_eq!(
@@ -271,11 +283,13 @@ fn coded_table_is_read_with_its_card() {
 #[test]
 fn true_labels_are_missing_only_where_training_finds_them_missing() {
     let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("rows.csv");
-    std::fs::write(&path, "age,ill\n1,flu\n2,None\n3,NA\n4,-9\n5,\n6,mumps\n").unwrap();
-    let format: TableFormat = toml::from_str("missing = ['-9']").unwrap();
-    let data = DataSpec::new(LabelSpec::classes("ill", ["None", "flu", "cold"]), Vec::new());
-    let csv = String::from_utf8(true_labels::read(&path, &format, &data).unwrap()).unwrap();
+    let model = age_model(LabelSpec::classes("ill", ["None", "flu", "cold"]));
+    let mut options =
+        prepare(dir.path(), &model, b"age,ill\n1,flu\n2,None\n3,NA\n4,-9\n5,\n6,mumps\n");
+    options.tables.format = toml::from_str("missing = ['-9']").unwrap();
+    options.request.labels = true;
+    predict(&options, TrainerKind::Reference).unwrap();
+    let csv = std::fs::read_to_string(&options.request.out).unwrap();
     assert_eq!(csv, "line,ill\n2,flu\n3,None\n4,\n5,\n6,\n7,mumps\n");
 }
 
@@ -285,20 +299,15 @@ fn id_column_is_copied_before_each_prediction() {
     let rows = "who,age,town,p0,p1\n007,31,Rome,0,4\n,2,Bern,1,9\n\"Lee, Ann\",,Oslo,,2\n";
     let table = ("rows.csv", rows.as_bytes());
     let predictions =
-        predict_table_in(dir.path(), format.clone(), &example_model(), table, ("a.csv", false));
+        predict_table_in(dir.path(), format, &example_model(), table, ("a.csv", false));
     let predictions = String::from_utf8(predictions.unwrap().0).unwrap();
-    let options = |out: &str, id: &str| Options {
-        table: dir.path().join("rows.csv"),
-        model: dir.path().to_owned(),
-        out: dir.path().join(out),
-        id: Some(id.to_owned()),
-        inputs: false,
-        xgboost: None,
-        labels: false,
-        assets: None,
-        format: format.clone(),
+    let options = |out: &str, id: &str| {
+        let folder = dir.path();
+        let mut options = predict_options(folder, folder.join("rows.csv"), folder.join(out));
+        options.request.id = Some(id.to_owned());
+        options
     };
-    run(&options("b.csv", "who"), TrainerKind::Reference).unwrap();
+    predict(&options("b.csv", "who"), TrainerKind::Reference).unwrap();
     let expected: String = ["who", "007", "", "\"Lee, Ann\""]
         .iter()
         .zip(predictions.lines())
@@ -309,7 +318,7 @@ fn id_column_is_copied_before_each_prediction() {
         ("c.npy", "who", "an array cannot hold identifiers"),
         ("c.csv", "name", "no column \"name\""),
     ] {
-        let error = run(&options(out, id), TrainerKind::Reference).unwrap_err().to_string();
+        let error = predict(&options(out, id), TrainerKind::Reference).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
         assert!(!dir.path().join(out).exists());
     }
@@ -445,9 +454,38 @@ fn count_is_predicted_even_for_a_zero_or_missing_exposure() {
 }
 
 #[test]
-fn rows_without_a_prediction_keep_their_place() {
-    let found = insert_nan_rows(vec![1.0, 2.0, 3.0, 4.0], 2, &[0, 2, 4]);
-    assert_eq!(format!("{found:?}"), "[NaN, NaN, 1.0, 2.0, NaN, NaN, 3.0, 4.0, NaN, NaN]");
+fn a_mapping_translates_the_table_and_every_row_is_accounted_for() {
+    let (expected, _) = predictions_and_warnings(
+        &example_model(),
+        "a.csv",
+        "age,town,p0,p1\n30,Rome,0,4\n,Bern,1,2\n",
+    );
+    let dir = tempfile::tempdir().unwrap();
+    let table =
+        "mrn;months;town;p0;p1\n007;360;R;0;4\n8;12;R;9;9\n9;old;B;1;2\n10;24\n11;360;R;0;4\n";
+    let mut options = prepare(dir.path(), &example_model(), table.as_bytes());
+    let mapping = dir.path().join("mapping.toml");
+    let rules = "rows = 'p0 < 9'\n[columns.who]\nfrom = 'mrn'\n[columns.age]\nexpr = 'months / 12'\n\
+        [columns.town]\nvalues = { R = 'Rome', B = 'Bern' }\n";
+    std::fs::write(&mapping, rules).unwrap();
+    options.tables.mapping = Some(mapping);
+    let warnings = predict(&options, TrainerKind::Reference).unwrap().join("\n");
+    let join = |values: &[f32]| values.iter().map(f32::to_string).collect::<Vec<_>>().join(",");
+    let (first, second) = (join(&expected[..3]), join(&expected[3..]));
+    assert_eq!(
+        std::fs::read_to_string(&options.request.out).unwrap(),
+        format!(
+            "who,line,no,flu,cold\n007,2,{first}\n9,4,{second}\n,5,NaN,NaN,NaN\n11,6,{first}\n"
+        )
+    );
+    for part in [
+        "leaves out 1 of the rows",
+        "1 of the cells in numeric",
+        "1 of the rows cannot be read",
+        "line 5",
+    ] {
+        assert!(warnings.contains(part), "{part}: {warnings}");
+    }
 }
 
 #[test]

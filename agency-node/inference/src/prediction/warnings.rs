@@ -1,10 +1,17 @@
-//! Warnings about inputs that make predictions unreliable: absent columns, numbers out of range and unknown categories.
+//! Warnings about inputs that make predictions unreliable: absent columns, numbers out of range and unknown categories,
+//! and about rows without a prediction.
 
-use tributary_data::Dataset;
 use tributary_data::dataset::CategoryCoverage;
+use tributary_data::source::{Defect, Notes};
+use tributary_data::{DataError, Dataset, Skipped};
 use tributary_job::spec::{DataSpec, FeatureSpec};
 
-use super::labelled::{NumberRange, TableObservations};
+use super::labelled::{NumberRange, RowProblem, TableObservations, UnscoredRow};
+use crate::error::InferenceError;
+use crate::source::Source;
+
+/// Maximum number of unreadable rows that a warning describes.
+const MAX_DESCRIBED_ROWS: usize = 5;
 
 /// Fraction of out-of-bounds values at which a column is reported. It is above 0 because a few new rows always exceed
 /// the range of the training data.
@@ -23,15 +30,14 @@ pub(super) fn input_warnings(
              prediction; remove them if they are notes below the table"
         ));
     }
-    if let Some(first) = observed.without_input.first() {
-        let (rows, first) = (observed.without_input.len(), first + 1);
+    let mut without_input =
+        observed.unscored.iter().filter(|row| row.problem == RowProblem::NoInput);
+    if let Some(first) = without_input.next() {
+        let (rows, first) = (without_input.count() + 1, first.index + 1);
         let input = if spec.has_vectors() { "vector of the model's length" } else { "text" };
         warnings.push(format!(
             "{rows} of the rows have no {input}, the first is row {first}: their predictions are NaN"
         ));
-    }
-    if data.is_empty() {
-        return warnings;
     }
     let (mut ranges, mut coverages) = (observed.ranges.iter(), data.category_coverage().iter());
     for (feature, outside) in spec.features.iter().zip(data.clamped()) {
@@ -80,13 +86,75 @@ pub(super) fn input_warnings(
 /// Returns a warning if the model predicts counts per unit of exposure (such as time at risk) and the exposure value is
 /// missing in some rows.
 pub(super) fn exposure_warning(spec: &DataSpec, observed: &TableObservations) -> Option<String> {
-    let column =
-        spec.label.exposure.as_ref().filter(|_| observed.given_exposures < observed.rows)?;
+    let rows = observed.rows - observed.unscored.len();
+    let column = spec.label.exposure.as_ref().filter(|_| observed.given_exposures < rows)?;
     let problem = match observed.given_exposures {
         0 => format!("the table has no column {column:?}, or no value in it"),
-        given => format!("column {column:?} is empty in {} of the rows", observed.rows - given),
+        given => format!("column {column:?} is empty in {} of the rows", rows - given),
     };
     Some(format!("{problem}: the count is predicted for an exposure of 1"))
+}
+
+/// Returns warnings about what a mapping, and reading as jobs do, has left out or changed.
+pub(super) fn reading_warnings(notes: &Notes, skipped: &Skipped) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if notes.filtered > 0 {
+        warnings.push(format!(
+            "the mapping's rule `rows` leaves out {} of the rows: they are not in the output",
+            notes.filtered
+        ));
+    }
+    if let Some((rows, line)) = notes.blank_rows {
+        warnings.push(format!(
+            "{rows} of the rows are empty, the first at line {line}: they are not in the output"
+        ));
+    }
+    warnings.extend(notes.non_records.map(|rows| rows.to_string()));
+    for codes in notes.unmapped.iter().filter(|codes| codes.cells > 0) {
+        warnings.push(format!(
+            "column {:?}: the mapping does not list the codes of {} of the cells",
+            codes.column, codes.cells
+        ));
+    }
+    if skipped.bad_numbers > 0 {
+        warnings.push(format!(
+            "{} of the cells in numeric columns are not numbers: as in jobs, they count as missing",
+            skipped.bad_numbers
+        ));
+    }
+    let others = Skipped { bad_numbers: 0, ..*skipped };
+    warnings.extend(others.any().then(|| format!("the table has {others}")));
+    warnings
+}
+
+/// Describes the invalid rows, which jobs skip.
+pub(super) fn unscored_warning(
+    source: &dyn Source,
+    observed: &TableObservations,
+    spec: &DataSpec,
+) -> Option<String> {
+    let to_error = |&UnscoredRow { line, problem, .. }: &UnscoredRow| match problem {
+        RowProblem::NoInput => None,
+        RowProblem::Defect(Defect::Ragged { expected, found }) => {
+            Some(DataError::Ragged { line, expected, found })
+        }
+        RowProblem::Defect(Defect::Malformed(problem)) => {
+            Some(DataError::Unreadable { line, problem })
+        }
+        RowProblem::Exposure => {
+            Some(DataError::Exposure { line, column: spec.label.exposure.clone()? })
+        }
+    };
+    let describe = |error| match source.explain(error) {
+        InferenceError::Data(problem) => format!("\n  {problem}"),
+        other => format!("\n  {other}"),
+    };
+    let errors = || observed.unscored.iter().filter_map(to_error);
+    let (rows, first) = (errors().count(), errors().take(MAX_DESCRIBED_ROWS).map(describe));
+    (rows > 0).then(|| {
+        let first: String = first.collect();
+        format!("{rows} of the rows cannot be read, so their predictions are NaN:{first}")
+    })
 }
 
 /// Widens a range of decimal years to three decimals, for display.

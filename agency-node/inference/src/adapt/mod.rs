@@ -9,35 +9,24 @@ mod texts;
 
 use std::path::{Path, PathBuf};
 
-use tributary_federation::error::SimulationError;
-use tributary_federation::tables::user_tables::TableFormat;
-use tributary_federation::trainers::{self, TrainerKind};
-
 use tributary_job::spec::recipe::local_learning_rate;
 use tributary_model_files::adapted::{self, AdaptedCard, Effort, Report, Scores};
 use tributary_model_files::export::read_with_metadata;
-use tributary_results::finish::MODEL;
-use tributary_results::results_folder::RunFolder;
 use tributary_training::Trainer;
 use tributary_training::local::Source;
 use tributary_training::local::validated::{self, Settings, Training};
 
 use self::scores::TestLosses;
 use self::texts::Texts;
-use crate::generate::find_assets;
+use crate::error::InferenceError;
+use crate::host::Host;
 
 /// The learning rate of adapters that are already trained, as a share of the rate of new ones.
 const ADAPTATION_RATE_SHARE: f32 = 1.0 / 3.0;
 
-/// The options of `tributary model adapt`.
+/// The training and the output of an adaptation.
 #[derive(Debug, Clone, clap::Args)]
-pub struct Options {
-    /// The tuned language model: the folder of its results, export or release, or its model.safetensors.
-    #[arg(value_name = "RELEASE")]
-    pub model: PathBuf,
-    /// The agency's texts: a table with the columns that the model was tuned on, or a folder of documents.
-    #[arg(value_name = "DATA")]
-    pub table: PathBuf,
+pub struct Request {
     /// The folder for the adapted model, which must be empty or not exist yet.
     #[arg(long, value_name = "DIR", default_value = "adapted")]
     pub out: PathBuf,
@@ -59,48 +48,39 @@ pub struct Options {
     /// Seed of the split, the order of the texts, and the initial adapters of the model "alone".
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
-    /// Folder with the tokenizer and the base model [default: the assets folder that the training run used, or else the
-    /// base model's folder].
-    #[arg(long, value_name = "DIR")]
-    pub assets: Option<PathBuf>,
-    /// Format settings that cannot be detected from the tables.
-    #[command(flatten)]
-    pub table_format: TableFormat,
 }
 
-/// Adapts the model, writes it into `options.out`, and returns its card.
+/// Adapts the model in the file `path` to the texts of `table`, writes it into `options.out`, and returns its card.
 ///
 /// # Errors
 /// If the file is not a tuned language model, the tables lack its columns or have too few texts, the output folder has
 /// files, or the trainer is unavailable.
 pub fn run(
-    options: &Options,
-    trainer: TrainerKind,
+    host: &dyn Host,
+    path: &Path,
+    table: &Path,
+    options: &Request,
     on_status: &dyn Fn(&str),
-) -> Result<AdaptedCard, SimulationError> {
-    let path =
-        if options.model.is_dir() { options.model.join(MODEL) } else { options.model.clone() };
-    let refuse = |problem: &str| SimulationError::results(&path, problem);
-    let (model, shared) = read_with_metadata(&path).map_err(|error| refuse(&error.to_string()))?;
+) -> Result<AdaptedCard, InferenceError> {
+    let refuse = |problem: &str| InferenceError::file(path, problem);
+    let (model, shared) = read_with_metadata(path).map_err(|error| refuse(&error.to_string()))?;
     if !model.model.tunes_language_model() || !model.personal.is_empty() {
         return Err(refuse(
             "only a language model that was tuned from a pretrained base, without personalised layers, can be adapted",
         ));
     }
-    let assets = find_assets(options.assets.as_deref(), &path, &model)?;
+    let assets = host.find_assets(&model)?;
     on_status("reading the texts");
-    let texts =
-        Texts::read(options, path.parent().unwrap_or(Path::new(".")), &model.data, &assets)?;
-    adapted::create_folder(&options.out).map_err(SimulationError::Settings)?;
+    let texts = Texts::read(host, (table, options), &model, &assets)?;
+    adapted::create_folder(&options.out).map_err(InferenceError::Settings)?;
     on_status("loading the base model");
-    let trainer = trainers::make(trainer, (&model.model, &model.data), &assets)?;
+    let trainer = host.create_trainer(&model, &assets)?;
     let warnings = texts.warnings.clone();
     let mut comparison = Comparison { trainer, texts: &texts, options, on_status, warnings };
     // New adapters output zero, so they also stand for the base model.
     let new_adapters = model.layout().initial_parameters(options.seed);
-    let (parameters, scores) = trainers::with_all_cores(|| {
-        comparison.run(&shared.parameters, &new_adapters, local_learning_rate(&model.model))
-    })?;
+    let (parameters, scores) =
+        comparison.run(&shared.parameters, &new_adapters, local_learning_rate(&model.model))?;
     let report = Report {
         texts: texts.counts(),
         row_account: texts.row_account.clone(),
@@ -108,17 +88,40 @@ pub fn run(
         warnings: comparison.warnings,
     };
     // Another command may have written into the folder during the training.
-    adapted::create_folder(&options.out).map_err(SimulationError::Settings)?;
-    RunFolder::open(&options.out)?.record_assets(&assets)?;
-    adapted::write(&options.out, (&path, &model, &shared), &parameters, report)
-        .map_err(SimulationError::settings)
+    adapted::create_folder(&options.out).map_err(InferenceError::Settings)?;
+    host.record_assets(&options.out, &assets)?;
+    adapted::write(&options.out, (path, &model, &shared), &parameters, report)
+        .map_err(|error| InferenceError::Settings(error.to_string()))
+}
+
+/// Returns what a command prints for the adapted model in the folder `out`: its card as JSON, or its scores in brief.
+///
+/// # Errors
+/// If the card cannot be written as JSON.
+pub fn format_card(
+    card: &AdaptedCard,
+    out: &Path,
+    is_json: bool,
+) -> Result<String, InferenceError> {
+    if is_json {
+        return card.to_json().map_err(|error| InferenceError::file(out, error));
+    }
+    let Report { row_account, texts, scores, .. } = &card.report;
+    let account = row_account.as_ref().map(|account| account.summary() + "\n").unwrap_or_default();
+    Ok(format!(
+        "{account}{texts}\n\n{}\n\n{}\n{}\nresults    {}\n",
+        scores.table().lines().join("\n"),
+        card.caveat,
+        card.warning,
+        out.display()
+    ))
 }
 
 /// Trains and scores the models on the same texts.
 struct Comparison<'a> {
     trainer: Box<dyn Trainer>,
     texts: &'a Texts,
-    options: &'a Options,
+    options: &'a Request,
     on_status: &'a dyn Fn(&str),
     warnings: Vec<String>,
 }
@@ -130,7 +133,7 @@ impl Comparison<'_> {
         shared: &[f32],
         new_adapters: &[f32],
         rate: f32,
-    ) -> Result<(Vec<f32>, Scores), SimulationError> {
+    ) -> Result<(Vec<f32>, Scores), InferenceError> {
         let (base_losses, shared_losses) =
             (self.measure("base", new_adapters)?, self.measure("shared", shared)?);
         let (adapted, effort) = self.train("adapted", shared, ADAPTATION_RATE_SHARE * rate)?;
@@ -155,8 +158,8 @@ impl Comparison<'_> {
         name: &str,
         initial: &[f32],
         default_rate: f32,
-    ) -> Result<(Vec<f32>, Effort), SimulationError> {
-        let Options { learning_rate, passes: max_passes, seed, .. } = *self.options;
+    ) -> Result<(Vec<f32>, Effort), InferenceError> {
+        let Request { learning_rate, passes: max_passes, seed, .. } = *self.options;
         let learning_rate = learning_rate.unwrap_or(default_rate);
         let settings = Settings { learning_rate, max_passes: max_passes.into(), seed };
         let parts = [&self.texts.training, &self.texts.validation];
@@ -194,7 +197,7 @@ impl Comparison<'_> {
         Ok((parameters, effort))
     }
 
-    fn measure(&mut self, name: &str, parameters: &[f32]) -> Result<TestLosses, SimulationError> {
+    fn measure(&mut self, name: &str, parameters: &[f32]) -> Result<TestLosses, InferenceError> {
         (self.on_status)(&format!("scoring \"{name}\" on the test texts"));
         let test = &self.texts.test;
         let losses = TestLosses::measure(
@@ -206,7 +209,7 @@ impl Comparison<'_> {
         if losses.mean().is_finite() {
             return Ok(losses);
         }
-        Err(SimulationError::Trainer(format!(
+        Err(InferenceError::Trainer(format!(
             "the model \"{name}\" has no finite loss on the test texts: if its job diverged, repeat that job with a lower \
              learning rate"
         )))

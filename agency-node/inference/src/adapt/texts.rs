@@ -6,15 +6,16 @@ use std::path::Path;
 use std::rc::Rc;
 
 use tributary_data::{Assets, DataError, Dataset};
-use tributary_federation::error::SimulationError;
-use tributary_federation::tables::user_tables::{NumberColumns, TableFormat, with_options};
 use tributary_job::account::RowAccount;
 use tributary_job::spec::DataSpec;
 use tributary_model_files::adapted::TextCounts;
+use tributary_model_files::description::ModelDescription;
 
-use super::Options;
+use super::Request;
 use super::split::{self, MAX_TEST_WINDOWS, MAX_VALIDATION_WINDOWS, Side};
-use crate::prediction::{format_of_run, read_in_any_format};
+use crate::error::InferenceError;
+use crate::host::{Host, read_table};
+use crate::source::{Source, read_dataset};
 
 /// The texts of an adaptation.
 pub(super) struct Texts {
@@ -33,51 +34,48 @@ pub(super) struct Part {
 }
 
 impl Texts {
-    /// Reads the tables that the options name. `data` is the `[data]` section of the model in `model_folder`.
+    /// Reads `table`, and the tables that the options name.
     pub fn read(
-        options: &Options,
-        model_folder: &Path,
-        data: &DataSpec,
+        host: &dyn Host,
+        (table, options): (&Path, &Request),
+        model: &ModelDescription,
         assets: &Assets,
-    ) -> Result<Self, SimulationError> {
-        let to_option = |text: String| SimulationError::Settings(text.replacen("tables.", "--", 1));
-        options.table_format.check().map_err(to_option)?;
+    ) -> Result<Self, InferenceError> {
         // A job limits the rows of a person only for privacy.
         let spec = DataSpec {
             max_records_per_person: None,
             row_account: true,
             secret_split: false,
             groups: Vec::new(),
-            ..data.clone()
+            ..model.data.clone()
         };
         let mut row_account: Option<RowAccount> = None;
         let mut read = |path: &Path| {
-            let formats =
-                options.table_format.candidates_from_run(&format_of_run(model_folder, path));
-            let dataset = read_in_any_format(&formats, |format| load(path, format, &spec, assets));
-            let dataset = dataset.map_err(with_options)?;
+            let dataset = read_table(host, path, (&model.model, &spec), |source| {
+                load(path, source, &spec, assets)
+            })?;
             let account = dataset.row_account(&spec, false);
             match &mut row_account {
                 Some(total) => total.merge(&account),
                 None => row_account = Some(account),
             }
-            Ok::<_, SimulationError>(Rc::new(dataset))
+            Ok::<_, InferenceError>(Rc::new(dataset))
         };
-        let dataset = read(&options.table)?;
+        let dataset = read(table)?;
         let mut groups = split::group_texts(&dataset, options.seed);
         let held_out =
             [&options.validation, &options.test].iter().filter(|file| file.is_none()).count();
         let (found, needed) = (groups.len(), split::count_needed_groups(held_out));
         if found < needed {
             let units = if spec.person_column.is_some() { "persons" } else { "distinct texts" };
-            return Err(SimulationError::Data(format!(
+            return Err(InferenceError::Data(format!(
                 "{}: adaptation needs at least {needed} {units}, but found {found}: add texts, or use the shared model \
                  as it is",
-                options.table.display()
+                table.display()
             )));
         }
         let mut take = |file: Option<&Path>, max_windows| {
-            Ok::<_, SimulationError>(match file {
+            Ok::<_, InferenceError>(match file {
                 Some(file) => {
                     let own = read(file)?;
                     let groups = split::group_texts(&own, options.seed);
@@ -105,9 +103,9 @@ impl Texts {
                 ));
             }
             if groups.is_empty() {
-                return Err(SimulationError::Data(format!(
+                return Err(InferenceError::Data(format!(
                     "{}: every {name} text repeats a text that the models learn from: name other texts with --{name}",
-                    options.table.display()
+                    table.display()
                 )));
             }
             seen.extend(split::contents(&groups));
@@ -128,26 +126,31 @@ impl Texts {
 
 fn load(
     path: &Path,
-    format: &TableFormat,
+    source: &dyn Source,
     spec: &DataSpec,
     assets: &Assets,
-) -> Result<Dataset, SimulationError> {
-    let file = format.detect_file_format(path, &NumberColumns::from_spec(spec))?;
-    let dataset = file.open().and_then(|table| {
-        let mut table = file.apply_mapping(table).with_person_column(spec.person_column.as_deref());
-        Dataset::read_table(&mut table, spec, assets)
-    });
-    dataset.map_err(|error| match (file.explain_error(&error), error) {
-        (SimulationError::Data(problem), DataError::MissingColumn { .. }) => SimulationError::Data(
-            format!("{problem}. Name the columns as in the model's job: {}", list_columns(spec)),
-        ),
+) -> Result<Dataset, InferenceError> {
+    let read =
+        source.open_for(spec).and_then(|mut table| read_dataset(source, &mut table, spec, assets));
+    let dataset =
+        read.and_then(
+            |(dataset, _)| if dataset.is_empty() { Err(DataError::Empty) } else { Ok(dataset) },
+        );
+    dataset.map_err(|error| match error {
+        DataError::MissingColumn { .. } => match source.explain(error) {
+            InferenceError::Data(problem) => InferenceError::Data(format!(
+                "{problem}. Name the columns as in the model's job: {}",
+                list_columns(spec)
+            )),
+            other => other,
+        },
         // JSON lines have no header, so other columns show only as a lack of rows.
-        (SimulationError::Data(_), DataError::Empty) => SimulationError::Data(format!(
+        DataError::Empty => InferenceError::Data(format!(
             "{} has no row with the columns of the model's job: {}",
             path.display(),
             list_columns(spec)
         )),
-        (explained, _) => explained,
+        other => source.explain(other),
     })
 }
 

@@ -3,29 +3,24 @@
 //!
 //! This module reads only the model's files, never any records.
 
-use std::path::{Path, PathBuf};
+use std::fmt;
+use std::path::Path;
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
 use tributary_data::language::conversation::parse_messages;
-use tributary_data::{Assets, Detokenizer, PromptEncoder, input_only_token};
+use tributary_data::{Detokenizer, PromptEncoder, input_only_token};
 use tributary_job::family::transformers::Task;
 use tributary_job::spec::{ChatRole, ModelSpec, TextSpec, is_printable};
-use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::read_with_description;
 use tributary_training::{Rows, Trainer};
 
-use tributary_federation::error::SimulationError;
-use tributary_federation::trainers::{self, TrainerKind};
-use tributary_results::finish::MODEL;
-use tributary_results::results_folder;
+use crate::error::InferenceError;
+use crate::host::Host;
 
 /// The prompt and sampling options.
 #[derive(Debug, Clone, clap::Args)]
-pub struct Options {
-    /// The released model: model.safetensors, or the folder with it.
-    #[arg(value_name = "MODEL")]
-    pub model: PathBuf,
+pub struct Request {
     /// The value of a column in the model's prompt template. Repeat the option for each column.
     #[arg(long, value_name = "COLUMN=TEXT")]
     pub ask: Vec<String>,
@@ -52,10 +47,6 @@ pub struct Options {
     /// Seed for sampling.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
-    /// Folder with the tokenizer and the base model [default: the assets folder that the training run used; if there is
-    /// none, the base model's folder or, without a base model, the folder of the model file].
-    #[arg(long, value_name = "DIR")]
-    pub assets: Option<PathBuf>,
 }
 
 /// The generated texts.
@@ -67,16 +58,27 @@ pub struct GeneratedTexts {
     pub base: Option<String>,
 }
 
-/// Generates the texts. The result is deterministic on one machine.
+impl fmt::Display for GeneratedTexts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.tuned.trim())?;
+        match &self.base {
+            Some(base) => write!(f, "\n\nthe base model without fine-tuning:\n{}", base.trim()),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Generates the texts with the model in the file `path`. The result is deterministic on one machine.
 ///
 /// # Errors
 /// If the file is not a released language model, a prompt column has no value, or the trainer is unavailable.
-pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, SimulationError> {
-    let path =
-        if options.model.is_dir() { options.model.join(MODEL) } else { options.model.clone() };
-    let make_error = |problem: String| SimulationError::Results { path: path.clone(), problem };
-    let (model, parameters) =
-        read_with_description(&path).map_err(|e| make_error(e.to_string()))?;
+pub fn run(
+    host: &dyn Host,
+    path: &Path,
+    options: &Request,
+) -> Result<GeneratedTexts, InferenceError> {
+    let make_error = |problem: String| InferenceError::file(path, problem);
+    let (model, parameters) = read_with_description(path).map_err(|e| make_error(e.to_string()))?;
     let is_decoder =
         matches!(model.model, ModelSpec::Decoder(_)) || model.model.tunes_language_model();
     let Some(text) = model.data.text.as_ref().filter(|_| is_decoder) else {
@@ -85,14 +87,13 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, Si
         ));
     };
     if !(0.0..=100.0).contains(&options.temperature) {
-        return Err(SimulationError::Settings("--temperature: must be between 0 and 100".into()));
+        return Err(InferenceError::Settings("--temperature: must be between 0 and 100".into()));
     }
-    let assets = find_assets(options.assets.as_deref(), &path, &model)?;
+    let assets = host.find_assets(&model)?;
     let prompt_encoder =
         PromptEncoder::open(text, &assets).map_err(|e| make_error(e.to_string()))?;
     let question = prompt_tokens(options, &prompt_encoder, text)?;
-    let specs = (&model.model, &model.data);
-    let mut trainer = trainers::make(trainer, specs, &assets)?;
+    let mut trainer = host.create_trainer(&model, &assets)?;
     let detokenizer = Detokenizer::open(text, &assets).map_err(|e| make_error(e.to_string()))?;
     let has_encoder =
         matches!(&model.model, ModelSpec::Transformers(spec) if spec.task() == Task::Seq2seq);
@@ -108,7 +109,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, Si
         // The model is untrusted, so remove control characters before printing its output.
         let output = text.strip_prefix(' ').filter(|_| options.text.is_none()).unwrap_or(&text);
         let printable = output.chars().filter(|c| *c == '\n' || is_printable(*c));
-        Ok::<String, SimulationError>(printable.collect())
+        Ok::<String, InferenceError>(printable.collect())
     };
     let tuned = generate_text(&parameters)?;
     // Freshly initialised adapters output zero, so the initial parameters reproduce the base model.
@@ -120,11 +121,11 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, Si
 
 /// The tokens that the model continues.
 fn prompt_tokens(
-    options: &Options,
+    options: &Request,
     prompt_encoder: &PromptEncoder,
     text: &TextSpec,
-) -> Result<Vec<u32>, SimulationError> {
-    let make_error = |problem: &str| SimulationError::Settings(problem.to_owned());
+) -> Result<Vec<u32>, InferenceError> {
+    let make_error = |problem: &str| InferenceError::Settings(problem.to_owned());
     let given = options.question.as_ref().or(options.text.as_ref());
     let invalid = |error| make_error(&format!("--messages: {error}"));
     let messages = match &options.messages {
@@ -155,28 +156,10 @@ fn prompt_tokens(
     })
 }
 
-/// Locates the tokenizer and the base model of the model file `path`, unless the user has `given` their folder.
-pub(crate) fn find_assets(
-    given: Option<&Path>,
-    path: &Path,
-    model: &ModelDescription,
-) -> Result<Assets, SimulationError> {
-    let model_folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let assets_folder =
-        given.map(Path::to_owned).or_else(|| model_folder.and_then(results_folder::assets));
-    if let (None, Some(base)) = (&assets_folder, model.model.base_files()) {
-        let found = tributary_scenario_loader::pretrained::base_folder(base);
-        return found.map(Assets::new).map_err(SimulationError::Settings);
-    }
-    Ok(Assets::new(
-        assets_folder.unwrap_or_else(|| model_folder.unwrap_or(Path::new(".")).to_owned()),
-    ))
-}
-
 /// Returns the text for each of the prompt template's `columns`, in order. `given` has the `--ask COLUMN=TEXT`
 /// arguments.
-fn prompt_values(columns: &[String], given: &[String]) -> Result<Vec<String>, SimulationError> {
-    let make_error = |problem: String| Err(SimulationError::Settings(format!("--ask: {problem}")));
+fn prompt_values(columns: &[String], given: &[String]) -> Result<Vec<String>, InferenceError> {
+    let make_error = |problem: String| Err(InferenceError::Settings(format!("--ask: {problem}")));
     let pairs: Vec<(&str, &str)> = given.iter().filter_map(|text| text.split_once('=')).collect();
     if pairs.len() != given.len() {
         return make_error("expected COLUMN=TEXT, once for each column".to_owned());
@@ -207,8 +190,8 @@ fn generate_tokens(
     parameters: &[f32],
     (prompt, encoder): (&[u32], &PromptEncoder),
     (text, has_encoder): (&TextSpec, bool),
-    options: &Options,
-) -> Result<Vec<u32>, SimulationError> {
+    options: &Request,
+) -> Result<Vec<u32>, InferenceError> {
     let (mut sequence, mut rng) = (prompt.to_vec(), ChaCha20Rng::seed_from_u64(options.seed));
     let (start_tokens, end_tokens) = (encoder.start_tokens(), encoder.end_tokens());
     let start = if prompt.starts_with(start_tokens) { start_tokens.len() } else { 0 };
@@ -247,7 +230,7 @@ fn generate_tokens(
 }
 
 /// Samples a token from `logits`, or picks the most probable one at temperature 0.
-pub(crate) fn sample_token(logits: &[f32], temperature: f64, rng: &mut impl RngCore) -> u32 {
+pub fn sample_token(logits: &[f32], temperature: f64, rng: &mut impl RngCore) -> u32 {
     let candidates = logits.iter().copied().enumerate().filter(|(_, logit)| !logit.is_nan());
     let Some((best, max_logit)) = candidates.max_by(|a, b| a.1.total_cmp(&b.1)) else { return 0 };
     if temperature == 0.0 {

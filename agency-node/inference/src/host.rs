@@ -1,0 +1,68 @@
+//! What differs between the programs that apply a model: where public files are, which trainer runs, and how a table's
+//! format is known.
+
+use std::path::Path;
+
+use tributary_data::Assets;
+use tributary_job::spec::{DataSpec, ModelSpec};
+use tributary_model_files::description::ModelDescription;
+use tributary_training::Trainer;
+
+use crate::error::InferenceError;
+use crate::source::Source;
+
+/// A function that reads a table and keeps the result.
+pub type ReadSource<'a> = dyn FnMut(&dyn Source) -> Result<(), InferenceError> + 'a;
+
+/// The program that applies a model.
+pub trait Host {
+    /// Locates the model's tokenizer and base model.
+    ///
+    /// # Errors
+    /// If they are unavailable.
+    fn find_assets(&self, model: &ModelDescription) -> Result<Assets, InferenceError>;
+
+    /// Creates a trainer for the model.
+    ///
+    /// # Errors
+    /// If this machine cannot run the model.
+    fn create_trainer(
+        &self,
+        model: &ModelDescription,
+        assets: &Assets,
+    ) -> Result<Box<dyn Trainer>, InferenceError>;
+
+    /// Passes the table at `path` to `read`. After an error, the host may call `read` again with another format.
+    ///
+    /// # Errors
+    /// If the table cannot be opened, or `read` fails.
+    fn read_table(
+        &self,
+        path: &Path,
+        model: (&ModelSpec, &DataSpec),
+        read: &mut ReadSource<'_>,
+    ) -> Result<(), InferenceError>;
+
+    /// Records in the still empty folder of a new model where its assets are, if later commands need that.
+    ///
+    /// # Errors
+    /// If the folder cannot be written.
+    fn record_assets(&self, _folder: &Path, _assets: &Assets) -> Result<(), InferenceError> {
+        Ok(())
+    }
+}
+
+/// Like [`Host::read_table`], for a function that returns what it has read.
+pub(crate) fn read_table<T>(
+    host: &dyn Host,
+    path: &Path,
+    model: (&ModelSpec, &DataSpec),
+    read: impl Fn(&dyn Source) -> Result<T, InferenceError>,
+) -> Result<T, InferenceError> {
+    let mut found = None;
+    host.read_table(path, model, &mut |source| {
+        found = Some(read(source)?);
+        Ok(())
+    })?;
+    found.ok_or_else(|| InferenceError::file(path, "was not read"))
+}

@@ -1,0 +1,16 @@
+//! Applies a released model: predicts the rows of a table, generates text, and adapts a language model to one agency's
+//! texts.
+//!
+//! A node's commands and the researcher's commands share this crate. Each supplies its tables, public files and trainer
+//! as a [`Host`]. The crate reads records, so it must have no network access, and it runs no federation.
+
+pub mod adapt;
+mod error;
+pub mod generate;
+mod host;
+pub mod prediction;
+mod source;
+
+pub use error::InferenceError;
+pub use host::{Host, ReadSource};
+pub use source::{Source, records_with_detected_format};

@@ -1,0 +1,224 @@
+//! Computes a released model's predictions, or its inputs, for the rows of a table.
+//!
+//! The code is the same as for evaluating a run, except that rows need no label and the limit on records per person
+//! does not apply. This module reads the model's file and runs no federation.
+
+mod booster;
+mod labelled;
+mod output;
+mod rows;
+mod true_labels;
+mod warnings;
+
+use std::borrow::Cow;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use tributary_job::LabelScale;
+use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues};
+use tributary_model_files::description::ModelDescription;
+use tributary_model_files::export::{ExportError, read_with_description};
+use tributary_training::scoring::evaluation::predict;
+use tributary_training::scoring::numeric_targets::to_label_units;
+
+pub use self::output::STANDARD_OUTPUT;
+use self::output::{Identifiers, is_npy_path};
+use self::rows::{Rows, load};
+use crate::error::InferenceError;
+use crate::host::{Host, read_table};
+
+/// What a prediction writes.
+#[derive(Debug, Clone, clap::Args)]
+pub struct Request {
+    /// The file to write or replace: a NumPy array if its name ends in .npy, otherwise CSV. With `-`, CSV goes to
+    /// standard output.
+    #[arg(long, value_name = "FILE")]
+    pub out: PathBuf,
+    /// A column of TABLE, such as an identifier, to copy into the first column of the CSV output.
+    #[arg(long, value_name = "COLUMN")]
+    pub id: Option<String>,
+    /// Write the model's inputs instead of predictions: numbers clamped, transformed, scaled and standardised, and a 0
+    /// or 1 for each value of a categorical column.
+    #[arg(long)]
+    pub inputs: bool,
+    /// For boosted trees: export the model to this file in XGBoost's format. --out then receives the rows of TABLE
+    /// encoded as XGBoost inputs, instead of predictions. On these inputs, XGBoost makes the same predictions as the
+    /// released model.
+    #[arg(long, value_name = "FILE", conflicts_with = "inputs")]
+    pub xgboost: Option<PathBuf>,
+    /// Write the table's own labels as CSV instead of predictions, with an empty cell for each missing one. Python's
+    /// `score` uses this.
+    #[arg(long, hide = true, conflicts_with_all = ["id", "inputs", "xgboost"])]
+    pub labels: bool,
+}
+
+/// Writes the predictions of the model in the file `path`, and returns warnings about the table.
+///
+/// # Errors
+/// If the file is not a released model that predicts a label, the table lacks one of the model's columns, or the
+/// trainer is unavailable.
+pub fn run(
+    host: &dyn Host,
+    path: &Path,
+    table: &Path,
+    request: &Request,
+) -> Result<Vec<String>, InferenceError> {
+    let Request { out, id, inputs, xgboost, labels } = request;
+    if id.is_some() && is_npy_path(out) {
+        let problem = "--id: an array cannot hold identifiers: write CSV, or omit --id (the array's rows are in the \
+            table's order)";
+        return Err(InferenceError::Settings(problem.to_owned()));
+    }
+    let refuse = |problem: String| InferenceError::file(path, problem);
+    check_not_input(out, "--out", [table, path])?;
+    if let Some(booster) = xgboost {
+        check_not_input(booster, "--xgboost", [table, path])?;
+        if booster == out {
+            return Err(InferenceError::Settings(
+                "--xgboost and --out name the same file".to_owned(),
+            ));
+        }
+    }
+    let (model, parameters) = read_with_description(path).map_err(|error| match error {
+        ExportError::Io { path, source } => InferenceError::Io { path, source },
+        other => refuse(other.to_string()),
+    })?;
+    if model.data.is_language_model() {
+        return Err(refuse("is a language model: it predicts no label".to_owned()));
+    }
+    if !inputs && model.data.targets_are_features() {
+        let problem = "the model predicts feature values and has no label: run its network in Python, with \
+            `tributary.load`";
+        return Err(refuse(problem.to_owned()));
+    }
+    if !inputs && !model.personal.is_empty() && model.agency.is_none() {
+        let names = model.personal.join(", ");
+        return Err(refuse(format!(
+            "lacks the personalised parameters {names}, which stay at each agency: use an agency's personalised model \
+             (`tributary node model export`)"
+        )));
+    }
+    if *labels {
+        let csv = read_table(host, table, (&model.model, &model.data), |source| {
+            true_labels::read(table, source, &model.data)
+        })?;
+        let written = output::create(out, false).and_then(|mut file| file.write_all(&csv));
+        return written.map(|()| Vec::new()).map_err(InferenceError::io(out));
+    }
+    let (assets, spec) = (host.find_assets(&model)?, input_spec(&model));
+    let Rows { data, observations: observed, id_names, mut warnings, are_records } =
+        read_table(host, table, (&model.model, &spec), |source| {
+            load((table, source), (id.as_deref(), xgboost.is_some()), &spec, &assets)
+        })?;
+    warnings.extend(warnings::input_warnings(&spec, &data, &observed));
+    let rows: Vec<u32> = (0..data.len() as u32).collect();
+    let norm = &model.normalisation;
+    let (names, values) = if let Some(file) = xgboost {
+        booster::write(&model, path, file)?;
+        booster::inputs(&spec, &data, &observed.numbers)
+    } else if *inputs {
+        let mut values = Vec::new();
+        data.features(&rows, norm, &mut values);
+        (input_names(&spec), values)
+    } else {
+        let mut trainer = host.create_trainer(&model, &assets)?;
+        let mut values = predict(trainer.as_mut(), &parameters, &data, &rows, norm)?;
+        // Convert predicted numbers and counts from the training scale to the label's units.
+        if let Some(scale) = LabelScale::from_data(&model.data, norm) {
+            let answers = to_label_units(&scale, &values, Some(&observed.exposures));
+            values = answers.into_iter().map(|value| value as f32).collect();
+        }
+        warnings.extend(warnings::exposure_warning(&spec, &observed));
+        (output_names(&model.data.label), values)
+    };
+    // Insert NaN for the rows that the model cannot read, so that the output stays aligned with the table.
+    let unscored: Vec<usize> = observed.unscored.iter().map(|row| row.index).collect();
+    let values = insert_nan_rows(values, names.len(), &unscored);
+    let ids = Identifiers { names: &id_names, cells: &observed.ids };
+    output::write((out.as_path(), are_records), ids, &names, &values)
+        .map_err(InferenceError::io(out))?;
+    Ok(warnings)
+}
+
+/// Refuses to write to one of the command's input files, which are the table and the model file.
+fn check_not_input(
+    out: &Path,
+    option: &str,
+    input_paths: [&Path; 2],
+) -> Result<(), InferenceError> {
+    let canonical_out = out.canonicalize().ok();
+    if canonical_out.is_some()
+        && input_paths.iter().any(|path| path.canonicalize().ok() == canonical_out)
+    {
+        let problem = format!("is an input of this command: name another file in {option}");
+        return Err(InferenceError::File { path: out.to_owned(), problem });
+    }
+    Ok(())
+}
+
+/// Inserts rows of NaN at `nan_rows`, which are ascending row indices of the result.
+fn insert_nan_rows(values: Vec<f32>, width: usize, nan_rows: &[usize]) -> Vec<f32> {
+    if nan_rows.is_empty() {
+        return values;
+    }
+    let (mut all, mut rest) = (Vec::new(), values.into_iter());
+    for nan_row in nan_rows {
+        all.extend(rest.by_ref().take(nan_row * width - all.len()));
+        all.resize((nan_row + 1) * width, f32::NAN);
+    }
+    all.extend(rest);
+    all
+}
+
+/// Returns the model's data specification without the features that it predicts.
+fn input_spec(model: &ModelDescription) -> DataSpec {
+    let uses = model.data.used_by(&model.model).into_iter().filter(|part| !part.is_target);
+    let features = uses.map(|part| {
+        let mut feature = part.feature.clone();
+        if let FeatureSpec::Block { count, .. } = &mut feature {
+            *count = part.numbers.len() as u32;
+        }
+        feature
+    });
+    DataSpec { features: features.collect(), ..model.data.clone() }
+}
+
+/// A name for each input of a model.
+fn input_names(spec: &DataSpec) -> Vec<String> {
+    let mut names = Vec::new();
+    for feature in &spec.features {
+        match feature {
+            FeatureSpec::Category { column, values } => {
+                names.extend(values.iter().map(|value| format!("{column}={value}")));
+            }
+            FeatureSpec::Vector { column, length, .. } => {
+                names.extend((0..*length).map(|at| format!("{column}[{at}]")));
+            }
+            _ => names.extend(feature.columns().map(Cow::into_owned)),
+        }
+    }
+    let tokens = spec.text.iter().flat_map(|text| 0..text.context);
+    names.extend(tokens.map(|at| format!("token{at}")));
+    names
+}
+
+/// Returns the column names of the predictions. `probability` is that of the positive class or, for a survival model,
+/// of an event by the end of the last time interval.
+fn output_names(label: &LabelSpec) -> Vec<String> {
+    match &label.values {
+        LabelValues::Classes(classes) => classes.clone(),
+        LabelValues::Number { .. } | LabelValues::Count { .. } => vec!["prediction".to_owned()],
+        _ => vec!["probability".to_owned()],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_without_a_prediction_keep_their_place() {
+        let found = insert_nan_rows(vec![1.0, 2.0, 3.0, 4.0], 2, &[0, 2, 4]);
+        assert_eq!(format!("{found:?}"), "[NaN, NaN, 1.0, 2.0, NaN, NaN, 3.0, 4.0, NaN, NaN]");
+    }
+}

@@ -1,0 +1,95 @@
+//! A table together with the way in which it is read, such as an agency's records with their mapping.
+
+use std::path::Path;
+
+use tributary_data::mapping::{CardRules, MappedTable};
+use tributary_data::records::{self, Records};
+use tributary_data::source::Table;
+use tributary_data::{Assets, DataError, Dataset, Skipped};
+use tributary_job::spec::DataSpec;
+
+use crate::error::InferenceError;
+
+/// The columns with which a folder of texts or pictures begins.
+const FOLDER_COLUMNS: [&str; 2] = ["file", "label"];
+
+/// A table whose format is known.
+pub trait Source {
+    /// Opens the table with the names, codes and units of the job whose `[data]` section is `spec`.
+    ///
+    /// # Errors
+    /// If the table cannot be opened.
+    fn open_for(&self, spec: &DataSpec) -> Result<MappedTable<'_>, DataError>;
+
+    /// Returns an error that names the table, with advice for this program's user.
+    fn explain(&self, error: DataError) -> InferenceError;
+
+    /// Returns the records, if the table is read as a node reads it for a job. Such a reading leaves out rows, and no
+    /// row can make it fail. Any other reading keeps every row, and stops at an invalid one.
+    fn as_records(&self) -> Option<&Records> {
+        None
+    }
+}
+
+impl Source for Records {
+    fn open_for(&self, spec: &DataSpec) -> Result<MappedTable<'_>, DataError> {
+        self.open_for_job(spec)
+    }
+
+    fn explain(&self, error: DataError) -> InferenceError {
+        let (text, name) = (error.with_file(self.path()).to_string(), self.path().display());
+        let names_file = text.contains(&name.to_string());
+        InferenceError::Data(if names_file { text } else { format!("{name}: {text}") })
+    }
+
+    fn as_records(&self) -> Option<&Records> {
+        Some(self)
+    }
+}
+
+/// Returns the records that a node would read after registering the table at `path` with the text of a mapping and a
+/// card's rules.
+///
+/// # Errors
+/// If the mapping is invalid, or the table cannot be registered with it.
+pub fn records_with_detected_format(
+    path: &Path,
+    kind: &records::Source,
+    (mapping, card_rules): (&str, &CardRules),
+) -> Result<Records, InferenceError> {
+    let with_mapping = |text: &str| {
+        let records = Records::new(path.to_owned(), kind.clone(), Some(text));
+        records
+            .map(|records| records.with_card_rules(card_rules.clone()))
+            .map_err(InferenceError::Settings)
+    };
+    let registration = with_mapping(mapping)?.register();
+    let registration = registration
+        .map_err(|error| InferenceError::Data(format!("{}: {error}", path.display())))?;
+    with_mapping(&format!("{mapping}\n{}", registration.stored))
+}
+
+/// Reads `table`, which is derived from `source`, and counts what has been left out or changed.
+pub(crate) fn read_dataset(
+    source: &dyn Source,
+    table: &mut dyn Table,
+    spec: &DataSpec,
+    assets: &Assets,
+) -> Result<(Dataset, Skipped), DataError> {
+    if source.as_records().is_some() {
+        return Dataset::read_table_tolerant(table, spec, assets);
+    }
+    Ok((Dataset::read_table(table, spec, assets)?, Skipped::default()))
+}
+
+/// Returns the columns that identify a record: the job's person column, and the name and label of a folder's file.
+pub(crate) fn identifying_columns(records: &Records, spec: &DataSpec) -> Vec<String> {
+    let names = records.path().is_dir().then(|| records.open().ok()?.names()).flatten();
+    let is_folder = names.is_some_and(|names| names.iter().take(2).eq(FOLDER_COLUMNS));
+    let of_folder = FOLDER_COLUMNS.into_iter().filter(|_| is_folder).map(str::to_owned);
+    let exists = |column: &String| {
+        let table = records.open_mapped();
+        table.and_then(|mut table| table.select(std::slice::from_ref(column))).is_ok()
+    };
+    spec.person_column.iter().cloned().chain(of_folder).filter(exists).collect()
+}

@@ -1,0 +1,141 @@
+//! Opens a table for a released model, through an agency's mapping or in a detected format. That format defaults to the
+//! one of the tables on which a simulation trained the model.
+
+use std::path::{Path, PathBuf};
+
+use tributary_data::DataError;
+use tributary_data::card_file::find_card;
+use tributary_data::mapping::{CardRules, MappedTable};
+use tributary_data::records::{self, Records};
+use tributary_data::source::{Format, parquet_parts};
+use tributary_federation::error::{SimulationError, read_text};
+use tributary_federation::tables::user_tables::{
+    NumberColumns, TableFile, TableFormat, has_pictures, with_options,
+};
+use tributary_inference::{InferenceError, ReadSource, Source, records_with_detected_format};
+use tributary_job::spec::{DataSpec, ModelSpec};
+use tributary_results::summary::{self, Summary};
+
+use super::errors::{to_inference_error, to_simulation_error};
+
+/// How a table is read.
+#[derive(Debug, Clone, clap::Args)]
+pub struct TableOptions {
+    /// An agency's mapping, which translates the table's names, codes and units into those of the model. The table is
+    /// then read as a node reads it for a job, and each prediction has the line number of its row.
+    #[arg(long, value_name = "FILE")]
+    pub mapping: Option<PathBuf>,
+    /// Format settings that cannot be detected from the table.
+    #[command(flatten)]
+    pub format: TableFormat,
+}
+
+/// The rows that a command reads from a table without a mapping.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rows {
+    /// Also empty rows, totals and notes, so that the output is aligned with the table.
+    All,
+    /// The rows that training reads.
+    Records,
+}
+
+impl TableOptions {
+    pub(super) fn check(&self) -> Result<(), SimulationError> {
+        if self.mapping.is_some() && self.format != TableFormat::default() {
+            return Err(SimulationError::settings(
+                "--mapping cannot be combined with other format options: state the format in the mapping",
+            ));
+        }
+        // The errors name scenario settings, such as `tables.decimal`. Report the matching option instead.
+        let to_option = |text: String| SimulationError::Settings(text.replacen("tables.", "--", 1));
+        self.format.check().map_err(to_option)
+    }
+
+    /// Passes the table at `path` to `read`, for the model in `model_folder`.
+    pub(super) fn read(
+        &self,
+        (path, rows): (&Path, Rows),
+        model_folder: &Path,
+        (model, spec): (&ModelSpec, &DataSpec),
+        read: &mut ReadSource<'_>,
+    ) -> Result<(), InferenceError> {
+        if let Some(mapping) = &self.mapping {
+            return read(&mapped_records(path, mapping)?);
+        }
+        let of_run = format_of_run(model_folder, path).with_picture_of(model);
+        let numbers = NumberColumns::from_spec(spec);
+        let found = read_in_any_format(&self.format.candidates_from_run(&of_run), |format| {
+            let file = match rows {
+                Rows::All => {
+                    let format = format.clone().tolerating_non_records();
+                    format.detect_file_format(path, &numbers)?.with_blank_rows()
+                }
+                Rows::Records => format.detect_file_format(path, &numbers)?,
+            };
+            read(&DetectedFile(file)).map_err(to_simulation_error)
+        });
+        found.map_err(|error| to_inference_error(with_options(error)))
+    }
+}
+
+/// Returns the format of the input tables of the run in `folder`. If `table` is below `folder/data`, the run itself
+/// wrote that table, so the default format is returned instead.
+#[must_use]
+pub fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
+    let canonical = |path: &Path| path.canonicalize().ok();
+    let canonical_paths = canonical(table).zip(canonical(&folder.join("data")));
+    let is_written_by_run = canonical_paths.is_some_and(|(table, data)| table.starts_with(data));
+    let run = Summary::read(&folder.join(summary::FILE)).ok().filter(|_| !is_written_by_run);
+    run.and_then(|run| run.tables).unwrap_or_default()
+}
+
+/// Reads a table in the first of three candidate formats that gives no error.
+///
+/// # Errors
+/// If `read` fails for every format.
+pub fn read_in_any_format<T>(
+    [first, others @ ..]: &[TableFormat; 3],
+    mut read: impl FnMut(&TableFormat) -> Result<T, SimulationError>,
+) -> Result<T, SimulationError> {
+    let mut found = read(first);
+    for format in others.iter().filter(|format| *format != first) {
+        let Err(SimulationError::Data(problem)) = &found else { break };
+        // If the error asks for a format setting, which the next format may supply, use the next format's result even
+        // if it is an error too.
+        let asks_for_setting =
+            ["[tables]", "tables.columns"].iter().any(|part| problem.contains(part));
+        let next = read(format);
+        if asks_for_setting || next.is_ok() {
+            found = next;
+        }
+    }
+    found
+}
+
+/// A file whose format has been detected.
+struct DetectedFile(TableFile);
+
+impl Source for DetectedFile {
+    fn open_for(&self, spec: &DataSpec) -> Result<MappedTable<'_>, DataError> {
+        Ok(self.0.apply_mapping(self.0.open()?).with_person_column(spec.person_column.as_deref()))
+    }
+
+    fn explain(&self, error: DataError) -> InferenceError {
+        to_inference_error(self.0.explain_error(&error))
+    }
+}
+
+/// Returns a table's records under the mapping in the file `mapping`, and under the card beside the table.
+fn mapped_records(path: &Path, mapping: &Path) -> Result<Records, InferenceError> {
+    let kind = if has_pictures(path) {
+        records::Source::Format(Format::Images)
+    } else if path.is_dir() && parquet_parts(path).is_empty() {
+        records::Source::Format(Format::Texts)
+    } else {
+        records::Source::File
+    };
+    let mapping = read_text(mapping).map_err(to_inference_error)?;
+    let card = find_card(path).map_err(|error| InferenceError::Data(error.to_string()))?;
+    let rules = card.map(|card| CardRules::new(&card.codebook)).unwrap_or_default();
+    records_with_detected_format(path, &kind, (&mapping, &rules))
+}
