@@ -49,7 +49,7 @@ fn measure() -> Result<(), Failure> {
         base: "base".into(),
         lora: LoraSpec { rank: 8, alpha: 16.0, targets: LoraTarget::ALL.to_vec(), layers: None },
         microbatch: None,
-        resolved: Resolved { revision: None, licence: None, network, files },
+        resolved: Resolved { network, files, ..Resolved::default() },
     };
     // Each row has one extra token, which is the target of the last position.
     let width = tokens + 1;

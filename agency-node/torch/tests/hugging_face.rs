@@ -65,6 +65,8 @@ fn data(context: u32, masked: bool) -> DataSpec {
         conversation: None,
         tokenization: None,
         prefers_answer: false,
+        prefix: None,
+        pair_prefix: None,
     };
     DataSpec { text: Some(text), ..DataSpec::new(LabelSpec::next_token(), Vec::new()) }
 }
@@ -160,6 +162,8 @@ fn released_encoder_outputs_match_transformers() {
         masking,
         pairs: false,
         embedding_norm: None,
+        pooling: tributary_job::family::Pooling::Mean,
+        normalise: false,
         microbatch: 2,
     };
     let tokens = |rows: &[f32], width: usize| -> Vec<Vec<i64>> {
@@ -217,6 +221,8 @@ fn pretrained_sentence_encoder_gives_the_same_embeddings_as_in_python() {
         conversation: None,
         tokenization: None,
         prefers_answer: false,
+        prefix: None,
+        pair_prefix: None,
     };
     let label = LabelSpec::binary("y", "1", "0");
     let spec = DataSpec { text: Some(text), ..DataSpec::new(label, Vec::new()) };
@@ -244,6 +250,8 @@ fn pretrained_sentence_encoder_gives_the_same_embeddings_as_in_python() {
         masking: None,
         pairs: false,
         embedding_norm: None,
+        pooling: tributary_job::family::Pooling::Mean,
+        normalise: false,
         microbatch: 3,
     };
     let mut trainer = ClassifierTrainer::new(&model, 64, 1, &assets).unwrap();

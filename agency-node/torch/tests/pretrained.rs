@@ -56,7 +56,7 @@ pub(crate) fn pretrained_model(folder: &Path, targets: &[LoraTarget]) -> Pretrai
         base: folder.to_str().unwrap().to_owned(),
         lora: LoraSpec { rank: 3, alpha: 6.0, targets: targets.to_vec(), layers: Some(2) },
         microbatch: None,
-        resolved: Resolved { revision: None, licence: None, network, files },
+        resolved: Resolved { network, files, ..Resolved::default() },
     }
 }
 
@@ -128,6 +128,8 @@ fn pretrained_decoders_and_adapters_match_transformers_and_peft() {
             conversation: None,
             tokenization: None,
             prefers_answer: false,
+            prefix: None,
+            pair_prefix: None,
         };
         let description = ModelDescription {
             personal: Vec::new(),

@@ -150,9 +150,12 @@ impl Fixture {
             lora: LoraSpec { rank: 3, alpha: 6.0, targets: LoraTarget::ALL.to_vec(), layers },
             image,
             embedding_norm: None,
+            pooling: tributary_job::family::Pooling::Mean,
+            normalise: false,
             resolved: PinnedBase {
                 revision: None,
                 licence: None,
+                companions: Vec::new(),
                 files,
                 architecture,
                 alphabet: None,
@@ -197,6 +200,8 @@ fn data(task: Task) -> DataSpec {
         conversation: None,
         tokenization: None,
         prefers_answer: false,
+        prefix: None,
+        pair_prefix: None,
     };
     DataSpec { text: Some(text), ..DataSpec::new(label, Vec::new()) }
 }

@@ -3,6 +3,7 @@
 //! Related files, such as a key and its certificate, can be replaced together with [`save_group`]. File contents are
 //! opaque to this crate.
 
+pub mod base_model;
 mod marker;
 mod partial;
 mod scratch;

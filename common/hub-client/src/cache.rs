@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 use crate::settings::cache_folder;
 use crate::{Model, is_complete};
 
+/// Maximum length of the description of a licence that a job can hold.
+const MAX_LICENCE_BYTES: usize = 256;
+
 /// Returns a completely cached model at `revision`, or by default at the cached commit of `main`.
 pub(crate) fn cached_model(name: &str, revision: Option<&str>) -> Option<Model> {
     let folder = model_folder(name)?;
@@ -29,17 +32,37 @@ fn model_folder(name: &str) -> Option<PathBuf> {
     Some(cache_folder()?.join(format!("models--{}", name.replace('/', "--"))))
 }
 
-/// Reads the licence's identifier, such as `mit`, from the model card's front matter.
+/// Reads the licence from the model card's front matter.
 pub(crate) fn read_licence(folder: &Path) -> Option<String> {
     let card = std::fs::read_to_string(folder.join("README.md")).ok()?;
     let mut lines = card.lines().take(500);
     if lines.next()?.trim() != "---" {
         return None;
     }
-    let lines = lines.take_while(|line| line.trim() != "---");
-    let licence = { lines }.find_map(|line| line.strip_prefix("license:"))?;
-    let licence = licence.trim().trim_matches(['"', '\'']);
-    (!licence.is_empty()).then(|| licence.to_owned())
+    let lines: Vec<&str> = lines.take_while(|line| line.trim() != "---").collect();
+    describe_licence(|key| {
+        let mut rest = lines.iter();
+        let value = rest.find_map(|line| line.strip_prefix(key)?.strip_prefix(':'))?.trim();
+        // YAML puts a long text, or the first item of a list, on the next line.
+        let next_line = rest.next().filter(|line| line.starts_with([' ', '-']));
+        let value = if ["", ">-", ">"].contains(&value) { next_line? } else { value };
+        Some(value.trim_start_matches([' ', '-']).trim().trim_matches(['"', '\'']))
+    })
+}
+
+/// Describes a licence by its identifier, such as `mit`. A custom licence, whose identifier is `other`, is described by
+/// its name and link. `field` returns a field of the model card's metadata.
+pub(crate) fn describe_licence<'a>(field: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
+    let field = |key: &str| field(key).filter(|value| !value.is_empty());
+    let identifier = field("license")?;
+    if identifier != "other" {
+        return Some(identifier.to_owned());
+    }
+    let name = field("license_name").unwrap_or(identifier);
+    let with_link = field("license_link").map(|link| format!("{name} ({link})"));
+    Some(
+        with_link.filter(|text| text.len() <= MAX_LICENCE_BYTES).unwrap_or_else(|| name.to_owned()),
+    )
 }
 
 #[cfg(test)]
@@ -59,5 +82,7 @@ mod tests {
         );
         assert_eq!(licence_of("---\nlanguage: en\n---\nlicense: mit\n"), None);
         assert_eq!(licence_of("license: mit\n"), None);
+        let custom = "---\nlicense: other\nlicense_name: own\nlicense_link: >-\n  https://a.example/b\n---\n";
+        assert_eq!(licence_of(custom).as_deref(), Some("own (https://a.example/b)"));
     }
 }

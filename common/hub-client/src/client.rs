@@ -5,13 +5,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tributary_files::base_model::{COMPANIONS, is_companion};
 
+use crate::cache::{cached_file, describe_licence};
 use crate::http::{Failure, Http};
 use crate::incomplete::IncompleteFile;
 use crate::settings::Settings;
 use crate::{
-    CONFIG, HubError, INDEX, MAX_CONFIG_BYTES, Model, OPTIONAL_FILES, WEIGHTS, input_file,
-    list_weight_files, read_json,
+    CONFIG, HubError, INDEX, MAX_CONFIG_BYTES, Model, WEIGHTS, input_file, list_weight_files,
+    read_json,
 };
 
 /// Maximum size of a weights file, in bytes.
@@ -30,6 +32,17 @@ const MAX_PAUSE: Duration = Duration::from_secs(310);
 
 /// Bytes between two progress messages.
 const PROGRESS_STEP: u64 = 100_000_000;
+
+/// The key of a download record which shows that the companion files were downloaded too. Releases before 0.6.0 omit it.
+const HAS_COMPANIONS: &str = "companions";
+
+/// What the hub states about a model at one commit.
+struct Listing {
+    commit: String,
+    licence: Option<String>,
+    /// The paths of its companion files; `None` if the hub, as some mirrors do, lists no files.
+    companions: Option<Vec<String>>,
+}
 
 /// A client of the model hub.
 pub struct Client {
@@ -70,7 +83,8 @@ impl Client {
 
     /// Downloads a model into a folder below `store`: the commit `revision`, or the newest commit of `main` if
     /// `revision` is `None`. In the latter case, the most recent download is used if the hub is unavailable or offline
-    /// mode is on. `check` validates the model's configuration before the other files are downloaded.
+    /// mode is on. `check` validates the model's configuration before the other files are downloaded. A file that the
+    /// Hugging Face cache holds is linked instead of downloaded.
     ///
     /// # Errors
     /// [`HubError`].
@@ -82,47 +96,44 @@ impl Client {
         on_progress: &mut dyn FnMut(&str),
     ) -> Result<Model, HubError> {
         let model_dir = store.join(name.replace('/', "--"));
-        let last_download = recorded_download(&model_dir, &model_dir);
-        if let Some(commit) = revision {
-            let last_download = last_download
-                .clone()
-                .filter(|last_download| last_download.revision.as_deref() == Some(commit));
-            if let Some(model) =
-                recorded_download(&model_dir, &model_dir.join(commit)).or(last_download)
-            {
-                return Ok(model);
-            }
+        let earlier = match revision {
+            Some(commit) => earlier_download(store, name, commit),
+            None => recorded_download(&model_dir, &model_dir),
+        };
+        if let Some(model) =
+            earlier.as_ref().filter(|model| revision.is_some() && has_companions(&model.folder))
+        {
+            return Ok(model.clone());
         }
-        let (commit, licence) =
-            match self.fetch_commit_and_licence(name, revision.unwrap_or("main"), on_progress) {
+        let Listing { commit, licence, companions } =
+            match self.fetch_listing(name, revision.unwrap_or("main"), on_progress) {
                 Err(error @ (HubError::Http { .. } | HubError::Offline { .. })) => {
-                    let last_download =
-                        last_download.filter(|_| revision.is_none()).ok_or(error)?;
+                    let earlier = earlier.ok_or(error)?;
                     if !self.http.settings.is_offline {
                         on_progress(&format!(
                             "{} cannot be reached; using the last download",
                             self.endpoint()
                         ));
                     }
-                    return Ok(last_download);
+                    if !has_companions(&earlier.folder) {
+                        on_progress(&format!(
+                            "the last download of {name} may lack its licence and other small files"
+                        ));
+                    }
+                    return Ok(earlier);
                 }
                 result => result?,
             };
         let folder = model_dir.join(&commit);
-        std::fs::create_dir_all(&folder).map_err(|e| HubError::file(&folder, e))?;
-        self.fetch((name, &commit, CONFIG), &folder.join(CONFIG), None, on_progress)?;
+        self.link_or_fetch((name, &commit, CONFIG), &folder, on_progress)?;
         // Downloads an optional file, and returns whether the repository has it. A 401 or 403 counts as a missing file:
         // an earlier request has shown that access is granted, and mirrors on object stores answer 403 for a file that
         // they lack.
-        let mut fetch_optional = |file: &str| match self.fetch(
-            (name, &commit, file),
-            &folder.join(file),
-            None,
-            on_progress,
-        ) {
-            Err(HubError::Missing { .. } | HubError::Denied { .. }) => Ok(false),
-            other => other.map(|()| true),
-        };
+        let mut fetch_optional =
+            |file: &str| match self.link_or_fetch((name, &commit, file), &folder, on_progress) {
+                Err(HubError::Missing { .. } | HubError::Denied { .. }) => Ok(false),
+                other => other.map(|()| true),
+            };
         let require = |exists: bool, file: &str| {
             let url = self.file_url((name, &commit, file));
             if exists { Ok(()) } else { Err(HubError::Missing { url }) }
@@ -131,8 +142,17 @@ impl Client {
         let config = read_json(&config_path)?;
         check(&config).map_err(|problem| HubError::file(&config_path, problem))?;
         require(fetch_optional(input_file(&config))?, input_file(&config))?;
-        for file in OPTIONAL_FILES {
-            fetch_optional(file)?;
+        let mut refused = Vec::new();
+        match companions {
+            Some(listed) => {
+                for file in listed {
+                    if !fetch_optional(&file)? {
+                        refused.push(file);
+                    }
+                }
+            }
+            None if has_companions(&folder) => {}
+            None => COMPANIONS.into_iter().try_for_each(|file| fetch_optional(file).map(drop))?,
         }
         if !fetch_optional(WEIGHTS)? {
             require(fetch_optional(INDEX)?, WEIGHTS)?;
@@ -140,7 +160,13 @@ impl Client {
                 require(fetch_optional(&shard)?, &shard)?;
             }
         }
-        let record = json!({ "revision": commit, "licence": licence }).to_string();
+        if !refused.is_empty() {
+            let files = refused.join(", ");
+            on_progress(&format!("the hub lists {files} for {name}, but does not serve them"));
+        }
+        let record =
+            json!({ "revision": commit, "licence": licence, HAS_COMPANIONS: refused.is_empty() });
+        let record = record.to_string();
         for record_dir in [&folder].into_iter().chain(revision.is_none().then_some(&model_dir)) {
             let path = record_dir.join(DOWNLOAD_RECORD);
             tributary_files::replace(&path, record.as_bytes(), None)
@@ -149,13 +175,37 @@ impl Client {
         Ok(Model { folder, revision: Some(commit), licence })
     }
 
-    /// Queries the hub for the commit hash and the licence of a model at a revision.
-    pub(crate) fn fetch_commit_and_licence(
+    /// Puts one file of a model into `folder`, unless it is there.
+    fn link_or_fetch(
+        &self,
+        (name, commit, file): (&str, &str, &str),
+        folder: &Path,
+        on_progress: &mut dyn FnMut(&str),
+    ) -> Result<(), HubError> {
+        let to = folder.join(file);
+        let parent = to.parent().unwrap_or(folder);
+        std::fs::create_dir_all(parent).map_err(|e| HubError::file(parent, e))?;
+        if let Some(cached) =
+            cached_file(name, commit, file).and_then(|path| path.canonicalize().ok())
+        {
+            // If the link cannot be made, the file exists or is downloaded.
+            let _ = std::os::unix::fs::symlink(cached, &to);
+        }
+        let fetched = self.fetch((name, commit, file), &to, None, on_progress);
+        if fetched.is_err() && parent != folder {
+            // The removal fails, as intended, if the subfolder has other files.
+            let _ = std::fs::remove_dir(parent);
+        }
+        fetched
+    }
+
+    /// Queries the hub about a model at a revision.
+    fn fetch_listing(
         &self,
         name: &str,
         revision: &str,
         on_progress: &mut dyn FnMut(&str),
-    ) -> Result<(String, Option<String>), HubError> {
+    ) -> Result<Listing, HubError> {
         let url = format!("{}/api/models/{name}/revision/{revision}", self.endpoint());
         if !self.http.settings.is_offline {
             on_progress(&format!("asking {} for {name}", self.endpoint()));
@@ -181,8 +231,16 @@ impl Client {
         if crate::is_commit(revision) && revision != commit {
             return Err(invalid(format!("the hub's response describes another commit, {commit}")));
         }
-        let licence = model_info.pointer("/cardData/license").and_then(Value::as_str);
-        Ok((commit.to_owned(), licence.map(str::to_owned)))
+        let licence = describe_licence(|key| {
+            let value = model_info.get("cardData")?.get(key)?;
+            // A card may list several licences.
+            value.get(0).unwrap_or(value).as_str()
+        });
+        let companions = model_info.get("siblings").and_then(Value::as_array).map(|files| {
+            let paths = files.iter().filter_map(|file| file.get("rfilename")?.as_str());
+            paths.filter(|path| is_companion(path)).map(str::to_owned).collect()
+        });
+        Ok(Listing { commit: commit.to_owned(), licence, companions })
     }
 
     /// Downloads one file of a model at a commit. `expected_file` holds the file's maximum length and its SHA-256. If
@@ -282,6 +340,20 @@ impl Client {
 
 /// One attempt at a request; its argument reports progress.
 type Attempt<'a> = dyn FnMut(&mut dyn FnMut(&str)) -> Result<(), Failure> + 'a;
+
+/// Returns a model that has been downloaded into `store` at this commit.
+pub(crate) fn earlier_download(store: &Path, name: &str, commit: &str) -> Option<Model> {
+    let model_dir = store.join(name.replace('/', "--"));
+    let downloads = [model_dir.join(commit), model_dir.clone()].into_iter();
+    let mut downloads =
+        downloads.filter_map(|record_dir| recorded_download(&model_dir, &record_dir));
+    downloads.find(|model| model.revision.as_deref() == Some(commit))
+}
+
+/// Returns whether all companion files have been downloaded into a commit's folder.
+fn has_companions(folder: &Path) -> bool {
+    read_json(&folder.join(DOWNLOAD_RECORD)).is_ok_and(|record| record[HAS_COMPANIONS] == true)
+}
 
 /// Reads the download record in `record_dir`, and returns the model that it names if its files under `model_dir` are
 /// complete.

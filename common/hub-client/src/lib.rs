@@ -14,41 +14,16 @@ mod settings;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use tributary_files::base_model::INDEX;
 
 pub use cache::cached_file;
 pub use client::Client;
 pub use incomplete::{ExpectedFile, copy_verified};
 pub use role::is_encoder;
-
-/// The file with a model's architecture settings.
-pub const CONFIG: &str = "config.json";
-
-/// The tokenizer file.
-pub const TOKENIZER: &str = "tokenizer.json";
-
-/// The weights file of an unsharded model.
-pub const WEIGHTS: &str = "model.safetensors";
-
-/// The index that lists a sharded model's weight files.
-const INDEX: &str = "model.safetensors.index.json";
-
-/// The file with the special tokens, and often the chat template.
-pub const TOKENIZER_CONFIG: &str = "tokenizer_config.json";
-
-/// The file in which newer models store their chat template.
-pub const CHAT_TEMPLATE: &str = "chat_template.jinja";
-
-/// The file with generation settings, including the end-of-text tokens.
-pub const GENERATION_CONFIG: &str = "generation_config.json";
-
-/// The vocabulary file of a model without a [`TOKENIZER`], with one token per line.
-pub const VOCABULARY: &str = "vocab.txt";
-
-/// The file with an image model's preprocessing settings.
-pub const PREPROCESSOR_CONFIG: &str = "preprocessor_config.json";
-
-/// Files that not every model has.
-const OPTIONAL_FILES: [&str; 3] = [TOKENIZER_CONFIG, CHAT_TEMPLATE, GENERATION_CONFIG];
+pub use tributary_files::base_model::{
+    CHAT_TEMPLATE, CONFIG, GENERATION_CONFIG, MODULES, PREPROCESSOR_CONFIG, PROMPTS_CONFIG,
+    SENTENCE_CONFIG, TOKENIZER, TOKENIZER_CONFIG, VOCABULARY, WEIGHTS, list_companions,
+};
 
 /// Maximum size of a configuration file, in bytes.
 const MAX_CONFIG_BYTES: u64 = 64 << 20;
@@ -125,7 +100,7 @@ pub struct Model {
     pub folder: PathBuf,
     /// The hub commit, for a model from the hub.
     pub revision: Option<String>,
-    /// The licence stated in the model card.
+    /// The licence stated in the model card: its identifier or, for a custom licence, its name and link.
     pub licence: Option<String>,
 }
 
@@ -133,9 +108,31 @@ pub struct Model {
 /// model's configuration before the weights are downloaded, and `on_progress` receives progress messages. `revision` is
 /// a commit; without one, a model that is not cached is downloaded at its newest commit.
 ///
+/// With a `revision`, the hub is not asked about a model that is at hand, so its companion files may be missing.
+///
 /// # Errors
 /// [`HubError`].
 pub fn find(
+    (name, revision): (&str, Option<&str>),
+    store: &Path,
+    check: &dyn Fn(&Value) -> Result<(), String>,
+    on_progress: &mut dyn FnMut(&str),
+) -> Result<Model, HubError> {
+    let commit = revision
+        .filter(|commit| is_commit(commit) && is_model_name(name) && !Path::new(name).is_dir());
+    let at_hand = commit.and_then(|commit| {
+        client::earlier_download(store, name, commit)
+            .or_else(|| cache::cached_model(name, revision))
+    });
+    at_hand.map_or_else(|| find_whole((name, revision), store, check, on_progress), Ok)
+}
+
+/// Like [`find`], but always downloads the companion files that are missing, such as the licence, which transformers
+/// leaves out of its cache. If the hub cannot be asked for them, `on_progress` is told.
+///
+/// # Errors
+/// [`HubError`].
+pub fn find_whole(
     (name, revision): (&str, Option<&str>),
     store: &Path,
     check: &dyn Fn(&Value) -> Result<(), String>,
@@ -158,23 +155,18 @@ pub fn find(
             format!("{revision:?} is not a commit of 40 hex digits"),
         ));
     }
-    let Some(mut model) = cache::cached_model(name, revision) else {
+    let Some(cached) = cache::cached_model(name, revision) else {
         return Client::from_env()?.download((name, revision), store, check, on_progress);
     };
-    // Ask the hub for the licence if the cache lacks it: the licence is in the model card, which transformers'
-    // `from_pretrained` does not download. This is unnecessary with a fixed `revision`, because the job then already
-    // states the licence.
-    if let (None, None, Some(commit)) = (&model.licence, revision, &model.revision) {
-        match Client::from_env()
-            .and_then(|client| client.fetch_commit_and_licence(name, commit, on_progress))
-        {
-            Ok((_, licence)) => model.licence = licence,
-            Err(_) => on_progress(&format!(
-                "the licence of {name} is unknown, because the hub could not be queried"
-            )),
-        }
-    }
-    Ok(model)
+    let commit = cached.revision.as_deref();
+    let completed = Client::from_env()
+        .and_then(|client| client.download((name, commit), store, &|_| Ok(()), on_progress));
+    Ok(completed.unwrap_or_else(|_| {
+        on_progress(&format!(
+            "the cached copy of {name} may lack its licence and other small files, because the hub could not be queried"
+        ));
+        cached
+    }))
 }
 
 /// Returns the folder in which a researcher's commands store the models that they download.
@@ -233,10 +225,12 @@ pub fn is_model_name(name: &str) -> bool {
 /// If the folder has no configuration or no weights.
 pub fn list_files(folder: &Path) -> Result<Vec<String>, HubError> {
     let config = read_json(&folder.join(CONFIG))?;
-    let optional = OPTIONAL_FILES.into_iter().chain([INDEX]);
-    let optional = optional.filter(|file| folder.join(file).is_file());
-    let settings = [CONFIG, input_file(&config)].into_iter().chain(optional).map(str::to_owned);
-    Ok(settings.chain(list_weight_files(folder)?).collect())
+    let mut files = list_companions(folder).map_err(|error| HubError::file(folder, error))?;
+    files.retain(|file| file != input_file(&config));
+    files.extend([CONFIG, input_file(&config)].map(str::to_owned));
+    files.extend(folder.join(INDEX).is_file().then(|| INDEX.to_owned()));
+    files.extend(list_weight_files(folder)?);
+    Ok(files)
 }
 
 /// Lists a model's weight files: the single file, or the shards named in its index.

@@ -51,6 +51,9 @@ fn sharded_model_downloads_with_commit_and_licence() {
         ("model.safetensors.index.json", index),
         ("m-1.safetensors", "one"),
         ("m-2.safetensors", "two"),
+        ("LICENSE.txt", "terms"),
+        ("tokenizer.model", "pieces"),
+        ("1_Pooling/config.json", "{}"),
     ];
     let store = tempfile::tempdir().unwrap();
     let client = Client::new(hub(&files), None).unwrap();

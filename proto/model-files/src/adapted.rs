@@ -133,7 +133,12 @@ pub struct Effort {
 /// Whether a folder holds an adapted model.
 #[must_use]
 pub fn is_adapted(folder: &Path) -> bool {
-    merged::header_of_weights(&folder.join(MODEL)).is_some_and(|all| all.contains_key(KEY_ADAPTED))
+    is_adapted_file(&folder.join(MODEL))
+}
+
+/// Whether a file holds an adapted model.
+pub(crate) fn is_adapted_file(file: &Path) -> bool {
+    merged::header_of_weights(file).is_some_and(|all| all.contains_key(KEY_ADAPTED))
 }
 
 /// Creates the folder for an adapted model, which only its owner can read.

@@ -73,6 +73,30 @@ pub struct DescriptionError {
 }
 
 impl ModelDescription {
+    /// Describes the shared model of a job.
+    pub fn from_job(job: &Job, normalisation: &Normalisation) -> Self {
+        Self {
+            job: Some(job.hash().to_string()),
+            data: job.spec().data.without_groups(),
+            model: job.spec().model.clone(),
+            normalisation: normalisation.clone(),
+            personal: job.plan().personal_names(),
+            agency: None,
+        }
+    }
+
+    /// Returns [`Self::to_metadata`], with the job that `job` continues and the mark of a simulation.
+    ///
+    /// # Errors
+    /// As [`Self::to_metadata`].
+    pub fn to_metadata_of(&self, job: &Job) -> Result<BTreeMap<String, String>, DescriptionError> {
+        let mut metadata = self.to_metadata()?;
+        let start = job.manifest().start.as_ref();
+        metadata.extend(start.map(|start| (KEY_FROM_JOB.to_owned(), start.job.clone())));
+        metadata.extend(simulation_mark(job));
+        Ok(metadata)
+    }
+
     /// Returns the layout of the tensors in the file. Personalised tensors are included only in an agency's own file.
     pub fn layout(&self) -> ParameterLayout {
         let (inputs, outputs) = (self.data.input_width(), self.data.output_width());

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tributary_job::family::Export;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
-use crate::export::{ExportError, Files, read_description, read_file, write_with_permissions_of};
+use crate::export::{ExportError, Files, read_file, write_with_permissions_of};
 use crate::{peft, xgboost};
 
 /// Name of the transformers configuration file, which is written next to `model.safetensors`.
@@ -61,15 +61,6 @@ pub fn companion_files(
     })
 }
 
-/// Calls [`write_config`] with the description in the model file's own metadata.
-///
-/// # Errors
-/// As [`write_config`], and if the file describes no model.
-pub fn write_config_from_metadata(model_path: &Path) -> Result<Option<PathBuf>, ExportError> {
-    let description = read_description(model_path)?;
-    write_config(model_path, &description.model, &description.data)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -98,6 +89,8 @@ mod tests {
             masking: Some(0.15),
             pairs: false,
             embedding_norm: None,
+            pooling: tributary_job::family::Pooling::Mean,
+            normalise: false,
             microbatch: 4,
         });
         let path = write_config(&model_path, &encoder, &data).unwrap().unwrap();

@@ -1,7 +1,7 @@
 //! Exports adapters for `peft.PeftModel.from_pretrained(base, folder)`.
 //!
 //! PEFT needs two files: the adapter tensors, and a configuration that lists the adapted modules of the base model. The
-//! classification head is in neither, because the head uses mean pooling over tokens, which no transformers class does.
+//! classification head is in neither, because no transformers class pools the tokens as the head does.
 //! The export reads only the model file; it needs neither the parameter layout nor the base model.
 
 use std::collections::BTreeSet;
@@ -90,9 +90,10 @@ mod tests {
 
     use super::*;
     use crate::ModelDescription;
+    use crate::bundle::{Form, export};
     use crate::description::{KEY_JOB, KEY_SIMULATION};
     use crate::export::{read_with_description, write_model};
-    use crate::hugging_face::{self, write_config, write_config_from_metadata};
+    use crate::hugging_face::{self, write_config};
 
     fn adapters(targets: &[LoraTarget], layers: Option<u32>) -> ModelDescription {
         let text = TextSpec {
@@ -106,6 +107,8 @@ mod tests {
             conversation: None,
             tokenization: None,
             prefers_answer: false,
+            prefix: None,
+            pair_prefix: None,
         };
         let model = ModelSpec::Encoder(Encoder {
             kind: EncoderKind::Bert,
@@ -121,6 +124,8 @@ mod tests {
             masking: None,
             pairs: false,
             embedding_norm: None,
+            pooling: tributary_job::family::Pooling::Mean,
+            normalise: false,
             microbatch: 4,
         });
         let label = LabelSpec::binary("y", "1", "0");
@@ -153,7 +158,8 @@ mod tests {
         let config = json_of(&write_files(&path, &description).unwrap());
         // The same export can be produced from the model file alone.
         fs::remove_file(folder.path().join(TENSORS)).unwrap();
-        assert_eq!(json_of(&write_config_from_metadata(&path).unwrap().unwrap()), config);
+        export(&path, Form::Files, &path).unwrap();
+        assert_eq!(json_of(&folder.path().join(CONFIG)), config);
         assert_eq!(config["peft_type"], "LORA");
         assert_eq!((&config["r"], &config["lora_alpha"]), (&json!(2), &json!(4.0)));
         let module = |layer: u32, module: &str| format!("encoder.layer.{layer}.{module}");
@@ -201,7 +207,7 @@ mod tests {
         let (layout, mut metadata) = (description.layout(), description.to_metadata().unwrap());
         metadata.insert(KEY_SIMULATION.to_owned(), "simulated".to_owned());
         write_model(&path, &layout, &layout.initial_parameters(1), &metadata).unwrap();
-        write_config_from_metadata(&path).unwrap();
+        export(&path, Form::Files, &path).unwrap();
         let bytes = fs::read(folder.path().join(TENSORS)).unwrap();
         let (_, header) = SafeTensors::read_metadata(&bytes).unwrap();
         assert_eq!(header.metadata().as_ref().unwrap()[KEY_SIMULATION], "simulated");

@@ -41,7 +41,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("note: ", "the label of a line on standard error, which scripts read too"),
     (" (uid ", "part of an operator's name in signed records"),
     ("epsilon ", "a model's total in stored statements, whose wording is fixed"),
-    ("unknown field `base_stages`", "an error of released aggregators, which have no code for it"),
+    ("unknown field `", "an error of released aggregators, which have no code for it"),
     ("unknown field `passes`", "an error of released aggregators, which have no code for it"),
     ("FIPS mode", "the output of `--version`; packaging fails if it is missing"),
     ("Index Cond:", "PostgreSQL's query plans"),

@@ -103,6 +103,8 @@ mod tests {
             conversation: None,
             tokenization: None,
             prefers_answer: false,
+            prefix: None,
+            pair_prefix: None,
         };
         let file = TokenizerFile::open((&sha256, vocabulary), &text, TextLayout::Windows, &assets)
             .unwrap();

@@ -69,6 +69,8 @@ mod tests {
                 conversation: None,
                 tokenization: None,
                 prefers_answer: false,
+                prefix: None,
+                pair_prefix: None,
             };
             Detokenizer::open(&text, &Assets::none()).unwrap()
         };

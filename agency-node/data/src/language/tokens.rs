@@ -303,6 +303,8 @@ mod tests {
             conversation: None,
             tokenization: None,
             prefers_answer: false,
+            prefix: None,
+            pair_prefix: None,
         }
     }
 

@@ -170,8 +170,13 @@ fn download(
     tracing::info!("downloading {} ({} MB)", base.name, total_bytes(&missing).div_ceil(1_000_000));
     let mut installed = 0;
     for file in missing.iter().take_while(|_| is_wanted.load(Ordering::Relaxed)) {
-        base.install(file, source, assets, &mut |text| tracing::info!("{text}"))?;
-        installed += 1;
+        match base.install(file, source, assets, &mut |text| tracing::info!("{text}")) {
+            Ok(_) => installed += 1,
+            Err(error) if base.can_train_without(file) => {
+                tracing::warn!("{} of {} is not installed: {error:#}", file.name, base.name);
+            }
+            Err(error) => return Err(error),
+        }
     }
     Ok(installed)
 }

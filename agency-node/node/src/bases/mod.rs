@@ -40,6 +40,8 @@ pub struct BaseModel {
     /// The licence's identifier.
     pub licence: Option<String>,
     files: Vec<PublicFile>,
+    /// The files that a job lists although its training does not read them, such as the licence.
+    companions: Vec<PublicFile>,
 }
 
 /// Where files are taken from.
@@ -80,6 +82,7 @@ impl BaseModel {
             revision: revision.clone(),
             licence: licence.clone(),
             files,
+            companions: job.model.companions().to_vec(),
         })
     }
 
@@ -94,13 +97,26 @@ impl BaseModel {
             Ok(PublicFile { name, bytes, sha256: file_sha256(&path)? })
         };
         let files = list_files(folder)?.into_iter().map(describe).collect::<Result<_, _>>()?;
-        Ok(Self { name: name.to_owned(), revision: None, licence: None, files })
+        Ok(Self {
+            name: name.to_owned(),
+            revision: None,
+            licence: None,
+            files,
+            companions: Vec::new(),
+        })
     }
 
-    /// Returns the files that are not in the folder `assets`.
+    /// Returns the files that are not in the folder `assets`. The companion files come first, because a job stops waiting
+    /// once the others are there.
     pub fn missing(&self, assets: &Path) -> Vec<&PublicFile> {
         let assets = Assets::new(assets);
-        self.files.iter().filter(|file| assets.find("file", &file.sha256).is_err()).collect()
+        let files = self.companions.iter().chain(&self.files);
+        files.filter(|file| assets.find("file", &file.sha256).is_err()).collect()
+    }
+
+    /// Returns whether the job can be trained without this file, which only a merged model needs.
+    pub fn can_train_without(&self, file: &PublicFile) -> bool {
+        self.companions.contains(file)
     }
 
     /// Verifies one of the model's files and stores it in the folder `assets`. Returns its path there.
@@ -115,12 +131,12 @@ impl BaseModel {
         on_progress: &mut dyn FnMut(&str),
     ) -> anyhow::Result<PathBuf> {
         // The name comes from a job, and becomes part of a path and of a URL.
-        ensure!(is_plain_name(&file.name), "{:?} is not the name of a model's file", file.name);
+        let is_plain = file.name.splitn(2, '/').all(is_plain_name);
+        ensure!(is_plain, "{:?} is not the name of a model's file", file.name);
         let incoming = assets.join(INCOMING);
         tributary_files::create_folder(assets)?;
         tributary_files::create_folder(&incoming)?;
-        // Prefix the name with the hash, because different models use the same file names.
-        let name = format!("{:.12}-{}", file.sha256, file.name);
+        let name = file.asset_name();
         let (received, installed) = (incoming.join(&name), assets.join(&name));
         match source {
             Source::Folder(folder) => copy(&folder.join(&file.name), file, &received)?,

@@ -58,7 +58,13 @@ impl Fixture {
 
 fn base() -> BaseModel {
     let files = vec![PublicFile { name: WEIGHTS.into(), bytes: 3, sha256: ABC.into() }];
-    BaseModel { name: "made-up/tiny".into(), revision: Some("a".repeat(40)), licence: None, files }
+    BaseModel {
+        name: "made-up/tiny".into(),
+        revision: Some("a".repeat(40)),
+        licence: None,
+        files,
+        companions: Vec::new(),
+    }
 }
 
 #[test]

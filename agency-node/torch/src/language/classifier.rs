@@ -80,7 +80,7 @@ impl ClassifierTrainer {
         let ComputeSettings { device, matmul_kind, .. } = compute::settings();
         let cache_name = format!("{base:?} {options:?} {device:?} {matmul_kind:?}");
         let network = EncoderClassifier::new(encoder, head, &cache_name, frozen_blocks)
-            .with_embedding_norm(model.embedding_norm);
+            .with_embedding(model.pooling, model.head_input_norm());
         let batching = BatchingSpec {
             name: format!("{model:?} {inputs} {outputs}"),
             microbatch: model.microbatch,
@@ -111,7 +111,7 @@ impl ClassifierTrainer {
     ) -> Result<Vec<f32>, TrainerError> {
         self.prepare_call(parameters, rows)?;
         self.family.infer_texts(&self.core, rows, |network, tape, texts| {
-            network.mean_embedding(tape, &texts[0])
+            network.embedding(tape, &texts[0])
         })
     }
 

@@ -87,6 +87,8 @@ fn write_base_with_sizes(
         masking: None,
         pairs: false,
         embedding_norm: None,
+        pooling: tributary_job::family::Pooling::Mean,
+        normalise: false,
         microbatch: 4,
     }
 }
@@ -284,6 +286,8 @@ fn evaluation_sum_gives_the_metrics_of_a_direct_evaluation() {
         conversation: None,
         tokenization: None,
         prefers_answer: false,
+        prefix: None,
+        pair_prefix: None,
     });
     let text = |i: usize| ["fade", "cab", "kill", "hedge", "a", "lag"][i % 6];
     let rows: String =
@@ -389,6 +393,8 @@ fn an_encoder_without_a_base_model_trains_all_its_parameters() {
         masking: None,
         pairs: false,
         embedding_norm: None,
+        pooling: tributary_job::family::Pooling::Mean,
+        normalise: false,
         microbatch: 4,
     };
     let layout = model.layout(CONTEXT, 3);

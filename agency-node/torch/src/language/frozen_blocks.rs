@@ -6,6 +6,7 @@
 
 use tch::{Kind, Tensor, no_grad};
 use tributary_job::Centre;
+use tributary_job::family::Pooling;
 
 use crate::frozen_cache::FrozenCache;
 use crate::private::encoder::Encoder;
@@ -20,6 +21,7 @@ pub struct EncoderClassifier {
     head: Linear,
     frozen_blocks: usize,
     cache: FrozenCache,
+    pooling: Pooling,
     /// The L2 norm to which the head's input is scaled, if it is scaled.
     embedding_norm: Option<f64>,
     /// The map from a scaled embedding to the head's input, in the current call.
@@ -31,12 +33,20 @@ impl EncoderClassifier {
     /// frozen blocks' output depends on.
     pub(super) fn new(encoder: Encoder, head: Linear, base: &str, frozen_blocks: usize) -> Self {
         let cache = FrozenCache::shared(format!("{base} {frozen_blocks}"));
-        Self { encoder, head, frozen_blocks, cache, embedding_norm: None, centre: None }
+        Self {
+            encoder,
+            head,
+            frozen_blocks,
+            cache,
+            pooling: Pooling::Mean,
+            embedding_norm: None,
+            centre: None,
+        }
     }
 
-    /// Sets the L2 norm to which each text's embedding is scaled before the head reads it.
-    pub(super) fn with_embedding_norm(self, embedding_norm: Option<f64>) -> Self {
-        Self { embedding_norm, ..self }
+    /// Sets how each text's embedding is pooled, and the L2 norm to which it is scaled before the head reads it.
+    pub(super) fn with_embedding(self, pooling: Pooling, embedding_norm: Option<f64>) -> Self {
+        Self { pooling, embedding_norm, ..self }
     }
 
     /// Scales each row of `[B, width]` as [`tributary_job::spec::scale_to_norm`] does, and then centres it.
@@ -51,8 +61,8 @@ impl EncoderClassifier {
         Ok(scaled.f_sub(&mean)?.f_mul_scalar(f64::from(*scale))?)
     }
 
-    /// The mean of the encoder's outputs over each text's tokens, `[B, width]`.
-    pub(super) fn mean_embedding(
+    /// Each text's pooled output of the encoder, `[B, width]`.
+    pub(super) fn embedding(
         &self,
         tape: &mut Tape<'_>,
         tokens: &Tensor,
@@ -61,7 +71,7 @@ impl EncoderClassifier {
             0 => self.encoder.forward_until(tape, tokens, 0)?,
             _ => self.frozen_outputs(tape.parameters(), tokens)?,
         };
-        self.encoder.mean_from(tape, value, tokens, self.frozen_blocks)
+        self.encoder.pooled_from(tape, value, tokens, (self.frozen_blocks, self.pooling))
     }
 
     /// Returns logits `[B, outputs]`. For a text pair, the head reads the cosine similarity of the embeddings.
@@ -71,10 +81,9 @@ impl EncoderClassifier {
         texts: &[Tensor],
     ) -> Result<Tensor, PerSampleError> {
         let head_input = match texts {
-            [text] => self.scaled(self.mean_embedding(tape, text)?)?,
+            [text] => self.scaled(self.embedding(tape, text)?)?,
             [first, second] => {
-                let (first, second) =
-                    (self.mean_embedding(tape, first)?, self.mean_embedding(tape, second)?);
+                let (first, second) = (self.embedding(tape, first)?, self.embedding(tape, second)?);
                 Tensor::f_cosine_similarity(&first, &second, 1, 1e-8)?.f_unsqueeze(1)?
             }
             _ => {

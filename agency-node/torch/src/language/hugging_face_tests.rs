@@ -54,6 +54,8 @@ fn encoder(base: Option<String>, lora: Option<LoraSpec>) -> Encoder {
         masking: None,
         pairs: false,
         embedding_norm: None,
+        pooling: tributary_job::family::Pooling::Mean,
+        normalise: false,
         microbatch: 2,
     }
 }
@@ -71,6 +73,8 @@ fn export_model(folder: &Path, model: &Encoder) -> Vec<f32> {
         conversation: None,
         tokenization: None,
         prefers_answer: false,
+        prefix: None,
+        pair_prefix: None,
     };
     let label = LabelSpec::classes("y", ["a", "b", "c"]);
     let data = DataSpec { text: Some(text), ..DataSpec::new(label, Vec::new()) };

@@ -33,6 +33,8 @@ fn model(masking: Option<f64>, microbatch: u32) -> Encoder {
         masking,
         pairs: false,
         embedding_norm: None,
+        pooling: tributary_job::family::Pooling::Mean,
+        normalise: false,
         microbatch,
     }
 }
@@ -248,6 +250,8 @@ fn masked_tokens_are_learned_and_the_release_works_as_a_base() {
         conversation: None,
         tokenization: None,
         prefers_answer: false,
+        prefix: None,
+        pair_prefix: None,
     };
     let data = DataSpec { text: Some(text), ..DataSpec::new(LabelSpec::next_token(), Vec::new()) };
     let normalisation = Normalisation::identity(0);

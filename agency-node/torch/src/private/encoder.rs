@@ -5,7 +5,7 @@
 //! sentence-transformers. There is no dropout.
 
 use tch::{Kind, Tensor};
-use tributary_job::family::EncoderKind;
+use tributary_job::family::{EncoderKind, Pooling};
 
 use super::nn::{Attention, AttentionOptions, Linear, Norm};
 use super::{Init, ParameterId, Parameters, PerSampleError, Tape};
@@ -143,23 +143,26 @@ impl Encoder {
         Ok(value)
     }
 
-    /// Passes `value` through the blocks from index `block` onwards, and returns the mean over each text's tokens,
+    /// Passes `value` through the blocks from index `block` onwards, and returns each text's pooled output,
     /// `[B, width]`. An empty text gives zeros.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.
-    pub fn mean_from(
+    pub fn pooled_from(
         &self,
         tape: &mut Tape<'_>,
         mut value: Tensor,
         tokens: &Tensor,
-        block: usize,
+        (block, pooling): (usize, Pooling),
     ) -> Result<Tensor, PerSampleError> {
         let mask = attention_mask(tokens)?;
         for block in self.blocks.iter().skip(block) {
             value = block.forward(tape, &value, &mask)?;
         }
         let weights = tokens.f_ge(0)?.f_to_kind(value.kind())?.f_unsqueeze(-1)?;
+        if pooling == Pooling::First {
+            return Ok(value.f_mul(&weights)?.f_select(1, 0)?);
+        }
         let count = weights.f_sum_dim_intlist(1, false, None::<Kind>)?.f_clamp_min(1.0)?;
         let sum = value.f_mul(&weights)?.f_sum_dim_intlist(1, false, None::<Kind>)?;
         Ok(sum.f_div(&count)?)

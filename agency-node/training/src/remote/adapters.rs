@@ -4,9 +4,9 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use tributary_job::family::ImageShape;
 use tributary_job::family::pretrained::AdaptedLinearLayer;
 use tributary_job::family::transformers::{Alphabet, Architecture, Pixels, Task};
+use tributary_job::family::{ImageShape, Pooling};
 use tributary_job::spec::Tokenization;
 
 /// A base model with LoRA adapters. The parameter vector holds A `[rank, inputs]` and B `[outputs, rank]` for each
@@ -37,9 +37,12 @@ pub struct AdapterRequest {
     pub image: Option<ImageShape>,
     /// The image size and normalisation that the base model expects.
     pub pixels: Option<Pixels>,
-    /// The L2 norm to which the head's input is scaled. It is set only if there are no adapters.
+    /// The L2 norm to which the head's input is scaled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub embedding_norm: Option<f64>,
+    /// How a text's embedding is computed from the base model's outputs.
+    #[serde(default, skip_serializing_if = "Pooling::is_mean")]
+    pub pooling: Pooling,
     /// The job's `data.text.tokenization`. If it is set, the rows already hold the special tokens that end a prompt.
     pub tokenization: Option<Tokenization>,
     /// Whether each transformer block's activations are recomputed in the backward pass to save memory.

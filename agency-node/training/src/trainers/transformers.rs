@@ -85,7 +85,8 @@ pub fn network(
         image: transformers_model.and_then(|transformers_model| transformers_model.image),
         pixels: transformers_model
             .and_then(|transformers_model| transformers_model.resolved.pixels.clone()),
-        embedding_norm: model.embedding_norm(),
+        embedding_norm: model.head_input_norm(),
+        pooling: model.pooling(),
         tokenization: data.text.as_ref().and_then(|text| text.tokenization),
         checkpointing: footprint.checkpointing,
         may_batch: false,

@@ -25,7 +25,15 @@ impl Client {
         spec: &JobSpec,
         from_job: Option<&str>,
     ) -> anyhow::Result<(String, Vec<String>)> {
-        let mut spec = with_base_stages(spec)?;
+        self.submit_to_any_version(with_base_stages(spec)?, from_job).await
+    }
+
+    /// Submits a job, and again without the settings that the aggregator does not know.
+    async fn submit_to_any_version(
+        &mut self,
+        mut spec: JobSpec,
+        from_job: Option<&str>,
+    ) -> anyhow::Result<(String, Vec<String>)> {
         match self.submit_as_given(&spec, from_job).await {
             // An older aggregator lacks the tuning recipe, so the client applies it.
             Err(error)
@@ -34,16 +42,18 @@ impl Client {
             {
                 spec.avoid_version_15();
                 let chosen = self.choose_defaults(&mut spec).await?;
-                let (id, notes) = Box::pin(self.submit(&spec, from_job)).await?;
+                let (id, notes) = Box::pin(self.submit_to_any_version(spec, from_job)).await?;
                 Ok((id, [chosen, notes].concat()))
             }
-            Err(error) if format!("{error:#}").contains("unknown field `base_stages`") => {
-                spec.base_stages.clear();
-                let (id, mut notes) = self.submit_as_given(&spec, from_job).await?;
-                let warning = "warning: the aggregator is older than release 0.6.0, so the model's card will omit the \
-                               privacy cost of the job that trained the base";
-                notes.push(warning.to_owned());
-                Ok((id, notes))
+            // An older aggregator does not know what this release records about a base.
+            Err(error) if format!("{error:#}").contains("unknown field `") => {
+                let given = spec.clone();
+                let warnings = older_software::remove_base_settings(&mut spec, "the aggregator");
+                if spec == given {
+                    return Err(error);
+                }
+                let (id, notes) = Box::pin(self.submit_to_any_version(spec, from_job)).await?;
+                Ok((id, [notes, warnings].concat()))
             }
             submitted => submitted,
         }

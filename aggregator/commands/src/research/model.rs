@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use clap::Subcommand;
 use tributary_control_plane::models::transfer::file_receiver::check_empty_folder;
+use tributary_model_files::bundle::{self, Form};
 use tributary_model_files::merged::{self, TunedModel};
 use tributary_model_files::provenance::MODEL;
 
@@ -79,7 +80,7 @@ impl Model {
 async fn export(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()> {
     // Check the output path first, so that the audit log records no export that cannot be saved.
     check_output_path(out)?;
-    target.open().await?.fetch_model(job).await?.save_model(out).await?;
+    warn(&target.open().await?.fetch_model(job).await?.save_model(out).await?);
     println!("{}: the certified model of {job}", out.display());
     Ok(())
 }
@@ -106,9 +107,13 @@ async fn export_merged(
     };
     let model = TunedModel::open(&file)?;
     let base = base.map_or_else(|| find_base(&model), Ok)?;
-    model.write_merged(&base, out)?;
+    warn(&bundle::export(&file, Form::Merged { base: &base }, out)?);
     println!("{}: the model of {job}, merged into {}", out.display(), model.base()?.name);
     Ok(())
+}
+
+fn warn(warnings: &[String]) {
+    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
 }
 
 /// Returns the folder of the base model at its pinned commit, and downloads it if necessary.
@@ -116,7 +121,7 @@ fn find_base(model: &TunedModel) -> anyhow::Result<PathBuf> {
     let base = model.base()?;
     let (name, store) =
         ((base.name.as_str(), base.revision.as_deref()), tributary_hub_client::download_folder());
-    let found = tributary_hub_client::find(name, &store, &|_| Ok(()), &mut |text| {
+    let found = tributary_hub_client::find_whole(name, &store, &|_| Ok(()), &mut |text| {
         eprintln!("note: {text}")
     });
     Ok(found

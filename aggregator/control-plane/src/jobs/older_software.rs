@@ -39,15 +39,24 @@ pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
 
 /// Avoids the optional settings of manifest version 15 if one of the job's agencies lacks that version. An agency that has
 /// not connected yet is assumed to be up to date.
-pub fn limit_to_version_14(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Option<String> {
-    let older = agencies_before(Version::FIFTEEN, spec, versions)?;
+pub fn limit_to_version_14(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Vec<String> {
+    let Some(older) = agencies_before(Version::FIFTEEN, spec, versions) else { return Vec::new() };
     spec.avoid_version_15();
-    let base = std::mem::take(&mut spec.base_stages).pop()?;
-    Some(format!(
-        "warning: the software of {older} is older than release 0.6.0, so the model's card will omit the privacy cost of \
-         job {:.12}, which trained the base",
-        base.job_hash
-    ))
+    remove_base_settings(spec, &format!("the software of {older}"))
+}
+
+/// Removes what a job states about its base under manifest version 15, and returns warnings for the submitter. `party`
+/// names the older software.
+pub fn remove_base_settings(spec: &mut JobSpec, party: &str) -> Vec<String> {
+    let unpinned = spec.unpin_version_15().map(|loss| format!("the job {loss}"));
+    let omitted_stage = std::mem::take(&mut spec.base_stages).pop().map(|base| {
+        format!(
+            "the model's card will omit the privacy cost of job {:.12}, which trained the base",
+            base.job_hash
+        )
+    });
+    let losses = unpinned.into_iter().chain(omitted_stage);
+    losses.map(|loss| format!("warning: {party} is older than release 0.6.0, so {loss}")).collect()
 }
 
 /// Lists the job's agencies that are known to lack a manifest version, if there are any.

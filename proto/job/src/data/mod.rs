@@ -35,7 +35,9 @@ pub use label::{LabelSpec, LabelValues, MAX_CLASSES};
 pub use prompt::PromptPart;
 pub use row_outcomes::{RowCause, RowOutcome};
 pub use scale::Scale;
-pub use text::{MAX_CONTEXT, MAX_VOCABULARY, TextSpec, Tokenization, TokenizerSpec};
+pub use text::{
+    END_TOKEN_NAMES, MAX_CONTEXT, MAX_VOCABULARY, TextSpec, Tokenization, TokenizerSpec,
+};
 
 /// Maximum length of a column name or listed value, in bytes.
 pub const MAX_NAME_BYTES: usize = 256;

@@ -18,6 +18,10 @@ const MIN_CONTEXT: u32 = 8;
 /// Maximum context length, in tokens.
 pub const MAX_CONTEXT: u32 = 8192;
 
+/// Conventional names of the end-of-text token. A job without `data.text.end` uses the first that its tokenizer has.
+pub const END_TOKEN_NAMES: [&str; 5] =
+    ["[SEP]", "</s>", "<|endoftext|>", "<|end_of_text|>", "<eos>"];
+
 /// A text column, and how it is split into windows of tokens.
 ///
 /// Without a label, a text is split into windows of `context` tokens (plus the next token for a decoder), and each
@@ -59,6 +63,13 @@ pub struct TextSpec {
     /// answer. Each text gets half of the context.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pair: Option<String>,
+    /// A text that an encoder reads before each labelled text, such as E5's `"query: "`. Pinning sets the prompt that the
+    /// base model was published with; `""` turns that off. It needs version 0.6.0 at every agency.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
+    /// Like `prefix`, for the second text of a pair.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pair_prefix: Option<String>,
     /// For a column of conversations: the fixed texts that the model's chat template puts around the messages. To
     /// generate this section, name the column in `data.text.messages` instead of `data.text.column`, then run
     /// `tributary model pin`.
@@ -139,9 +150,28 @@ impl TextSpec {
                 "must differ from the text and label columns",
             )?;
         }
+        self.check_prefixes(data)?;
         self.check_prompt(data)?;
         self.check_tokenization()?;
         self.tokenizer.validate()
+    }
+
+    fn check_prefixes(&self, data: &DataSpec) -> Result<(), SpecError> {
+        let problem = "applies only to texts with a label: remove it, or use data.text.prompt";
+        require(self.prefix.is_none() || !data.is_language_model(), "data.text.prefix", problem)?;
+        let problem = "applies only to pairs of texts: remove it, or set data.text.pair";
+        require(
+            self.pair_prefix.is_none() || self.pair.is_some(),
+            "data.text.pair_prefix",
+            problem,
+        )?;
+        let are_short = self.prefix.iter().chain(&self.pair_prefix).all(|text| text.len() <= 1024);
+        require(are_short, "data.text.prefix", "a prefix may have at most 1,024 bytes")
+    }
+
+    /// Returns whether the job sets a prefix.
+    pub(crate) fn has_prefix(&self) -> bool {
+        self.prefix.is_some() || self.pair_prefix.is_some()
     }
 
     fn check_tokenization(&self) -> Result<(), SpecError> {

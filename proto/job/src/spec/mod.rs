@@ -43,7 +43,7 @@ pub use crate::data::{
     MAX_NAME_BYTES, MAX_RECORDS_PER_PERSON, MAX_VOCABULARY, NextMessage, PromptPart, RowCause,
     RowOutcome, Scale, Scaling, TextSpec, Tokenization, TokenizerSpec, Transform,
 };
-pub use crate::data::{DEFAULT_EMBEDDING_NORM, scale_to_norm};
+pub use crate::data::{DEFAULT_EMBEDDING_NORM, END_TOKEN_NAMES, scale_to_norm};
 pub use crate::family::{
     CnnBlock, CnnShape, ENCODER_EPSILON, ImageShape, LoraSpec, LoraTarget, MAX_INTERVALS,
     ModelSpec, NormKind, masked_token_count,

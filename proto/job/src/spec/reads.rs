@@ -150,6 +150,8 @@ impl DataSpec {
                 context: _,
                 tokenizer: _,
                 masked: _,
+                prefix: _,
+                pair_prefix: _,
                 prompt: _,
                 end: _,
                 conversation: _,

@@ -4,47 +4,29 @@
 //! module downloads nothing and needs no trainer.
 
 mod adapters;
+mod base;
+mod chat;
+mod generation;
 mod shard;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::Read as _;
+use std::fs;
 use std::path::{Path, PathBuf};
 
-use aws_lc_rs::digest;
 use serde_json::Value;
+use tributary_files::base_model::{CHAT_TEMPLATE, CONFIG, GENERATION_CONFIG, INDEX, WEIGHTS};
 use tributary_job::family::pretrained::BaseFiles;
-use tributary_job::spec::TokenizerSpec;
 
 use self::adapters::Adapters;
+use self::base::Base;
+use self::generation::Generation;
+pub use self::generation::stop_tokens;
 use self::shard::Shard;
+use crate::ModelDescription;
 use crate::description::{EXPORTED_KEYS, KEY_JOB};
-use crate::export::{ExportError, ModelFile, read_with_metadata};
-use crate::provenance::PRIVACY_STATEMENT;
-use crate::{ModelDescription, card, hugging_face};
-
-const TOKENIZER: &str = "tokenizer.json";
-
-/// The list of a sharded model's weight files.
-const INDEX: &str = "model.safetensors.index.json";
-
-/// The files of a base model that are copied if they exist.
-const OPTIONAL_FILES: [&str; 12] = [
-    "tokenizer_config.json",
-    "special_tokens_map.json",
-    "added_tokens.json",
-    "tokenizer.model",
-    "spiece.model",
-    "vocab.json",
-    "merges.txt",
-    "chat_template.jinja",
-    "generation_config.json",
-    "preprocessor_config.json",
-    "LICENSE",
-    "NOTICE",
-];
+use crate::export::{ExportError, ModelFile, read_file, read_with_metadata};
 
 /// A model cannot be merged.
 #[derive(Debug, thiserror::Error)]
@@ -68,7 +50,7 @@ pub enum MergeError {
 }
 
 impl MergeError {
-    fn content(path: &Path, problem: impl ToString) -> Self {
+    pub(crate) fn content(path: &Path, problem: impl ToString) -> Self {
         Self::Content { path: path.to_owned(), problem: problem.to_string() }
     }
 }
@@ -102,23 +84,22 @@ impl TunedModel {
         self.description.model.base_files().ok_or(MergeError::Unsupported)
     }
 
-    /// Writes the merged model into the folder `out`, with the base model's tokenizer and chat template, and with the
-    /// model card and privacy statement that lie beside the model file. `base` is the base model's folder. The
-    /// configuration is written last, so an interrupted call leaves nothing that loads.
-    ///
-    /// # Errors
-    /// If `out` is not empty, those documents belong to another job, or the base model's files differ from those that
-    /// were tuned.
-    pub fn write_merged(&self, base: &Path, out: &Path) -> Result<(), MergeError> {
+    /// Writes the merged model into the folder `out`, with the base model's tokenizer and companion files, and with
+    /// generation settings for the job. `folder` has the base model's files. The configuration is written last, so an
+    /// interrupted call leaves nothing that loads. Returns the warnings for the user.
+    pub(crate) fn write_merged(
+        &self,
+        folder: &Path,
+        out: &Path,
+    ) -> Result<Vec<String>, MergeError> {
         check_output_folder(out)?;
-        self.check_base(base)?;
-        self.check_documents()?;
-        let mut config = read_json(&base.join(hugging_face::FILE))?;
-        let weights = self.base()?.files.iter().filter(|file| file.is_weights());
-        let shards =
-            weights.map(|file| Shard::open(base, &file.name)).collect::<Result<Vec<_>, _>>()?;
-        let adapters = Adapters::new(&self.description, &self.file.parameters, &config, &shards)
-            .map_err(|problem| MergeError::content(base, problem))?;
+        let text = self.description.data.text.as_ref().ok_or(MergeError::Unsupported)?;
+        let base = Base::open(&self.description, folder)?;
+        let (generation, template) = (Generation::new(text, &base)?, chat::template(text, &base)?);
+        let shards = self.open_shards(folder)?;
+        let adapters =
+            Adapters::new(&self.description, &self.file.parameters, &base.config, &shards)
+                .map_err(|problem| MergeError::content(folder, problem))?;
         fs::create_dir_all(out).map_err(ExportError::io(out))?;
         let mut metadata = self.file.metadata.clone();
         metadata.retain(|key, _| EXPORTED_KEYS.contains(&key.as_str()));
@@ -127,55 +108,40 @@ impl TunedModel {
         for shard in &shards {
             total_bytes += shard.write_merged(&adapters, &metadata, out, &self.path)?;
         }
-        if shards.iter().any(|shard| shard.name() != crate::provenance::MODEL) {
+        if shards.iter().any(|shard| shard.name() != WEIGHTS) {
             write_json(&out.join(INDEX), &shard::index(&shards, total_bytes))?;
         }
-        let documents = [card::JSON, card::MARKDOWN, PRIVACY_STATEMENT];
-        let documents = documents.into_iter().map(|name| (name, self.path.with_file_name(name)));
-        let base_files =
-            OPTIONAL_FILES.into_iter().chain([TOKENIZER]).map(|name| (name, base.join(name)));
-        for (name, source) in base_files.chain(documents).filter(|(_, source)| source.is_file()) {
+        for (name, source) in &base.files {
             // `fs::copy` would keep the read-only permissions of a cached file.
-            let content = fs::read(&source).map_err(ExportError::io(&source))?;
-            fs::write(out.join(name), content).map_err(ExportError::io(out))?;
+            write_file(&out.join(name), &read_file(source)?)?;
         }
+        if let Some(template) = template {
+            // transformers prefers this file to a template in the tokenizer's settings.
+            write_file(&out.join(CHAT_TEMPLATE), template.as_bytes())?;
+        }
+        write_json(&out.join(GENERATION_CONFIG), &generation.settings)?;
+        let mut config = base.config.clone();
         ask_for_full_precision(&mut config);
-        write_json(&out.join(hugging_face::FILE), &config)
+        if let Some(settings) = config.as_object_mut() {
+            // transformers' pipelines would take sampling settings and prefixes from here.
+            settings.remove("task_specific_params");
+        }
+        write_json(&out.join(CONFIG), &config)?;
+        Ok(base.warnings.iter().cloned().chain(generation.warning).collect())
     }
 
-    /// Checks that the documents beside the model file name its job. A later export into the same folder replaces them.
-    fn check_documents(&self) -> Result<(), MergeError> {
-        for (name, pointer) in [(card::JSON, "/job_hash"), (PRIVACY_STATEMENT, "/about/job_hash")] {
-            let path = self.path.with_file_name(name);
-            let document = read_json(&path).unwrap_or_default();
-            let stated = document.pointer(pointer).and_then(Value::as_str);
-            if stated.is_some() && stated != self.description.job.as_deref() {
-                let problem = "describes the model of another job: export the model again, into a folder of its own";
-                return Err(MergeError::content(&path, problem));
+    /// Finds the base model's weights in `folder`, and checks their hashes.
+    fn open_shards(&self, folder: &Path) -> Result<Vec<Shard>, MergeError> {
+        let mut shards = Vec::new();
+        for file in self.base()?.files.iter().filter(|file| file.is_weights()) {
+            // The name comes from the model file, and is also used in the output folder.
+            if Path::new(&file.name).file_name().is_none_or(|last| last != file.name.as_str()) {
+                let problem = format!("{:?} is not a valid file name", file.name);
+                return Err(MergeError::content(&self.path, problem));
             }
+            shards.push(Shard::open(base::require(folder, file)?, &file.name)?);
         }
-        Ok(())
-    }
-
-    /// Checks the hashes of the base model's configuration, weights and tokenizer.
-    fn check_base(&self, base: &Path) -> Result<(), MergeError> {
-        let tokenizer =
-            self.description.data.text.iter().filter_map(|text| match &text.tokenizer {
-                TokenizerSpec::File { sha256, .. } => Some((TOKENIZER, sha256)),
-                TokenizerSpec::Bytes | TokenizerSpec::Characters { .. } => None,
-            });
-        let pinned = self.base()?.files.iter().map(|file| (file.name.as_str(), &file.sha256));
-        for (name, expected) in tokenizer.chain(pinned) {
-            let path = base.join(name);
-            // The names come from the model file, and are also used in the output folder.
-            let is_plain_name = Path::new(name).file_name().is_some_and(|last| last == name);
-            if !is_plain_name || file_sha256(&path).map_err(ExportError::io(&path))? != *expected {
-                let problem =
-                    "is not the file that the model was tuned with: use the original base model";
-                return Err(MergeError::content(&path, problem));
-            }
-        }
-        Ok(())
+        Ok(shards)
     }
 }
 
@@ -185,7 +151,7 @@ impl TunedModel {
 pub fn merged_job(path: &Path) -> Option<String> {
     let of_file = |file: &Path| {
         let name = file.file_name()?.to_str().filter(|name| name.ends_with(".safetensors"))?;
-        let mut metadata = Shard::open(file.parent()?, name).ok()?.metadata;
+        let mut metadata = Shard::open(file.to_owned(), name).ok()?.metadata;
         // The model file of a job also describes the model.
         let is_merged = metadata.keys().all(|key| EXPORTED_KEYS.contains(&key.as_str()));
         metadata.remove(KEY_JOB).filter(|_| is_merged)
@@ -204,7 +170,7 @@ pub fn job_of_weights(file: &Path) -> Option<String> {
 
 /// Returns the texts in the header of a safetensors file.
 pub(crate) fn header_of_weights(file: &Path) -> Option<BTreeMap<String, String>> {
-    Some(Shard::open(file.parent()?, file.file_name()?.to_str()?).ok()?.metadata)
+    Some(Shard::open(file.to_owned(), file.file_name()?.to_str()?).ok()?.metadata)
 }
 
 /// Checks that the folder for a merged model is empty or does not exist.
@@ -241,16 +207,13 @@ fn read_json(path: &Path) -> Result<Value, MergeError> {
 }
 
 fn write_json(path: &Path, value: &Value) -> Result<(), MergeError> {
-    Ok(fs::write(path, format!("{value:#}\n")).map_err(ExportError::io(path))?)
+    write_file(path, format!("{value:#}\n").as_bytes())
 }
 
-fn file_sha256(path: &Path) -> std::io::Result<String> {
-    let (mut file, mut buffer) = (File::open(path)?, vec![0; 1 << 20]);
-    let mut hash = digest::Context::new(&digest::SHA256);
-    loop {
-        match file.read(&mut buffer)? {
-            0 => return Ok(hex::encode(hash.finish())),
-            count => hash.update(buffer.get(..count).unwrap_or_default()),
-        }
-    }
+fn write_file(path: &Path, content: &[u8]) -> Result<(), MergeError> {
+    let write = || {
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        fs::write(path, content)
+    };
+    Ok(write().map_err(ExportError::io(path))?)
 }

@@ -26,9 +26,8 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    /// Reads the header of the file `name` in `folder`.
-    pub(super) fn open(folder: &Path, name: &str) -> Result<Self, MergeError> {
-        let path = folder.join(name);
+    /// Reads the header of the file at `path`, which is called `name` in a model's folder.
+    pub(super) fn open(path: PathBuf, name: &str) -> Result<Self, MergeError> {
         let read_header = || -> io::Result<Vec<u8>> {
             let (mut file, mut length, mut header) = (File::open(&path)?, [0; 8], Vec::new());
             file.read_exact(&mut length)?;

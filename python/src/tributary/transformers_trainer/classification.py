@@ -1,4 +1,4 @@
-"""A linear head on the mean of a base's outputs over a text, a protein or an image, one record at a time."""
+"""A linear head on a base's pooled outputs for a text, a protein or an image, one record at a time."""
 
 from __future__ import annotations
 
@@ -62,6 +62,7 @@ class ClassificationTask:
         self._image, self._pixels, self._alphabet = request["image"], request["pixels"], request["alphabet"]
         self.cache = None if request["maps"] else OutputCache(request["cache_bytes"])
         self._embedding_norm = request.get("embedding_norm")
+        self._pools_first_token = request.get("pooling") == "first"
         self._centre: Centre | None = None
         self._vocabulary = 0
         if self._alphabet:
@@ -112,7 +113,7 @@ class ClassificationTask:
         return _probabilities(self.model.head[1])
 
     def _mean_output(self, row: torch.Tensor) -> torch.Tensor | None:
-        """The base model's last hidden state averaged over positions and scaled: ``[hidden size]``, as 32-bit floats."""
+        """The base model's last hidden state pooled over positions and scaled: ``[hidden size]``, as 32-bit floats."""
         key = hashlib.sha256(row.numpy().tobytes()).digest()
         if self.cache and (cached := self.cache.get(key)) is not None:
             return cached.to(self.model.device.name)
@@ -120,6 +121,8 @@ class ClassificationTask:
         if inputs is None:
             return None
         states = self.model.base(inputs[None].to(self.model.device.name)).last_hidden_state[0].float()
+        if self._pools_first_token:
+            states = states[:1]
         # A convolutional network gives [hidden size, rows, columns], and a transformer [positions, hidden size].
         mean: torch.Tensor = states.mean(dim=(1, 2) if states.dim() == 3 else 0)
         if self._embedding_norm:

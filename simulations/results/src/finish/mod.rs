@@ -30,7 +30,7 @@ use tributary_job::JobSpec;
 use tributary_job::calibration::MeanCheck;
 use tributary_job::spec::{DataSpec, LabelValues};
 use tributary_model_files::card::MARKDOWN;
-use tributary_model_files::description::{KEY_FROM_JOB, ModelDescription, simulation_mark};
+use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::write_model;
 use tributary_model_files::hugging_face::write_config;
 use tributary_scenario_loader::scenario::Scenario;
@@ -328,20 +328,9 @@ fn require_defined(metric_name: &str, value: Option<f64>) -> Result<f64, Simulat
 
 fn write_released_model(path: &Path, replayed: &Replay) -> Result<(), SimulationError> {
     let refuse = |e: &dyn std::fmt::Display| SimulationError::results(path, e);
-    let (job, spec, plan) = (&replayed.job, replayed.job.spec(), replayed.job.plan());
-    let description = ModelDescription {
-        job: Some(job.hash().to_string()),
-        data: spec.data.without_groups(),
-        model: spec.model.clone(),
-        normalisation: replayed.state.normalisation.clone(),
-        personal: plan.personal_names(),
-        agency: None,
-    };
-    let mut metadata = description.to_metadata().map_err(|e| refuse(&e))?;
-    if let Some(start) = &job.manifest().start {
-        metadata.insert(KEY_FROM_JOB.into(), start.job.clone());
-    }
-    metadata.extend(simulation_mark(job));
+    let (job, plan) = (&replayed.job, replayed.job.plan());
+    let description = ModelDescription::from_job(job, &replayed.state.normalisation);
+    let metadata = description.to_metadata_of(job).map_err(|e| refuse(&e))?;
     write_model(path, &plan.layout, replayed.state.released_parameters(), &metadata)
         .map_err(|e| refuse(&e))?;
     write_config(path, &description.model, &description.data).map_err(|e| refuse(&e))?;

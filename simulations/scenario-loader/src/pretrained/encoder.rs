@@ -6,7 +6,7 @@
 use serde_json::Value as Json;
 use toml::{Table, Value};
 use tributary_data::assets::file_sha256;
-use tributary_hub_client::{Model, WEIGHTS, list_weight_files};
+use tributary_hub_client::{CONFIG, Model, WEIGHTS, list_weight_files};
 use tributary_job::family::{EncoderKind, Origin};
 
 /// For each dimension of the architecture, its setting name in a job, and its names in the `config.json` of BERT and of
@@ -113,7 +113,10 @@ pub(super) fn complete_encoder(
     // name as an unrelated hub model.
     if let Some(revision) = &model.revision {
         let (revision, licence) = (Some(revision.clone()), model.licence.clone());
-        let origin = Origin { name: name.to_owned(), revision, licence, bytes };
+        // The job states the architecture itself, so training does not read the configuration.
+        let mut companions = vec![super::public_file(model, CONFIG.to_owned())?];
+        companions.extend(super::companion_files(model)?);
+        let origin = Origin { name: name.to_owned(), revision, licence, bytes, companions };
         section.insert("origin".into(), stringify_error(Value::try_from(origin))?);
     }
     Ok(format!("an encoder for labelled texts, {} MB", bytes / 1_000_000))

@@ -23,7 +23,8 @@ use toml::{Table, Value};
 use tributary_data::Vocabulary;
 use tributary_data::assets::file_sha256;
 use tributary_hub_client::{
-    CONFIG, HubError, Model, TOKENIZER, download_folder, list_weight_files, read_json,
+    CONFIG, HubError, Model, TOKENIZER, download_folder, list_companions, list_weight_files,
+    read_json,
 };
 use tributary_job::family::pretrained::{BaseFiles, DecoderNetwork, PublicFile, Resolved};
 use tributary_job::family::transformers::Task;
@@ -281,13 +282,21 @@ fn choose_optimiser(job: &mut Table) {
 /// A base's `config.json` and weights, with their hashes.
 fn public_files(model: &Model) -> Result<Vec<PublicFile>, String> {
     let names = list_weight_files(&model.folder).map_err(|error| error.to_string())?;
-    let file = |name: String| -> Result<PublicFile, String> {
-        let path = model.folder.join(&name);
-        let bytes = path.metadata().map_err(|error| format!("{}: {error}", path.display()))?.len();
-        let sha256 = file_sha256(&path).map_err(|error| error.to_string())?;
-        Ok(PublicFile { name, bytes, sha256 })
-    };
-    [CONFIG.to_owned()].into_iter().chain(names).map(file).collect()
+    [CONFIG.to_owned()].into_iter().chain(names).map(|name| public_file(model, name)).collect()
+}
+
+/// A base's companion files, with their hashes.
+fn companion_files(model: &Model) -> Result<Vec<PublicFile>, String> {
+    let names = list_companions(&model.folder)
+        .map_err(|error| format!("{}: {error}", model.folder.display()))?;
+    names.into_iter().map(|name| public_file(model, name)).collect()
+}
+
+fn public_file(model: &Model, name: String) -> Result<PublicFile, String> {
+    let path = model.folder.join(&name);
+    let bytes = path.metadata().map_err(|error| format!("{}: {error}", path.display()))?.len();
+    let sha256 = file_sha256(&path).map_err(|error| error.to_string())?;
+    Ok(PublicFile { name, bytes, sha256 })
 }
 
 /// Describes a base model's size, licence and commit.
@@ -319,7 +328,8 @@ fn complete_decoder(
     pinned.iter().try_for_each(|pinned| check_pinned(&pinned.files, &files, &model.folder))?;
     let size = BaseSize { width: network.width, layers: network.layers };
     let (revision, licence) = (model.revision.clone(), model.licence.clone());
-    let resolved = pinned.unwrap_or(Resolved { revision, licence, network, files });
+    let companions = companion_files(model)?;
+    let resolved = pinned.unwrap_or(Resolved { revision, licence, network, files, companions });
     let resolved = Value::try_from(resolved).map_err(|error| error.to_string())?;
     defaults.fill_language_model(section, (model, size), on_note)?;
     section.insert("family".into(), "pretrained".into());

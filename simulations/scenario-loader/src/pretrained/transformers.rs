@@ -15,7 +15,7 @@ use tributary_job::spec::recipe::BaseSize;
 use tributary_training::remote::transformers_program;
 
 use super::adapters::{AdapterDefaults, fill_classifier};
-use super::{check_pinned, encoder, pinned, public_files, summary};
+use super::{check_pinned, companion_files, encoder, pinned, public_files, summary};
 
 /// Decides whether a job's base model needs the transformers trainer, and asks that trainer for the model's
 /// architecture at most once.
@@ -72,6 +72,7 @@ impl Inspector {
                     revision: model.revision.clone(),
                     licence: model.licence.clone(),
                     files,
+                    companions: companion_files(model)?,
                     architecture,
                     alphabet: is_protein_model
                         .then(|| alphabet(&model.folder))

@@ -30,6 +30,8 @@ fn text_spec(label: LabelSpec, prompt: Option<&str>) -> DataSpec {
         conversation: None,
         tokenization: None,
         prefers_answer: false,
+        prefix: None,
+        pair_prefix: None,
     };
     DataSpec { text: Some(text), row_account: true, ..DataSpec::new(label, Vec::new()) }
 }

@@ -238,8 +238,12 @@ impl<'a> Reader<'a> {
         let (limit, mut cut_tokens) = (self.text.max_tokens() as usize, 0);
         let changes = &mut out.cells.changes;
         let mut tokens = |cell: &str, cause: RowCause| {
-            let mut tokens = Vec::new();
-            let is_text = !cell.trim().is_empty() && self.tokenizer.encode(cell, &mut tokens);
+            let (mut tokens, is_blank) = (Vec::new(), cell.trim().is_empty());
+            let prefix =
+                if cause == RowCause::Pair { &self.text.pair_prefix } else { &self.text.prefix };
+            let prefixed = prefix.as_ref().map(|prefix| format!("{prefix}{cell}"));
+            let cell = prefixed.as_deref().unwrap_or(cell);
+            let is_text = !is_blank && self.tokenizer.encode(cell, &mut tokens);
             let is_full = tokens.len() >= limit;
             let length = is_full.then(|| self.tokenizer.untruncated_len(cell)).flatten();
             let excess = length.unwrap_or(tokens.len()).saturating_sub(limit);

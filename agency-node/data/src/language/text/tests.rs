@@ -23,6 +23,8 @@ fn spec(context: u32, person: Option<(&str, u32)>) -> DataSpec {
             conversation: None,
             tokenization: None,
             prefers_answer: false,
+            prefix: None,
+            pair_prefix: None,
         }),
         person_column: person.map(|(name, _)| name.into()),
         max_records_per_person: person.map(|(_, max_records)| max_records),
@@ -101,6 +103,8 @@ fn windows_beyond_the_record_limit_are_dropped_and_reported() {
         conversation: None,
         tokenization: None,
         prefers_answer: false,
+        prefix: None,
+        pair_prefix: None,
     };
     let mut kept = 0;
     let mut count = |limit, mode| {
@@ -209,6 +213,8 @@ fn labelled_text_becomes_one_window_with_the_jobs_tokenizer_file() {
             conversation: None,
             tokenization: None,
             prefers_answer: false,
+            prefix: None,
+            pair_prefix: None,
         }),
         groups: vec![GroupSpec {
             column: "y".into(),

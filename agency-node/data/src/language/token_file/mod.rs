@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use tokenizers::AddedToken;
-use tributary_job::spec::{ChatPart, TextSpec};
+use tributary_job::spec::{ChatPart, END_TOKEN_NAMES, TextSpec};
 
 mod cache;
 mod limits;
@@ -20,9 +20,6 @@ use crate::error::DataError;
 
 /// Conventional names of the mask token.
 const MASK_TOKEN_NAMES: [&str; 3] = ["[MASK]", "<mask>", "<|mask|>"];
-
-/// Conventional names of the end-of-text token.
-const END_TOKEN_NAMES: [&str; 5] = ["[SEP]", "</s>", "<|endoftext|>", "<|end_of_text|>", "<eos>"];
 
 /// A token, and whether it counts towards the loss.
 pub(crate) type MarkedToken = (u32, bool);

@@ -80,6 +80,8 @@ fn read(tokenizer: &Value, spec: impl Fn(&mut DataSpec), table: &str) -> Result<
         conversation: None,
         tokenization: None,
         prefers_answer: false,
+        prefix: None,
+        pair_prefix: None,
     };
     let mut data = DataSpec { text: Some(text), ..DataSpec::new(LabelSpec::next_token(), vec![]) };
     spec(&mut data);

@@ -76,6 +76,8 @@ fn jobs() -> Vec<JobSpec> {
             conversation: None,
             tokenization: None,
             prefers_answer: false,
+            prefix: None,
+            pair_prefix: None,
         }),
         person_column: Some("patient".into()),
         max_records_per_person: None,

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use tributary_hub_client::{Client, Model, download_folder, find, is_model_name, list_files};
+use tributary_hub_client::{Client, Model, download_folder, find_whole, is_model_name, list_files};
 use tributary_job::Job;
 
 use crate::bases::{BaseModel, INCOMING, Source, total_bytes};
@@ -46,7 +46,7 @@ pub struct Download {
 pub(crate) fn missing_model_note(context: &CommandContext, job: &Job) -> Option<String> {
     let base = BaseModel::from_job(job.spec())?;
     let missing = base.missing(&assets_folder(context));
-    if missing.is_empty() {
+    if missing.iter().all(|file| base.can_train_without(file)) {
         return None;
     }
     let remedy = if context.policy.fetch_bases && base.revision.is_some() {
@@ -134,19 +134,29 @@ fn find_on_hub(name: &str, revision: Option<&str>, store: &Path) -> anyhow::Resu
         "{name:?} is not a model's name on the hub, such as distilbert/distilgpt2. To install a folder, run \
          `tributary node model fetch --from FOLDER`"
     );
-    let find = || find((name, revision), store, &|_| Ok(()), &mut |text| println!("{text}"));
+    let find = || find_whole((name, revision), store, &|_| Ok(()), &mut |text| println!("{text}"));
     Ok(tokio::task::block_in_place(find)?)
 }
 
 /// Installs a model's missing files, and returns the outcome for the audit log.
 fn install(base: &BaseModel, source: Source<'_>, assets: &Path) -> anyhow::Result<String> {
-    let missing = base.missing(assets);
-    for file in &missing {
+    let mut installed = 0;
+    for file in base.missing(assets) {
         let install = || base.install(file, source, assets, &mut |text| println!("{text}"));
-        println!("{}", tokio::task::block_in_place(install)?.display());
+        match tokio::task::block_in_place(install) {
+            Ok(path) => {
+                println!("{}", path.display());
+                installed += 1;
+            }
+            Err(error) if base.can_train_without(file) => eprintln!(
+                "warning: {} is not installed, so the job can run, but an export will lack that file: {error:#}",
+                file.name
+            ),
+            Err(error) => return Err(error),
+        }
     }
     println!("{} is installed", base.name);
-    Ok(format!("{}: {} files", base.name, missing.len()))
+    Ok(format!("{}: {installed} files", base.name))
 }
 
 fn assets_folder(context: &CommandContext) -> PathBuf {

@@ -30,7 +30,12 @@ struct Classifier {
 impl Classifier {
     fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PerSampleError> {
         let value = self.encoder.forward_until(tape, tokens, 0)?;
-        let mean = self.encoder.mean_from(tape, value, tokens, 0)?;
+        let mean = self.encoder.pooled_from(
+            tape,
+            value,
+            tokens,
+            (0, tributary_job::family::Pooling::Mean),
+        )?;
         self.head.forward(tape, &mean)
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use tributary_job::family::{Encoder, LoraTarget};
+use tributary_job::family::{Encoder, LoraTarget, Pooling};
 
 use super::functions::{Norm, NormState};
 use crate::cache::RecordCache;
@@ -53,7 +53,7 @@ pub(super) struct Base {
     pub(super) vocabulary_size: usize,
     /// Cached outputs of the frozen blocks below the first adapter, keyed by the number of those blocks and the text's
     /// tokens.
-    pub(super) cache: RecordCache<(usize, Vec<u32>), Arc<Panels<f32>>>,
+    pub(super) cache: RecordCache<(usize, Option<Pooling>, Vec<u32>), Arc<Panels<f32>>>,
 }
 
 impl Linear {
@@ -161,14 +161,15 @@ impl Base {
     }
 
     /// Returns the output of the first `blocks` blocks for a text, from the cache or from `compute`. If `writes` is
-    /// set, a computed output is added to the cache, provided that there is room.
+    /// set, a computed output is added to the cache, provided that there is room. `pooling` is set if the output is
+    /// the pooled one.
     pub(super) fn cached_output(
         &self,
-        (blocks, tokens): (usize, &[u32]),
+        (blocks, pooling, tokens): (usize, Option<Pooling>, &[u32]),
         writes: bool,
         compute: impl FnOnce() -> Panels<f32>,
     ) -> Arc<Panels<f32>> {
-        let key = (blocks, tokens.to_vec());
+        let key = (blocks, pooling, tokens.to_vec());
         self.cache.get(&key, Arc::clone).unwrap_or_else(|| {
             let value = Arc::new(compute());
             if writes {

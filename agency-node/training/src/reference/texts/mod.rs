@@ -14,7 +14,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use tributary_job::Centre;
-use tributary_job::family::{Encoder, Family as _, LoraSpec};
+use tributary_job::family::{Encoder, Family as _, LoraSpec, Pooling};
 use tributary_job::spec::scale_to_norm;
 
 use super::outer::accumulate;
@@ -67,7 +67,8 @@ pub fn text_trainer(
         base,
         lora: lora.clone(),
         frozen_blocks,
-        embedding_norm: model.embedding_norm,
+        pooling: model.pooling,
+        embedding_norm: model.head_input_norm(),
         sizes,
         writes_cache: true,
     };
@@ -80,7 +81,8 @@ struct TextClassifier {
     lora: LoraSpec,
     /// Number of leading blocks without adapters.
     frozen_blocks: usize,
-    /// The L2 norm to which the head's input is scaled. A job sets it only if all blocks are frozen.
+    pooling: Pooling,
+    /// The L2 norm to which the head's input is scaled.
     embedding_norm: Option<f64>,
     sizes: Sizes,
     /// Whether, after a cache miss, the frozen blocks' output for the text is added to the base model's cache.
@@ -93,25 +95,30 @@ struct Pass {
     /// Whether the record consists of at least one token ID of the vocabulary, followed only by padding.
     is_valid_text: bool,
     blocks: Vec<BlockPass>,
-    /// The mean-pooled embedding. The next three fields hold the logits, the gradient with respect to this embedding,
+    /// The pooled embedding. The next three fields hold the logits, the gradient with respect to this embedding,
     /// and the gradient with respect to the last block's output.
     mean: Panels<f32>,
     logits: Panels<f32>,
     mean_gradient: Panels<f32>,
     output_gradient: Panels<f32>,
+    /// The L2 norm of the pooled embedding before it was scaled.
+    unscaled_norm: f32,
     /// The logits as a flat vector. The backward pass overwrites them, and `logits`, with their gradient.
     output: Vec<f32>,
 }
 
 impl TextClassifier {
     /// Computes the input of the first block with adapters. If no block has adapters, computes the head's input
-    /// instead: the mean of the last block's output over the tokens.
+    /// instead: the last block's pooled output.
     fn run_frozen_blocks(&self, tokens: &[u32], out: &mut Panels<f32>) {
         if self.frozen_blocks == 0 {
             return self.base.embed(tokens, out);
         }
-        let cached =
-            self.base.cached_output((self.frozen_blocks, tokens), self.writes_cache, || {
+        let pooling = (self.frozen_blocks == self.base.blocks.len()).then_some(self.pooling);
+        let cached = self.base.cached_output(
+            (self.frozen_blocks, pooling, tokens),
+            self.writes_cache,
+            || {
                 let mut pass = BlockPass::default();
                 self.base.embed(tokens, &mut pass.input);
                 for block in &self.base.blocks[..self.frozen_blocks] {
@@ -119,13 +126,14 @@ impl TextClassifier {
                     pass.forward(block, self.base.heads, &[const { None }; 6]);
                     std::mem::swap(&mut pass.input, &mut pass.output);
                 }
-                if self.frozen_blocks < self.base.blocks.len() {
+                if pooling.is_none() {
                     return pass.input;
                 }
                 let mut mean = Panels::new(1, self.base.width);
-                add_mean(&pass.input, &mut mean);
+                add_pooled(&pass.input, self.pooling, &mut mean);
                 mean
-            });
+            },
+        );
         out.copy_from(&cached);
     }
 
@@ -212,6 +220,7 @@ impl Network for TextClassifier {
             logits: Panels::new(1, outputs),
             mean_gradient: Panels::new(1, width),
             output_gradient: Panels::default(),
+            unscaled_norm: 0.0,
             output: vec![0.0; outputs],
         }
     }
@@ -230,11 +239,12 @@ impl Network for TextClassifier {
                 block_pass.forward(block, self.base.heads, adapters);
                 activations.copy_from(&block_pass.output);
             }
-            add_mean(&activations, &mut pass.mean);
+            add_pooled(&activations, self.pooling, &mut pass.mean);
             pass.output_gradient = activations;
             if let Some(norm) = self.embedding_norm {
                 let mut embedding = vec![0.0; self.base.width];
                 pass.mean.read_row(0, &mut embedding);
+                pass.unscaled_norm = embedding.iter().map(|v| v * v).sum::<f32>().sqrt();
                 scale_to_norm(&mut embedding, norm);
                 if let Some(centre) = &weights.centre {
                     centre.apply(&mut embedding);
@@ -268,13 +278,18 @@ impl Network for TextClassifier {
         }
         let head_weights = &weights.head.backward;
         product(&pass.logits, head_weights, None, Epilogue::Identity, 1, &mut pass.mean_gradient);
-        let inverse_count = 1.0 / pass.tokens.len() as f32;
+        if let Some(norm) = self.embedding_norm {
+            pass.undo_scaling(norm as f32);
+        }
+        let pooled_rows = count_pooled_rows(pass.tokens.len(), self.pooling);
+        let inverse_count = 1.0 / pooled_rows as f32;
         let mut gradient = std::mem::take(&mut pass.output_gradient);
         for panel in 0..gradient.panel_count() {
             let mean =
                 pass.mean_gradient.lanes(panel, 0).map(|derivative| derivative * inverse_count);
-            (0..gradient.rows()).for_each(|row| *gradient.lanes_mut(panel, row) = mean);
+            (0..pooled_rows).for_each(|row| *gradient.lanes_mut(panel, row) = mean);
         }
+        (pooled_rows..gradient.rows()).for_each(|row| gradient.clear_row(row));
         let blocks = self.base.blocks[self.frozen_blocks..].iter().zip(&weights.blocks);
         let blocks = blocks.zip(&mut pass.blocks).enumerate().rev();
         for (index, ((block, block_adapters), block_pass)) in blocks {
@@ -300,11 +315,20 @@ impl Network for TextClassifier {
     }
 }
 
-/// Adds the mean of `rows` to the single row of `out`.
-fn add_mean(rows: &Panels<f32>, out: &mut Panels<f32>) {
-    let inverse_count = 1.0 / rows.rows() as f32;
+/// Returns the number of leading rows whose mean is the embedding of a text.
+fn count_pooled_rows(rows: usize, pooling: Pooling) -> usize {
+    match pooling {
+        Pooling::Mean => rows,
+        Pooling::First => rows.min(1),
+    }
+}
+
+/// Adds the pooled value of `rows` to the single row of `out`.
+fn add_pooled(rows: &Panels<f32>, pooling: Pooling, out: &mut Panels<f32>) {
+    let pooled_rows = count_pooled_rows(rows.rows(), pooling);
+    let inverse_count = 1.0 / pooled_rows as f32;
     for panel in 0..rows.panel_count() {
-        for row in 0..rows.rows() {
+        for row in 0..pooled_rows {
             let sums = out.lanes_mut(panel, 0).iter_mut();
             sums.zip(rows.lanes(panel, row)).for_each(|(sum, value)| *sum += inverse_count * value);
         }
@@ -312,6 +336,19 @@ fn add_mean(rows: &Panels<f32>, out: &mut Panels<f32>) {
 }
 
 impl Pass {
+    /// Turns the gradient with respect to the scaled embedding into that with respect to the pooled one. The component
+    /// along the embedding vanishes, because scaling removes any change of length.
+    fn undo_scaling(&mut self, norm: f32) {
+        let width = self.mean.width();
+        let (mut scaled, mut gradient) = (vec![0.0; width], vec![0.0; width]);
+        self.mean.read_row(0, &mut scaled);
+        self.mean_gradient.read_row(0, &mut gradient);
+        let along = scaled.iter().zip(&gradient).map(|(y, g)| y * g).sum::<f32>() / (norm * norm);
+        let factor = if self.unscaled_norm > 0.0 { norm / self.unscaled_norm } else { 0.0 };
+        gradient.iter_mut().zip(&scaled).for_each(|(g, y)| *g = factor * (*g - along * y));
+        self.mean_gradient.write_row(0, &gradient);
+    }
+
     /// Reads the token ids of a record and sets `is_valid_text`.
     fn read_tokens(&mut self, row: &[f32], vocabulary_size: usize) {
         let is_token =

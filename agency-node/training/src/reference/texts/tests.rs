@@ -34,6 +34,8 @@ fn model(folder: &Path) -> Encoder {
         masking: None,
         pairs: false,
         embedding_norm: None,
+        pooling: tributary_job::family::Pooling::Mean,
+        normalise: false,
         microbatch: 4,
     };
     let layout = encoder.layout(CONTEXT, 1);

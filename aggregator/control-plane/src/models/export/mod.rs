@@ -5,7 +5,6 @@ use bytes::Bytes;
 use tributary_evidence::{MANIFEST, SOURCES, WITHDRAWALS, roster, statement};
 use tributary_job::evaluation::Quality;
 use tributary_job::{ModelState, canonical_json};
-use tributary_model_files::description::KEY_FROM_JOB;
 use tributary_model_files::{ModelCard, ModelDescription};
 use tributary_store::{CertifiedState, Job, LargeValue, Store};
 
@@ -143,7 +142,7 @@ pub struct TrainedModel {
 pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedModel> {
     let planned_job = finished_training_job(job)?;
     let fairness_results = gate::check_exportable(store, &job.id, &planned_job).await?;
-    let (spec, plan) = (planned_job.spec(), planned_job.plan());
+    let plan = planned_job.plan();
     let Some(CertifiedState { bytes, certificate, .. }) = store.state(&job.id).await? else {
         bail!("job {} has no certified round yet", job.id);
     };
@@ -152,15 +151,8 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
     // and none is exported.
     drop(bytes);
     (state.momentum, state.second_moment, state.control) = (Vec::new(), None, None);
-    let description = ModelDescription {
-        job: Some(planned_job.hash().to_string()),
-        data: spec.data.without_groups(),
-        model: spec.model.clone(),
-        normalisation: state.normalisation.clone(),
-        personal: plan.personal_names(),
-        agency: None,
-    };
-    let mut metadata = description.to_metadata()?;
+    let description = ModelDescription::from_job(&planned_job, &state.normalisation);
+    let mut metadata = description.to_metadata_of(&planned_job)?;
     let sums = evaluation_sums(store, &job.id, plan).await?;
     if let Some(quality) = held_out_quality(&sums, &state, &planned_job) {
         metadata.insert("tributary.held_out".into(), serde_json::to_string(&quality)?);
@@ -171,9 +163,6 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
     metadata.insert("tributary.training_rounds".into(), card.training.rounds.to_string());
     metadata.insert("tributary.choice".into(), card.training.choice.clone());
     metadata.insert("tributary.rounds".into(), state.completed.to_string());
-    if let Some(start) = &planned_job.manifest().start {
-        metadata.insert(KEY_FROM_JOB.into(), start.job.clone());
-    }
     metadata.insert("tributary.certificate".into(), hex::encode(&certificate));
     let model = tributary_model_files::export::encode_model(
         &plan.layout,

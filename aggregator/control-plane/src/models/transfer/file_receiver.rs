@@ -15,8 +15,8 @@ use tributary_evidence::{
     JOB_LOG_FILE, MANIFEST, SOURCES, START, SUMS, WITHDRAWALS, roster, statement,
 };
 use tributary_files::{PartialFile, if_exists, save};
+use tributary_model_files::bundle::{self, DOCUMENTS, Form};
 use tributary_model_files::provenance::SIGNATURE;
-use tributary_model_files::{card, hugging_face};
 use tributary_wire::control::FileChunk;
 
 /// The model's file name in a download.
@@ -126,11 +126,11 @@ impl FileReceiver {
     }
 
     /// Writes an exported model, and beside it the model card, the privacy statement and any companion files that Hugging Face libraries need
-    /// to load it.
+    /// to load it. Returns a warning for each document that the aggregator did not send.
     ///
     /// # Errors
     /// As for [`Self::save_evidence`].
-    pub async fn save_model(mut self, out: &Path) -> anyhow::Result<()> {
+    pub async fn save_model(mut self, out: &Path) -> anyhow::Result<Vec<String>> {
         let mut model = PartialFile::begin(out)?;
         let (mut has_model, mut texts) = (false, BTreeMap::<&str, Vec<u8>>::new());
         while let Some(FileChunk { path, data, .. }) = self.next_chunk().await? {
@@ -139,9 +139,7 @@ impl FileReceiver {
                 has_model = true;
             }
             // Accept only these names, so that the aggregator cannot choose a local path.
-            if let Some(name) =
-                [card::JSON, card::MARKDOWN, statement::FILE].into_iter().find(|name| *name == path)
-            {
+            if let Some(name) = DOCUMENTS.into_iter().find(|name| *name == path) {
                 let text = texts.entry(name).or_default();
                 text.extend(data);
                 ensure!(
@@ -154,11 +152,10 @@ impl FileReceiver {
             bail!("the aggregator sent no model");
         }
         model.finish()?;
-        hugging_face::write_config_from_metadata(out)?;
         for (name, text) in texts {
             save(&out.with_file_name(name), &text, false)?;
         }
-        Ok(())
+        Ok(bundle::export(out, Form::Files, out)?)
     }
 }
 

@@ -75,6 +75,8 @@ mod tests {
             conversation: None,
             tokenization: None,
             prefers_answer: false,
+            prefix: None,
+            pair_prefix: None,
         };
         let llama = build_config(&Decoder { norm: NormKind::Rms, ..decoder(8, 2) }, &text);
         assert_eq!(llama["model_type"], "llama");

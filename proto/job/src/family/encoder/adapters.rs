@@ -239,6 +239,8 @@ mod tests {
             conversation: None,
             tokenization: None,
             prefers_answer: false,
+            prefix: None,
+            pair_prefix: None,
         };
         let data = DataSpec::new(LabelSpec::binary("y", "1", "0"), Vec::new());
         let data = DataSpec { text: Some(text), ..data };

@@ -34,6 +34,9 @@ impl Encoder {
         if let Some(origin) = &self.origin {
             origin.check()?;
         }
+        let problem = "applies only to a base model: remove it";
+        require(self.base.is_some() || self.pooling.is_mean(), "model.pooling", problem)?;
+        require(self.base.is_some() || !self.normalise, "model.normalise", problem)?;
         let problem =
             "comparing text pairs requires a base model with adapters on at least one block";
         require(!self.pairs || self.trains_adapters(), "model.lora.layers", problem)?;

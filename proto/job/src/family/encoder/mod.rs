@@ -6,6 +6,7 @@ mod checks;
 mod full_layout;
 mod kind;
 mod origin;
+mod pooling;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,7 @@ use crate::validation::{SpecError, require};
 pub use adapters::{LoraSpec, LoraTarget};
 pub use kind::EncoderKind;
 pub use origin::Origin;
+pub use pooling::Pooling;
 
 /// BERT's layer normalisation epsilon.
 pub const ENCODER_EPSILON: f64 = 1e-12;
@@ -30,7 +32,7 @@ pub const ENCODER_EPSILON: f64 = 1e-12;
 /// frozen base model to classify texts. Only the adapters and the head are transmitted, and every node must have the
 /// base model. Without `base` and `lora`, the whole encoder is initialised from the job's seed and trained, with
 /// tensors named as in Hugging Face's BERT. It then predicts a label or, if there is none, masked tokens (`masking`).
-/// The classification head uses mean pooling over tokens.
+/// The classification head reads the text's embedding (`pooling`).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Encoder {
@@ -66,14 +68,22 @@ pub struct Encoder {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub masking: Option<f64>,
     /// Whether the model compares two texts per record (`data.text.pair`), by the scaled and shifted cosine similarity
-    /// of their mean-pooled embeddings. The trained model can be used for search.
+    /// of their embeddings. The trained model can be used for search.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pairs: bool,
     /// With `lora.layers = 0`: the L2 norm to which each record's embedding is scaled before the head reads it. The
     /// default is 4 if all agencies have version 0.5.0 and the job sets neither a clip norm nor a learning rate or
-    /// optimiser. Otherwise embeddings are not scaled.
+    /// optimiser. Otherwise only `normalise` scales embeddings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub embedding_norm: Option<f64>,
+    /// How a text's embedding is computed from the encoder's outputs. Pinning sets the way that the base model's files
+    /// state, and otherwise it is the mean. Another way needs version 0.6.0 at every agency.
+    #[serde(default, skip_serializing_if = "Pooling::is_mean")]
+    pub pooling: Pooling,
+    /// Whether all embeddings are scaled to one L2 norm, which is `embedding_norm` or else 4. Pinning sets it if the
+    /// base model's files normalise embeddings. It needs version 0.6.0 at every agency.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub normalise: bool,
     /// Texts per microbatch. It bounds a node's memory use regardless of the batch size.
     #[serde(
         default = "number::<DEFAULT_MICROBATCH>",
@@ -83,6 +93,11 @@ pub struct Encoder {
 }
 
 impl Encoder {
+    /// Returns the L2 norm to which an embedding is scaled before the head reads it, if it is scaled.
+    pub fn head_input_norm(&self) -> Option<f64> {
+        pooling::head_input_norm(self.embedding_norm, self.normalise)
+    }
+
     /// Returns whether the job trains adapters on a base model.
     pub(crate) fn trains_adapters(&self) -> bool {
         self.lora.as_ref().is_some_and(|lora| lora.layers != Some(0))
@@ -268,6 +283,8 @@ mod tests {
             masking,
             pairs: false,
             embedding_norm: None,
+            pooling: Pooling::Mean,
+            normalise: false,
             microbatch: 4,
         }
     }

@@ -6,7 +6,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::family::pretrained::{MAX_BYTES, check_model_origin};
+use crate::family::pretrained::{MAX_BYTES, PublicFile, check_companions, check_model_origin};
 use crate::validation::{SpecError, require};
 
 /// A public model on the model hub.
@@ -23,6 +23,10 @@ pub struct Origin {
     pub licence: Option<String>,
     /// Size of the weights file, in bytes.
     pub bytes: u64,
+    /// The model's other files, which a copy of it needs: its configuration, the tokenizer's settings and
+    /// licences. A job is submitted without them if an agency has a version before 0.6.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub companions: Vec<PublicFile>,
 }
 
 impl Origin {
@@ -34,6 +38,7 @@ impl Origin {
     pub(super) fn check(&self) -> Result<(), SpecError> {
         let (name, revision) = self.name_and_revision();
         check_model_origin("model.origin", name, revision, self.licence.as_deref())?;
+        check_companions("model.origin.companions", &self.companions)?;
         require(self.bytes <= MAX_BYTES, "model.origin.bytes", "exceeds the maximum file size")
     }
 }

@@ -3,6 +3,7 @@
 //! forward and backward passes.
 
 mod adapters;
+mod companions;
 mod network;
 
 use schemars::JsonSchema;
@@ -15,6 +16,8 @@ use crate::family::layout::ParameterLayout;
 use crate::validation::{ErrorCollector, SpecError, check_line, check_sha256, require};
 
 pub use adapters::{AdaptedLinearLayer, PREFIX};
+pub(super) use companions::check_companions;
+pub use companions::published_stop_tokens;
 pub use network::{DecoderKind, DecoderNetwork, RotaryScaling};
 
 /// Maximum size of one base model file, enough for a hundred billion parameters.
@@ -55,13 +58,17 @@ pub struct Resolved {
     pub network: DecoderNetwork,
     /// The model's files: `config.json` and the weights.
     pub files: Vec<PublicFile>,
+    /// The model's other files, which a copy of it needs: the tokenizer's settings, chat templates, generation settings
+    /// and licences. A job is submitted without them if an agency has a version before 0.6.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub companions: Vec<PublicFile>,
 }
 
 /// A public file that every party must have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PublicFile {
-    /// The file name, without a directory.
+    /// The file's name within the model's folder.
     pub name: String,
     /// The size in bytes.
     pub bytes: u64,
@@ -91,6 +98,11 @@ impl PublicFile {
     /// Returns whether the file is the model's configuration.
     pub fn is_config(&self) -> bool {
         self.name == "config.json"
+    }
+
+    /// Returns the file's name in a node's assets. It begins with the hash, because different models use the same names.
+    pub fn asset_name(&self) -> String {
+        format!("{:.12}-{}", self.sha256, self.name.replace('/', "-"))
     }
 
     /// Checks that the name cannot escape its directory and that the stated size is at most `MAX_BYTES` and the stated
@@ -144,6 +156,7 @@ impl Resolved {
 
     fn check(&self) -> Result<(), SpecError> {
         check_files(&self.files, self.revision.as_deref(), self.licence.as_deref())?;
+        check_companions("model.resolved.companions", &self.companions)?;
         self.network.check().map_err(|problem| SpecError::new("model.resolved", problem))
     }
 }

@@ -11,9 +11,11 @@ mod tests;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::pretrained::{AdaptedLinearLayer, PREFIX, PublicFile, check_files, describe_base};
+use super::pretrained::{
+    AdaptedLinearLayer, PREFIX, PublicFile, check_companions, check_files, describe_base,
+};
 use super::transformer::microbatch_bytes;
-use super::{AdapterExport, Export, Family, ImageShape, LoraSpec, Memory, TrainedBy};
+use super::{AdapterExport, Export, Family, ImageShape, LoraSpec, Memory, Pooling, TrainedBy};
 use crate::data::DataSpec;
 use crate::family::layout::OutputLayer;
 use crate::family::layout::{Initial, ParameterLayout};
@@ -41,9 +43,17 @@ pub struct Transformers {
     pub image: Option<ImageShape>,
     /// With `lora.layers = 0`: the L2 norm to which each record's embedding is scaled before the head reads it. The
     /// default is 4 if all agencies have version 0.5.0 and the job sets neither a clip norm nor a learning rate or
-    /// optimiser. Otherwise embeddings are not scaled.
+    /// optimiser. Otherwise only `normalise` scales embeddings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub embedding_norm: Option<f64>,
+    /// How a text's embedding is computed from the encoder's outputs. Pinning sets the way that the base model's files
+    /// state, and otherwise it is the mean. Another way needs version 0.6.0 at every agency.
+    #[serde(default, skip_serializing_if = "Pooling::is_mean")]
+    pub pooling: Pooling,
+    /// Whether all embeddings are scaled to one L2 norm, which is `embedding_norm` or else 4. Pinning sets it if the
+    /// base model's files normalise embeddings. It needs version 0.6.0 at every agency.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub normalise: bool,
     /// The base model's pinned files and architecture. `tributary model pin` writes this section.
     pub resolved: PinnedBase,
 }
@@ -60,6 +70,10 @@ pub struct PinnedBase {
     pub licence: Option<String>,
     /// `config.json` and the weights, in safetensors format.
     pub files: Vec<PublicFile>,
+    /// The model's other files, which a copy of it needs: the tokenizer's settings, chat templates, generation settings
+    /// and licences. A job is submitted without them if an agency has a version before 0.6.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub companions: Vec<PublicFile>,
     /// The model's type, dimensions and linear layers.
     pub architecture: Architecture,
     /// The token IDs of a base model whose tokens are single characters, such as amino acids.
@@ -93,11 +107,16 @@ impl Family for Transformers {
     }
 
     fn validate(&self) -> Result<(), SpecError> {
-        let PinnedBase { revision, licence, files, architecture, .. } = &self.resolved;
+        let PinnedBase { revision, licence, files, companions, architecture, .. } = &self.resolved;
         let mut errors = ErrorCollector::default();
         errors.check(check_line("model.base", &self.base, 256));
         errors.check(super::check_embedding_norm(self.embedding_norm, self.trains_head_alone()));
         errors.check(check_files(files, revision.as_deref(), licence.as_deref()));
+        errors.check(check_companions("model.resolved.companions", companions));
+        let is_text_encoder = self.task() == Task::TextClassification;
+        let problem = "applies only to an encoder of texts or proteins: remove it";
+        errors.require(is_text_encoder || self.pooling.is_mean(), "model.pooling", problem);
+        errors.require(is_text_encoder || !self.normalise, "model.normalise", problem);
         if errors.check(architecture.check())
             && errors.check(self.lora.validate(architecture.layers))
         {

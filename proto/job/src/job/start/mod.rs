@@ -246,7 +246,15 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
 
 /// Returns the model section without the settings that may differ between the two jobs.
 fn comparable_model(model: &ModelSpec, is_tuning_stage: bool) -> Option<Value> {
+    // The hashes of the files that training reads identify a base model, whatever else has been recorded about it.
+    let mut model = model.clone();
+    model.clear_companions();
     let mut section = serde_json::to_value(model).ok()?;
+    for part in ["resolved", "origin"] {
+        if let Some(part) = section.get_mut(part).and_then(Value::as_object_mut) {
+            part.remove("licence");
+        }
+    }
     let fields = section.as_object_mut()?;
     // The jobs may differ in the microbatch size, the tree capacity, and the histogram bins of the statistics round.
     // The new job does not run that round.

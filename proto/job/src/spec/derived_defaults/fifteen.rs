@@ -4,7 +4,7 @@ use tributary_dp::Unit;
 
 use super::JobSpec;
 use crate::data::{MAX_DOCUMENTS_PER_NODE, MAX_RECORDS_PER_PERSON};
-use crate::spec::DataSpec;
+use crate::spec::{DataSpec, PLACEHOLDER_RECORDS};
 
 /// The windows that one pass over a small corpus may use by default. The lengths of the texts are not public, so the limit
 /// on a text's windows follows from their number. A few documents each need many windows to outweigh the noise. Thousands
@@ -16,6 +16,29 @@ impl JobSpec {
     /// submitter has older software.
     pub fn avoid_version_15(&mut self) {
         self.open.before_fifteen = true;
+    }
+
+    /// Removes what pinning has added for manifest version 15, so that older software can run the job. Returns what the
+    /// job loses, as the predicate of a sentence about it, unless it loses nothing of consequence.
+    pub fn unpin_version_15(&mut self) -> Option<&'static str> {
+        let was_normalised = self.model.normalises_embeddings()
+            && self.with_resolved_defaults(&[PLACEHOLDER_RECORDS]).model.embedding_norm().is_none();
+        let had_prefix = self.data.text.as_ref().is_some_and(|text| text.has_prefix());
+        let loss = if was_normalised || had_prefix || !self.model.pooling().is_mean() {
+            Some(
+                "ignores the pooling, normalisation and prompts that its encoder was published with",
+            )
+        } else {
+            (self.model.tunes_language_model() && !self.model.companions().is_empty()).then_some(
+                "does not list the base's licence and tokenizer settings, and nodes do not fetch them",
+            )
+        };
+        self.model.clear_companions();
+        self.model.reset_pooling();
+        if let Some(text) = &mut self.data.text {
+            (text.prefix, text.pair_prefix) = (None, None);
+        }
+        loss
     }
 
     /// Whether the job may get settings that need manifest version 15.

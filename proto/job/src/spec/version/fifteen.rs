@@ -29,4 +29,22 @@ pub(super) static ALL: &[Feature] = &[
         name: "weights from an earlier job",
         outdated_message: "the installed version cannot state the privacy cost of the base's weights",
     },
+    Feature {
+        is_used_by: |spec| !spec.model.companions().is_empty(),
+        field: "model",
+        name: "the list of a base model's companion files",
+        outdated_message: "the installed version cannot fetch a base model's licence and tokenizer settings",
+    },
+    Feature {
+        is_used_by: |spec| !spec.model.pooling().is_mean() || spec.model.normalises_embeddings(),
+        field: "model.pooling",
+        name: "an encoder's own pooling and normalisation",
+        outdated_message: "the installed version cannot pool an encoder's outputs as the base model was published",
+    },
+    Feature {
+        is_used_by: |spec| spec.data.text.as_ref().is_some_and(|text| text.has_prefix()),
+        field: "data.text.prefix",
+        name: "a prefix of labelled texts",
+        outdated_message: "the installed version cannot put a prefix before an encoder's texts",
+    },
 ];
