@@ -13,6 +13,7 @@ use tributary_control_plane::data_dir::DataDir;
 use tributary_control_plane::data_dir::running::ServiceLock;
 use tributary_control_plane::identity::trust::Trust;
 use tributary_control_plane::membership;
+use tributary_control_plane::models::signed_release::delivery::Deliveries;
 use tributary_control_plane::notices;
 use tributary_daemon::logs;
 use tributary_daemon::process::{StopSignals, ignore_hangups};
@@ -73,6 +74,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         trust: trust.clone(),
         identity: identity.clone(),
         replies: Arc::default(),
+        deliveries: Arc::new(Deliveries::new(store.clone(), identity.clone(), dir.release_key())),
     };
     let submitted = Arc::new(Notify::new());
     let control = ControlService {

@@ -8,6 +8,7 @@
 
 pub mod control;
 mod convert;
+pub mod delivery;
 pub mod enrolment;
 mod error;
 pub mod limits;

@@ -46,6 +46,12 @@ impl Event {
             Self::JobEnded { job, outcome } => {
                 format!("job {} ended at this node: {outcome}", short_hash(job))
             }
+            Self::ModelReceived { identifier, .. } => {
+                format!("the signed release of job {identifier} was received and verified")
+            }
+            Self::ModelRejected { job, why } => {
+                format!("the release of job {} was rejected: {why}", short_hash(job))
+            }
             Self::Approved { job, dataset, steward, expires, by, .. } => {
                 format!(
                     "{steward} approved job {} on {dataset} until {expires} (entered by {by})",

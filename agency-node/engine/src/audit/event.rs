@@ -123,6 +123,22 @@ pub enum Event {
         /// Description of how the job ended.
         outcome: String,
     },
+    /// A job's signed release was verified and stored.
+    ModelReceived {
+        /// The job's hash, hex.
+        job: String,
+        /// The job's identifier.
+        identifier: String,
+        /// SHA-256 of the model file, hex.
+        model: String,
+    },
+    /// What the aggregator sent as a job's release failed verification, and was not stored.
+    ModelRejected {
+        /// The job's hash, hex.
+        job: String,
+        /// The check that failed.
+        why: String,
+    },
     /// A data steward approved a job.
     Approved {
         /// The job's hash, hex.

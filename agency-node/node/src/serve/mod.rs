@@ -5,6 +5,7 @@
 //! durable state, as after a power cut.
 
 mod copy_wait;
+mod delivery;
 mod log_targets;
 mod node;
 
@@ -204,6 +205,7 @@ async fn maintain_session(
                 };
                 match renewal {
                     Some(renewal) => {
+                        let _delivery = delivery::start(channel.clone(), dir, config, storage)?;
                         let (engine, operator, certificate_renewed) =
                             (&mut *engine, &mut *operator, renewal.renewed());
                         let resources = SessionResources {

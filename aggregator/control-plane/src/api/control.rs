@@ -17,7 +17,7 @@ use tributary_transport::v1::control_server::Control;
 use tributary_transport::{Member, Role};
 use tributary_wire::Text;
 use tributary_wire::control::{
-    AccessRequested, ArrangeJob, CloseStudy, FileChunk, IssueToken, IssuedToken, JobName,
+    AccessRequested, ArrangeJob, CloseStudy, IssueToken, IssuedToken, JobName,
     ProjectChange, ProjectChanged, RequestAccess, Revoke, SubmissionReply, SubmitJob, WaiveModel,
 };
 use tributary_wire::limits::MAX_NOTES;
@@ -36,6 +36,7 @@ use crate::jobs::status::JobStatus;
 use crate::jobs::{StoredJob, cancellation, job_names, queue};
 use crate::models::fairness;
 use crate::models::transfer::file_sender::FileSender;
+use crate::models::transfer::replies::{chunk_message, export_error};
 use crate::planning::forecast::Spending;
 use crate::view::View;
 use crate::{catalogue, notifications, projects, studies, submission};
@@ -483,19 +484,6 @@ fn parse_request<M, T: TryFrom<M, Error: Display>>(
     Ok((Caller::from_request(&request)?, T::try_from(request.into_inner()).map_err(malformed)?))
 }
 
-/// The message for a missing or corrupted model or sum. It replaces the store's message, which contains the object's
-/// path and is longer than a client displays.
-const LOST_OBJECT: &str = "a stored object of this job is lost: ask an operator to run `tributary aggregator store check`";
-
-/// Converts an export failure into a gRPC status.
-fn export_error(error: anyhow::Error) -> Status {
-    if let Some(tributary_store::StoreError::BadObject { .. }) = error.downcast_ref() {
-        tracing::error!("an export failed: {error:#}");
-        return Status::failed_precondition(LOST_OBJECT);
-    }
-    Status::failed_precondition(format!("{error:#}"))
-}
-
 fn json(value: &impl Serialize) -> Result<String, Status> {
     serde_json::to_string(value).map_err(|e| Status::internal(e.to_string()))
 }
@@ -518,18 +506,5 @@ fn stream_items<T: Send + 'static>(items: Vec<T>) -> Response<ReplyStream<T>> {
 
 /// Streams files in chunks, at the pace of the connection.
 fn stream_files(files: FileSender) -> Response<ReplyStream<v1::FileChunk>> {
-    let to_message = |chunk: anyhow::Result<FileChunk>| -> Result<v1::FileChunk, Status> {
-        chunk.map(v1::FileChunk::from).map_err(|error| {
-            tracing::error!("a download failed: {error:#}");
-            match error.downcast_ref() {
-                Some(tributary_store::StoreError::BadObject { .. }) => {
-                    Status::data_loss(LOST_OBJECT)
-                }
-                _ => Status::unavailable(
-                    "the aggregator cannot read the remaining data; try again later",
-                ),
-            }
-        })
-    };
-    Response::new(Box::pin(files.stream().map(to_message)))
+    Response::new(Box::pin(files.stream().map(chunk_message)))
 }

@@ -1,4 +1,4 @@
-//! Enrolment and certificate renewal. Every certificate is stored before it is returned.
+//! Enrolment, certificate renewal and the delivery of releases. Every certificate is stored before it is returned.
 
 mod replies;
 
@@ -10,6 +10,7 @@ use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::identity::roster;
 use tributary_control_plane::identity::sign_in::codes;
 use tributary_control_plane::identity::trust::Trust;
+use tributary_control_plane::models::signed_release::delivery::{Chunks, Deliveries};
 use tributary_control_plane::unix_now;
 use tributary_secagg::Identity;
 use tributary_store::{Agency, CertificateRefusal, NewCertificate, Store, StoreError};
@@ -18,12 +19,13 @@ use tributary_transport::v1::enrolment_server::Enrolment;
 use tributary_transport::v1::membership_server::Membership;
 use tributary_transport::{
     CertificateAuthority, EnrolmentToken, Member, PeerCertificate, PeerIdentity, PeerInfo,
-    require_member,
+    require_agency, require_member,
 };
+use tributary_wire::delivery::CollectRelease;
 use tributary_wire::enrolment::{Enrol, Enrolled};
 use tributary_wire::renewal::{Renew, Renewed};
 use tributary_wire::v1::{
-    EnrolReply, EnrolRequest, RenewReply, RenewRequest, RosterReply, RosterRequest,
+    CollectReleaseRequest, EnrolReply, EnrolRequest, RenewReply, RenewRequest, RosterReply, RosterRequest,
 };
 
 use self::replies::{EnrolmentRequest, IssuedCertificate, RecentReplies};
@@ -40,6 +42,7 @@ pub struct MembershipService {
     pub(crate) identity: Arc<Identity>,
     /// Recently issued certificates, so that a repeated enrolment request gets the same certificate.
     pub(crate) replies: Arc<RecentReplies>,
+    pub(crate) deliveries: Arc<Deliveries>,
 }
 
 #[tonic::async_trait]
@@ -165,6 +168,18 @@ impl MembershipService {
 
 #[tonic::async_trait]
 impl Membership for MembershipService {
+    type CollectReleaseStream = Chunks;
+
+    async fn collect_release(
+        &self,
+        request: Request<CollectReleaseRequest>,
+    ) -> Result<Response<Chunks>, Status> {
+        let agency = require_agency(&request)?;
+        let parsed = CollectRelease::try_from(request.into_inner())
+            .map_err(|e| Status::invalid_argument(e.to_string()))?;
+        Ok(Response::new(self.deliveries.deliver(&agency, parsed).await?))
+    }
+
     async fn show_roster(
         &self,
         _: Request<RosterRequest>,

@@ -11,6 +11,7 @@ mod in_toto;
 mod lineage;
 mod predecessors;
 mod prov;
+mod release_key;
 mod signature;
 mod text;
 mod verify;
@@ -28,6 +29,7 @@ use crate::export::ExportError;
 pub use anonymise::MergedDatasets;
 pub use check::{Finding, ReleaseReport, check};
 pub use lineage::{DatasetUse, FORMAT, Lineage};
+pub use release_key::check_release_key;
 pub use verify::verify_release;
 
 /// File name of the model.

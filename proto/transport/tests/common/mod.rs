@@ -289,6 +289,15 @@ struct TestMembershipService {
 
 #[tonic::async_trait]
 impl Membership for TestMembershipService {
+    type CollectReleaseStream = ReceiverStream<Result<tributary_wire::v1::FileChunk, Status>>;
+
+    async fn collect_release(
+        &self,
+        _: Request<tributary_wire::v1::CollectReleaseRequest>,
+    ) -> StubResult<Self::CollectReleaseStream> {
+        stub_reply()
+    }
+
     async fn show_roster(
         &self,
         _: Request<tributary_wire::v1::RosterRequest>,

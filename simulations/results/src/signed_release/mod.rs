@@ -1,9 +1,8 @@
 //! `tributary model verify` for a signed release, which is checked offline.
 //!
-//! Every finding (a defect of the release) is reported on its own line. `key.rs` establishes who signed the release.
-//! `proof.rs` verifies its lineage, which needs the job's evidence.
+//! Every finding (a defect of the release) is reported on its own line. `proof.rs` verifies the release's lineage,
+//! which needs the job's evidence.
 
-mod key;
 mod proof;
 
 use std::collections::BTreeMap;
@@ -99,7 +98,8 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     }
     // A confirmed roster covers the aggregator's key in the evidence.
     let confirmed_key = request.roster.and(aggregator).map(|key| key.to_string());
-    match key::check(&files, request.aggregator_key.or(confirmed_key.as_deref()), aggregator) {
+    let given_key = request.aggregator_key.or(confirmed_key.as_deref());
+    match tributary_model_files::provenance::check_release_key(&files, given_key, aggregator) {
         Ok(text) => verdict.record_check("key", text),
         Err(problem) => verdict.findings.push(problem),
     }

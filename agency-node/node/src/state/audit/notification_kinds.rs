@@ -7,14 +7,15 @@ use tributary_wire::reasons::released;
 use tributary_wire::session::JobOutcome;
 
 /// The kinds of notification that a node sends. Settings use these names, so they are fixed. `waits` is a job or study
-/// that awaits a data steward's approval, or a paused job; `ended` is a successfully completed job; and `record-gap` is
-/// a gap in the audit log.
-pub const KINDS: [&str; 11] = [
+/// that awaits a data steward's approval, or a paused job; `ended` is a successfully completed job; `model` is a signed
+/// release that has arrived or was rejected; and `record-gap` is a gap in the audit log.
+pub const KINDS: [&str; 12] = [
     "waits",
     "refused",
     "ended",
     "failed",
     "cancelled",
+    "model",
     "study-approved",
     "study-declined",
     "revoked",
@@ -43,6 +44,7 @@ fn kind(event: &Event) -> Option<&'static str> {
             Some(JobOutcome::Cancelled) => "cancelled",
             _ => "failed",
         },
+        Event::ModelReceived { .. } | Event::ModelRejected { .. } => "model",
         Event::StudyApproved { .. } => "study-approved",
         Event::StudyDenied { .. } => "study-declined",
         Event::Revoked { .. } | Event::StudyRevoked { .. } => "revoked",

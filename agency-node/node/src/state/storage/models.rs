@@ -3,7 +3,7 @@
 use super::{Storage, StorageError};
 use crate::engine::StoredJob;
 
-/// A job for which this node stores a certified state.
+/// A job that this node has accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ModelRow {
     /// The job's hash, hex.
@@ -25,6 +25,34 @@ impl Storage {
         let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
         let row = |(job, manifest, outcome)| ModelRow { job, manifest, outcome };
         Ok(rows.into_iter().map(row).collect())
+    }
+
+    /// Returns the hex hashes of all jobs and queries that this node has accepted.
+    ///
+    /// # Errors
+    /// Fails on database errors.
+    pub async fn accepted_jobs(&self) -> Result<Vec<String>, StorageError> {
+        Ok(sqlx::query_scalar("SELECT hash FROM job").fetch_all(&self.pool).await?)
+    }
+
+    /// Returns the manifest and outcome of an accepted job (hex hash).
+    ///
+    /// # Errors
+    /// Fails on database errors.
+    pub async fn accepted_job(&self, job: &str) -> Result<Option<ModelRow>, StorageError> {
+        let select = sqlx::query_as("SELECT hash, manifest, outcome FROM job WHERE hash = ?");
+        let row = select.bind(job).fetch_optional(&self.pool).await?;
+        Ok(row.map(|(job, manifest, outcome)| ModelRow { job, manifest, outcome }))
+    }
+
+    /// Returns the certificate of the newest stored state of a job (hex hash).
+    ///
+    /// # Errors
+    /// Fails on database errors.
+    pub async fn state_certificate(&self, job: &str) -> Result<Option<Vec<u8>>, StorageError> {
+        let select = sqlx::query_scalar("SELECT certificate FROM job WHERE hash = ?").bind(job);
+        let certificate: Option<Option<Vec<u8>>> = select.fetch_optional(&self.pool).await?;
+        Ok(certificate.flatten())
     }
 
     /// Returns the stored state of a job (hex hash), from which its model is built.

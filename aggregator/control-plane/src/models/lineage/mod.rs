@@ -227,6 +227,19 @@ pub(super) async fn attendance_to_archive(
     ))
 }
 
+/// Returns whether `agency` accepted the job `id`. An agency of the roster may have refused it.
+///
+/// # Errors
+/// From the store.
+pub async fn took_part(store: &Store, id: &str, agency: &str) -> Result<bool, OperationError> {
+    if store.sources(id).await?.iter().any(|source| source.agency == agency) {
+        return Ok(true);
+    }
+    // The first releases of the node sent no source statement.
+    let attendance = RoundParticipation::load(store, id, ReadMode::Incremental).await?;
+    Ok(attendance.rounds_before(u32::MAX).1.contains_key(agency))
+}
+
 /// Returns a model's lineage if any of its datasets has been withdrawn, and `None` otherwise.
 ///
 /// # Errors

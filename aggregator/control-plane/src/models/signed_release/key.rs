@@ -5,7 +5,7 @@
 //! `release-key.json`.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::json;
 use tributary_daemon::keys::release_key::ReleaseKey;
@@ -28,6 +28,10 @@ impl Signer {
     /// # Errors
     /// If the file cannot be read or created, or is readable by other users.
     pub fn open(key: &Path, identity: Arc<Identity>) -> anyhow::Result<Self> {
+        // All agencies of the first job ask at once, and the threads of a process create the key in the same temporary
+        // file.
+        static OPENING: Mutex<()> = Mutex::new(());
+        let _opening = OPENING.lock().unwrap_or_else(PoisonError::into_inner);
         Ok(Self { key: ReleaseKey::load_or_create(key)?, identity })
     }
 

@@ -3,6 +3,7 @@
 //! `tributary-model-files` defines the provenance documents. This module supplies the model and the key, and records
 //! the recipient.
 
+pub mod delivery;
 pub mod key;
 #[cfg(test)]
 mod tests;

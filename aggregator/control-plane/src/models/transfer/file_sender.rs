@@ -69,6 +69,11 @@ impl FileSender {
         Ok(())
     }
 
+    /// Adds the files of another sender.
+    pub fn append(&mut self, mut other: Self) {
+        self.files.append(&mut other.files);
+    }
+
     /// Removes all files from the queue except the one with this path.
     pub fn retain_only(&mut self, path: &str) {
         self.files.retain(|file| file.path == path);

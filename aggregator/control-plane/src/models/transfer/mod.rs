@@ -3,3 +3,4 @@
 pub mod file_archive;
 pub mod file_receiver;
 pub mod file_sender;
+pub(crate) mod replies;

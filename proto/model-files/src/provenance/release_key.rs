@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use tributary_job::manifest::release_key_digest;
-use tributary_model_files::provenance::{KEY, SIGNED_KEY, sha256};
 use tributary_secagg::VerifyingKey;
+
+use super::{KEY, SIGNED_KEY, sha256};
 
 /// The aggregator's certification of its release key.
 #[derive(Deserialize)]
@@ -28,7 +29,7 @@ struct SignedKey {
 ///
 /// # Errors
 /// If the key is not certified by that aggregator. The message names the file and the problem.
-pub fn check(
+pub fn check_release_key(
     files: &BTreeMap<String, Vec<u8>>,
     given: Option<&str>,
     known: Option<VerifyingKey>,
@@ -92,9 +93,9 @@ mod tests {
     fn release_key_must_be_certified_if_the_aggregator_is_known() {
         let key = Identity::from_seed(&[7; 32]).unwrap().verifying_key();
         let files = BTreeMap::from([(KEY.to_owned(), b"a key".to_vec())]);
-        assert!(check(&files, None, None).unwrap().contains("compare it"));
+        assert!(check_release_key(&files, None, None).unwrap().contains("compare it"));
         for (given, known) in [(None, Some(key)), (Some("1f2e-3d4c"), None)] {
-            let error = check(&files, given, known).unwrap_err();
+            let error = check_release_key(&files, given, known).unwrap_err();
             assert!(error.contains("release-key.json: missing"), "{error}");
         }
     }
