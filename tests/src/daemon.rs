@@ -17,6 +17,11 @@ pub struct TestDaemon<D> {
 }
 
 impl<D: Deref<Target = Daemon>> TestDaemon<D> {
+    /// Returns the launcher's handle of the daemon.
+    pub fn launched(&self) -> &D {
+        &self.daemon
+    }
+
     /// Returns the daemon's data directory.
     pub fn dir(&self) -> &Path {
         self.daemon.dir()

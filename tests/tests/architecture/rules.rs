@@ -49,7 +49,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "tributary-model-files",
-        &["tributary-files", "tributary-job", "tributary-render"],
+        &["tributary-files", "tributary-job", "tributary-render", "tributary-secagg"],
         "released models must be readable without the rest of the system",
     ),
     ("tributary-files", &[], "file handling is independent of file contents"),

@@ -2,6 +2,7 @@
 
 mod continuation;
 mod dates;
+mod delivery;
 mod demo;
 mod end_to_end;
 mod evaluate;

@@ -55,7 +55,7 @@ pub use error::{AgencyModelError, MakeTrainerError};
 pub use input::DatasetProblem;
 pub use job::checkpoints::StoredCheckpoint;
 pub use job::{ActiveJob, job_cost};
-pub use model::AgencyModel;
+pub use model::{AgencyModel, personalise_release};
 pub use trainer::{TrainerFactory, TrainerHandle, TrainerResult};
 
 /// The engine's configuration and dependencies.

@@ -4,14 +4,18 @@
 //! The model is built from the stored state of a running or finished job. A model with personalised tensors must not
 //! leave this agency, because those tensors contain no noise. This module does no file I/O.
 
+use tributary_job::fairness::Verdict;
 use tributary_job::{Job, ModelState};
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::description::{KEY_FROM_JOB, simulation_mark};
-use tributary_model_files::export::encode_model;
+use tributary_model_files::export::{decode_model, encode_model};
 
 use super::StoredJob;
 use super::job::client_state::ClientState;
 use crate::engine::error::AgencyModelError;
+
+/// Metadata key of the warning in a model that is not its job's result.
+const KEY_WORKING_STATE: &str = "tributary.working_state";
 
 /// An agency's model.
 pub struct AgencyModel {
@@ -21,6 +25,8 @@ pub struct AgencyModel {
     pub state: ModelState,
     /// All parameters, in the order of [`Plan::full_layout`](tributary_job::Plan::full_layout).
     pub parameters: Vec<f32>,
+    /// What this model is, if it is not its job's result: it is unfinished, or has not passed the job's fairness gate.
+    pub warning: Option<String>,
     certificate: Vec<u8>,
 }
 
@@ -41,7 +47,8 @@ impl AgencyModel {
             .as_ref()
             .and_then(|p| p.join(state.released_parameters(), personal_parameters));
         let parameters = merged.ok_or(AgencyModelError::TensorsMismatch)?;
-        Ok(Self { job: job.clone(), state: state.clone(), parameters, certificate: Vec::new() })
+        let (job, state) = (job.clone(), state.clone());
+        Ok(Self { job, state, parameters, warning: None, certificate: Vec::new() })
     }
 
     /// Builds the model from a job's stored state.
@@ -53,19 +60,9 @@ impl AgencyModel {
         let (state, certificate) =
             stored.state.as_ref().ok_or(AgencyModelError::NoCertifiedRound)?;
         let state = job.plan().read_state(state)?;
-        let parameters = match &job.plan().personal {
-            None => state.released_parameters().to_vec(),
-            Some(personal) => {
-                let bytes =
-                    stored.client_state.as_deref().ok_or(AgencyModelError::TensorsMissing)?;
-                let client_state = ClientState::decode(bytes, personal.personalised().total());
-                let merged = client_state.and_then(|client_state| {
-                    personal.join(state.released_parameters(), client_state.value())
-                });
-                merged.ok_or(AgencyModelError::TensorsDamaged)?
-            }
-        };
-        Ok(Self { certificate: certificate.clone(), job, state, parameters })
+        let parameters = join_own_tensors(&job, state.released_parameters(), Some(stored))?;
+        let warning = describe_working_state(&job, &state);
+        Ok(Self { certificate: certificate.clone(), job, state, parameters, warning })
     }
 
     /// Encodes the model as safetensors, with its provenance in the metadata.
@@ -95,6 +92,80 @@ impl AgencyModel {
             metadata.insert(KEY_FROM_JOB.to_owned(), start.job.clone());
         }
         metadata.extend(simulation_mark(&self.job));
+        metadata.extend(self.warning.clone().map(|text| (KEY_WORKING_STATE.to_owned(), text)));
         Ok(encode_model(plan.full_layout(), &self.parameters, &metadata)?)
+    }
+}
+
+/// Adds this agency's personalised tensors to the model file of a job's release.
+///
+/// # Errors
+/// Fails if the file is not a model of `job`, or the tensors are no longer stored.
+pub fn personalise_release(
+    job: &Job,
+    released: &[u8],
+    stored: Option<&StoredJob>,
+    agency: &str,
+) -> Result<Vec<u8>, AgencyModelError> {
+    let mut file = decode_model(released, &job.plan().layout)?;
+    let parameters = join_own_tensors(job, &file.parameters, stored)?;
+    let shared = ModelDescription::from_metadata(&file.metadata)?;
+    let description = ModelDescription { agency: Some(agency.to_owned()), ..shared };
+    file.metadata.extend(description.to_metadata()?);
+    Ok(encode_model(job.plan().full_layout(), &parameters, &file.metadata)?)
+}
+
+fn join_own_tensors(
+    job: &Job,
+    shared: &[f32],
+    stored: Option<&StoredJob>,
+) -> Result<Vec<f32>, AgencyModelError> {
+    let Some(personal) = &job.plan().personal else { return Ok(shared.to_vec()) };
+    let bytes = stored.and_then(|stored| stored.client_state.as_deref());
+    let bytes = bytes.ok_or(AgencyModelError::TensorsMissing)?;
+    let client_state = ClientState::decode(bytes, personal.personalised().total());
+    let merged = client_state.and_then(|client_state| personal.join(shared, client_state.value()));
+    merged.ok_or(AgencyModelError::TensorsDamaged)
+}
+
+fn describe_working_state(job: &Job, state: &ModelState) -> Option<String> {
+    let (rounds, planned) = (state.completed, job.plan().rounds);
+    let gate = match job.spec().fairness.as_ref().map(|_| job.fairness(state)) {
+        None => None,
+        Some(Some(checked)) if checked.verdict == Verdict::Pass => None,
+        Some(Some(_)) => Some("did not pass its job's fairness gate"),
+        Some(None) => Some("has not been checked against its job's fairness gate"),
+    };
+    let gate = gate.map(|gate| format!("a model that {gate}, and must not be passed on"));
+    if job.plan().next(state).is_none() {
+        return gate;
+    }
+    let gate = gate.map(|gate| format!("; it is {gate}")).unwrap_or_default();
+    Some(format!("the working state after round {rounds} of {planned}, not the final model{gate}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::groups::{Table, federation, job, states};
+
+    #[test]
+    fn only_a_final_state_that_passed_its_gate_has_no_warning() {
+        let warnings_for = |table| {
+            let federation = federation(&job(""), [table; 5]);
+            let states = states(&federation);
+            [&states[1], states.last().unwrap()]
+                .map(|state| describe_working_state(&federation.job, state).unwrap_or_default())
+        };
+        // The feature is independent of sex in the first table, whose model passes the gate, and correlated with sex in
+        // the second.
+        let ([early, fair], [_, unfair]) =
+            (warnings_for(Table::Independent), warnings_for(Table::Correlated));
+        assert!(
+            early.contains("not the final model") && early.contains("not been checked"),
+            "{early}"
+        );
+        assert_eq!(fair, "");
+        assert!(unfair.contains("did not pass its job's fairness gate"), "{unfair}");
     }
 }

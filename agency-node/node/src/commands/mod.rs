@@ -11,7 +11,7 @@ mod fairness;
 mod follow;
 mod job;
 mod lineage;
-mod model;
+pub(crate) mod model;
 mod peers;
 mod policy;
 mod renew;

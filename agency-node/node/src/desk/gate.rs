@@ -24,9 +24,10 @@ use crate::state::storage::Storage;
 const SITE: &str = "Tributary desk";
 
 /// The navigation links, as label and path.
-const SECTIONS: [(&str, &str); 6] = [
+const SECTIONS: [(&str, &str); 7] = [
     ("Overview", "/"),
     ("Requests", "/requests"),
+    ("Models", "/models"),
     ("Cards", "/cards"),
     ("Budget", "/budget"),
     ("Audit log", "/record"),

@@ -23,7 +23,7 @@ const SCRIPT: &str = "<script>alert(1)</script>";
 const ESCAPED_SCRIPT: &str = "&lt;script&gt;alert(1)&lt;/script&gt;";
 const PASSPHRASE: &str = "correct horse battery";
 
-const PAGES: [&str; 6] = ["/", "/requests", "/cards", "/budget", "/record", "/datasets"];
+const PAGES: [&str; 7] = ["/", "/requests", "/models", "/cards", "/budget", "/record", "/datasets"];
 
 pub(super) struct DeskClient {
     pub(super) host: String,

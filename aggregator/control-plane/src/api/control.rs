@@ -17,8 +17,8 @@ use tributary_transport::v1::control_server::Control;
 use tributary_transport::{Member, Role};
 use tributary_wire::Text;
 use tributary_wire::control::{
-    AccessRequested, ArrangeJob, CloseStudy, IssueToken, IssuedToken, JobName,
-    ProjectChange, ProjectChanged, RequestAccess, Revoke, SubmissionReply, SubmitJob, WaiveModel,
+    AccessRequested, ArrangeJob, CloseStudy, IssueToken, IssuedToken, JobName, ProjectChange,
+    ProjectChanged, RequestAccess, Revoke, SubmissionReply, SubmitJob, WaiveModel,
 };
 use tributary_wire::limits::MAX_NOTES;
 use tributary_wire::v1;

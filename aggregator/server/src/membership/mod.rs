@@ -25,7 +25,8 @@ use tributary_wire::delivery::CollectRelease;
 use tributary_wire::enrolment::{Enrol, Enrolled};
 use tributary_wire::renewal::{Renew, Renewed};
 use tributary_wire::v1::{
-    CollectReleaseRequest, EnrolReply, EnrolRequest, RenewReply, RenewRequest, RosterReply, RosterRequest,
+    CollectReleaseRequest, EnrolReply, EnrolRequest, RenewReply, RenewRequest, RosterReply,
+    RosterRequest,
 };
 
 use self::replies::{EnrolmentRequest, IssuedCertificate, RecentReplies};

@@ -1,119 +1,209 @@
-//! The `tributary node model export` and `forget` commands.
+//! The `tributary node model export` command, which writes a job's release or, failing that, the state of its last round
+//! at this node.
 //!
-//! Exported files are readable only by their owner, because personalised tensors are trained on this agency's records
+//! Exported models are readable only by their owner, because personalised tensors are trained on this agency's records
 //! without noise.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use tributary_job::fairness::Verdict;
-use tributary_job::{Job, ModelState};
+use tributary_arguments::Wait;
+use tributary_files::{create_folder, if_exists, save};
+use tributary_job::Job;
+use tributary_model_files::card;
 use tributary_model_files::hugging_face::write_config;
+use tributary_model_files::provenance::{MODEL, PRIVACY_STATEMENT, SIGNATURE};
 
-use super::held;
+use super::held::{self, HeldJob};
+use crate::commands::DataDirArg;
 use crate::commands::support::context;
+use crate::commands::support::names::JobArgument;
 use crate::data_dir::DataDir;
-use crate::state::storage::Change;
+use crate::engine::personalise_release;
+use crate::state::releases::Files;
+use crate::state::storage::Storage;
 
-pub(super) async fn export(dir: &DataDir, job: &str, out: &Path) -> anyhow::Result<()> {
-    let storage = dir.storage_unchecked().await?;
-    let (row, model) = held::load(dir, &storage, job).await?;
+#[allow(missing_docs, reason = "clap would show a doc comment as the command's description")]
+#[derive(Debug, clap::Args)]
+pub struct Export {
+    #[command(flatten)]
+    dir: DataDirArg,
+    #[command(flatten)]
+    job: JobArgument,
+    /// A file, for the model with its card and privacy statement beside it. Or a folder, which is a name without an
+    /// extension, for the whole signed release.
+    #[arg(long, default_value = "model.safetensors")]
+    out: PathBuf,
+    /// Write the state of the job's last round at this node instead of the release. It may be unfinished or have failed
+    /// its fairness gate, and it has no card.
+    #[arg(long, conflicts_with_all = ["wait", "timeout"])]
+    working_state: bool,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+impl Export {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        let (dir, out) = (self.dir.open()?, self.out.as_path());
+        let storage = dir.storage_unchecked().await?;
+        let is_folder = out.is_dir() || (out.extension().is_none() && !out.exists());
+        if self.working_state {
+            ensure!(!is_folder, "a working state is one file: give --out FILE.safetensors");
+            return export_state(&dir, &storage, self.job.as_str(), out, true).await;
+        }
+        let held = held::find_delivered(&dir, &storage, self.job.as_str(), self.wait).await?;
+        if is_folder {
+            export_signed(&dir, &storage, &held, out).await
+        } else if held.has_release() {
+            export_model(&dir, &storage, &held, out).await
+        } else {
+            export_state(&dir, &storage, &held.hash, out, false).await
+        }
+    }
+}
+
+/// Copies the signed release into the folder `out`.
+async fn export_signed(
+    dir: &DataDir,
+    storage: &Storage,
+    held: &HeldJob,
+    out: &Path,
+) -> anyhow::Result<()> {
+    let (release, files) = held.open_release(dir)?;
+    check_replaceable(out, &files)?;
+    let outcome = format!("the signed release of job {}", held.hash);
+    context::audit_command(storage, "model export", &outcome).await?;
+    create_folder(out)?;
+    // Write the signature last, so that an interrupted export fails verification.
+    let (signature, others): (Vec<_>, Vec<_>) =
+        files.iter().partition(|(name, _)| *name == SIGNATURE);
+    for (name, content) in others.into_iter().chain(signature) {
+        save(&out.join(name), content, true)?;
+    }
+    println!("{}: job {}, {}", out.display(), held.identifier, held.status());
+    if !release.job.plan().personal_names().is_empty() {
+        println!(
+            "it has the shared parameters only; `--out FILE.safetensors` adds this agency's personalised tensors"
+        );
+    }
+    Ok(())
+}
+
+/// Checks that `folder` holds nothing that the release's signature would not cover.
+fn check_replaceable(folder: &Path, files: &Files) -> anyhow::Result<()> {
+    let entries = if_exists(std::fs::read_dir(folder));
+    for entry in entries.with_context(|| folder.display().to_string())?.into_iter().flatten() {
+        ensure!(
+            files.contains_key(&*entry?.file_name().to_string_lossy()),
+            "{} already contains files, which the signature would not cover: specify a new folder",
+            folder.display()
+        );
+    }
+    Ok(())
+}
+
+/// Writes the released model to the file `out`, with this agency's personalised tensors if the job has any.
+async fn export_model(
+    dir: &DataDir,
+    storage: &Storage,
+    held: &HeldJob,
+    out: &Path,
+) -> anyhow::Result<()> {
+    let (release, mut files) = held.open_release(dir)?;
+    let mut model = files.remove(MODEL).unwrap_or_default();
+    if !release.job.plan().personal_names().is_empty() {
+        let (stored, agency) = (storage.model(&held.hash).await?, dir.config()?.agency);
+        model = personalise_release(&release.job, &model, stored.as_ref(), &agency)
+            .context("`--out FOLDER` writes the release, which has the shared parameters only")?;
+    }
+    write_model(storage, &release.job, &model, out).await?;
+    for (name, content) in files.iter().filter(|(name, _)| {
+        [card::JSON, card::MARKDOWN, PRIVACY_STATEMENT].contains(&name.as_str())
+    }) {
+        save(&out.with_file_name(name), content, false)?;
+    }
+    write_config(out, &release.job.spec().model, &release.job.spec().data)?;
+    println!(
+        "{}: the model of job {} with its card and privacy statement, from {}",
+        out.display(),
+        held.identifier,
+        held.status()
+    );
+    warn_of_personalised_tensors(&release.job);
+    Ok(())
+}
+
+/// Writes the state of the job's last round at this node to the file `out`. Once the job has ended, a state that is not
+/// its result needs `is_requested`.
+async fn export_state(
+    dir: &DataDir,
+    storage: &Storage,
+    job: &str,
+    out: &Path,
+    is_requested: bool,
+) -> anyhow::Result<()> {
+    let (held, model) = held::load(dir, storage, job).await?;
+    if let Some(warning) = &model.warning {
+        ensure!(
+            is_requested || held.is_running,
+            "{}. What this node holds is {warning}. To export that anyway, add --working-state",
+            held.describe_missing_release()
+        );
+    }
     let bytes = model.encode(&dir.config()?.agency).map_err(anyhow::Error::msg)?;
-    let (spec, personal_tensors) = (model.job.spec(), model.job.plan().personal_names());
+    write_model(storage, &model.job, &bytes, out).await?;
+    write_config(out, &model.job.spec().model, &model.job.spec().data)?;
+    let (out, identifier, rounds) = (out.display(), &held.identifier, model.state.completed);
+    match &model.warning {
+        Some(warning) => println!("warning: {out} is {warning} (job {identifier})"),
+        None => {
+            println!("{out}: the model of job {identifier} after its {rounds} certified rounds")
+        }
+    }
+    if !held.has_release() {
+        println!(
+            "it has no card or privacy statement, because {}",
+            held.describe_missing_release()
+        );
+    }
+    warn_of_personalised_tensors(&model.job);
+    Ok(())
+}
+
+async fn write_model(storage: &Storage, job: &Job, model: &[u8], out: &Path) -> anyhow::Result<()> {
     // In audit events, "own tensors" are the agency's personalised tensors.
-    let contents = if personal_tensors.is_empty() {
+    let contents = if job.plan().personal_names().is_empty() {
         "shared parameters only"
     } else {
         "with this agency's own tensors"
     };
     // Write the audit event before the file, so that every export is recorded.
-    let outcome = format!("the model of job {}, {contents}", row.hash);
-    context::audit_command(&storage, "model export", &outcome).await?;
-    tributary_files::save(out, &bytes, true)
-        .with_context(|| format!("writing {}", out.display()))?;
-    write_config(out, &spec.model, &spec.data)?;
-    println!(
-        "{}: the model of {} after {} certified rounds, {contents}",
-        out.display(),
-        spec.name,
-        model.state.completed
-    );
-    if !personal_tensors.is_empty() {
+    let outcome = format!("the model of job {}, {contents}", job.hash());
+    context::audit_command(storage, "model export", &outcome).await?;
+    save(out, model, true).with_context(|| format!("writing {}", out.display()))
+}
+
+fn warn_of_personalised_tensors(job: &Job) {
+    let names = job.plan().personal_names();
+    if !names.is_empty() {
         println!(
-            "the personalised tensors {} never left this agency and contain no noise: do not pass the file on",
-            personal_tensors.join(", ")
+            "with this agency's own tensors: the personalised tensors {} never left this agency and contain no noise: \
+             do not pass the file on",
+            names.join(", ")
         );
     }
-    if let Some(warning) = fairness_warning(&model.job, &model.state) {
-        println!("{warning}");
-    }
-    if row.is_running {
-        println!("the job is still in progress");
-    }
-    Ok(())
-}
-
-/// Returns a warning if the model has not passed its job's fairness gate, or `None` if it passed or there is no gate.
-fn fairness_warning(job: &Job, state: &ModelState) -> Option<&'static str> {
-    job.spec().fairness.as_ref()?;
-    match job.fairness(state).map(|checked| checked.verdict) {
-        Some(Verdict::Pass) => None,
-        Some(_) => Some(
-            "the model did not pass its job's fairness gate: the aggregator releases it only with an operator's \
-             waiver, so do not pass the file on",
-        ),
-        None => Some(
-            "the model has not been checked against its job's fairness gate, so do not pass the file on",
-        ),
-    }
-}
-
-pub(super) async fn forget(dir: &DataDir, job: &str) -> anyhow::Result<()> {
-    let storage = dir.storage_unchecked().await?;
-    let row = held::find(dir, &storage, job).await?;
-    ensure!(
-        !row.is_running,
-        "job {} is in progress and needs its personalised tensors; `tributary node job abandon` ends the job at this node",
-        row.hash
-    );
-    let event = context::command_event("model forget", format!("own tensors of job {}", row.hash));
-    let now = context::now(&storage).await?;
-    storage.record(&now.0, &event, Change::DeleteClientState(&row.hash)).await?;
-    println!("this agency's personalised tensors of job {} are deleted", row.hash);
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use clap::Parser as _;
-    use tributary_model_files::export::read_with_description;
+    use tributary_model_files::export::read_with_metadata;
 
     use crate::commands::Cli;
     use crate::engine::{AgencyModel, StateChange};
     use crate::fixtures::certified::{self, certify, federation_with_keys, open};
-    use crate::fixtures::groups::{Table, federation, job, states};
-    use crate::fixtures::{Federation, JOB, enrolled_data_dir, stored_jobs};
+    use crate::fixtures::{enrolled_data_dir, stored_jobs};
     use crate::state::storage::DurableStore as _;
-
-    #[test]
-    fn export_warns_unless_the_fairness_gate_passed() {
-        let warnings_for = |table| {
-            let federation = federation(&job(""), [table; 5]);
-            let states = states(&federation);
-            let warning_at =
-                |state: &ModelState| fairness_warning(&federation.job, state).unwrap_or_default();
-            [warning_at(&states[1]), warning_at(states.last().unwrap())]
-        };
-        // The feature is independent of sex in the first table, whose model passes the gate, and correlated with sex in
-        // the second.
-        let ([early, fair], [_, unfair]) =
-            (warnings_for(Table::Independent), warnings_for(Table::Correlated));
-        assert!(early.contains("has not been checked") && fair.is_empty(), "{early} {fair}");
-        assert!(unfair.contains("did not pass its job's fairness gate"), "{unfair}");
-        let job_without_gate = Federation::new(JOB).job;
-        assert_eq!(fairness_warning(&job_without_gate, &job_without_gate.initial_state()), None);
-    }
 
     /// The exported file contains all tensors and is readable only by its owner.
     #[tokio::test]
@@ -142,16 +232,19 @@ mod tests {
         let path = dir.path().join("own.safetensors");
         let run = |command: &str| {
             let (dir, out) = (dir.path().to_str().unwrap(), path.to_str().unwrap());
-            let mut arguments =
-                vec!["agency-node", "model", command, "--data-dir", dir, "--job", "toy"];
-            if command == "export" {
+            let mut arguments = vec!["agency-node", "model"];
+            arguments.extend(command.split(' ').chain(["--data-dir", dir, "--job", "toy"]));
+            if command.starts_with("export") {
                 arguments.extend(["--out", out]);
             }
             Cli::try_parse_from(arguments).unwrap().run()
         };
-        run("export").await.unwrap();
-        let (description, parameters) = read_with_description(&path).unwrap();
-        assert_eq!(parameters, all_parameters);
+        let problem = run("export").await.unwrap_err().to_string();
+        assert!(problem.contains("after round 1 of 3") && !path.exists(), "{problem}");
+        run("export --working-state").await.unwrap();
+        let (description, file) = read_with_metadata(&path).unwrap();
+        assert_eq!(file.parameters, all_parameters);
+        assert!(file.metadata["tributary.working_state"].contains("after round 1 of 3"));
         assert_eq!(description.agency.as_deref(), Some("a"));
         assert_eq!(description.personal, ["layers.0.bias"]);
         assert_eq!(description.job, Some(federation.job.hash().to_string()));
@@ -161,7 +254,7 @@ mod tests {
             assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         }
         run("forget").await.unwrap();
-        let problem = run("export").await.unwrap_err().to_string();
+        let problem = run("export --working-state").await.unwrap_err().to_string();
         assert!(problem.contains("no longer stored"), "{problem}");
         let audit_log = storage.audit_lines().await.unwrap().join("\n");
         assert!(

@@ -1,14 +1,27 @@
 //! Finds what this agency holds of a training job: its signed release, or the state of its last round at this node.
 
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use tributary_arguments::Wait;
+use tributary_daemon::waiting::{Progress, wait_until};
 use tributary_job::{Job, Manifest};
+use tributary_model_files::card::{self, ModelCard};
+use tributary_secagg::VerifyingKey;
 
+use crate::commands::status::daemon::Daemon;
 use crate::commands::support::names::names_job;
 use crate::data_dir::DataDir;
 use crate::engine::AgencyModel;
+use crate::state::releases::{Delivery, Files, read_files, verify};
 use crate::state::storage::Storage;
+
+/// How long a command waits by itself for a daemon that is collecting the release.
+const COLLECTION_GRACE: Duration = Duration::from_secs(30);
+
+/// How long a command waits by itself for the end of a job, of which a researcher may have heard first.
+const ENDING_GRACE: Duration = Duration::from_secs(3);
 
 /// A training job of which this agency holds a model.
 #[derive(Debug, Clone)]
@@ -17,10 +30,14 @@ pub(crate) struct HeldJob {
     pub hash: String,
     /// The identifier that all parties use.
     pub identifier: String,
+    /// The dataset.
+    pub dataset: String,
     /// The canonical manifest.
     pub manifest: String,
     /// Whether the job is still in progress at this node.
     pub is_running: bool,
+    /// The state of the release's delivery.
+    pub delivery: Delivery,
 }
 
 /// A signed release that this node has verified.
@@ -31,17 +48,85 @@ pub(crate) struct HeldRelease {
     pub folder: PathBuf,
 }
 
-/// Returns the release of the job with this identifier, name or hash prefix.
-pub(crate) async fn release(dir: &DataDir, job: &str) -> anyhow::Result<HeldRelease> {
-    let held = find(dir, &dir.storage_unchecked().await?, job).await?;
-    let folder = dir.releases().release(&held.hash);
-    let folder = folder.with_context(|| {
-        format!("this agency has not received the release of job {}", held.identifier)
-    })?;
-    Ok(HeldRelease { job: Job::from_canonical(&held.manifest)?, folder })
+impl HeldJob {
+    /// Returns whether the agency holds the job's signed release.
+    pub(crate) fn has_release(&self) -> bool {
+        matches!(self.delivery, Delivery::Received(_))
+    }
+
+    /// Describes what the agency holds of the job, or why it lacks the release.
+    pub(crate) fn status(&self) -> String {
+        if self.is_running && !self.has_release() {
+            return "the job is still in progress".to_owned();
+        }
+        self.delivery.to_string()
+    }
+
+    /// Returns the card of the job's release, if the agency holds it.
+    pub(crate) fn card(&self, dir: &DataDir) -> Option<ModelCard> {
+        let path = dir.releases().release(&self.hash)?.join(card::JSON);
+        serde_json::from_slice(&std::fs::read(path).ok()?).ok()
+    }
+
+    /// Reads the job's release, and checks that it is unchanged since it was signed.
+    pub(crate) fn open_release(&self, dir: &DataDir) -> anyhow::Result<(HeldRelease, Files)> {
+        let releases = dir.releases();
+        let folder = releases.release(&self.hash).filter(|_| self.has_release());
+        let folder = folder.with_context(|| self.describe_missing_release())?;
+        let (job, files) = (Job::from_canonical(&self.manifest)?, read_files(&folder)?);
+        let aggregator = VerifyingKey::from_hex(&dir.config()?.aggregator_key)?;
+        verify::check_signed(&files, &job, aggregator).with_context(|| {
+            format!(
+                "the stored release of job {} is damaged; delete {}, and the daemon collects it again",
+                self.identifier,
+                releases.job_folder(&self.hash).display()
+            )
+        })?;
+        Ok((HeldRelease { job, folder }, files))
+    }
+
+    /// Says that the agency lacks the job's release, and why.
+    pub(crate) fn describe_missing_release(&self) -> String {
+        format!("this agency has no release of job {}: {}", self.identifier, self.status())
+    }
 }
 
-/// Loads this agency's model of the job with this identifier, name or hash prefix.
+/// Returns the release of the job with this identifier, name or hash prefix.
+pub(crate) async fn release(dir: &DataDir, job: &str) -> anyhow::Result<HeldRelease> {
+    let held = find_delivered(dir, &dir.storage_unchecked().await?, job, Wait::default()).await?;
+    Ok(held.open_release(dir)?.0)
+}
+
+/// Like [`find`], but waits for the job's release: briefly if a connected daemon is about to collect it, and with
+/// `--wait` for as long as it may arrive.
+pub(crate) async fn find_delivered(
+    dir: &DataDir,
+    storage: &Storage,
+    job: &str,
+    wait: Wait,
+) -> anyhow::Result<HeldJob> {
+    wait_until(wait, async || {
+        if !all(dir, storage).await?.iter().any(|held| names_job(job, &held.hash, &held.manifest)) {
+            return Ok(Progress::Pending(format!("this node has no model of {job}")));
+        }
+        let held = find(dir, storage, job).await?;
+        let may_arrive = matches!(held.delivery, Delivery::Awaited | Delivery::Delayed { .. });
+        Ok(if may_arrive { Progress::Pending(held.status()) } else { Progress::Done })
+    })
+    .await?;
+    let started = Instant::now();
+    loop {
+        let held = find(dir, storage, job).await?;
+        let grace = if held.is_running { ENDING_GRACE } else { COLLECTION_GRACE };
+        let is_connected = matches!(Daemon::probe(dir), Ok(Daemon::Running(s)) if s.connected);
+        if held.delivery != Delivery::Awaited || !is_connected || started.elapsed() >= grace {
+            return Ok(held);
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+/// Loads the state of the last round at this node, for the job with this identifier, name or hash prefix.
 pub(crate) async fn load(
     dir: &DataDir,
     storage: &Storage,
@@ -49,7 +134,8 @@ pub(crate) async fn load(
 ) -> anyhow::Result<(HeldJob, AgencyModel)> {
     let held = find(dir, storage, job).await?;
     let stored = storage.model(&held.hash).await?;
-    let stored = stored.with_context(|| format!("job {} is no longer stored here", held.hash))?;
+    let stored =
+        stored.with_context(|| format!("no round of job {} is stored here", held.identifier))?;
     Ok((held, AgencyModel::from_stored(&stored).map_err(anyhow::Error::msg)?))
 }
 
@@ -72,8 +158,8 @@ pub(crate) async fn find(dir: &DataDir, storage: &Storage, job: &str) -> anyhow:
 /// Returns every training job of which this agency holds a model. Jobs that only the release store knows come first,
 /// and the others follow in the order of their acceptance.
 pub(crate) async fn all(dir: &DataDir, storage: &Storage) -> anyhow::Result<Vec<HeldJob>> {
-    let rows = storage.models().await?;
-    let mut received = dir.releases().manifests()?;
+    let (rows, releases) = (storage.models().await?, dir.releases());
+    let mut received = releases.manifests()?;
     received.retain(|(hash, _)| rows.iter().all(|row| row.job != *hash));
     let received = received.into_iter().map(|(hash, manifest)| (hash, manifest, false));
     let stored = rows.into_iter().map(|row| (row.job, row.manifest, row.outcome.is_none()));
@@ -84,7 +170,9 @@ pub(crate) async fn all(dir: &DataDir, storage: &Storage) -> anyhow::Result<Vec<
             return None;
         }
         let identifier = parsed.as_ref().map_or("?", Manifest::identifier).to_owned();
-        Some(HeldJob { hash, identifier, manifest, is_running })
+        let dataset = parsed.map(|parsed| parsed.spec.dataset).unwrap_or_default();
+        let delivery = releases.delivery(&hash);
+        Some(HeldJob { hash, identifier, dataset, manifest, is_running, delivery })
     };
     Ok(received.chain(stored).filter_map(held).collect())
 }

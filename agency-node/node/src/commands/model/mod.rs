@@ -2,34 +2,30 @@
 
 pub(crate) mod base;
 mod export;
+mod forget;
 pub(crate) mod held;
+pub(crate) mod list;
 mod trial;
-
-use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use super::DataDirArg;
+use super::{DataDirArg, ListingArgs};
 use crate::commands::support::names::{JobArgument, or_job_name};
 
-/// Export this agency's model of a job, or fetch and try the pretrained model that a job needs.
+/// List and export this agency's models, or fetch and try the pretrained model that a job needs.
 #[derive(Debug, Subcommand)]
 pub enum Model {
-    /// Write a job's model as safetensors, with its provenance in the metadata. This is the latest certified state,
-    /// with this agency's personalised tensors if the job has any.
+    /// List the models that this agency holds, with their quality and privacy cost.
+    List(ListingArgs),
+    /// Write a job's released model with its card and privacy statement.
     ///
-    /// Only the file's owner can read it. A model with personalised tensors must stay at this agency: those tensors are
-    /// trained without noise, so anyone who has them can learn about this agency's records.
+    /// The daemon collects and verifies the signed release of every training job in which this agency took part. If the
+    /// job is still in progress, this command writes the state of its last round, marked as unfinished.
+    ///
+    /// A file includes this agency's personalised tensors if the job has any. Such a model must stay at this agency:
+    /// those tensors are trained without noise, so anyone who has them can learn about this agency's records.
     #[command(mut_arg("job", or_job_name))]
-    Export {
-        #[command(flatten)]
-        dir: DataDirArg,
-        #[command(flatten)]
-        job: JobArgument,
-        /// The file to write.
-        #[arg(long, default_value = "model.safetensors")]
-        out: PathBuf,
-    },
+    Export(export::Export),
     /// Install a pretrained model, named by a job or by its name on the hub: from a folder, the local Hugging Face
     /// cache, or the model hub (set HF_ENDPOINT to use a mirror).
     ///
@@ -53,26 +49,20 @@ pub enum Model {
         #[command(flatten)]
         options: trial::Options,
     },
-    /// Delete this agency's personalised tensors of a finished job.
+    /// Delete this agency's personalised tensors of a finished job, or the job's release.
     #[command(mut_arg("job", or_job_name))]
-    Forget {
-        #[command(flatten)]
-        dir: DataDirArg,
-        #[command(flatten)]
-        job: JobArgument,
-    },
+    Forget(forget::Forget),
 }
 
 impl Model {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Export { dir, job, out } => {
-                export::export(&dir.open()?, job.as_str(), &out).await
-            }
+            Self::List(listing) => list::run(listing).await,
+            Self::Export(export) => export.run().await,
             Self::Fetch(fetch) => fetch.run().await,
             Self::Download(download) => download.run(),
             Self::Try { dir, job, options } => trial::run(&dir, job.as_str(), &options).await,
-            Self::Forget { dir, job } => export::forget(&dir.open()?, job.as_str()).await,
+            Self::Forget(forget) => forget.run().await,
         }
     }
 }

@@ -11,7 +11,7 @@ use super::context::MIN_HASH_PREFIX;
 /// The job that a command works on.
 #[derive(Debug, clap::Args)]
 pub struct JobArgument {
-    /// The job's hash, or the beginning of it.
+    /// The job's identifier, its hash, or the beginning of the hash.
     #[arg(value_name = "JOB", required = true)]
     job: Option<String>,
     #[arg(long = "job", value_name = "JOB", hide = true, conflicts_with = "job")]
@@ -70,5 +70,5 @@ pub fn names_job(argument: &str, hash: &str, manifest: &str) -> bool {
 
 /// Replaces the help of [`JobArgument`] in a command that also finds a job by the `name` in its job file.
 pub fn or_job_name(argument: clap::Arg) -> clap::Arg {
-    argument.help("The job's hash, a prefix of the hash, or the job's name")
+    argument.help("The job's identifier, its name, or the beginning of its hash")
 }

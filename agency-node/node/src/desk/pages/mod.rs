@@ -11,6 +11,7 @@ pub mod decision;
 mod fit;
 pub mod home;
 pub mod link_sign_in;
+pub mod models;
 pub mod notice;
 pub mod request;
 pub mod requests;

@@ -130,7 +130,8 @@ impl Receiver {
         // A connection that a proxy cuts can look like the end of the stream.
         let is_whole = self.announced == Some(self.received as u64);
         let job = self.job.filter(|_| is_whole);
-        let job = job.ok_or_else(|| Failure::Temporary("the download was interrupted".to_owned()))?;
+        let job =
+            job.ok_or_else(|| Failure::Temporary("the download was interrupted".to_owned()))?;
         self.files.remove(MANIFEST);
         let certificate = self.files.remove(CERTIFICATE).unwrap_or_default();
         Ok(Download { job, certificate, state: self.files.remove(STATE), files: self.files })

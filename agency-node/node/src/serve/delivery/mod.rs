@@ -33,7 +33,7 @@ use crate::state::releases::{Delivery, Receipt, ReleaseStore, verify};
 use crate::state::storage::{Change, Storage};
 
 /// Interval for noticing that a job has ended.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long the node waits before it asks again for a release that is unavailable, or that it could not store. A new
 /// session asks at once.
@@ -88,7 +88,8 @@ impl Collector {
             for job in due.map(|(job, _)| job.clone()).collect::<Vec<_>>() {
                 let wait = self.collect_if_missing(&job).await;
                 if let Some((at, backoff)) = self.wanted.get_mut(&job) {
-                    *at = Instant::now() + wait.unwrap_or_else(|| backoff.next_delay(&mut self.rng));
+                    *at =
+                        Instant::now() + wait.unwrap_or_else(|| backoff.next_delay(&mut self.rng));
                 }
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -104,11 +105,15 @@ impl Collector {
         if self.audit_length.is_none() {
             // After a restore, only the budget ledger may know a job.
             let entries = self.storage.ledger_entries().await?;
-            jobs.extend(entries.iter().filter_map(|entry| match BudgetEntry::from_body(&entry.body) {
-                Ok(BudgetEntry::Charged { charge, .. }) if charge.kind == Operation::Training => {
-                    Some(charge.job)
+            jobs.extend(entries.iter().filter_map(|entry| {
+                match BudgetEntry::from_body(&entry.body) {
+                    Ok(BudgetEntry::Charged { charge, .. })
+                        if charge.kind == Operation::Training =>
+                    {
+                        Some(charge.job)
+                    }
+                    _ => None,
                 }
-                _ => None,
             }));
         }
         for job in jobs {
@@ -140,8 +145,12 @@ impl Collector {
         let Err(failure) = self.collect(job).await else { return Some(self.max_backoff) };
         let (delivery, wait) = match &failure {
             Failure::Temporary(why) => (Delivery::Delayed { why: why.clone() }, None),
-            Failure::Local(error) => (Delivery::Delayed { why: format!("{error:#}") }, Some(LONG_RETRY)),
-            Failure::Unavailable(why) => (Delivery::Unavailable { why: why.clone() }, Some(LONG_RETRY)),
+            Failure::Local(error) => {
+                (Delivery::Delayed { why: format!("{error:#}") }, Some(LONG_RETRY))
+            }
+            Failure::Unavailable(why) => {
+                (Delivery::Unavailable { why: why.clone() }, Some(LONG_RETRY))
+            }
             Failure::Rejected(why) => {
                 let why = format!("this node rejected the aggregator's release: {why}");
                 (Delivery::Unavailable { why }, Some(LONG_RETRY))
@@ -177,7 +186,8 @@ impl Collector {
         let (releases, aggregator) = (self.releases.clone(), self.aggregator);
         // Hashing and writing a large model takes seconds.
         let verify_and_stage = move || {
-            let receipt = verify(&download, stored.as_ref(), aggregator).map_err(Failure::rejected)?;
+            let receipt =
+                verify(&download, stored.as_ref(), aggregator).map_err(Failure::rejected)?;
             let Download { job, files, .. } = &download;
             let event = Event::ModelReceived {
                 job: job.hash().to_string(),
@@ -223,6 +233,7 @@ fn verify(
     let rounds_here = own_state.and_then(|state| job.plan().read_state(state).ok());
     let rounds_here = rounds_here.map_or(0, |state| state.completed);
     let state = state.as_ref().or(own_state).context("it came without the certified state")?;
-    let (state, _) = job.read_certified_state(state, certificate).context("the job's last state")?;
+    let (state, _) =
+        job.read_certified_state(state, certificate).context("the job's last state")?;
     verify::check_certified(files, job, &state, rounds_here)
 }

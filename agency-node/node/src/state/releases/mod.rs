@@ -110,7 +110,12 @@ impl ReleaseStore {
     ///
     /// # Errors
     /// From the file system.
-    pub fn stage(&self, job: &Job, files: &Files, receipt: Receipt) -> anyhow::Result<StagedRelease> {
+    pub fn stage(
+        &self,
+        job: &Job,
+        files: &Files,
+        receipt: Receipt,
+    ) -> anyhow::Result<StagedRelease> {
         let hash = job.hash().to_string();
         let job_folder = self.job_folder(&hash);
         let writing = || format!("writing into {}", job_folder.display());
@@ -124,7 +129,7 @@ impl ReleaseStore {
         let staged = tempfile::Builder::new().prefix(INCOMING).tempdir_in(&job_folder);
         let staged = staged.with_context(writing)?;
         for (name, content) in files {
-            save(&staged.path().join(name), content, false)?;
+            save(&staged.path().join(name), content, true)?;
         }
         save(&job_folder.join(MANIFEST), job.text().as_bytes(), false)?;
         self.record(&hash, &Delivery::Received(receipt))?;
@@ -190,7 +195,9 @@ impl std::fmt::Display for Delivery {
                 f,
                 "the signed release of an unfinished job, which ended after round {rounds} of {planned_rounds}"
             ),
-            Self::Deleted => f.write_str("the release was deleted with `tributary node model forget`"),
+            Self::Deleted => {
+                f.write_str("the release was deleted with `tributary node model forget`")
+            }
         }
     }
 }

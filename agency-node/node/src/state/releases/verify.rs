@@ -23,7 +23,8 @@ pub fn check_signed(files: &Files, job: &Job, aggregator: VerifyingKey) -> anyho
         bail!("{finding}");
     }
     ensure!(files.contains_key(PRIVACY_STATEMENT), "{PRIVACY_STATEMENT}: missing");
-    let is_of_job = report.lineage.is_some_and(|lineage| lineage.job_hash == job.hash().to_string());
+    let is_of_job =
+        report.lineage.is_some_and(|lineage| lineage.job_hash == job.hash().to_string());
     ensure!(is_of_job, "it belongs to another job");
     Ok(())
 }

@@ -63,8 +63,10 @@ impl Deliveries {
         request: CollectRelease,
     ) -> Result<Chunks, Status> {
         // A job of other agencies looks like one that does not exist.
-        let unknown = || Status::not_found(format!("{agency} took no part in a job with this hash"));
-        let job = self.find(&request.job).await.map_err(OperationError::from)?.ok_or_else(unknown)?;
+        let unknown =
+            || Status::not_found(format!("{agency} took no part in a job with this hash"));
+        let job =
+            self.find(&request.job).await.map_err(OperationError::from)?.ok_or_else(unknown)?;
         let planned_job = lineage::planned_job(&job).map_err(|_| unknown())?;
         if planned_job.manifest().index_of(agency.as_str()).is_none() {
             return Err(unknown());

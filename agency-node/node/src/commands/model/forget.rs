@@ -1,0 +1,54 @@
+//! The `tributary node model forget` command, which deletes a finished job's personalised tensors or its release.
+
+use anyhow::ensure;
+
+use super::held;
+use crate::commands::DataDirArg;
+use crate::commands::support::context;
+use crate::commands::support::names::JobArgument;
+use crate::state::storage::Change;
+
+#[allow(missing_docs, reason = "clap would show a doc comment as the command's description")]
+#[derive(Debug, clap::Args)]
+pub struct Forget {
+    #[command(flatten)]
+    dir: DataDirArg,
+    #[command(flatten)]
+    job: JobArgument,
+    /// Delete the job's signed release instead. The daemon does not collect it again.
+    #[arg(long)]
+    release: bool,
+}
+
+impl Forget {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        let dir = self.dir.open()?;
+        let storage = dir.storage_unchecked().await?;
+        let held = held::find(&dir, &storage, self.job.as_str()).await?;
+        let (hash, identifier) = (&held.hash, &held.identifier);
+        if self.release {
+            ensure!(held.has_release(), "{}", held.describe_missing_release());
+            let outcome = format!("the signed release of job {hash}");
+            context::audit_command(&storage, "model forget", &outcome).await?;
+            dir.releases().delete(hash)?;
+            println!(
+                "the release of job {identifier} is deleted; to receive it again, delete the folder {}",
+                dir.releases().job_folder(hash).display()
+            );
+            return Ok(());
+        }
+        ensure!(
+            !held.is_running,
+            "job {identifier} is in progress and needs its personalised tensors; `tributary node job abandon` ends the job \
+             at this node"
+        );
+        let event = context::command_event("model forget", format!("own tensors of job {hash}"));
+        let now = context::now(&storage).await?;
+        storage.record(&now.0, &event, Change::DeleteClientState(hash)).await?;
+        println!("this agency's personalised tensors of job {identifier} are deleted");
+        if held.has_release() {
+            println!("the job's signed release remains; --release deletes it");
+        }
+        Ok(())
+    }
+}

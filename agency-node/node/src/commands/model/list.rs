@@ -1,0 +1,75 @@
+//! The `tributary node model list` command, and the figures that it shares with the desk.
+
+use serde_json::json;
+use tributary_model_files::card::ModelCard;
+use tributary_value::terminal::align_columns;
+
+use super::held::{self, HeldJob};
+use crate::commands::ListingArgs;
+use crate::commands::support::io::print_json;
+
+/// The metrics that can stand for a model's quality, in order of preference.
+const HEADLINES: [&str; 5] = ["auc", "r_squared", "explained_deviance", "perplexity", "accuracy"];
+
+pub(super) async fn run(ListingArgs { dir, output }: ListingArgs) -> anyhow::Result<()> {
+    let dir = dir.open()?;
+    let jobs = held::all(&dir, &dir.storage_unchecked().await?).await?;
+    if output.is_json() {
+        let object = |held: &HeldJob| {
+            let card = held.card(&dir);
+            json!({
+                "identifier": held.identifier, "hash": held.hash, "dataset": held.dataset,
+                "running": held.is_running, "delivery": held.delivery,
+                "folder": dir.releases().release(&held.hash),
+                "quality": card.as_ref().map(|card| &card.quality),
+                "privacy": card.as_ref().map(|card| &card.privacy),
+            })
+        };
+        return print_json(&jobs.iter().map(object).collect::<Vec<_>>());
+    }
+    if jobs.is_empty() {
+        println!("this agency holds no model yet");
+        return Ok(());
+    }
+    let header = ["job", "hash", "dataset", "quality", "privacy", "holds"].map(str::to_owned);
+    let mut rows = vec![header.to_vec()];
+    for held in &jobs {
+        let card = held.card(&dir);
+        rows.push(vec![
+            held.identifier.clone(),
+            held.hash.chars().take(12).collect(),
+            held.dataset.clone(),
+            card.as_ref().map(describe_quality).unwrap_or_default(),
+            card.as_ref().map(describe_privacy).unwrap_or_default(),
+            describe_holding(held),
+        ]);
+    }
+    align_columns(&rows, |_| false).iter().for_each(|line| println!("{line}"));
+    Ok(())
+}
+
+/// Says what the agency holds of a job.
+pub(crate) fn describe_holding(held: &HeldJob) -> String {
+    if held.has_release() { held.status() } else { format!("no release: {}", held.status()) }
+}
+
+/// Returns a model's main metric with its 95 % interval.
+pub(crate) fn describe_quality(card: &ModelCard) -> String {
+    let Some(quality) = &card.quality else { return "not measured".to_owned() };
+    let named = |name: &&str| quality.figures.iter().find(|figure| figure.name == *name);
+    let Some(figure) = HEADLINES.iter().find_map(named).or(quality.figures.first()) else {
+        return "not measured".to_owned();
+    };
+    let (name, interval) = (figure.name.replace("auc", "AUC").replace('_', " "), figure.interval);
+    let earlier = if quality.of_released { "" } else { ", of an earlier round" };
+    format!("{name} {:.3} ({:.3} to {:.3}){earlier}", interval.value, interval.low, interval.high)
+}
+
+/// Returns a model's privacy cost, over all its stages.
+pub(crate) fn describe_privacy(card: &ModelCard) -> String {
+    match (&card.stages, card.privacy.epsilon) {
+        (Some(stages), _) => format!("all stages: {}", stages.total()),
+        (None, Some(epsilon)) => format!("epsilon {epsilon:.2}"),
+        (None, None) => "no differential privacy".to_owned(),
+    }
+}

@@ -1,0 +1,206 @@
+//! Every agency of a training job receives its signed release, and nobody else does.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+use tonic::Code;
+use tributary_launcher::Person;
+use tributary_model_files::export::read_with_metadata;
+use tributary_node::state::releases::{read_files, verify};
+use tributary_secagg::Identity;
+use tributary_store::{Commit, Store};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
+use tributary_transport::{ClientOptions, NodeCredentials, connect, membership_client};
+use tributary_wire::v1::CollectReleaseRequest;
+
+const MODEL: &str = "model.safetensors";
+
+fn text(path: &Path) -> &str {
+    path.to_str().unwrap()
+}
+
+/// Exports a job's signed release at a node, once it has arrived, and returns its folder.
+fn export_release(node: &Node, job: &str) -> PathBuf {
+    let out = node.dir().with_file_name(format!("{}-{job}", node.agency()));
+    node.call(&["model", "export", job, "--out", text(&out), "--timeout", "30s"]).ok();
+    out
+}
+
+/// Returns the model file that the aggregator exports.
+fn central_model(federation: &Federation, job: &str) -> Vec<u8> {
+    let out = federation.root().join(format!("central-{job}"));
+    federation.aggregator.call(&["model", "release", job, "--out", text(&out)]).ok();
+    fs::read(out.join(MODEL)).unwrap()
+}
+
+/// Waits until the delivery of a node's only model has this state, and returns the entry of `model list`.
+fn await_delivery(node: &Node, state: &str) -> Value {
+    eventually(&format!("the delivery is {state}"), SHORT_TIMEOUT, || {
+        let list: Value =
+            serde_json::from_str(&node.call(&["model", "list", "--json"]).ok()).unwrap();
+        if list[0]["delivery"]["state"] == state { Ok(list[0].clone()) } else { Err(list) }
+    })
+}
+
+fn count_events(node: &Node, kind: &str) -> usize {
+    node.audit().iter().filter(|entry| entry.kind == kind).count()
+}
+
+#[test]
+fn agencies_that_were_away_or_restored_receive_the_final_release() {
+    let mut federation = Federation::enrolled(&["a", "b", "c", "d", "e"]);
+    let (copy, backup) = (federation.root().join("copy"), federation.root().join("backup.tar"));
+    federation.nodes[0].call(&["budget", "copy", text(&copy)]).ok();
+    federation.nodes[0].call(&["backup", "create", "--with-keys", "--out", text(&backup)]).ok();
+    federation.serve_nodes();
+    let job = federation.aggregator.submit(&federation.job(40));
+    federation.aggregator.wait_for_round(&job, 3);
+    federation.node("e").terminate();
+    federation.aggregator.wait_until_done(&job);
+    let model = central_model(&federation, &job);
+
+    // While it is away, the agency has only a working state, and is told so.
+    let own = federation.root().join("own.safetensors");
+    let said = federation.node("e").call(&["model", "export", &job, "--out", text(&own)]).ok();
+    assert!(said.contains("of 41, not the final model"), "{said}");
+    assert!(read_with_metadata(&own).unwrap().1.metadata.contains_key("tributary.working_state"));
+
+    // This agency loses its disk, and its backup is older than the job.
+    let restored = federation.node("a");
+    restored.terminate();
+    fs::remove_dir_all(restored.dir()).unwrap();
+    restored.call(&["backup", "restore", text(&backup)]).ok();
+    restored.serve();
+    federation.node("e").serve();
+    for node in &federation.nodes {
+        assert!(fs::read(export_release(node, &job).join(MODEL)).unwrap() == model);
+        assert_eq!(count_events(node, "model-received"), 1, "{}", node.agency());
+    }
+    let returned = &federation.nodes[4];
+    returned.call(&["model", "export", &job, "--out", text(&own)]).ok();
+    assert!(fs::read(&own).unwrap() == model);
+    for name in ["model-card.md", "privacy-statement.json"] {
+        assert!(own.with_file_name(name).is_file(), "{name}");
+    }
+    let list = returned.call(&["model", "list"]).ok();
+    assert!(list.contains(&job) && list.contains("epsilon"), "{list}");
+    let lineage = federation.aggregator.call(&["model", "lineage", &job, "--json"]).ok();
+    let lineage: Value = serde_json::from_str(&lineage).unwrap();
+    assert!(lineage["given"].as_array().unwrap().iter().any(|export| export["to"] == "e"));
+
+    returned.call(&["model", "forget", &job, "--release"]).ok();
+    returned.call(&["model", "export", &job, "--out", text(&own)]).refused(&[
+        "was deleted",
+        "not the final model",
+        "--working-state",
+    ]);
+}
+
+#[test]
+fn failed_gate_holds_until_it_is_waived() {
+    let mut federation = Federation::enrolled(&["a", "b", "c"]);
+    for node in &federation.nodes {
+        node.edit("policy.toml", |t| t.replace("\"evaluation\"]", "\"evaluation\", \"fairness\"]"));
+    }
+    federation.serve_nodes();
+    let groups =
+        "[data]\ngroups = [{ column = \"kind\", values = [\"red\", \"green\"] }]\n\n[data.label]";
+    let gate = "\n[evaluation]\nholdout = 0.5\nbins = 4\n\n[fairness]\n\
+                gate = [{ metric = \"selection_rate\", by = \"kind\", difference = 0.001 }]\n";
+    let spec = federation.job(3).to_toml().replace("[data.label]", groups) + gate;
+    let job = federation.aggregator.try_submit(&spec).last_line();
+    federation.aggregator.wait_until_done(&job);
+    let node = &federation.nodes[0];
+    let listed = await_delivery(node, "delayed");
+    assert_eq!(listed["folder"], Value::Null);
+    let (folder, file) =
+        (federation.root().join("early"), federation.root().join("early.safetensors"));
+    for out in [&folder, &file] {
+        node.call(&["model", "export", &job, "--out", text(out)]).refused(&["fairness gate"]);
+        assert!(!out.exists());
+    }
+    let operator =
+        Person::join(federation.aggregator.launched(), "operator", "olga", federation.root());
+    operator.unwrap().call(&["model", "waive", &job, "--reason", "a pilot"]).unwrap();
+    let card = fs::read_to_string(export_release(node, &job).join("model-card.md")).unwrap();
+    assert!(card.contains("a pilot"), "{card}");
+}
+
+#[test]
+fn cancelled_job_is_delivered_as_unfinished_and_only_to_its_agencies() {
+    let federation = Federation::start(&["a", "b", "c", "outsider"]);
+    let job = federation.aggregator.submit(&tributary_tests::Job::new(["a", "b", "c"], 400));
+    federation.aggregator.wait_for_round(&job, 2);
+    federation.aggregator.call(&["job", "cancel", &job]).ok();
+    let listed = await_delivery(&federation.nodes[0], "received");
+    assert_eq!(listed["identifier"], job.as_str());
+    let out = federation.root().join("stopped");
+    let said = federation.nodes[0].call(&["model", "export", &job, "--out", text(&out)]).ok();
+    assert!(said.contains("unfinished job") && said.contains("of 401"), "{said}");
+
+    tributary_transport::install_provider();
+    let request = |node: &Node, hash: &str| {
+        let request =
+            CollectReleaseRequest { job: hex::decode(hash).unwrap(), state_hash: Vec::new() };
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let (url, credentials) =
+                (federation.aggregator.url(), NodeCredentials::load(node.dir()).unwrap());
+            let channel = connect(&url, &credentials, &ClientOptions::default()).await.unwrap();
+            let reply = membership_client(channel).collect_release(request).await;
+            reply.map(drop).map_err(|status| (status.code(), status.message().to_owned()))
+        })
+    };
+    let (hash, outsider) = (listed["hash"].as_str().unwrap(), &federation.nodes[3]);
+    request(&federation.nodes[1], hash).unwrap();
+    let refusal = request(outsider, hash).unwrap_err();
+    assert_eq!(refusal.0, Code::NotFound);
+    assert_eq!(request(outsider, &"00".repeat(32)).unwrap_err(), refusal);
+}
+
+#[test]
+fn tampered_release_is_rejected() {
+    let mut federation = Federation::start(&["a", "b", "c"]);
+    let job = federation.aggregator.submit(&federation.job(2));
+    federation.aggregator.wait_until_done(&job);
+    let listed = await_delivery(&federation.nodes[0], "received");
+    let stored = PathBuf::from(listed["folder"].as_str().unwrap());
+    let manifest = fs::read_to_string(stored.with_file_name("manifest.json")).unwrap();
+    let planned = tributary_job::Job::from_canonical(&manifest).unwrap();
+
+    // Another aggregator's signature does not count, and a stored release is checked again before it is exported.
+    let other_key = Identity::generate().unwrap().verifying_key();
+    let error =
+        verify::check_signed(&read_files(&stored).unwrap(), &planned, other_key).unwrap_err();
+    assert!(error.to_string().contains("not signed by the aggregator"), "{error}");
+    fs::write(stored.join("model-card.md"), "# A perfect model").unwrap();
+    let out = federation.root().join("out");
+    federation.nodes[0]
+        .call(&["model", "export", &job, "--out", text(&out)])
+        .refused(&["model-card.md: changed since it was signed", "collects it again"]);
+
+    // The aggregator correctly signs a model that the agencies did not certify.
+    federation.aggregator.terminate();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let store = Store::open(&federation.aggregator.dir().join("aggregator.db")).await.unwrap();
+        let mut certified = store.state(&job).await.unwrap().unwrap();
+        let mut state = planned.plan().read_state(&certified.bytes).unwrap();
+        state.parameters[0] += 1.0;
+        certified.bytes = state.encode();
+        store
+            .commit(&job, &Commit { certified: Some(certified), ..Commit::default() })
+            .await
+            .unwrap();
+    });
+    fs::remove_dir_all(stored.parent().unwrap()).unwrap();
+    federation.aggregator.serve();
+    let node = &federation.nodes[0];
+    let listed = await_delivery(node, "unavailable");
+    assert!(listed.to_string().contains("not those that the agencies certified"), "{listed}");
+    assert!(!stored.exists());
+    assert_eq!(count_events(node, "model-rejected"), 1);
+    // The node took part in the last round, so it still has the true model, without a card.
+    let own = federation.root().join("own.safetensors");
+    let said = node.call(&["model", "export", &job, "--out", text(&own)]).ok();
+    assert!(said.contains("no card") && said.contains("rejected"), "{said}");
+}
