@@ -67,8 +67,8 @@ impl Unconfined {
     pub fn describe(&self, policy: &Policy) -> String {
         let Self { program, gap } = self;
         let consequence = if policy.require_sandbox {
-            "Jobs that need it are refused: use a kernel and container settings that allow both, or accept the risk with \
-             `require_sandbox = false` in the policy"
+            "Jobs that need it are refused: use Linux 5.13 or newer, with kernel and container settings that allow \
+             Landlock and seccomp, or accept the risk with `require_sandbox = false` in the policy"
         } else {
             "The policy allows this, because it does not set `require_sandbox`"
         };
@@ -218,7 +218,14 @@ impl Trainers {
         families.retain(|family| policy.model_families.iter().any(|allowed| allowed == family));
         let (mut descriptions, mut unconfined) = (vec![thread_summary], Vec::new());
         let types = policy.allowed_model_types();
-        if !types.is_empty() && self.kind != TrainerKind::Reference {
+        let allows_types = !types.is_empty() && self.kind != TrainerKind::Reference;
+        // A policy may allow more trainers than the machine has, unless `node.toml` asks for this one.
+        let is_optional = self.kind == TrainerKind::Auto
+            && self.transformers_program.is_none()
+            && self.program.is_installed();
+        if allows_types && is_optional && !self.transformers().is_installed() {
+            descriptions.push("the transformers trainer is not installed".to_owned());
+        } else if allows_types {
             let runtime_text = if starts_python {
                 let status = ProcessPool::new(self.transformers()).ensure_running()?;
                 record("transformers", &status);

@@ -220,6 +220,9 @@ impl<'a> Source<'a> {
         hints.decisions.extend(sites.iter().flat_map(Sites::decisions));
         hints.decisions.splice(..0, self.card_note());
         hints.decisions.extend(self.file.picture().map(picture_note));
+        if let Some(warning) = self.file.picture_depth_warning() {
+            hints.decisions.push(Decision::about_job(Topic::Kind, &warning).warn_if(true));
+        }
         for unreadable in &self.unreadable {
             hints.left_out.retain(|left_out| left_out.column != unreadable.column);
             hints.left_out.push(unreadable.clone());

@@ -56,7 +56,7 @@ const RULES: [Rule; 5] = [
     Rule {
         decision: "recognises a layout of texts by its column names",
         patterns: &["\"completion\"", "\"instruction\""],
-        places: &["aggregator/drafting/src/job/layout.rs"],
+        places: &["proto/job/src/catalogue/purpose.rs"],
     },
 ];
 

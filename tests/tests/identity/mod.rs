@@ -13,4 +13,5 @@ mod roles;
 mod roster;
 mod rotation;
 pub(crate) mod setup;
+mod setup_for_models;
 mod tls;

@@ -30,6 +30,12 @@ impl Records {
         folder.images_with_two_appearances().into_iter().cloned().collect()
     }
 
+    /// Returns a warning if the records are pictures that use too few of their 16 bits. It must not leave the agency.
+    pub fn picture_depth_warning(&self) -> Option<String> {
+        self.picture_shape()?;
+        Folder::new(&self.path, Content::Texts).ok()?.depth_warning()
+    }
+
     /// Returns the TOML that a registration appends to the mapping. It does not depend on any picture.
     pub(super) fn picture_settings(&self) -> &'static str {
         if self.lacks_appearance() { "[found]\npictures_as_shown = true\n" } else { "" }

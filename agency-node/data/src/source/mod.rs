@@ -91,6 +91,21 @@ impl Format {
         }
     }
 
+    /// Like [`Format::from_path`], for a file or a folder. A folder without Parquet files holds pictures if most of its
+    /// files are named like them, and otherwise documents. That depends on the files, so a node stores the result when it
+    /// registers the folder.
+    pub fn detect(path: &Path) -> Self {
+        if !path.is_dir() {
+            Self::from_path(path)
+        } else if !parquet_parts(path).is_empty() {
+            Self::Parquet
+        } else if Folder::new(path, Content::Texts).is_ok_and(|files| files.has_image_names()) {
+            Self::Images
+        } else {
+            Self::Texts
+        }
+    }
+
     /// Returns the format's name as `--format` accepts it. The image format is called `pictures` there, but `images` in
     /// a mapping file.
     pub fn name(self) -> &'static str {

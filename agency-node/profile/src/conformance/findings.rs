@@ -59,6 +59,8 @@ impl Conformance {
             let text = "the table has no rows, so it adds only noise to every result".to_owned();
             findings.push(Finding { column: None, is_serious: true, text });
         }
+        let depth = self.picture_depth.clone();
+        findings.extend(depth.map(|text| Finding { column: None, is_serious: false, text }));
         findings.extend(self.absent.iter().map(|name| Finding {
             column: Some(name.clone()),
             is_serious: true,

@@ -41,6 +41,8 @@ pub struct Conformance {
     pub absent: Vec<String>,
     /// Those of the absent columns that one more record could supply, because the table has no header.
     pub unseen: Vec<String>,
+    /// The warning about pictures that use too few of their 16 bits.
+    pub picture_depth: Option<String>,
 }
 
 /// Reads the whole table once, with its mapping and the codebook's rules, and counts the cells that do not fit.
@@ -71,7 +73,8 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
         has_name(mapped.as_deref(), name)
             && records.source_columns(name).iter().all(|input| has_name(header.as_deref(), input))
     };
-    let mut conformance = Conformance::default();
+    let mut conformance =
+        Conformance { picture_depth: records.picture_depth_warning(), ..Conformance::default() };
     let (present, absent): (Vec<_>, Vec<_>) =
         described.iter().partition(|(name, _)| has_column(name));
     conformance.absent = absent.into_iter().map(|(name, _)| name.clone()).collect();

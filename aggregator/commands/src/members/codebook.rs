@@ -49,7 +49,8 @@ impl CodebookCommand {
             codebooks.save()?;
             println!(
                 "Later invitations carry the codebook of {dataset}. Send the file to the agencies that are already \
-                 enrolled, which run `tributary node dataset card {dataset} --codebook FILE`."
+                 enrolled, which run `tributary node dataset card {dataset} --codebook FILE`, or, to add the dataset, \
+                 `tributary node setup --dataset {dataset} --codebook FILE --path PATH`."
             );
             return Ok(());
         }

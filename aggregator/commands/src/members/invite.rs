@@ -139,7 +139,8 @@ impl Invite {
         for dataset in codebooks.texts.keys() {
             println!(
                 "Invitations of agencies carry the codebook of {dataset}. An agency that is already enrolled applies it \
-                 with `tributary node dataset card {dataset} --codebook FILE`."
+                 with `tributary node dataset card {dataset} --codebook FILE`, or adds the dataset with `tributary node \
+                 setup --dataset {dataset} --codebook FILE --path PATH`."
             );
         }
         Ok(())

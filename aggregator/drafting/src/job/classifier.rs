@@ -5,9 +5,10 @@ use tributary_decisions::{
     Ask, Decision, JobOptions, Kind, LeftOut, Reason, TableHints, Topic, find_name,
 };
 use tributary_job::catalogue::pixel_feature;
+use tributary_job::catalogue::purpose::PLAIN;
 use tributary_job::spec::{BoundsFrom, ImageShape};
 
-use super::layout::{PLAIN, exclusion, may_be_text, text_column};
+use super::layout::{exclusion, may_be_text, text_column};
 use super::prediction::{
     TABLE_BOUNDS_COMMENT, feature_to_toml, left_out_comment, list_to_toml, privacy_section, quoted,
 };

@@ -4,19 +4,12 @@
 //! messages), conversations, those of Alpaca and Dolly, and texts with labels.
 
 use tributary_decisions::{JobOptions, LeftOut, Reason, TableHints, find_name};
+use tributary_job::catalogue::purpose::{ANSWERS, CONVERSATIONS, PLAIN, PROMPTS};
 use tributary_value::matching::fold;
 
 use super::tuning::Texts;
 use crate::columns::{Columns, MergedColumn};
 
-/// Conventional column names for conversations.
-const CONVERSATIONS: [&str; 3] = ["messages", "conversations", "conversation"];
-/// Conventional column names for answers.
-const ANSWERS: [&str; 4] = ["completion", "answer", "response", "output"];
-/// Conventional column names for the parts of a prompt, in the order in which they are joined.
-const PROMPTS: [&str; 6] = ["instruction", "prompt", "question", "input", "context", "passage"];
-/// Conventional column names for plain texts.
-pub(super) const PLAIN: [&str; 2] = ["text", "content"];
 /// The conventional column name for a classifier's labels, which is also that of a folder's subfolders.
 const LABEL: &str = "label";
 

@@ -151,6 +151,7 @@ impl Records {
         let mut findings =
             self.survey_with(options).map_err(|error| self.to_registration_error(error))?;
         findings.structure.positions = positions;
+        remarks.extend(self.picture_depth_warning().map(|text| format!("warning: {text}")));
         Ok(Registration { stored: String::new(), findings, remarks })
     }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use tributary_wire::DatasetName;
 
+use super::card::codebook;
 use super::table_location::TableLocationArgs;
 use super::{check, format_detection};
 use crate::budget_ledger::{BudgetLedger, BudgetLimit, MIN_DELTA, ProtectedUnit};
@@ -31,12 +32,12 @@ pub struct AddArgs {
     dir: DataDirArg,
     #[command(flatten)]
     name: DatasetArgument,
-    /// The file. It is read in place and never copied.
+    /// The file, or a folder of documents or pictures. It is read in place and never copied.
     #[arg(long)]
     path: PathBuf,
     /// The file format, if neither the extension (.csv, .jsonl, .parquet, .xlsx) nor the mapping determines the format.
     #[arg(long = "file-format", visible_alias = "format", value_name = "FORMAT", value_parser = Kind::NAMES)]
-    format: Option<String>,
+    pub(crate) format: Option<String>,
     #[command(flatten)]
     part: TableLocationArgs,
     /// A TOML file that maps the table's columns to those that jobs use. It is validated and stored; you can replace it
@@ -66,7 +67,7 @@ pub struct AddArgs {
             value_name = "NAME",
             conflicts_with_all = ["epsilon_limit", "delta", "unit"]
         )]
-    shares_budget_with: Option<String>,
+    pub(crate) shares_budget_with: Option<String>,
 }
 
 impl AddArgs {
@@ -105,9 +106,11 @@ impl AddArgs {
         let path = std::fs::canonicalize(&self.path)
             .with_context(|| format!("dataset file {}", self.path.display()))?;
         let mapping = self.part.add_to_mapping(mapping)?;
-        let mut source =
-            Source { kind: self.format.unwrap_or_default(), mapping, ..Source::default() };
+        let source = Source { kind: self.format.unwrap_or_default(), mapping, ..Source::default() };
         let failure_context = || format!("{} could not be registered", path.display());
+        let described = codebook::received(&dir, name.as_str()).unwrap_or_default();
+        let mut source = format_detection::describe_folder(&path, source, &described)
+            .with_context(failure_context)?;
         let unit = match &budget {
             BudgetSource::SharedWith(other) => {
                 format_detection::protected_unit(&dir, other).await?

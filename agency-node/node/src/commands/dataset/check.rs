@@ -54,7 +54,8 @@ pub(super) fn check_dataset(
         try_mapping(&mut row, file, check.unit).with_context(error_context)?;
     }
     let records = row.records().map_err(anyhow::Error::msg).with_context(error_context)?;
-    for warning in format_changes::warnings(name, &records, Extent::Full) {
+    let warnings = format_changes::warnings(name, &records, Extent::Full);
+    for warning in warnings.into_iter().chain(records.picture_depth_warning()) {
         println!("warning: {warning}");
     }
     let person = spec.query.as_ref().and_then(|query| Some(query.person.as_ref()?.column.as_str()));

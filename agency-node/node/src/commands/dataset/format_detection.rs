@@ -3,12 +3,15 @@
 
 use std::path::Path;
 
+use anyhow::Context;
 use tributary_data::mapping::Mapping;
 use tributary_data::records::Registration;
 use tributary_data::source::survey::{Ambiguity, Findings};
-use tributary_data::source::{Positions, column_key};
+use tributary_data::source::{Format, Positions, column_key};
+use tributary_job::catalogue::Codebook;
 
 use super::card::toml_key;
+use super::table_location::merge_file_settings;
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
 use crate::data_dir::DataDir;
 use crate::datasets::records::postgres::Review;
@@ -32,6 +35,34 @@ pub(crate) fn owner_settings(source: &Source) -> (&str, &str) {
 pub(crate) async fn protected_unit(dir: &DataDir, dataset: &str) -> anyhow::Result<ProtectedUnit> {
     let ledger = BudgetLedger::replay(&dir.storage_unchecked().await?.ledger_entries().await?)?;
     Ok(ledger.account(dataset).map_or(ProtectedUnit::Record, |account| account.limit.unit))
+}
+
+/// Completes the source of a folder of documents or pictures: its kind, unless the owner states a format, and the size of
+/// its pictures, if only the `described` columns state it.
+pub(crate) fn describe_folder(
+    path: &Path,
+    mut source: Source,
+    described: &Codebook,
+) -> anyhow::Result<Source> {
+    let mapping = Mapping::parse(source.mapping.as_deref().unwrap_or_default())?;
+    if source.kind.is_empty()
+        && !mapping.declares_format()
+        && let format @ (Format::Texts | Format::Images) = Format::detect(path)
+    {
+        source.kind = format.name().to_owned();
+    }
+    let options = mapping.read_options(path);
+    let has_pictures = source.kind == Format::Images.name() || options.format == Format::Images;
+    if has_pictures && options.shape.is_none() {
+        let size = described.columns.values().find_map(|column| column.picture).context(
+            "the folder holds pictures, and no codebook states the size in which they are read. Give `tributary node \
+             setup` a --codebook with the line `columns.p0.picture = { height = 96, width = 96, channels = 3 }`, or \
+             give a --mapping with that `picture` under [file]",
+        )?;
+        let keys = toml::Table::from_iter([("picture".to_owned(), toml::Value::try_from(size)?)]);
+        source.mapping = merge_file_settings(source.mapping, keys)?;
+    }
+    Ok(source)
 }
 
 /// Returns a source with the detected format and prints nothing, so that a table can be read before it is registered.
@@ -68,6 +99,9 @@ pub(super) fn detect_format(
         detected_toml.split_once("[found.part]\n").and_then(|(_, rest)| rest.lines().next())
     {
         println!("the table is read from {name}");
+    }
+    if let Kind::Format(format @ (Format::Texts | Format::Images)) = kind {
+        println!("the folder is read as {}, with one record for each file", format.name());
     }
     remarks.iter().for_each(|remark| println!("{remark}"));
     if findings.structure.positions == Some(Positions::Bytes) {

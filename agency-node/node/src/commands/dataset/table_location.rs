@@ -1,11 +1,13 @@
 //! The options that locate a table within its file. They are stored under `[file]` in the dataset's mapping.
 
+use std::path::Path;
+
 use tributary_data::mapping::Mapping;
 use tributary_data::source::non_records::SkipRows;
 use tributary_data::source::{Layout, Part, Positions};
 
 // Options of `dataset add`.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct TableLocationArgs {
     /// The worksheet to read, if the Excel workbook has several worksheets.
     #[arg(long, value_name = "NAME")]
@@ -43,7 +45,7 @@ impl TableLocationArgs {
 /// Returns the `new` mapping with the worksheet, archive member and fixed-width layout of the `stored` one, unless
 /// `new` sets them itself or names a file format. Without these settings, a different table would be read from the
 /// file. If `stored` has any of the three, `lines_above` and `positions` are inherited in the same way.
-/// `skip_rows` is always inherited.
+/// `skip_rows` and the size of pictures are always inherited.
 pub(super) fn inherit_table_location(
     new: Option<String>,
     stored: Option<&str>,
@@ -57,10 +59,15 @@ pub(super) fn inherit_table_location(
     }
     let explicit_keys = parsed.part().to_table();
     keys.retain(|key, _| !explicit_keys.contains_key(key));
+    let picture = |mapping: &Mapping| mapping.read_options(Path::new("")).shape;
+    if let (Some(size), None) = (picture(&stored), picture(&parsed)) {
+        keys.insert("picture".to_owned(), toml::Value::try_from(size)?);
+    }
     merge_file_settings(new, keys)
 }
 
-fn merge_file_settings(
+/// Returns the mapping with these keys under `[file]`.
+pub(super) fn merge_file_settings(
     mapping: Option<String>,
     keys: toml::Table,
 ) -> anyhow::Result<Option<String>> {
@@ -91,6 +98,8 @@ mod tests {
         let fixed = "[file]\nlayout = [{ name = \"age\", width = 3 }]\n";
         assert!(part("", fixed).layout.is_some());
         assert!(part("[file]\nformat = \"csv\"\n", fixed).layout.is_none());
+        let pictures = Some("[file]\npicture = { width = 3, height = 2 }\n");
+        assert!(inherit_table_location(None, pictures).unwrap().unwrap().contains("width = 3"));
         // A location that was detected, not configured, is not inherited.
         assert_eq!(part("", "[found.part]\nsheet = \"2024\"\n"), Part::default());
     }

@@ -1,6 +1,6 @@
 //! `tributary node policy allow`: small additions to the policy file, which `tributary node doctor` suggests as fixes.
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use tributary_job::Operation;
 use tributary_wire::DatasetName;
 
@@ -27,6 +27,21 @@ pub(crate) struct Allow {
     /// policy's value is already below N, it is kept.
     #[arg(long, value_name = "N", group = "rule", value_parser = clap::value_parser!(u16).range(3..))]
     min_survivors: Option<u16>,
+    /// Allow adapters and classifiers on pretrained models, of the model types that the preset `models` lists.
+    #[arg(long, group = "rule")]
+    pretrained_models: bool,
+    /// Let the transformers trainer load this model type too, such as `falcon`. May be given several times.
+    #[arg(long = "model-type", value_name = "TYPE", group = "rule")]
+    model_types: Vec<String>,
+    /// Let the daemon download the pretrained model of a job that is approved.
+    #[arg(long, group = "rule")]
+    fetch_bases: bool,
+    /// Raise the policy's `max_epsilon_per_job`, for all datasets. A higher value is kept.
+    #[arg(long, value_name = "EPSILON", group = "rule", value_parser = epsilon)]
+    epsilon_per_job: Option<f64>,
+    /// Raise the policy's `max_epsilon_per_year`, for all datasets. A higher value is kept.
+    #[arg(long, value_name = "EPSILON", group = "rule", value_parser = epsilon)]
+    epsilon_per_year: Option<f64>,
 }
 
 impl Allow {
@@ -52,8 +67,32 @@ impl Allow {
         for operation in &self.operations {
             document.add_operation(*operation)?;
         }
+        if self.pretrained_models {
+            document.allow_pretrained()?;
+        }
+        for model_type in &self.model_types {
+            document.add_model_types(&[model_type])?;
+            ensure!(
+                !document.policy().allowed_model_types().is_empty(),
+                "the policy does not allow the transformers trainer: add --pretrained-models"
+            );
+        }
+        if self.fetch_bases {
+            document.allow_fetching_bases()?;
+        }
+        if let Some(epsilon) = self.epsilon_per_job {
+            document.raise_epsilon_per_job(epsilon)?;
+        }
+        if let Some(epsilon) = self.epsilon_per_year {
+            document.raise_epsilon_per_year(epsilon)?;
+        }
         self.min_survivors.map_or(Ok(()), |count| document.lower_min_survivors(count))
     }
+}
+
+fn epsilon(text: &str) -> Result<f64, &'static str> {
+    let epsilon = text.parse().ok().filter(|epsilon: &f64| epsilon.is_finite() && *epsilon > 0.0);
+    epsilon.ok_or("must be a positive number")
 }
 
 fn operation(name: &str) -> Result<Operation, String> {

@@ -21,13 +21,13 @@ use crate::state::storage::Storage;
 /// The policy file with edits that are not saved yet.
 pub(crate) struct PolicyFile {
     pub(super) path: PathBuf,
-    pub(super) document: Document,
+    pub(crate) document: Document,
     /// The file's text before the edits.
     original: String,
 }
 
 /// The policy's text and its parsed form.
-pub(super) struct Document {
+pub(crate) struct Document {
     text: String,
     policy: Policy,
     /// Human-readable descriptions of the edits so far.
@@ -87,18 +87,74 @@ impl PolicyFile {
 }
 
 impl Document {
-    fn parse(text: String) -> anyhow::Result<Self> {
+    pub(super) fn parse(text: String) -> anyhow::Result<Self> {
         Ok(Self { policy: Policy::parse(&text)?, text, changes: Vec::new() })
     }
 
-    pub(super) fn add_dataset(&mut self, dataset: &str) -> anyhow::Result<()> {
-        if self.policy.datasets.iter().any(|listed| listed == dataset) {
+    pub(super) fn policy(&self) -> &Policy {
+        &self.policy
+    }
+
+    /// Describes the edits so far.
+    pub(crate) fn changes(&self) -> &[String] {
+        &self.changes
+    }
+
+    /// Adds names to the top-level list `key`, which is the policy's `field`.
+    pub(super) fn add_names(
+        &mut self,
+        key: &str,
+        field: fn(&mut Policy) -> &mut Vec<String>,
+        names: &[&str],
+    ) -> anyhow::Result<()> {
+        let mut intended = self.policy.clone();
+        let list = field(&mut intended);
+        let mut new = names.to_vec();
+        new.retain(|name| !list.iter().any(|listed| listed == name));
+        if new.is_empty() {
             return Ok(());
         }
+        list.splice(..0, new.iter().map(|name| (*name).to_owned()));
+        let items = Vec::from_iter(new.iter().map(|name| quote(name))).join(", ");
+        let mut candidates = self.prepend(&[key], &items);
+        candidates.push(format!("{key} = [{items}]\n{}", self.text));
+        let change = format!("`{key}` has {}", new.join(", "));
+        self.apply_matching_candidate(candidates, intended, change)
+    }
+
+    /// Raises the top-level limit `key`, which is the policy's `field`. A higher limit is kept.
+    pub(super) fn raise(
+        &mut self,
+        key: &str,
+        field: fn(&mut Policy) -> &mut f64,
+        limit: f64,
+    ) -> anyhow::Result<()> {
         let mut intended = self.policy.clone();
-        intended.datasets.insert(0, dataset.to_owned());
-        let candidates = self.prepend(&["datasets"], &quote(dataset));
-        self.apply_matching_candidate(candidates, intended, format!("`datasets` has {dataset}"))
+        if std::mem::replace(field(&mut intended), limit) >= limit {
+            return Ok(());
+        }
+        self.set(key, &format!("{limit:?}"), intended)
+    }
+
+    /// Writes the value of a top-level key, which gives the `intended` policy.
+    pub(super) fn set(&mut self, key: &str, value: &str, intended: Policy) -> anyhow::Result<()> {
+        let replaced = self.span(&[key]).and_then(|span| self.spliced(span, value));
+        let edited = replaced.unwrap_or_else(|| format!("{key} = {value}\n{}", self.text));
+        self.apply_matching_candidate(vec![edited], intended, format!("`{key}` is {value}"))
+    }
+
+    /// Adds a dataset to those whose small jobs are approved automatically, if the policy approves any.
+    pub(crate) fn add_automatic_dataset(&mut self, dataset: &str) -> anyhow::Result<()> {
+        let mut intended = self.policy.clone();
+        let Some(auto) = &mut intended.approval.auto else { return Ok(()) };
+        auto.datasets.insert(0, dataset.to_owned());
+        let candidates = self.prepend(&["approval", "auto", "datasets"], &quote(dataset));
+        let change = format!("`approval.auto.datasets` has {dataset}");
+        self.apply_matching_candidate(candidates, intended, change)
+    }
+
+    pub(crate) fn add_dataset(&mut self, dataset: &str) -> anyhow::Result<()> {
+        self.add_names("datasets", |policy| &mut policy.datasets, &[dataset])
     }
 
     pub(super) fn add_operation(&mut self, operation: Operation) -> anyhow::Result<()> {
@@ -115,7 +171,7 @@ impl Document {
         )
     }
 
-    pub(super) fn add_steward(&mut self, steward: &str, dataset: &str) -> anyhow::Result<()> {
+    pub(crate) fn add_steward(&mut self, steward: &str, dataset: &str) -> anyhow::Result<()> {
         if self.policy.approval.may_approve(steward, dataset) {
             return Ok(());
         }
@@ -141,18 +197,12 @@ impl Document {
         )
     }
 
-    pub(super) fn lower_min_survivors(&mut self, count: u16) -> anyhow::Result<()> {
+    pub(crate) fn lower_min_survivors(&mut self, count: u16) -> anyhow::Result<()> {
         if self.policy.min_survivors <= count {
             return Ok(());
         }
         let intended = Policy { min_survivors: count, ..self.policy.clone() };
-        let edited =
-            self.span(&["min_survivors"]).and_then(|span| self.spliced(span, &count.to_string()));
-        self.apply_matching_candidate(
-            edited.into_iter().collect(),
-            intended,
-            format!("`min_survivors` is {count}"),
-        )
+        self.set("min_survivors", &count.to_string(), intended)
     }
 
     /// Raises the settings that protect against colluders and unconfined trainers to those of the presets.
@@ -185,13 +235,7 @@ impl Document {
             return Ok(());
         }
         let intended = Policy { require_sandbox: true, ..self.policy.clone() };
-        let replaced = self.span(&["require_sandbox"]).and_then(|span| self.spliced(span, "true"));
-        let edited = replaced.unwrap_or_else(|| format!("require_sandbox = true\n{}", self.text));
-        self.apply_matching_candidate(
-            vec![edited],
-            intended,
-            "`require_sandbox` is true".to_owned(),
-        )
+        self.set("require_sandbox", "true", intended)
     }
 
     /// Allows a privacy mode wherever the mode `record` or `person` is allowed. These modes differ only in their unit,

@@ -2,6 +2,7 @@
 
 mod allow;
 pub(crate) mod document;
+pub(crate) mod models;
 pub(crate) mod preset;
 
 use clap::Subcommand;
@@ -15,7 +16,7 @@ pub(crate) enum Policy {
     Example,
     /// Check the policy of a data directory.
     Check(DataDirArg),
-    /// Add a dataset, an operation or a steward to the policy file. Comments and all other rules are preserved.
+    /// Add a dataset, an operation, a steward or pretrained models to the policy file. Comments and all other rules are preserved.
     Allow(allow::Allow),
     /// Add the presets' rules on colluders and on the trainers' sandbox to a policy file that lacks them.
     Tighten(DataDirArg),

@@ -4,13 +4,18 @@ use std::collections::BTreeMap;
 
 use clap::ValueEnum;
 use tributary_job::Operation;
-use tributary_job::spec::PrivacyMode;
+use tributary_job::spec::{DEFAULT_JOB_EPSILON, PrivacyMode};
+
+use super::models;
 
 /// The presets' `approval.roster_corrupt_fraction`. A job of all agencies tolerates this fraction by default.
 pub(crate) const ROSTER_CORRUPT_FRACTION: f64 = 0.2;
 
 /// The presets' `min_manifest_version`, that of release 0.5.0.
 pub(crate) const MIN_MANIFEST_VERSION: u32 = 14;
+
+/// The most epsilon that the preset `models` lets small queries spend in a year, so that the budget remains for models.
+const MAX_AUTOMATIC_EPSILON_BESIDE_MODELS: f64 = 2.0;
 
 /// A named policy. All presets require pinned keys for the other agencies, differential privacy, and a
 /// steward's approval for anything but small queries. A small query has one round and an epsilon of at most 0.5.
@@ -30,6 +35,9 @@ pub(crate) enum Preset {
     /// For synthetic or public data. Like standard, but it also allows fairness checks and sums over as few as four
     /// agencies instead of five, and does not enforce the datasets' terms of use.
     Trial,
+    /// Like standard, but it also allows tuning pretrained models on texts and pictures, at an epsilon of up to 8 for
+    /// each job that a steward approves. The node downloads an approved job's pretrained model from the model hub.
+    Models,
 }
 
 /// The values that are inserted into a preset.
@@ -45,6 +53,10 @@ pub(crate) struct PresetValues<'a> {
     pub(crate) modes: &'a [PrivacyMode],
     /// The column that identifies a person, by dataset.
     pub(crate) person_columns: BTreeMap<String, String>,
+    /// The fewest agencies in a sum, if the agency has chosen another number than the preset's.
+    pub(crate) min_survivors: Option<u16>,
+    /// Whether the preset `models` lets the daemon download base models; true if `None`.
+    pub(crate) fetch_bases: Option<bool>,
 }
 
 impl Preset {
@@ -56,6 +68,20 @@ impl Preset {
     pub(crate) fn help(self) -> String {
         let value = self.to_possible_value();
         value.and_then(|value| value.get_help().map(ToString::to_string)).unwrap_or_default()
+    }
+
+    /// Returns the fewest agencies in a sum.
+    pub(crate) fn min_survivors(self) -> u16 {
+        if self == Self::Trial { 4 } else { 5 }
+    }
+
+    /// Returns the most epsilon that one job may spend of a budget.
+    pub(crate) fn epsilon_per_job(self, epsilon_limit: f64) -> f64 {
+        epsilon_limit.min(if self == Self::Models {
+            models::JOB_EPSILON
+        } else {
+            DEFAULT_JOB_EPSILON
+        })
     }
 
     /// The text of `policy.toml`.
@@ -75,14 +101,25 @@ impl Preset {
         };
         let allows = |operation: &Operation| match self {
             Self::Questions => operation.is_query(),
-            Self::Standard | Self::Strict => !operation.compares_groups(),
+            Self::Standard | Self::Strict | Self::Models => !operation.compares_groups(),
             Self::Trial => true,
         };
         let operations = Operation::ALL.into_iter().filter(allows).map(Operation::name);
         let operations = toml::Value::from(operations.collect::<Vec<_>>());
-        let families = if self == Self::Questions { "[]" } else { r#"["trees", "mlp", "cox"]"# };
-        let (survivors, terms) = if self == Self::Trial { (4, "advise") } else { (5, "enforce") };
-        let (name, per_job) = (self.name(), epsilon_limit.min(2.0));
+        let mut families =
+            if self == Self::Questions { Vec::new() } else { vec!["trees", "mlp", "cox"] };
+        let (mut pretrained, mut automatic) = (String::new(), epsilon_limit / 2.0);
+        if self == Self::Models {
+            families.extend(models::FAMILIES);
+            let types = toml::Value::from(models::MODEL_TYPES.to_vec());
+            let fetches = values.fetch_bases.unwrap_or(true);
+            pretrained = format!("transformers_model_types = {types}\nfetch_bases = {fetches}\n");
+            automatic = automatic.min(MAX_AUTOMATIC_EPSILON_BESIDE_MODELS);
+        }
+        let families = toml::Value::from(families);
+        let survivors = values.min_survivors.unwrap_or(self.min_survivors());
+        let terms = if self == Self::Trial { "advise" } else { "enforce" };
+        let (name, per_job) = (self.name(), self.epsilon_per_job(epsilon_limit));
         let mut text = format!(
             "# What may run at this agency, from the preset \"{name}\". A change applies as soon as it is saved.\n\
              # `tributary node policy example` explains every rule.\n\
@@ -90,6 +127,7 @@ impl Preset {
              modes = {modes}\n\
              {persons}\
              model_families = {families}\n\
+             {pretrained}\
              require_sandbox = true\n\
              operations = {operations}\n\
              max_epsilon_per_job = {per_job:?}\n\
@@ -115,15 +153,14 @@ impl Preset {
         );
         if self != Self::Strict {
             text += &format!(
-                "\n# Small queries need no steward, until a year's spending reaches half of the budget's epsilon.\n\
+                "\n# Small queries need no steward, until a year's spending reaches the limit below.\n\
                  [approval.auto]\n\
                  datasets = {datasets}\n\
                  modes = {modes}\n\
                  operations = [\"query\"]\n\
                  max_epsilon = 0.5\n\
                  max_rounds = 1\n\
-                 max_epsilon_per_year = {:?}\n",
-                epsilon_limit / 2.0
+                 max_epsilon_per_year = {automatic:?}\n"
             );
         }
         text
@@ -136,7 +173,7 @@ mod tests {
     use crate::policy::{EXAMPLE, Policy, RosterTrust, TermsRule};
 
     #[test]
-    fn no_preset_for_real_data_has_laxer_limits_than_the_example_policy() {
+    fn presets_are_laxer_than_the_example_policy_only_where_they_say_so() {
         let example = Policy::parse(EXAMPLE).unwrap();
         let (datasets, stewards) = (["visits".to_owned()], ["jane.doe".to_owned()]);
         let values = PresetValues {
@@ -159,7 +196,10 @@ mod tests {
             assert!(policy.require_sandbox && example.require_sandbox);
             let colluders = [4, 5, 9, 14].map(|peers| policy.approval.unreviewed_colluders(peers));
             assert_eq!(colluders, [1, 2, 2, 3]);
-            assert!(policy.max_epsilon_per_job <= example.max_epsilon_per_job);
+            let is_for_models = *preset == Preset::Models;
+            assert_eq!(policy.max_epsilon_per_job > example.max_epsilon_per_job, is_for_models);
+            assert_eq!(policy.fetch_bases, is_for_models);
+            assert_eq!(models::allows_pretrained(&policy), is_for_models);
             if *preset != Preset::Trial {
                 assert_eq!(
                     (policy.min_survivors, policy.terms),

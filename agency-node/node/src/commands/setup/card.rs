@@ -133,8 +133,8 @@ fn prompt_for_card(
     let stated = descriptions::offer_descriptions(Path::new(&row.path), terminal)?;
     eprintln!(
         "For each column give bounds (0..120), dates (2020-01-01..2024-12-31) or values (female, male) from public\n\
-         knowledge, never from the records. `hidden` forbids the column's use, and an empty answer leaves the column off\n\
-         the card. A type in parentheses is a guess from the cells."
+         knowledge, never from the records. `text` and `messages` describe texts and conversations, `hidden` forbids the\n\
+         column's use, and an empty answer leaves the column off the card. A type in parentheses is a guess from the cells."
     );
     let mut described = codebook::with_person(Codebook::default(), person, &records)?;
     let records = records.with_codebook(&stated);
@@ -175,6 +175,8 @@ fn parse_column_answer(answer: &str, stated: &ColumnCard) -> anyhow::Result<Opti
         return Ok(None);
     } else if answer == "hidden" {
         column = codebook::hidden();
+    } else if matches!(answer, "text" | "messages") {
+        column.messages = answer == "messages";
     } else if answer == "file" && !stated.describe_range().is_empty() {
         column = stated.clone();
     } else if let Some((min, max)) = answer.split_once("..") {
@@ -193,7 +195,7 @@ fn parse_column_answer(answer: &str, stated: &ColumnCard) -> anyhow::Result<Opti
         column.category = Some(CategoryCard::from_values(values.map(str::to_owned).collect()));
     } else {
         bail!(
-            "give bounds (0..120), dates (2020-01-01..2024-12-31), comma-separated values, `hidden`, or nothing"
+            "give bounds (0..120), dates (2020-01-01..2024-12-31), comma-separated values, `text`, `messages`, `hidden`, or nothing"
         );
     }
     Codebook { person: None, columns: [("NAME".to_owned(), column.clone())].into() }.check()?;

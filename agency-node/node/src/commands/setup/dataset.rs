@@ -5,13 +5,14 @@
 
 use std::path::PathBuf;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use toml::Table;
-use tributary_job::catalogue::{Codebook, SharedCodebook};
+use tributary_job::catalogue::{Codebook, Purpose, SharedCodebook};
 
 use super::Steps;
 use super::options::Answers;
 use super::person::UnitChoice;
+use super::proposal::Proposal;
 use super::review::{self, PolicyChoice, Review};
 use super::table::ChosenTable;
 use crate::commands::dataset::card::{self, codebook};
@@ -19,6 +20,8 @@ use crate::commands::dataset::disclosure;
 use crate::commands::dataset::fit::{self, Agreement, Comparison, Confirmation};
 use crate::commands::dataset::identifiers;
 use crate::commands::dataset::unit;
+use crate::commands::peers::roster::CheckedRoster;
+use crate::commands::policy::preset::Preset;
 use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
 
@@ -48,12 +51,20 @@ impl Steps {
     pub(super) async fn add_dataset(
         &mut self,
         dir: &DataDir,
-        table: &ChosenTable,
+        table: ChosenTable,
     ) -> anyhow::Result<AddedDataset> {
-        let name = &table.name;
-        let descriptions = self.find_descriptions(dir, name).await?;
+        let descriptions = self.find_descriptions(dir, &table.name).await?;
         let Descriptions { shared, own, is_published, .. } = &descriptions;
         let target = shared.as_ref().map_or(own, |(shared, _)| &shared.codebook);
+        let table = &table.with_detected_format(target)?;
+        let name = &table.name;
+        let purpose = table.folder_purpose().unwrap_or_else(|| target.purpose());
+        self.proposal = Proposal { purpose, agencies: None };
+        if self.proposal.is_for_models() {
+            let roster = CheckedRoster::fetch(dir, &dir.config()?).await.ok();
+            self.proposal.agencies = roster
+                .map(|roster| roster.lines(&Default::default()).len() + roster.invited().len());
+        }
         let mut agreement = Agreement::default();
         if shared.is_some()
             || (*target != Codebook::default() && (!is_published || self.answers.accept_mapping))
@@ -69,6 +80,7 @@ impl Steps {
             agreement =
                 comparison.agree(Confirmation::new(self.answers.accept_mapping, self.terminal))?;
         }
+        check_folder(table, target, &agreement)?;
         if agreement.is_pending {
             let command = match shared {
                 Some((_, file)) => codebook::accept_command(dir, name, file),
@@ -78,19 +90,42 @@ impl Steps {
         }
         let described_person = own.person.as_deref().or(target.person.as_deref());
         let choice = self.choose_unit(dir, table, described_person, &mut agreement).await?;
+        if self.terminal.is_none() && table.registered.is_none() {
+            // A further dataset of a node that was set up for models needs no second choice of the preset.
+            if self.proposal.is_for_models()
+                && dir.policy(&dir.config()?).is_ok_and(|policy| policy.fetch_bases)
+            {
+                self.answers.preset.get_or_insert(Preset::Models);
+            }
+            self.proposal.check_script(name, &self.answers, choice.unit)?;
+        }
         let card = self.prepare_card(dir, table, &descriptions, &agreement, &choice)?;
+        let epsilon_limit = self.choose_budget(dir, table, choice.unit).await?;
+        let storage = dir.storage_unchecked().await?;
+        // A registered dataset without a card may be the result of an interrupted run.
+        let is_further =
+            !is_published && storage.datasets().await?.iter().any(|row| row.name != *name);
+        let extended = self.extend_policy(dir, name, epsilon_limit, is_further)?;
 
         match &table.registered {
             Some(row) => fit::store_edits(dir, row, &agreement.edits).await?,
-            None => self.register_dataset(dir, table, &agreement.edits, choice.unit).await?,
+            None => {
+                self.register_dataset(dir, table, &agreement.edits, choice.unit, epsilon_limit)
+                    .await?;
+            }
         }
+        let is_extended = match extended {
+            Some(policy) => policy.save(&storage, "setup").await?,
+            None => false,
+        };
         let had_policy = super::has_policy(dir)?;
         if choice.is_new && (had_policy || table.registered.is_some()) {
             unit::change(dir, name, choice.unit, choice.person.as_deref()).await?;
         }
         let persons = choice.person.iter().map(|column| (name.clone(), column.clone())).collect();
-        self.write_policy(dir, persons).await?;
-        let storage = dir.storage_unchecked().await?;
+        if !is_extended {
+            self.write_policy(dir, persons).await?;
+        }
         let datasets = storage.datasets().await?;
         let row = find_dataset(&datasets, name)?;
         // Publishing a card gives this warning too.
@@ -102,6 +137,9 @@ impl Steps {
                 card::publish_from_codebook(dir, &storage, row, text, target)
                     .await
                     .context("no card was published")?;
+                shared
+                    .iter()
+                    .try_for_each(|(shared, _)| codebook::save_adopted(dir, name, shared))?;
             }
             Some(NewCard::Draft(text)) => {
                 codebook::save_draft(dir, name, text)?;
@@ -149,12 +187,7 @@ impl Steps {
             found.shared = Some((shared, file));
             return Ok(found);
         }
-        let differs = |(name, column): &(&String, _)| {
-            found.own.column(name).is_none_or(|(_, own)| !own.hidden && own != *column)
-        };
-        let different =
-            shared.codebook.columns.iter().filter(differs).map(|(name, _)| name.as_str());
-        let different = Vec::from_iter(different).join(", ");
+        let different = codebook::different_columns(&found.own, &shared.codebook).join(", ");
         if !different.is_empty() {
             eprintln!(
                 "warning: your card omits these columns of the federation's codebook, or describes them differently: \
@@ -214,8 +247,10 @@ impl Steps {
             unit: choice.unit,
             fields,
             columns,
-            budget: table.registered.is_none().then(|| Review::default_budget(&self.answers)),
-            policy: needs_policy.then(|| PolicyChoice::from_answers(&self.answers)),
+            proposal: self.proposal,
+            budget: (table.registered.is_none() && self.answers.shares_budget_with.is_none())
+                .then(|| self.answers.epsilon_limit.unwrap_or(self.proposal.epsilon_limit())),
+            policy: needs_policy.then(|| PolicyChoice::new(&self.answers, self.proposal)),
             ledger_copy: self.answers.ledger_copy.clone(),
         };
         if table.registered.is_none() && self.answers.declared_records.is_none() {
@@ -236,6 +271,28 @@ impl Steps {
             &complete(review.columns)?,
         )?)))
     }
+}
+
+/// Refuses a new folder of documents or pictures if its description is that of another kind of data.
+fn check_folder(
+    table: &ChosenTable,
+    described: &Codebook,
+    agreement: &Agreement,
+) -> anyhow::Result<()> {
+    let Some(purpose) = table.folder_purpose() else { return Ok(()) };
+    let mut present = described.clone();
+    present.columns.retain(|name, _| !agreement.absent.contains(name));
+    let (kind, content) =
+        (&table.source.kind, if purpose == Purpose::Texts { "text" } else { "p0" });
+    ensure!(
+        table.registered.is_some() || agreement.absent.is_empty() || present.purpose() == purpose,
+        "{} is a folder of {kind}, with the columns {content}, label and file, but {} is described with the columns {}; \
+         it was not registered. Check --path and --dataset, or give a --mapping",
+        table.path.display(),
+        table.name,
+        Vec::from_iter(described.columns.keys().map(String::as_str)).join(", ")
+    );
+    Ok(())
 }
 
 /// The text of a card that was made from a codebook.

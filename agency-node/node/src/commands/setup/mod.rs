@@ -6,10 +6,13 @@
 mod card;
 mod dataset;
 pub(super) mod doctor;
+mod extension;
 mod interview;
 mod options;
 mod person;
+mod proposal;
 mod review;
+mod roster;
 mod steward;
 mod table;
 
@@ -20,18 +23,19 @@ use anyhow::{Context, bail, ensure};
 use clap::ValueEnum as _;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_daemon::doctor::Report;
+use tributary_job::catalogue::SharedCodebook;
 use tributary_process::shell::quoted;
 use tributary_training::TrainerKind;
 use tributary_transport::roster::RosterFingerprint;
 use tributary_transport::{EnrolError, Invitation};
 
 use self::options::Answers;
+use self::proposal::Proposal;
 use super::budget::copy::{self, BucketArgs};
 use super::dataset::card::codebook;
 use super::dataset::table_location::TableLocationArgs;
 use super::dataset::{add, unit};
 use super::enrol::{self, Enrol};
-use super::peers::roster::CheckedRoster;
 use super::policy::preset::{Preset, PresetValues};
 use super::status::daemon::Daemon;
 use super::support::context::{self, CommandContext};
@@ -39,7 +43,6 @@ use super::support::io::read_secret;
 use super::support::terminal::Terminal;
 use crate::budget_ledger::BudgetLedger;
 use crate::data_dir::DataDir;
-use crate::policy::RosterTrust;
 
 // The options of `setup`.
 #[derive(Debug, clap::Args)]
@@ -72,6 +75,8 @@ pub(crate) struct Setup {
 struct Steps {
     answers: Answers,
     terminal: Option<Terminal>,
+    /// The defaults of the prompts for the dataset that is being set up.
+    proposal: Proposal,
 }
 
 impl Setup {
@@ -83,7 +88,8 @@ impl Setup {
         answers.check()?;
         answers.codebook.as_deref().map(codebook::read).transpose()?;
         let roster = answers.roster.as_deref().map(str::parse).transpose().context("--roster")?;
-        let mut steps = Steps { answers, terminal: Terminal::open().filter(|_| !self.no_input) };
+        let terminal = Terminal::open().filter(|_| !self.no_input);
+        let mut steps = Steps { answers, terminal, proposal: Proposal::default() };
         if steps.terminal.is_none() {
             steps.check_complete(&self.data_dir).await?;
         }
@@ -132,18 +138,34 @@ impl Steps {
         let answers = &self.answers;
         let requirements = [
             (enrolled.is_some() || answers.invitation.is_some(), "the invitation file"),
-            (has_dataset || answers.path.is_some(), "--path FILE"),
-            (has_policy || answers.preset.is_some(), "--preset questions|standard|strict|trial"),
+            (has_dataset || answers.path.is_some() || !answers.paths.is_empty(), "--path FILE"),
+            (
+                has_policy || answers.preset.is_some(),
+                "--preset questions|standard|strict|trial|models",
+            ),
             (has_policy || answers.steward.is_some(), "--steward NAME"),
         ];
         let missing: Vec<&str> =
             requirements.iter().filter(|(is_met, _)| !is_met).map(|(_, option)| *option).collect();
         ensure!(
             missing.is_empty(),
-            "without an interactive terminal, the set-up needs {}; nothing was changed",
-            missing.join(", ")
+            "without an interactive terminal, the set-up needs {}; nothing was changed{}",
+            missing.join(", "),
+            self.advise_on_invitation()
         );
         Ok(())
+    }
+
+    /// Returns a line with the proposal for each of the invitation's codebooks of texts or pictures.
+    fn advise_on_invitation(&self) -> String {
+        let file = self.answers.invitation.as_deref().filter(|file| file.is_file());
+        let invitation = file.and_then(|file| read_invitation(file).ok());
+        let advise = |(dataset, text): (String, String)| {
+            let purpose = SharedCodebook::from_toml(&text).ok()?.codebook.purpose();
+            let proposal = Proposal { purpose, agencies: None };
+            proposal.is_for_models().then(|| format!("\n{}", proposal.advice(&dataset)))
+        };
+        invitation.into_iter().flat_map(|found| found.codebooks).filter_map(advise).collect()
     }
 
     async fn enrol(&self, path: &Path) -> anyhow::Result<DataDir> {
@@ -199,15 +221,38 @@ impl Steps {
             .context("nothing was changed; --no-codebook sets up the node without a codebook")
     }
 
-    /// Runs the steps that follow enrolment: dataset, policy, steward, dataset card and roster.
+    /// Runs the steps that follow enrolment: those of each dataset, the ledger's copy and the roster.
     async fn configure(
         &mut self,
         dir: &DataDir,
         table_location: TableLocationArgs,
         roster: Option<RosterFingerprint>,
     ) -> anyhow::Result<()> {
+        for answers in self.answers.for_each_dataset() {
+            // These answers concern the whole node, and may come from the prompts for an earlier dataset.
+            let Answers { steward, ledger_copy, fetch_bases, .. } =
+                std::mem::take(&mut self.answers);
+            self.answers = Answers { steward, ledger_copy, fetch_bases, ..answers };
+            self.configure_dataset(dir, table_location.clone()).await?;
+        }
+        for dataset in self.awaited_datasets(dir).await? {
+            println!(
+                "note: the federation has a codebook for {dataset}; to add that dataset, run the set-up again with \
+                 --dataset {dataset} --path PATH"
+            );
+        }
+        self.copy_ledger(dir).await?;
+        self.pin_roster(dir, roster).await
+    }
+
+    /// Runs the steps for one dataset: registration, policy, steward and dataset card.
+    async fn configure_dataset(
+        &mut self,
+        dir: &DataDir,
+        table_location: TableLocationArgs,
+    ) -> anyhow::Result<()> {
         let dataset = match self.choose_table(dir, table_location).await? {
-            Some(table) => Some(self.add_dataset(dir, &table).await?),
+            Some(table) => Some(self.add_dataset(dir, table).await?),
             None => {
                 let Answers { card, codebook, person, .. } = &self.answers;
                 ensure!(
@@ -244,8 +289,7 @@ impl Steps {
                 self.publish_or_draft(dir, &dataset).await?;
             }
         }
-        self.copy_ledger(dir).await?;
-        self.pin_roster(dir, roster).await
+        Ok(())
     }
 
     /// Starts the copy of the budget ledger, if the answers name a folder and the node keeps no copy yet.
@@ -274,7 +318,7 @@ impl Steps {
         }
         let preset = match (self.answers.preset, self.terminal) {
             (Some(preset), _) => preset,
-            (None, Some(terminal)) => ask_preset(terminal)?,
+            (None, Some(terminal)) => ask_preset(terminal, self.proposal.preset())?,
             (None, None) => bail!("give --preset"),
         };
         let publish_limits = match (self.answers.publish_limits, self.terminal) {
@@ -298,6 +342,8 @@ impl Steps {
             publish_limits,
             modes: &Vec::from_iter(modes),
             person_columns,
+            min_survivors: self.answers.min_survivors,
+            fetch_bases: self.answers.fetch_bases,
         });
         tributary_files::replace(&path, text.as_bytes(), Some(0o644))
             .with_context(|| format!("writing {}", path.display()))?;
@@ -307,51 +353,10 @@ impl Steps {
             preset.name()
         );
         println!("{}: {outcome}", path.display());
-        context::audit_command(&storage, "setup", &outcome).await
-    }
-
-    /// Pins the roster if it has the `given` fingerprint. If `given` is `None`, the policy requires pinned keys and
-    /// some keys are not pinned yet, prints the roster and prompts for the fingerprint that the other agencies have
-    /// confirmed.
-    async fn pin_roster(
-        &self,
-        dir: &DataDir,
-        given: Option<RosterFingerprint>,
-    ) -> anyhow::Result<()> {
-        loop {
-            let context = CommandContext::load_quietly(dir).await?;
-            let fetched = CheckedRoster::fetch(dir, &context.config).await;
-            if let Some(confirmed) = given {
-                return fetched?.pin(&context, confirmed).await;
-            }
-            // Ignore a failure to fetch the roster here, because the final `doctor` report explains it.
-            let Ok(roster) = fetched else { return Ok(()) };
-            if context.policy.roster != RosterTrust::Pinned
-                || roster.is_fully_pinned(&context.consent.peers)
-            {
-                return Ok(());
-            }
-            print!("\nThe roster:\n{}", roster.to_text(&context.consent.peers));
-            let Some(terminal) = self.terminal else { return Ok(()) };
-            let question = "The fingerprint that all agencies have confirmed (Enter reloads the roster, `later` skips \
-                this step)";
-            let answer = terminal.line(question, "")?;
-            if answer == "later" {
-                return Ok(());
-            }
-            if !answer.is_empty() {
-                // Fetch the roster again, because agencies may have enrolled while the prompt was waiting.
-                let pin = async {
-                    let (confirmed, context) =
-                        (answer.parse()?, CommandContext::load_quietly(dir).await?);
-                    CheckedRoster::fetch(dir, &context.config).await?.pin(&context, confirmed).await
-                };
-                match pin.await {
-                    Ok(()) => return Ok(()),
-                    Err(error) => eprintln!("{error:#}"),
-                }
-            }
+        if let Some(count) = self.answers.min_survivors.filter(|_| self.terminal.is_none()) {
+            println!("{}", proposal::explain_survivors(count));
         }
+        context::audit_command(&storage, "setup", &outcome).await
     }
 }
 
@@ -364,12 +369,12 @@ fn read_invitation(file: &Path) -> anyhow::Result<Invitation> {
     Invitation::parse(&read_secret(file, "invitation")?).with_context(|| file.display().to_string())
 }
 
-fn ask_preset(terminal: Terminal) -> anyhow::Result<Preset> {
+fn ask_preset(terminal: Terminal, proposed: Preset) -> anyhow::Result<Preset> {
     eprintln!("\nThe policy decides what may run here. You can edit it later.");
     for preset in Preset::value_variants() {
         eprintln!("  {:<10} {}", preset.name(), preset.help());
     }
-    terminal.ask("Preset", "standard", |name| {
+    terminal.ask("Preset", &proposed.name(), |name| {
         Preset::from_str(name, true).ok().context("type one of the names above")
     })
 }

@@ -6,11 +6,13 @@ use anyhow::{Context, ensure};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::proposal::MIN_AGENCIES;
 use crate::commands::dataset::add;
 use crate::commands::policy::preset::Preset;
+use crate::datasets::records::Kind;
 
 // The keys of the TOML file are the names of the options, with underscores instead of hyphens.
-#[derive(Debug, Default, clap::Args, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, clap::Args, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Answers {
     /// File with the invitation from the central team; `-` reads standard input. Not needed once the node is enrolled.
@@ -20,13 +22,25 @@ pub(super) struct Answers {
     /// environment variables HTTPS_PROXY and NO_PROXY apply.
     #[arg(long, value_name = "URL")]
     pub(super) proxy: Option<String>,
-    /// The table. It is read in place and never copied.
-    #[arg(long, value_name = "FILE")]
+    /// The table, or a folder of documents or pictures. It is read in place and never copied. Give the option once for
+    /// each dataset.
+    #[arg(long = "path", value_name = "PATH")]
+    #[serde(skip)]
+    pub(super) paths: Vec<PathBuf>,
+    /// The path of the one dataset that is being set up.
+    #[arg(skip)]
     pub(super) path: Option<PathBuf>,
     /// The dataset's name, which has to be the same at all agencies. If left out, it is derived from the table's file
-    /// name.
-    #[arg(long, value_name = "NAME")]
+    /// name. With several paths, give a name for each, in the same order.
+    #[arg(long = "dataset", value_name = "NAME")]
+    #[serde(skip)]
+    pub(super) datasets: Vec<String>,
+    /// The name of the one dataset that is being set up.
+    #[arg(skip)]
     pub(super) dataset: Option<String>,
+    /// The file format, if it is not detected, as for `dataset add`.
+    #[arg(long, visible_alias = "format", value_name = "FORMAT", value_parser = Kind::NAMES)]
+    pub(super) file_format: Option<String>,
     /// A TOML file that maps the table's columns to those that jobs use, as for `dataset add`.
     #[arg(long, value_name = "MAPPING.toml")]
     pub(super) mapping: Option<PathBuf>,
@@ -49,9 +63,13 @@ pub(super) struct Answers {
     #[arg(long)]
     pub(super) no_person: bool,
     /// Maximum total epsilon that all jobs may ever spend on the dataset; 4 if left out. It can never be raised. A
-    /// budget of 4 pays for about 270 queries, or 12 analyses, or 3 models, with default settings.
+    /// budget of 4 pays for about 270 queries, or 12 analyses, or 3 models, with default settings. For texts and
+    /// pictures, the set-up proposes more.
     #[arg(long, value_name = "EPSILON")]
     pub(super) epsilon_limit: Option<f64>,
+    /// Charge the new dataset to the budget of the dataset NAME, because both may be about the same people.
+    #[arg(long, value_name = "NAME")]
+    pub(super) shares_budget_with: Option<String>,
     /// Copy the budget ledger, as it is written, to this folder on another disk, so that a lost disk loses no budget.
     /// `budget copy` does the same later, and also takes a bucket.
     #[arg(long, value_name = "FOLDER")]
@@ -60,9 +78,19 @@ pub(super) struct Answers {
     /// 1000, 1500 and so on that is at least 1.1 times the table's row count.
     #[arg(long, value_name = "N")]
     pub(super) declared_records: Option<u64>,
-    /// The preset from which the policy file is written, if that file does not exist yet.
+    /// The preset from which the policy file is written. If the node has a policy, the option adds a further dataset to
+    /// it, and `models` also adds that preset's rules.
     #[arg(long, value_enum)]
     pub(super) preset: Option<Preset>,
+    /// The fewest agencies in a sum, at least 3, in place of the preset's number.
+    #[arg(long, value_name = "N")]
+    pub(super) min_survivors: Option<u16>,
+    /// With the preset `models`, whether the node downloads the pretrained model of an approved job; true if left out.
+    #[arg(long, value_name = "BOOL")]
+    pub(super) fetch_bases: Option<bool>,
+    /// Agree that --preset models and --min-survivors widen the existing policy for the node's other datasets too.
+    #[arg(long)]
+    pub(super) widen_policy: bool,
     /// Whether researchers see the policy's limits, so that they can keep their jobs within them; true if left out.
     #[arg(long, value_name = "BOOL")]
     pub(super) publish_limits: Option<bool>,
@@ -93,6 +121,10 @@ pub(super) struct Answers {
     /// draft is written into the data directory.
     #[arg(long, value_name = "CARD.toml")]
     pub(super) card: Option<PathBuf>,
+    /// Write the roster's fingerprint into this folder, wait until all agencies have written the same, and then pin the
+    /// roster. Only the agencies may be able to write to the folder, and never the central team.
+    #[arg(long, value_name = "FOLDER")]
+    pub(super) roster_folder: Option<PathBuf>,
     /// Pin (store as trusted) the roster with this fingerprint. First confirm the fingerprint with each agency on the
     /// roster.
     #[arg(long, value_name = "FINGERPRINT")]
@@ -111,8 +143,16 @@ impl Answers {
         Ok(Self {
             invitation: merge_path(self.invitation, file.invitation),
             proxy: self.proxy.or(file.proxy),
-            path: merge_path(self.path, file.path),
-            dataset: self.dataset.or(file.dataset),
+            paths: self.paths,
+            path: merge_path(None, file.path),
+            datasets: self.datasets,
+            dataset: file.dataset,
+            file_format: self.file_format.or(file.file_format),
+            shares_budget_with: self.shares_budget_with.or(file.shares_budget_with),
+            min_survivors: self.min_survivors.or(file.min_survivors),
+            fetch_bases: self.fetch_bases.or(file.fetch_bases),
+            widen_policy: self.widen_policy || file.widen_policy,
+            roster_folder: merge_path(self.roster_folder, file.roster_folder),
             mapping: merge_path(self.mapping, file.mapping),
             codebook: merge_path(self.codebook, file.codebook),
             no_codebook: self.no_codebook || file.no_codebook,
@@ -136,11 +176,50 @@ impl Answers {
         })
     }
 
+    /// Returns the answers for each dataset, with its `path` and `dataset`.
+    pub(super) fn for_each_dataset(&self) -> Vec<Self> {
+        let select = |index: usize| Self {
+            path: self.paths.get(index).or(self.path.as_ref()).cloned(),
+            dataset: self.datasets.get(index).or(self.dataset.as_ref()).cloned(),
+            ..self.clone()
+        };
+        (0..self.paths.len().max(1)).map(select).collect()
+    }
+
     /// Refuses answers that are invalid or contradict each other, before the invitation's one-time token is used.
     pub(super) fn check(&self) -> anyhow::Result<()> {
         if let Some(epsilon) = self.epsilon_limit {
             add::budget_limit(epsilon, add::DEFAULT_DELTA).context("--epsilon-limit")?;
         }
+        ensure!(
+            self.datasets.is_empty() || self.datasets.len() == self.paths.len().max(1),
+            "give one --dataset for each --path"
+        );
+        let for_one_dataset = [
+            self.dataset.is_some() && self.datasets.is_empty(),
+            self.file_format.is_some(),
+            self.mapping.is_some(),
+            self.codebook.is_some(),
+            self.card.is_some(),
+            self.shares_budget_with.is_some(),
+        ];
+        ensure!(
+            self.paths.len() < 2 || !for_one_dataset.contains(&true),
+            "--file-format, --mapping, --codebook, --card, --shares-budget-with and the `dataset` of a file describe one \
+             dataset: run the set-up once for each --path"
+        );
+        ensure!(
+            self.epsilon_limit.is_none() || self.shares_budget_with.is_none(),
+            "give --epsilon-limit or --shares-budget-with, not both"
+        );
+        ensure!(
+            self.min_survivors.is_none_or(|count| count >= MIN_AGENCIES),
+            "--min-survivors must be at least {MIN_AGENCIES}"
+        );
+        ensure!(
+            self.roster.is_none() || self.roster_folder.is_none(),
+            "give --roster or --roster-folder, not both"
+        );
         ensure!(
             self.steward_public.is_none() || self.steward_key.is_none(),
             "give --steward-public or --steward-key, not both"

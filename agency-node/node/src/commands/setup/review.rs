@@ -10,9 +10,9 @@ use tributary_job::catalogue::{Codebook, DatasetCard, RegistrationFacts, SharedC
 use tributary_value::terminal::align_columns;
 
 use super::options::Answers;
-use super::table::{describe_capacity, parse_epsilon};
+use super::proposal::{MIN_AGENCIES, Proposal, explain_survivors};
+use super::table::parse_epsilon;
 use crate::budget_ledger::ProtectedUnit;
-use crate::commands::dataset::add::DEFAULT_EPSILON;
 use crate::commands::dataset::card::codebook;
 use crate::commands::policy::preset::Preset;
 use crate::commands::support::terminal::Terminal;
@@ -26,6 +26,7 @@ pub(super) struct Review {
     /// The card's fields other than its columns.
     pub(super) fields: Table,
     pub(super) columns: Codebook,
+    pub(super) proposal: Proposal,
     /// The budget's epsilon, if the dataset is new.
     pub(super) budget: Option<f64>,
     /// The settings of the policy, if the node has none.
@@ -39,12 +40,19 @@ pub(super) struct Review {
 pub(super) struct PolicyChoice {
     preset: Preset,
     publish_limits: bool,
+    /// The fewest agencies in a sum, if it is not the preset's number.
+    min_survivors: Option<u16>,
+    fetch_bases: bool,
 }
 
 impl PolicyChoice {
-    pub(super) fn from_answers(answers: &Answers) -> Self {
-        let preset = answers.preset.unwrap_or(Preset::Standard);
-        Self { preset, publish_limits: answers.publish_limits.unwrap_or(true) }
+    pub(super) fn new(answers: &Answers, proposal: Proposal) -> Self {
+        Self {
+            preset: answers.preset.unwrap_or(proposal.preset()),
+            publish_limits: answers.publish_limits.unwrap_or(true),
+            min_survivors: answers.min_survivors.or(proposal.min_survivors()),
+            fetch_bases: answers.fetch_bases.unwrap_or(true),
+        }
     }
 }
 
@@ -105,15 +113,14 @@ impl Review {
         }
         answers.ledger_copy.clone_from(&self.ledger_copy);
         answers.epsilon_limit = self.budget.or(answers.epsilon_limit);
-        if let Some(PolicyChoice { preset, publish_limits }) = self.policy {
+        if let Some(PolicyChoice { preset, publish_limits, min_survivors, fetch_bases }) =
+            self.policy
+        {
+            answers.fetch_bases = (preset == Preset::Models).then_some(fetch_bases);
+            answers.min_survivors = min_survivors;
             (answers.preset, answers.publish_limits) = (Some(preset), Some(publish_limits));
         }
         Ok(())
-    }
-
-    /// Returns the budget that a new dataset gets unless the operator changes it.
-    pub(super) fn default_budget(answers: &Answers) -> f64 {
-        answers.epsilon_limit.unwrap_or(DEFAULT_EPSILON)
     }
 
     fn describe(&self) -> String {
@@ -132,7 +139,9 @@ impl Review {
                     self.unit
                 ),
             );
-            add("", format!("It pays for {}.", describe_capacity(budget)));
+            for line in self.proposal.explain_budget(budget, self.unit) {
+                add("", line);
+            }
         }
         if self.policy.is_some() || self.ledger_copy.is_some() {
             let folder =
@@ -144,15 +153,29 @@ impl Review {
                 ),
             );
         }
-        if let Some(PolicyChoice { preset, publish_limits }) = self.policy {
+        if let Some(PolicyChoice { preset, publish_limits, min_survivors, fetch_bases }) =
+            self.policy
+        {
             add(
                 "preset",
                 format!(
-                    "{} (or questions, strict, trial; you can edit the policy later)",
+                    "{} (of questions, standard, strict, trial, models; you can edit the policy later)",
                     preset.name()
                 ),
             );
             add("", preset.help());
+            if preset == Preset::Models {
+                let shown = if fetch_bases { "yes" } else { "no" };
+                add(
+                    "downloads",
+                    format!("{shown} (whether the node contacts the model hub for approved jobs)"),
+                );
+            }
+            if let Some(count) = min_survivors {
+                let usual = preset.min_survivors();
+                add("agencies", format!("{count} (in place of the preset's {usual})"));
+                add("", explain_survivors(count));
+            }
             let shown = if publish_limits { "yes" } else { "no" };
             add("limits", format!("{shown} (whether researchers see the policy's limits)"));
         }
@@ -182,8 +205,16 @@ impl Review {
             ("budget", Some(budget), _) => *budget = parse_epsilon(value)?,
             ("preset", _, Some(policy)) => {
                 let preset = Preset::from_str(value, true).ok();
-                policy.preset =
-                    preset.context("the presets are questions, standard, strict and trial")?;
+                policy.preset = preset
+                    .context("the presets are questions, standard, strict, trial and models")?;
+            }
+            ("downloads", _, Some(policy)) => {
+                policy.fetch_bases = Terminal::parse_yes_or_no(value)
+                    .context("type `downloads yes` or `downloads no`")?;
+            }
+            ("agencies", _, Some(policy)) => {
+                let count = value.parse().ok().filter(|count| *count >= MIN_AGENCIES);
+                policy.min_survivors = Some(count.context("a sum needs at least 3 agencies")?);
             }
             ("limits", _, Some(policy)) => {
                 policy.publish_limits =
@@ -253,8 +284,9 @@ mod tests {
             unit: ProtectedUnit::Record,
             fields: contact_fields("jane jane@a.example"),
             columns: Codebook::from_toml("[columns.days]\nnumber = { min = 0, max = 9 }").unwrap(),
+            proposal: Proposal::default(),
             budget: Some(4.0),
-            policy: Some(PolicyChoice::from_answers(&Answers::default())),
+            policy: Some(PolicyChoice::new(&Answers::default(), Proposal::default())),
             ledger_copy: None,
         };
         for (change, shown) in [
@@ -262,6 +294,8 @@ mod tests {
             ("preset strict", "small queries need a steward's approval too"),
             ("budget 8", "pays for about 9"),
             ("copy /mnt/b", "/mnt/b (a folder"),
+            ("preset models", "yes (whether the node contacts the model hub"),
+            ("agencies 4", "at least 4 agencies"),
             ("limits no", "no (whether"),
             ("title Stays in 2024", "Stays in 2024"),
             ("contact Data office <d@a.example>", "Data office <d@a.example>"),
@@ -274,6 +308,7 @@ mod tests {
         for change in [
             "budget 400",
             "preset lax",
+            "agencies 2",
             "use ANY",
             "contact nobody",
             "hide x",

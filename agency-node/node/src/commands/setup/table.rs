@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, ensure};
-use tributary_job::catalogue::SharedCodebook;
+use anyhow::{Context, bail, ensure};
+use tributary_data::source::Format;
+use tributary_job::catalogue::{Codebook, Purpose, SharedCodebook};
 use tributary_wire::DatasetName;
 
 use super::Steps;
@@ -13,9 +14,10 @@ use crate::commands::dataset::card::codebook;
 use crate::commands::dataset::fit::MappingEdits;
 use crate::commands::dataset::table_location::TableLocationArgs;
 use crate::commands::dataset::{check, format_detection};
+use crate::commands::policy::preset::Preset;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
-use crate::datasets::records::Records;
+use crate::datasets::records::{Kind, Records};
 use crate::state::storage::{DatasetRow, Source};
 
 /// The table that the set-up is about.
@@ -34,6 +36,25 @@ impl ChosenTable {
         edits.applied_to(&self.source)?.records(&self.path).map_err(anyhow::Error::msg)
     }
 
+    /// Detects the format of a table that is not registered yet. The `described` columns give the size of pictures.
+    pub(super) fn with_detected_format(mut self, described: &Codebook) -> anyhow::Result<Self> {
+        if self.registered.is_none() {
+            self.source = format_detection::describe_folder(&self.path, self.source, described)
+                .and_then(|source| format_detection::preview(&self.path, source))
+                .with_context(|| format!("{} could not be registered", self.path.display()))?;
+        }
+        Ok(self)
+    }
+
+    /// Returns what the table is for, if it is a folder of documents or pictures.
+    pub(super) fn folder_purpose(&self) -> Option<Purpose> {
+        match Kind::parse(&self.source.kind) {
+            Ok(Kind::Format(Format::Texts)) => Some(Purpose::Texts),
+            Ok(Kind::Format(Format::Images)) => Some(Purpose::Pictures),
+            _ => None,
+        }
+    }
+
     fn from_row(row: &DatasetRow) -> Self {
         let (name, path, source) = (row.name.clone(), row.path.clone().into(), row.source.clone());
         Self { name, path, source, registered: Some(row.clone()) }
@@ -48,7 +69,7 @@ impl Steps {
         dir: &DataDir,
         location: TableLocationArgs,
     ) -> anyhow::Result<Option<ChosenTable>> {
-        let Self { answers, terminal } = self;
+        let Self { answers, terminal, .. } = self;
         let storage = dir.storage_unchecked().await?;
         let datasets = storage.datasets().await?;
         let named_by_codebook =
@@ -60,7 +81,7 @@ impl Steps {
                 path.canonicalize().with_context(|| format!("--path {}", path.display()))?
             }
             (None, Some(terminal)) if datasets.is_empty() => {
-                terminal.ask("Path of the table file", "", resolve_path)?
+                terminal.ask("Path of the table file or the folder", "", resolve_path)?
             }
             (None, _) => {
                 let row = match answers.dataset.as_deref().or(named_by_codebook) {
@@ -73,12 +94,12 @@ impl Steps {
         let registered = datasets.iter().find(|row| Path::new(&row.path) == path);
         let stem = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         let stem = stem.split('.').next().unwrap_or_default();
-        let mut awaited = codebook::received_datasets(dir);
-        awaited
-            .retain(|name| !answers.no_codebook && !datasets.iter().any(|row| row.name == *name));
+        let awaited = self.awaited_datasets(dir).await?;
         let only_awaited = awaited.iter().find(|name| awaited.len() == 1 || *name == stem);
         let known = registered.map(|row| row.name.as_str()).or(named_by_codebook);
         let validate_name = |name: &str| anyhow::Ok(DatasetName::new(name)?.to_string());
+        // A dataset under another name than its codebook's would get no card, and its name cannot be changed.
+        let needs_codebook = answers.paths.len() > 1 || answers.preset == Some(Preset::Models);
         let name = match (&answers.dataset, known.or(only_awaited.map(String::as_str)), terminal) {
             (Some(name), ..) => validate_name(name).context("--dataset")?,
             (None, Some(name), _) => validate_name(name).context("give --dataset")?,
@@ -87,6 +108,13 @@ impl Steps {
                     eprintln!("The federation has codebooks for: {}", awaited.join(", "));
                 }
                 terminal.ask("The dataset's name, the same at all agencies", stem, validate_name)?
+            }
+            (None, None, None) if !awaited.is_empty() && needs_codebook => {
+                bail!(
+                    "{} is not named after one of the federation's datasets ({}): give --dataset",
+                    path.display(),
+                    awaited.join(", ")
+                )
             }
             (None, None, None) => validate_name(stem)
                 .context("the file name is not a valid dataset name: give --dataset")?,
@@ -107,45 +135,80 @@ impl Steps {
             return Ok(Some(ChosenTable::from_row(row)));
         }
         let mapping = answers.mapping.as_deref().map(check::read_mapping).transpose()?;
-        let source = Source { mapping: location.add_to_mapping(mapping)?, ..Source::default() };
-        let source = format_detection::preview(&path, source)
-            .with_context(|| format!("{} could not be registered", path.display()))?;
+        let (kind, mapping) =
+            (answers.file_format.clone().unwrap_or_default(), location.add_to_mapping(mapping)?);
+        let source = Source { kind, mapping, ..Source::default() };
         Ok(Some(ChosenTable { name, path, source, registered: None }))
     }
 
-    /// Registers a new dataset with a budget of its own.
+    /// Returns the datasets that have a codebook but are not registered.
+    pub(super) async fn awaited_datasets(&self, dir: &DataDir) -> anyhow::Result<Vec<String>> {
+        let datasets = dir.storage_unchecked().await?.datasets().await?;
+        let mut awaited = codebook::received_datasets(dir);
+        awaited.retain(|name| {
+            !self.answers.no_codebook && !datasets.iter().any(|row| row.name == *name)
+        });
+        Ok(awaited)
+    }
+
+    /// Returns the epsilon of the dataset's budget, and asks for it if the budget is new.
+    pub(super) async fn choose_budget(
+        &self,
+        dir: &DataDir,
+        table: &ChosenTable,
+        unit: ProtectedUnit,
+    ) -> anyhow::Result<f64> {
+        let registered = table.registered.as_ref().map(|row| &row.name);
+        if let Some(name) = registered.or(self.answers.shares_budget_with.as_ref()) {
+            let storage = dir.storage_unchecked().await?;
+            let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+            let status =
+                ledger.status(name).with_context(|| format!("{name} has no budget here"))?;
+            ensure!(
+                registered.is_some() || status.unit == unit,
+                "the budget of {name} protects {}s, so {} must too: give --person COLUMN or --no-person",
+                status.unit,
+                table.name
+            );
+            return Ok(status.limit);
+        }
+        let Some(terminal) = self.terminal.filter(|_| self.answers.epsilon_limit.is_none()) else {
+            return Ok(self.answers.epsilon_limit.unwrap_or(add::DEFAULT_EPSILON));
+        };
+        let proposed = self.proposal.epsilon_limit();
+        if self.proposal.is_for_models() {
+            let meaning = self.proposal.explain_budget(proposed, unit).join("\n");
+            eprintln!("\nThe proposed budget is epsilon {proposed}.\n{meaning}");
+        } else {
+            eprintln!(
+                "\nA lower epsilon protects people better. Over the dataset's whole life, a budget pays for:"
+            );
+            for epsilon in [2.0, proposed, 8.0] {
+                eprintln!("  {epsilon}  {}", self.proposal.describe_capacity(epsilon));
+            }
+        }
+        let question =
+            "The dataset's privacy budget: epsilon over all jobs, which can never be raised";
+        terminal.ask(question, &proposed.to_string(), parse_epsilon)
+    }
+
+    /// Registers a new dataset.
     pub(super) async fn register_dataset(
         &self,
         dir: &DataDir,
         table: &ChosenTable,
         edits: &MappingEdits,
         unit: ProtectedUnit,
+        epsilon_limit: f64,
     ) -> anyhow::Result<()> {
-        let epsilon_limit = match (self.answers.epsilon_limit, self.terminal) {
-            (Some(limit), _) => limit,
-            (None, Some(terminal)) => {
-                eprintln!(
-                    "\nA lower epsilon protects people better. Over the dataset's whole life, a budget pays for:"
-                );
-                for epsilon in [2.0, add::DEFAULT_EPSILON, 8.0] {
-                    eprintln!("  {epsilon}  {}", describe_capacity(epsilon));
-                }
-                let question = "The dataset's privacy budget: epsilon over all jobs, which can never be raised";
-                terminal.ask(question, &add::DEFAULT_EPSILON.to_string(), parse_epsilon)?
-            }
-            (None, None) => add::DEFAULT_EPSILON,
-        };
-        let mapping = edits.add_to(format_detection::owner_settings(&table.source).1)?;
+        let (kind, mapping) = format_detection::owner_settings(&table.source);
+        let mapping = edits.add_to(mapping)?;
         let mut add_args = AddArgs::new(dir, &table.name, table.path.clone(), epsilon_limit);
         (add_args.declared_records, add_args.unit) = (self.answers.declared_records, unit);
+        add_args.format = Some(kind.to_owned());
+        add_args.shares_budget_with.clone_from(&self.answers.shares_budget_with);
         add_args.run_with(Some(mapping).filter(|text| !text.is_empty())).await
     }
-}
-
-/// Describes what a new budget pays for.
-pub(super) fn describe_capacity(epsilon: f64) -> String {
-    let limit = add::budget_limit(epsilon, add::DEFAULT_DELTA);
-    limit.map(|limit| limit.describe_capacity()).unwrap_or_default()
 }
 
 /// Parses the epsilon of a new budget.

@@ -7,9 +7,7 @@ use std::path::{Path, PathBuf};
 
 use tributary_data::card_file::CardFile;
 use tributary_data::mapping::{MappedTable, Mapping};
-use tributary_data::source::{
-    self, Container, Content, CsvDialect, Folder, Format, ReadOptions, Table, column_key,
-};
+use tributary_data::source::{self, Container, CsvDialect, Format, ReadOptions, Table, column_key};
 use tributary_data::{Assets, DataError, Dataset};
 use tributary_job::catalogue::Codebook;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec};
@@ -69,7 +67,8 @@ pub struct TableFile {
 impl TableFile {
     /// A file in the default format for its name.
     pub(crate) fn plain(path: &Path) -> Self {
-        let read_options = ReadOptions { format: format_of(path), ..ReadOptions::from_path(path) };
+        let read_options =
+            ReadOptions { format: Format::detect(path), ..ReadOptions::from_path(path) };
         let is_plain = read_options.format == Format::Csv
             && Container::detect(path).is_ok_and(|container| container == Container::Plain);
         Self { is_plain, ..Self::new(path, read_options, Mapping::default()) }
@@ -212,18 +211,6 @@ impl TableFile {
         let classes =
             if is_number { deciles(&labels) } else { labels.iter().map(|v| *v as u32).collect() };
         Ok(lines.into_iter().zip(classes).collect())
-    }
-}
-
-/// Infers the format from a path. A folder without Parquet files is read as pictures if most of its files
-/// are named like them, and otherwise as text documents.
-pub(super) fn format_of(path: &Path) -> Format {
-    if path.is_dir() && source::parquet_parts(path).is_empty() {
-        let has_images =
-            Folder::new(path, Content::Texts).is_ok_and(|files| files.has_image_names());
-        if has_images { Format::Images } else { Format::Texts }
-    } else {
-        ReadOptions::from_path(path).format
     }
 }
 

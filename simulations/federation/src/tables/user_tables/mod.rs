@@ -232,7 +232,7 @@ impl TableFormat {
         let mapping =
             self.mapping("").map_err(|e| TableFile::plain(path).explain_error(&e.into()))?;
         let mut read_options = mapping.read_options(path);
-        read_options.format = file::format_of(path);
+        read_options.format = Format::detect(path);
         // Leave the header position and multiline cells to be detected from the file.
         read_options.csv =
             CsvDialect { delimiter: read_options.csv.delimiter, ..CsvDialect::default() };

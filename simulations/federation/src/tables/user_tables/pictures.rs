@@ -19,7 +19,7 @@ const MAX_DEFAULT_SIDE: u32 = 96;
 
 /// Whether a path is a folder of pictures.
 pub fn has_pictures(path: &Path) -> bool {
-    super::file::format_of(path) == Format::Images
+    Format::detect(path) == Format::Images
 }
 
 /// Parses `WIDTHxHEIGHT` or `WIDTHxHEIGHTxCHANNELS`.
@@ -79,6 +79,12 @@ impl TableFile {
     pub fn picture(&self) -> Option<ImageShape> {
         let shape = self.read_options.shape.filter(|_| self.read_options.format == Format::Images);
         shape.map(|Shape { width, height, channels }| ImageShape { height, width, channels })
+    }
+
+    /// Returns a warning if the table is a folder of pictures that use too few of their 16 bits.
+    pub fn picture_depth_warning(&self) -> Option<String> {
+        self.picture()?;
+        Folder::new(&self.path, Content::Texts).ok()?.depth_warning()
     }
 
     /// Checks that a job which reads pixels reads exactly one picture's, because others would be a different image.

@@ -70,7 +70,7 @@ impl Folder {
     }
 
     /// Whether most files are named as PNG or JPEG images.
-    pub fn has_image_names(&self) -> bool {
+    pub(crate) fn has_image_names(&self) -> bool {
         let is_image = |file: &&PathBuf| {
             let extension = file.extension().unwrap_or_default();
             ["png", "jpg", "jpeg"].iter().any(|known| extension.eq_ignore_ascii_case(known))
@@ -94,6 +94,22 @@ impl Folder {
             read_file(&self.root.join(file)).is_ok_and(|bytes| image::has_two_appearances(&bytes))
         };
         self.sample().filter(differs).collect()
+    }
+
+    /// Returns a warning if images of a sample have 16 bits but use at most 12. They are not stretched, because the depth
+    /// of a scanner is not in the file, and no record may decide how another is read. The warning names no file.
+    pub fn depth_warning(&self) -> Option<String> {
+        let is_dark = |file: &&PathBuf| {
+            read_file(&self.root.join(file)).is_ok_and(|bytes| image::uses_twelve_bits(&bytes))
+        };
+        let (dark, sampled) = (self.sample().filter(is_dark).count(), self.sample().count());
+        (dark > 0).then(|| {
+            format!(
+                "{dark} of {sampled} sampled pictures are 16-bit files that use at most 12 bits, so they are read as \
+                 almost black, with at most 17 of 256 levels. Export them with the full range, for example by \
+                 multiplying 12-bit values by 16"
+            )
+        })
     }
 
     fn sample(&self) -> impl Iterator<Item = &PathBuf> {

@@ -305,3 +305,17 @@ fn downscaling_averages_and_upscaling_keeps_edge_values() {
     assert!(larger[..8].iter().all(|v| *v == 40) && larger[24..32].iter().all(|v| *v == 200));
     assert!(larger[..32].is_sorted());
 }
+
+#[test]
+fn twelve_bits_in_sixteen_give_a_warning_at_registration() {
+    let dir = tempfile::tempdir().unwrap();
+    let grey = |depth, values: &[u8]| png((1, 1), ColorType::Grayscale, depth, values);
+    write(dir.path(), "a/dark.png", &grey(BitDepth::Eight, &[3]));
+    write(dir.path(), "a/full.png", &grey(BitDepth::Sixteen, &0x2000_u16.to_be_bytes()));
+    let records = transparent_records(dir.path(), "");
+    assert_eq!(Format::detect(dir.path()), Format::Images);
+    assert!(records.register().unwrap().remarks.is_empty());
+    write(dir.path(), "a/scan.png", &grey(BitDepth::Sixteen, &4095_u16.to_be_bytes()));
+    let remarks = records.register().unwrap().remarks.concat();
+    assert!(remarks.contains("1 of 4 sampled pictures") && !remarks.contains("scan"), "{remarks}");
+}

@@ -77,6 +77,28 @@ pub(crate) fn received_path(dir: &DataDir, dataset: &str) -> PathBuf {
     card_path(&dir.path().join(FOLDER), dataset)
 }
 
+/// Returns the columns of a dataset's received codebook, if there is one.
+pub(crate) fn received(dir: &DataDir, dataset: &str) -> Option<Codebook> {
+    read(&received_path(dir, dataset)).ok().map(|shared| shared.codebook)
+}
+
+/// Keeps the codebook that a card was made from, in place of the one that the node has received before.
+pub(crate) fn save_adopted(
+    dir: &DataDir,
+    dataset: &str,
+    shared: &SharedCodebook,
+) -> anyhow::Result<()> {
+    save_received(dir, &BTreeMap::from([(dataset.to_owned(), shared.to_toml()?)]))
+}
+
+/// Returns the columns of the `shared` codebook that a card omits or describes differently, without hiding them.
+pub(crate) fn different_columns<'a>(own: &Codebook, shared: &'a Codebook) -> Vec<&'a str> {
+    let differs = |(name, column): &(&String, &ColumnCard)| {
+        own.column(name).is_none_or(|(_, own)| !own.hidden && own != *column)
+    };
+    shared.columns.iter().filter(differs).map(|(name, _)| name.as_str()).collect()
+}
+
 /// Returns the command that applies a codebook file together with the mapping that it needs.
 pub(crate) fn accept_command(dir: &DataDir, dataset: &str, file: &Path) -> String {
     let (file, dir) = (quoted(file), quoted(dir.path()));
@@ -277,5 +299,6 @@ pub(crate) async fn adopt(
     let datasets = storage.datasets().await?;
     let row = find_dataset(&datasets, name)?;
     let published = super::publish_from_codebook(dir, &storage, row, &text, &shared.codebook).await;
-    published.context("nothing was published")
+    published.context("nothing was published")?;
+    save_adopted(dir, name, &shared)
 }

@@ -9,6 +9,7 @@ use tributary_wire::session::RefusalCode;
 use super::NodeDiagnostics;
 use super::requests::{DefaultRequests, placeholder};
 use crate::budget_ledger::{BudgetError, BudgetLedger, ProtectedUnit};
+use crate::commands::setup::proposal::MIN_AGENCIES;
 use crate::commands::support::context;
 use crate::consent::without_command_hint;
 use crate::datasets::header;
@@ -18,9 +19,6 @@ use crate::state::storage::Storage;
 
 /// The name of the note that every query waits for a data steward, although the policy means small ones not to.
 pub(super) const STEWARD_NEEDED: &str = "steward-needed";
-
-/// The fewest agencies in any sum.
-const MIN_AGENCIES: usize = 3;
 
 /// The checks whose problems explain a refused query, and have their own remedies.
 const EXPLAINING_CHECKS: [&str; 7] =
@@ -46,7 +44,7 @@ impl NodeDiagnostics<'_> {
             Engine::new(setup, BudgetLedger::replay(&storage.ledger_entries().await?)?);
 
         // If too few agencies are trusted so far, the trial shows what happens once there are enough.
-        let needed = usize::from(policy.min_survivors).max(MIN_AGENCIES);
+        let needed = usize::from(policy.min_survivors.max(MIN_AGENCIES));
         let mut consent = storage.consent().await?;
         let pinned = consent.peers.len().max(needed - 1);
         let others =
@@ -121,8 +119,7 @@ impl NodeDiagnostics<'_> {
             let query_obstacle = obstacle(requests.query_columns())
                 .or_else(|| problem("card").filter(|_| card.is_none()));
             let job_outcome = obstacle(requests.job_columns()).unwrap_or_else(|| decide(&job));
-            let job_title =
-                format!("a default training job (trees, epsilon {})", requests.job_epsilon());
+            let job_title = requests.job_title();
             let query_outcome = query_obstacle.unwrap_or(query_outcome);
             let is_accepted = matches!(query_outcome, TrialOutcome::Accepted(_));
             let mut query_outcome = to_outcome(name, "query", "a default query", query_outcome);

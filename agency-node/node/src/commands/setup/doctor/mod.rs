@@ -5,6 +5,7 @@
 mod admission;
 mod federation;
 mod ledger;
+mod models;
 mod requests;
 mod rules;
 mod tables;
@@ -27,7 +28,8 @@ use crate::monitoring::status_file::DaemonStatus;
 use crate::policy::Policy;
 
 /// The checks whose notes `setup` shows, because they follow from its answers.
-pub(super) const SETUP_NOTES: [&str; 2] = [admission::STEWARD_NEEDED, ledger::LEDGER_COPY];
+pub(super) const SETUP_NOTES: [&str; 4] =
+    [admission::STEWARD_NEEDED, ledger::LEDGER_COPY, models::MODEL_FAMILY, models::TRAINER];
 
 // The options of `doctor`.
 #[derive(Debug, clap::Args)]
@@ -42,7 +44,7 @@ pub(crate) struct Doctor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
     All,
-    /// Skips the check of the daemon, and the slow checks of the trainers and of single sign-on.
+    /// Skips the check of the daemon, that of single sign-on, and those of trainers that no dataset needs.
     BeforeStart,
 }
 
@@ -93,6 +95,7 @@ pub(super) async fn examine(path: &Path, scope: Scope) -> Report {
     } else if let Err(error) = node.check_state(&mut report).await {
         node.report_state_error(&mut report, &error);
     }
+    node.check_models(&mut report, scope).await;
     if scope == Scope::All {
         node.check_machine(&mut report).await;
         node.check_daemon(&mut report);
@@ -147,31 +150,6 @@ impl NodeDiagnostics<'_> {
         }
         for problem in crate::desk::service::check(self.dir, self.config).await {
             report.problem("desk", problem, edit_command(&self.dir.config_file()));
-        }
-        let Some(policy) = self.policy else { return };
-        let trainers = self.dir.trainers(self.config, self.config.trainer, policy);
-        match trainers.probe_devices(policy) {
-            Ok(probe) => {
-                for unconfined in probe.unconfined {
-                    let message = unconfined.describe(policy);
-                    if policy.require_sandbox {
-                        report.problem("sandbox", message, self.edit_policy());
-                    } else {
-                        report.note("sandbox", message).with_fix(self.command("policy tighten"));
-                    }
-                }
-            }
-            Err(problem) if trainers.required_at_start() => {
-                report.problem("trainer", problem, edit_command(&self.dir.config_file()));
-            }
-            Err(problem) => {
-                report.note(
-                    "trainer",
-                    format!(
-                        "models that need a separate trainer cannot be trained here: {problem}"
-                    ),
-                );
-            }
         }
     }
 

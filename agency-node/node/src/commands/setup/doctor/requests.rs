@@ -3,9 +3,9 @@
 //! Admission control reads no record and sees other agencies only as pinned keys, so placeholders stand for them.
 
 use anyhow::Context;
-use toml::Value;
+use toml::{Table, Value};
 use tributary_job::analyses::Methods;
-use tributary_job::catalogue::DatasetCard;
+use tributary_job::catalogue::{DatasetCard, Purpose, pixel_feature};
 use tributary_job::query::QuerySpec;
 use tributary_job::spec::{DEFAULT_DELTA, DEFAULT_JOB_EPSILON, DEFAULT_QUERY_NOISE};
 use tributary_job::{Job, JobSpec, Manifest, RosterEntry, Version};
@@ -13,6 +13,7 @@ use tributary_secagg::{Identity, VerifyingKey, hash};
 
 use crate::budget_ledger::ProtectedUnit;
 use crate::commands::dataset::unit::mode_of;
+use crate::commands::policy::models;
 use crate::policy::Policy;
 
 /// The facts from which the default requests on one dataset are built.
@@ -50,36 +51,43 @@ impl DefaultRequests<'_> {
         self.offered(JobSpec::from_query(query, self.dataset, &self.names(), DEFAULT_DELTA)?)
     }
 
-    /// Returns the epsilon of the training job. Drafts stay within the limits that an agency publishes.
-    pub(super) fn job_epsilon(&self) -> f64 {
-        let Policy { publish_limits, max_epsilon_per_job, .. } = *self.policy;
-        if publish_limits {
-            DEFAULT_JOB_EPSILON.min(max_epsilon_per_job)
-        } else {
-            DEFAULT_JOB_EPSILON
+    /// Returns what the dataset is for, according to its card.
+    pub(super) fn purpose(&self) -> Purpose {
+        self.card.map(|card| card.codebook().purpose()).unwrap_or_default()
+    }
+
+    /// Names the training job.
+    pub(super) fn job_title(&self) -> String {
+        let epsilon = self.job_epsilon();
+        match self.purpose() {
+            Purpose::Table => format!("a default training job (trees, epsilon {epsilon})"),
+            Purpose::Texts => format!("a tuning job (a small language model, epsilon {epsilon})"),
+            Purpose::Pictures => format!("a classifier (a pretrained encoder, epsilon {epsilon})"),
         }
     }
 
-    /// Returns a job that trains trees on two columns of the card.
+    /// Returns the kind of training job that the dataset is for.
     pub(super) fn training_job(&self) -> anyhow::Result<Job> {
-        let mut names = self.shown_columns().map(String::as_str).chain(["outcome?", "predictor?"]);
-        let mut column = || names.next().map(Value::from).context("no column");
-        let (label, feature) = (column()?, column()?);
-        let person =
-            self.person().map(|name| format!("person_column = {}", Value::from(name.as_str())));
-        let text = format!(
-            "name = \"default\"\ndescription = \"A default job.\"\nagencies = {}\ndataset = {}\n\
-             [model]\nfamily = \"trees\"\n\
-             [privacy]\nmode = \"{}\"\nepsilon = {:?}\ndelta = {DEFAULT_DELTA:e}\n\
-             [data]\nlabel = {{ column = {label}, positive = \"yes\", negative = \"no\" }}\n\
-             features = [{{ kind = \"numeric\", column = {feature}, min = 0.0, max = 1.0 }}]\n{}\n",
-            Value::from(self.names()),
-            Value::from(self.dataset),
-            mode_of(self.unit).name(),
-            self.job_epsilon(),
-            person.unwrap_or_default()
-        );
-        let mut spec = JobSpec::from_toml(&text)?;
+        let mut file = match self.purpose() {
+            Purpose::Table => self.trees()?,
+            Purpose::Texts => self.tuning()?,
+            Purpose::Pictures => self.classifier()?,
+        };
+        for (key, value) in [
+            ("name", Value::from("default")),
+            ("description", "A default job.".into()),
+            ("agencies", self.names().into()),
+            ("dataset", self.dataset.into()),
+            ("privacy.mode", mode_of(self.unit).name().into()),
+            ("privacy.epsilon", self.job_epsilon().into()),
+            ("privacy.delta", DEFAULT_DELTA.into()),
+        ] {
+            set(&mut file, key, value);
+        }
+        if let Some(person) = self.person() {
+            set(&mut file, "data.person_column", person.as_str().into());
+        }
+        let mut spec = JobSpec::from_toml(&file.to_string())?;
         if self.policy.publish_limits {
             let thresholds = &mut spec.secure_aggregation;
             thresholds.min_survivors = thresholds.min_survivors.max(self.policy.min_survivors);
@@ -95,6 +103,49 @@ impl DefaultRequests<'_> {
     /// Returns the card's columns that the training job reads.
     pub(super) fn job_columns(&self) -> Vec<String> {
         self.shown_columns().take(2).chain(self.person()).cloned().collect()
+    }
+
+    /// Returns the epsilon of the training job. Drafts stay within the limits that an agency publishes.
+    fn job_epsilon(&self) -> f64 {
+        let is_table = self.purpose() == Purpose::Table;
+        let usual = if is_table { DEFAULT_JOB_EPSILON } else { models::JOB_EPSILON };
+        if self.policy.publish_limits { usual.min(self.policy.max_epsilon_per_job) } else { usual }
+    }
+
+    /// Returns the model and the data of a job that trains trees on two columns of the card.
+    fn trees(&self) -> anyhow::Result<Table> {
+        let mut names = self.shown_columns().map(String::as_str).chain(["outcome?", "predictor?"]);
+        let mut column = || names.next().map(Value::from).context("no column");
+        let (label, feature) = (column()?, column()?);
+        let text = format!(
+            "[model]\nfamily = \"trees\"\n\
+             [data]\nlabel = {{ column = {label}, positive = \"yes\", negative = \"no\" }}\n\
+             features = [{{ kind = \"numeric\", column = {feature}, min = 0.0, max = 1.0 }}]\n"
+        );
+        Ok(text.parse()?)
+    }
+
+    /// Returns the model and the data of a job that tunes a language model on a column of the card.
+    fn tuning(&self) -> anyhow::Result<Table> {
+        let mut file: Table = include_str!("tuning.toml").parse()?;
+        let column = self.shown_columns().next().context("the card has no column")?;
+        set(&mut file, "passes", "auto".into());
+        set(&mut file, "data.text.column", column.as_str().into());
+        Ok(file)
+    }
+
+    /// Returns the model and the data of a job that classifies the card's pictures.
+    fn classifier(&self) -> anyhow::Result<Table> {
+        let mut file: Table = include_str!("classifier.toml").parse()?;
+        let mut columns = self.card.iter().flat_map(|card| &card.columns);
+        let found = columns.find_map(|(name, column)| Some((name, column.picture?)));
+        let (column, shape) = found.context("the card has no pictures")?;
+        set(&mut file, "model.image", Value::try_from(shape)?);
+        set(&mut file, "data.features", Value::try_from([pixel_feature(column, shape)])?);
+        if let Some(label) = self.shown_columns().find(|name| *name != column) {
+            set(&mut file, "data.label.column", label.as_str().into());
+        }
+        Ok(file)
     }
 
     fn shown_columns(&self) -> impl Iterator<Item = &String> {
@@ -143,5 +194,17 @@ impl DefaultRequests<'_> {
             nonce: "doctor".to_owned(),
             start: None,
         })?)
+    }
+}
+
+/// Sets a value of a job file by its dotted key.
+fn set(table: &mut Table, key: &str, value: Value) {
+    match key.split_once('.') {
+        Some((section, rest)) => {
+            if let Value::Table(section) = table.entry(section).or_insert(Table::new().into()) {
+                set(section, rest, value);
+            }
+        }
+        None => _ = table.insert(key.to_owned(), value),
     }
 }

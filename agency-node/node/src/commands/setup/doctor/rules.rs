@@ -12,7 +12,7 @@ use tributary_process::shell::quoted;
 
 use super::{NodeDiagnostics, edit_command};
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
-use crate::commands::dataset::card::draft_path;
+use crate::commands::dataset::card::{codebook, draft_path};
 use crate::commands::dataset::unit::mode_of;
 use crate::commands::policy::document::has_distributed_mode;
 use crate::commands::status::DatasetState;
@@ -61,6 +61,9 @@ impl NodeDiagnostics<'_> {
                 self.check_unit(report, name, budget.unit, card.as_ref());
             }
             self.check_card(report, name, cards.get(name));
+            if let Some(card) = &card {
+                self.compare_with_codebook(report, name, card);
+            }
             let Some(policy) = self.policy else { continue };
             if !policy.datasets.contains(name) {
                 let message =
@@ -133,6 +136,21 @@ impl NodeDiagnostics<'_> {
             fix = format!("{print} > {} && {fix}", quoted(&draft));
         }
         report.problem("card", message, fix).with_subject(name);
+    }
+
+    /// Notes a card that differs from the last codebook that the node has received for its dataset.
+    fn compare_with_codebook(&self, report: &mut Report, name: &str, card: &DatasetCard) {
+        let Some(shared) = codebook::received(self.dir, name) else { return };
+        let different = codebook::different_columns(&card.codebook(), &shared).join(", ");
+        if !different.is_empty() {
+            let message = format!(
+                "the card of {name} omits these columns of the federation's codebook, or describes them differently: \
+                 {different}"
+            );
+            let file = codebook::received_path(self.dir, name);
+            let fix = codebook::accept_command(self.dir, name, &file);
+            report.note("codebook", message).with_fix(fix).with_subject(name);
+        }
     }
 
     fn check_stewards(

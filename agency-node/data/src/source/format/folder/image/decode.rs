@@ -40,6 +40,12 @@ pub(super) fn decode(bytes: &[u8], appearance: Appearance) -> Result<Pixels, &'s
     }
 }
 
+/// Whether a file is a PNG image with 16 bits for each value.
+pub(super) fn has_sixteen_bits(bytes: &[u8]) -> bool {
+    let mut decoder = Decoder::new(Cursor::new(bytes));
+    decoder.read_header_info().is_ok_and(|info| info.bit_depth == BitDepth::Sixteen)
+}
+
 fn check_size(width: usize, height: usize, bytes_per_pixel: usize) -> Result<(), &'static str> {
     let size = width.checked_mul(height).and_then(|pixels| pixels.checked_mul(bytes_per_pixel));
     let fits_in_memory = size.is_some_and(|size| size <= MAX_MEMORY);

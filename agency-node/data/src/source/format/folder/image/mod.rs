@@ -6,11 +6,14 @@ mod resize;
 
 use serde::{Deserialize, Serialize};
 
-use decode::decode;
+use decode::{decode, has_sixteen_bits};
 use resize::resize;
 
 /// Maximum number of values in an image, equal to a job's limit on inputs.
 const MAX_VALUES: u64 = 160_000;
+
+/// The level as which the largest 12-bit value is read from a 16-bit image.
+const MAX_TWELVE_BIT_LEVEL: u8 = 16;
 
 /// The shape to which every image of a folder is converted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
@@ -38,6 +41,12 @@ pub enum Appearance {
 /// Whether the two appearances of an image differ.
 pub(super) fn has_two_appearances(bytes: &[u8]) -> bool {
     decode(bytes, Appearance::Shown) != decode(bytes, Appearance::Stored)
+}
+
+/// Whether an image has 16 bits for each value, and no value above the range of 12 bits.
+pub(super) fn uses_twelve_bits(bytes: &[u8]) -> bool {
+    let is_dark = |image: Pixels| image.values.iter().all(|level| *level <= MAX_TWELVE_BIT_LEVEL);
+    has_sixteen_bits(bytes) && decode(bytes, Appearance::Stored).is_ok_and(is_dark)
 }
 
 fn one() -> u32 {
