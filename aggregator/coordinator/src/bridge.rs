@@ -12,7 +12,7 @@ use tributary_wire::limits::{MAX_OFFER_BYTES, MAX_STATE_CHUNK_BYTES};
 use tributary_wire::reasons::RefusalReason;
 use tributary_wire::session::{
     Checkpoint, FromNode, Hello, JobDecision, JobEnd, JobOffer, JobOutcome, JobStart, RefusalCode,
-    RefusalDetail, ReportCode, Secagg, StateChunk, ToNode,
+    RefusalDetail, Secagg, StateChunk, ToNode,
 };
 
 use crate::event::{Effect, Event, Refusal, Resume};
@@ -165,11 +165,9 @@ impl Bridge {
             }),
             FromNode::Secagg(s) if s.job == self.job => Some(Event::Secagg(node, s.frame)),
             FromNode::Report(r) if r.job == self.job => {
-                let lacks_state =
-                    matches!(r.code, ReportCode::StateMissing | ReportCode::StateMismatch);
                 let (round, attempt) = (r.round, r.attempt);
                 let text = format_code_with_text(r.code.as_str(), &r.text);
-                Some(Event::Reported { node, round, attempt, lacks_state, text })
+                Some(Event::Reported { node, round, attempt, code: r.code, text })
             }
             FromNode::Computing(job) => (job == self.job).then_some(Event::Computing(node)),
             FromNode::JobReply(_) | FromNode::Secagg(_) | FromNode::Report(_) => None,
@@ -266,7 +264,7 @@ fn format_code_with_text(code: &str, text: &Text) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tributary_wire::session::{JobReply, Report};
+    use tributary_wire::session::{JobReply, Report, ReportCode};
 
     fn bridge() -> Bridge {
         let offer = JobOffer {
@@ -308,11 +306,10 @@ mod tests {
             let event = Event::Refused(NodeIndex(2), expected, reason);
             assert_eq!(bridge.event(NodeIndex(2), reply), Some(event));
         }
-        for (code, lacks) in [(ReportCode::StateMissing, true), (ReportCode::Busy, false)] {
+        for code in [ReportCode::StateMissing, ReportCode::Busy] {
             let report = Report { job, round: 3, attempt: 0, code, text: text.clone() };
             let event = bridge.event(NodeIndex(2), FromNode::Report(report));
-            let lacks_state = matches!(event, Some(Event::Reported { lacks_state: true, .. }));
-            assert_eq!(lacks_state, lacks, "{code}");
+            assert!(matches!(event, Some(Event::Reported { code: found, .. }) if found == code));
         }
     }
 

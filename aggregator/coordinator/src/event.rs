@@ -8,6 +8,7 @@ use bytes::Bytes;
 use tributary_ledger::{Entry, Head};
 use tributary_secagg::{Blob, DEFAULT_UPLOADS, Identity, NodeIndex, Scratch};
 use tributary_wire::reasons::{EndReason, RefusalReason};
+use tributary_wire::session::ReportCode;
 
 use crate::progress::Progress;
 
@@ -20,7 +21,7 @@ pub struct Now {
     pub unix: i64,
 }
 
-/// Timeouts, in milliseconds.
+/// Timeouts, in milliseconds. When `gather` or `rejoin` passes, a training job is held, and a query or analysis ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timeouts {
     /// Time for all agencies of the roster to connect and accept.
@@ -122,8 +123,8 @@ pub enum Event {
         round: u32,
         /// The attempt number within the round.
         attempt: u16,
-        /// Whether the node lacks the newest certified state.
-        lacks_state: bool,
+        /// Why the node gave up.
+        code: ReportCode,
         /// The node's report code, with its text.
         text: String,
     },

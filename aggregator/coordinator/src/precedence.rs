@@ -19,7 +19,13 @@ const TIME_BITS: u32 = 40;
 pub fn rank(place: i64, submitted_at: i64) -> u64 {
     let highest_place = (1 << (u64::BITS - TIME_BITS)) - 1;
     let place = place.saturating_add(highest_place).clamp(1, highest_place).unsigned_abs();
-    (place << TIME_BITS) | submitted_at.clamp(0, (1 << TIME_BITS) - 1).unsigned_abs()
+    (place << TIME_BITS) | submitted_at.clamp(0, (1 << (TIME_BITS - 1)) - 1).unsigned_abs()
+}
+
+/// The rank of a held job. It is behind every rank of the queue, so that nodes give the job's slot and reservation to any
+/// other job that needs them. Held jobs are ordered by their time of submission.
+pub(crate) fn held_rank(queue_rank: u64) -> u64 {
+    queue_rank | (u64::MAX << (TIME_BITS - 1))
 }
 
 /// The agencies at which a training job holds resources or waits for them.
@@ -119,6 +125,8 @@ mod tests {
     fn ranks_follow_the_queue() {
         let ranks = [rank(i64::MIN, 0), rank(-2, 900), rank(-1, 5), rank(0, -1), rank(0, 4)];
         assert!(ranks.is_sorted_by(|a, b| a < b) && ranks[0] > FIRST_RANK, "{ranks:?}");
+        assert!(rank(0, i64::MAX) < held_rank(rank(-1, 5)));
+        assert!(held_rank(rank(0, 4)) < held_rank(rank(-1, 5)));
     }
 
     #[test]

@@ -34,6 +34,10 @@ pub struct Progress {
     /// versions.
     #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
     pub pause: Option<PauseReason>,
+    /// When a time limit passed and the job was held, in Unix seconds. The value stays the same for one stoppage, even
+    /// while a round that keeps failing is tried again; [`Self::is_held`] tells whether the job stands still now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_since: Option<i64>,
     /// The number of certified rounds.
     pub round: u32,
     /// The total number of planned rounds.
@@ -56,4 +60,25 @@ pub struct Progress {
     pub deferrals: Option<Vec<AgencyRefusal>>,
     /// Survivors of the last certified round.
     pub survivors_last: Vec<String>,
+}
+
+impl Progress {
+    /// Whether the job is held: a user has asked for it, or a time limit has passed and the job still waits for agencies.
+    pub fn is_held(&self) -> bool {
+        is_held(self.pause.as_ref(), self.held_since)
+    }
+}
+
+/// See [`Progress::is_held`].
+pub(crate) fn is_held(pause: Option<&PauseReason>, held_since: Option<i64>) -> bool {
+    match pause {
+        Some(PauseReason::Held) => true,
+        Some(
+            PauseReason::NotAccepted { .. }
+            | PauseReason::AgenciesBusy { .. }
+            | PauseReason::TooFewAgencies { .. }
+            | PauseReason::NextAttempt,
+        ) => held_since.is_some(),
+        _ => false,
+    }
 }

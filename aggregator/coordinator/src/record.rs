@@ -78,7 +78,7 @@ fn is_tolerant(kind: &AttemptKind) -> bool {
 }
 
 /// An aborted attempt.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AbortEntry {
     /// The round number.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use tributary_ledger::Head;
 
 use crate::attempts::AttemptPolicy;
+use crate::record::AbortEntry;
 
 /// Durable part of a coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,4 +43,18 @@ pub struct Snapshot {
     /// belongs to an empty round.
     #[serde(default, skip_serializing_if = "AttemptPolicy::is_initial")]
     pub attempt_policy: AttemptPolicy,
+    /// The number of the running round's attempts that do not count towards the plan's `max_attempts`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub uncounted_attempts: u16,
+    /// An attempt in which no upload has been permitted, as the job log will record it if a restart interrupts it. The
+    /// other fields already treat it as aborted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unpaid_attempt: Option<AbortEntry>,
+    /// When a time limit passed and the job was held, in Unix seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_since: Option<i64>,
+}
+
+fn is_zero(count: &u16) -> bool {
+    *count == 0
 }

@@ -14,3 +14,4 @@ mod pauses;
 mod short_rounds;
 mod stalling;
 mod stopping;
+mod turns;

@@ -89,11 +89,20 @@ fn busy_agency_is_not_reported_as_missing() {
 }
 
 #[test]
-fn approval_timeout_ends_the_job_and_reports_the_deferral() {
+fn late_approval_holds_the_job_which_then_continues() {
     let mut f = with_one_deferring("not-approved");
-    f.advance_clock(TIMEOUTS.gather + 1);
-    let Some((false, reason)) = &f.finished else { panic!("{:?}", f.finished) };
-    assert!(reason.contains("missing: e; deferred by e (not-approved)"), "{reason}");
+    let rank = f.coordinator.offer_rank(7);
+    f.advance_clock(TIMEOUTS.gather - 1);
+    assert!(!f.coordinator.is_held());
+    f.advance_clock(1);
+    let (progress, writes) = (f.coordinator.progress(), f.durable_updates.len());
+    assert!(progress.is_held() && progress.step.contains("e (not-approved)"), "{progress:?}");
+    assert!(f.coordinator.offer_rank(7) > rank, "a held job gives way to other jobs");
+    (0..5).for_each(|_| f.advance_clock(TIMEOUTS.rejoin));
+    assert_eq!((f.durable_updates.len(), &f.finished), (writes, &None));
+    f.queue_event(Event::Accepted(NodeIndex(4)));
+    f.run(ALL_EVENTS);
+    assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
 }
 
 #[test]

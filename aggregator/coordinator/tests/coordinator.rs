@@ -6,6 +6,7 @@ use common::{Federation, TIMEOUTS};
 use tributary_coordinator::Event;
 use tributary_coordinator::record::{KIND_ABORT, KIND_AGENCY, KIND_END, KIND_MANIFEST, KIND_ROUND};
 use tributary_secagg::NodeIndex;
+use tributary_wire::session::ReportCode;
 
 /// An event limit that is high enough to process all queued events.
 const ALL_EVENTS: usize = 100_000;
@@ -57,8 +58,9 @@ fn a_job_that_a_node_has_closed_ends_with_the_remedy() {
 }
 
 #[test]
-fn agency_that_never_connects_is_named_in_the_end_reason() {
+fn simulated_job_ends_naming_the_agency_that_never_connects() {
     let mut f = Federation::new();
+    f.coordinator.end_instead_of_holding();
     (0..4).for_each(|i| f.connect(i));
     f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.gather - 1);
@@ -116,8 +118,9 @@ fn silent_agency_is_dropped_and_the_job_completes() {
 }
 
 #[test]
-fn job_with_too_few_agencies_waits_and_then_fails_naming_the_missing_ones() {
+fn simulated_job_with_too_few_agencies_waits_and_then_fails_naming_the_missing_ones() {
     let mut f = Federation::new();
+    f.coordinator.end_instead_of_holding();
     f.connect_all();
     while f.coordinator.state().completed == 0 {
         assert!(f.run(1) > 0);
@@ -221,7 +224,13 @@ fn messages_without_progress_do_not_extend_a_deadline() {
     let before = f.coordinator.state().completed;
     for _ in 0..4 {
         let (node, text) = (NodeIndex(1), "still here".to_owned());
-        f.queue_event(Event::Reported { node, round: 99, attempt: 0, lacks_state: false, text });
+        f.queue_event(Event::Reported {
+            node,
+            round: 99,
+            attempt: 0,
+            code: ReportCode::DiskError,
+            text,
+        });
         f.queue_event(Event::Accepted(NodeIndex(1)));
         f.advance_clock(TIMEOUTS.train / 2);
     }

@@ -8,6 +8,7 @@ use tributary_coordinator::{Event, Refusal};
 use tributary_secagg::messages::SignedMessage;
 use tributary_secagg::{Digest, NodeIndex, NodeMessage};
 use tributary_wire::reasons::released::parse_refusal;
+use tributary_wire::session::ReportCode;
 
 /// An event limit that is high enough to drain the queue.
 const ALL_EVENTS: usize = 100_000;
@@ -36,7 +37,8 @@ fn in_round_one() -> Federation {
 }
 
 fn report(i: u16, round: u32, lacks_state: bool, text: &str) -> Event {
-    Event::Reported { node: NodeIndex(i), round, attempt: 0, lacks_state, text: text.to_owned() }
+    let code = if lacks_state { ReportCode::StateMissing } else { ReportCode::DiskError };
+    Event::Reported { node: NodeIndex(i), round, attempt: 0, code, text: text.to_owned() }
 }
 
 fn unreadable_data_refusal(i: u16) -> Event {

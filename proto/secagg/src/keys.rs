@@ -49,6 +49,12 @@ impl ChainKey {
         Self::filled(|out| expand(self.expose(), "ratchet", &[], out))
     }
 
+    /// Derives the key that takes the place of a chain key in an extra attempt, from the first key of the next round.
+    pub(crate) fn extra_attempt(&self, round: u32, attempt: u16) -> Result<Self, Fault> {
+        let parts: [&[u8]; 2] = [&round.to_be_bytes(), &attempt.to_be_bytes()];
+        Self::filled(|out| expand(self.expose(), "extra attempt", &parts, out))
+    }
+
     /// Derives the pair's edge, the secret behind their pairwise mask, under `ctx`.
     pub(crate) fn edge(&self, ctx: &Digest) -> Result<EdgeKey, Fault> {
         EdgeKey::filled(|out| expand(self.expose(), "edge", &[&ctx.0], out))

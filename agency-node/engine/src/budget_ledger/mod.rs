@@ -176,6 +176,12 @@ impl BudgetLedger {
             .any(|reservation| reservation.is_round_charged(round))
     }
 
+    /// Returns the number of attempts of a job's round that have been charged, including those that cost nothing.
+    pub fn round_charge_count(&self, job: &str, round: u32) -> usize {
+        let open = self.accounts.values().filter_map(|account| account.open.get(job));
+        open.map(|reservation| reservation.round_attempts(round).count()).sum()
+    }
+
     /// Returns whether any account has spent budget, was written off, or has accepted a job without differential
     /// privacy.
     pub fn has_released(&self) -> bool {

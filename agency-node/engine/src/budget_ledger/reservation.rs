@@ -180,7 +180,7 @@ impl Reservation {
         self.round_attempts(charge.round).all(has_same_vector)
     }
 
-    fn round_attempts(&self, round: u32) -> impl Iterator<Item = &ChargedAttempt> {
+    pub(super) fn round_attempts(&self, round: u32) -> impl Iterator<Item = &ChargedAttempt> {
         self.attempts.range((round, 0)..=(round, u16::MAX)).map(|(_, attempt)| attempt)
     }
 }

@@ -84,10 +84,10 @@ impl QueuePositions {
             status.mark_stalled(&describe_write_failure(cause));
         }
         let position = self.queue.iter().position(|queued| queued.id == job.id);
+        status.held = position.and_then(|at| self.queue.get(at)).is_some_and(|queued| queued.held);
         let Some(position) = position.filter(|_| job.state == JobState::Waiting) else {
             return status;
         };
-        status.held = self.queue.get(position).is_some_and(|queued| queued.held);
         // A query does not wait for training jobs. Its wait reason explains when it will start.
         if !status.held && !job.is_known_query() {
             let running = self.queue.iter().filter(|other| other.state == JobState::Training);
@@ -157,8 +157,7 @@ pub async fn initial_status(view: &View, id: &str) -> Result<Vec<String>, Operat
 /// cannot be prioritised.
 ///
 /// # Errors
-/// [`OperationError::Refused`] if the job is not waiting (or, to be retired, has not ended), or belongs to another
-/// user.
+/// [`OperationError::Refused`] if the job's state does not allow the action, or the job belongs to another user.
 pub async fn arrange_job(
     store: &Store,
     id: &str,
@@ -179,6 +178,11 @@ pub async fn arrange_job(
             return Err(OperationError::Refused(problem.to_owned()));
         }
     }
+    if arrangement == JobAction::Hold && job.state == JobState::Training && job.is_known_query() {
+        let problem =
+            format!("job {id} is a query or an analysis, which cannot be held once it has started");
+        return Err(OperationError::Refused(problem));
+    }
     let is_applied = match arrangement {
         JobAction::Hold => store.hold(id, true).await?,
         JobAction::Release => store.hold(id, false).await?,
@@ -190,7 +194,10 @@ pub async fn arrange_job(
             JobAction::Retire => {
                 "only a job that has ended can be retired (`tributary job cancel` ends a job)"
             }
-            _ => "only a waiting job has a place in the queue",
+            JobAction::Hold | JobAction::Release => {
+                "only a waiting or running job can be held or resumed"
+            }
+            JobAction::First => "only a waiting job has a place in the queue",
         };
         return Err(OperationError::Refused(format!("job {id} is {}: {requirement}", job.state)));
     }
@@ -255,7 +262,9 @@ mod tests {
         arrange_as_operator("b", JobAction::Release).await.unwrap();
         arrange_as_operator("c", JobAction::First).await.unwrap();
         assert_eq!(jobs_ahead("b").await, ["a", "c"]);
-        let error = arrange_as_operator("a", JobAction::Hold).await.unwrap_err().to_string();
+        arrange_as_operator("a", JobAction::Hold).await.unwrap();
+        assert!(status(&View::unrestricted(&store), "a").await.unwrap().held);
+        let error = arrange_as_operator("a", JobAction::First).await.unwrap_err().to_string();
         assert!(error.contains("a is training"), "{error}");
         assert!(
             arrange_as_operator("c", JobAction::Retire).await.is_err(),

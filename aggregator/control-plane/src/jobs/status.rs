@@ -95,9 +95,13 @@ pub struct JobStatus {
     /// agency, although those jobs do not block this job.
     #[serde(default)]
     pub before: Vec<String>,
-    /// Whether the job is on hold.
+    /// Whether a user has put the job on hold.
     #[serde(default)]
     pub held: bool,
+    /// When a time limit passed, if the job has been held since. It continues by itself; `pause_reason` and
+    /// `waiting_for` state what it awaits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_since: Option<String>,
     /// Whether the job is retired, which hides it from lists by default.
     #[serde(default)]
     pub retired: bool,
@@ -142,6 +146,8 @@ impl JobStatus {
     pub fn with_topic(job: &Job, topic: Topic) -> Self {
         let progress: Progress = serde_json::from_str(&job.progress).unwrap_or_default();
         let code = job.reason_code.as_deref();
+        let held_since =
+            progress.held_since.filter(|_| progress.is_held() && job.state == JobState::Training);
         let deferrals =
             progress.deferrals.unwrap_or_else(|| released::parse_deferrals(&progress.step));
         let pause_reason = progress.pause.filter(|_| job.state == JobState::Training);
@@ -174,6 +180,7 @@ impl JobStatus {
             asked: progress.asked,
             before: Vec::new(),
             held: false,
+            held_since: held_since.map(format_utc),
             retired: false,
             archived_at: ArchiveSummary::from_job(job)
                 .ok()
@@ -320,6 +327,23 @@ impl JobStatus {
         self.end_reason == Some(EndReason::Cancelled)
     }
 
+    /// Returns whether the job is held, by a user or because a time limit has passed.
+    pub fn is_held(&self) -> bool {
+        self.held || self.held_since.is_some()
+    }
+
+    /// Describes what a job that a time limit has held is waiting for. Returns `None` for any other job.
+    pub fn describe_hold(&self) -> Option<String> {
+        let since = self.held_since.as_ref().filter(|_| !self.held)?;
+        let awaited = match self.waiting_for.join(", ") {
+            names if names.is_empty() => "enough agencies".to_owned(),
+            names => names,
+        };
+        Some(format!(
+            "since {since}; the job keeps its approvals, and continues by itself once {awaited} can take part"
+        ))
+    }
+
     /// Returns the job's state as one word for display.
     pub fn state_word(&self) -> String {
         if self.is_cancelled() { "cancelled".to_owned() } else { self.state.to_string() }
@@ -331,7 +355,7 @@ impl JobStatus {
         if self.rounds > 0 {
             description += &format!(", round {} of {}", self.round, self.rounds);
         }
-        for (is_set, suffix) in [(self.held, ", on hold"), (self.retired, ", retired")] {
+        for (is_set, suffix) in [(self.is_held(), ", on hold"), (self.retired, ", retired")] {
             description += if is_set { suffix } else { "" };
         }
         description
@@ -343,7 +367,7 @@ impl JobStatus {
         if self.rounds > 0 {
             out += &format!("  round {} of {}", self.round, self.rounds);
         }
-        for (is_set, suffix) in [(self.held, "  held"), (self.retired, "  retired")] {
+        for (is_set, suffix) in [(self.is_held(), "  held"), (self.retired, "  retired")] {
             out += if is_set { suffix } else { "" };
         }
         out
@@ -359,6 +383,7 @@ impl JobStatus {
             ("submitted by", self.describe_submission()),
             ("continues", self.from_job.clone().unwrap_or_default()),
             ("reason", self.reason.clone()),
+            ("held", self.describe_hold().unwrap_or_default()),
             ("jobs ahead", self.before.join(", ")),
             ("archived", self.archived_at.clone().unwrap_or_default()),
             ("lost objects", self.describe_lost_objects()),

@@ -39,6 +39,8 @@ pub(super) struct EventWatcher {
     observed_conditions: BTreeMap<String, (AuditEvent, Instant)>,
     /// The number of certified rounds of each unfinished job that is not on hold, at the last check.
     rounds: BTreeMap<String, u32>,
+    /// The jobs that a time limit had held at the last check. Their wait is logged without further delay.
+    held_jobs: BTreeSet<String>,
 }
 
 impl EventWatcher {
@@ -50,6 +52,7 @@ impl EventWatcher {
             service,
             observed_conditions: BTreeMap::new(),
             rounds: BTreeMap::new(),
+            held_jobs: BTreeSet::new(),
         }
     }
 
@@ -131,6 +134,7 @@ impl EventWatcher {
                 self.observed_conditions.remove(&subject).unwrap_or_else(|| (event.clone(), now));
             // Log a job's current wait reason, but for an agency the time at which it was first seen disconnected.
             let (delay_seconds, to_log) = match event {
+                AuditEvent::JobWaits { ref job, .. } if self.held_jobs.contains(job) => (0, event),
                 AuditEvent::JobWaits { .. } => (self.config.notices.waits_seconds, event),
                 AuditEvent::AgencyAway { .. } => {
                     (self.config.notices.away_seconds, first_event.clone())
@@ -162,10 +166,14 @@ impl EventWatcher {
     async fn waiting_jobs(&mut self) -> Result<Vec<AuditEvent>, StoreError> {
         let (jobs, stalled) = (self.store.unheld_jobs().await?, self.store.stalled_jobs().await?);
         let (previous_rounds, mut events) = (std::mem::take(&mut self.rounds), Vec::new());
+        self.held_jobs.clear();
         for job in jobs {
             let progress: Option<Progress> = serde_json::from_str(&job.progress).ok();
             let round = progress.as_ref().map_or(0, |progress| progress.round);
             self.rounds.insert(job.id.clone(), round);
+            if progress.as_ref().is_some_and(Progress::is_held) {
+                self.held_jobs.insert(job.id.clone());
+            }
             if previous_rounds.get(&job.id).is_none_or(|previous| *previous == round) {
                 let cause = stalled.get(&job.id);
                 events.extend(wait_event(job, progress, cause));
@@ -195,12 +203,27 @@ fn wait_event(
             return aggregator_wait_event(progress.step);
         }
         (_, Some(cause)) => return aggregator_wait_event(describe_write_failure(cause)),
+        // A round that keeps failing is one stoppage, also while it is tried again.
+        (Some(PauseReason::Turn | PauseReason::NextAttempt) | None, _)
+            if progress.held_since.is_some() =>
+        {
+            "its attempts keep failing"
+        }
         (Some(PauseReason::NotAccepted { .. }), _) => "agencies have yet to accept it",
         (Some(PauseReason::AgenciesBusy { .. }), _) => "agencies are busy with other jobs",
         (Some(PauseReason::TooFewAgencies { .. }), _) => "too few agencies take part",
         // These pauses end automatically. `Turn` means waiting for another job's round; if the other job stalls, the
         // event is logged for the other job instead.
-        (Some(PauseReason::Turn | PauseReason::NextAttempt | PauseReason::Handover) | None, _) => {
+        (
+            Some(
+                PauseReason::Turn
+                | PauseReason::NextAttempt
+                | PauseReason::Handover
+                | PauseReason::Held,
+            )
+            | None,
+            _,
+        ) => {
             return None;
         }
     };

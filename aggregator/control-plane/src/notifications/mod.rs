@@ -1,14 +1,16 @@
-//! Notifies users, in their notification inbox and by mail, when their study is decided or their job ends.
+//! Notifies users, in their notification inbox and by mail, when their study is decided or their job is held or ends.
 //!
 //! Project isolation is checked when a notification is created, listed and mailed, so a user who has left a project
 //! receives nothing more about it.
 
 mod collector;
 mod delivery;
+mod holds;
 mod inbox;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -29,9 +31,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Background task that creates notifications and mails them, until it is dropped. All of its state is in the store.
 pub async fn run(store: &Store, config: &Config, mailer: Option<Mailer>) -> Infallible {
     let collecting = async {
-        let mut has_failed = false;
+        let (mut has_failed, mut handled_holds) = (false, BTreeSet::new());
         loop {
-            let result = collector::collect(store, config).await;
+            let ends = collector::collect(store, config).await;
+            let result = ends.and(holds::collect(store, config, &mut handled_holds).await);
             log_first_failure_and_sleep(result, &mut has_failed).await;
         }
     };

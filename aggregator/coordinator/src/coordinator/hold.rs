@@ -1,99 +1,88 @@
-//! Interleaves two jobs, so that a query can run between two attempts of a training job. The coordinator's caller (the
-//! driver) pauses, or holds, one job while the other runs.
+//! Holds a job. A held job keeps its approvals and keys, and gives way to all other work.
 //!
-//! A held job's coordinator must assume nothing about the job that runs meanwhile, or about how long the hold lasts.
+//! A user holds and resumes a job explicitly. A training job is also held when a time limit passes, because its privacy
+//! budget can be spent only once; it then continues as soon as its agencies allow. This module must stay independent of
+//! what the job waits for.
 
-use super::members::Member;
+use tributary_job::Job;
+use tributary_secagg::NodeIndex;
+
 use super::{Coordinator, Stage};
-use crate::event::{Effect, Now};
+use crate::event::{DurableUpdate, Effect, Now};
+use crate::progress;
 
-/// A job's readiness to use a turn, the period in which it runs while the other job is held.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TurnReadiness {
-    /// A key agreement or an attempt is in progress.
-    Running,
-    /// The job could continue immediately.
-    Ready,
-    /// The job is waiting for connected agencies to reply to its offer.
-    AwaitingReplies,
-    /// The job is waiting for approvals or for disconnected agencies.
-    Blocked,
+/// Why a job is held, if it is.
+#[derive(Debug)]
+pub(super) struct Hold {
+    /// Whether a time limit holds the job instead of ending it.
+    pub(super) is_patient: bool,
+    /// When a time limit passed, in Unix seconds.
+    pub(super) since: Option<i64>,
+    /// Whether a user has asked for the hold. The driver stores this request.
+    pub(super) is_requested: bool,
+}
+
+impl Hold {
+    /// A query or an analysis is never held by a time limit, because its researcher is waiting for the answer.
+    pub(super) fn for_job(job: &Job) -> Self {
+        Self { is_patient: !job.spec().is_query(), since: None, is_requested: false }
+    }
 }
 
 impl Coordinator {
-    /// Starts no attempt or key agreement until [`Self::release_hold`]. One that is in progress finishes.
-    pub fn hold(&mut self) {
-        self.on_hold = true;
+    /// Makes a training job end where it would be held. A driver needs this if nobody can act on a hold, as in a
+    /// simulation.
+    pub fn end_instead_of_holding(&mut self) {
+        self.hold.is_patient = false;
     }
 
-    /// Ends the hold, and starts the key agreement or attempt that the hold postponed, if any.
-    pub fn release_hold(&mut self, now: Now) -> Vec<Effect> {
-        let (mut effects, was_blocked) = (Vec::new(), self.is_blocked_by_hold());
-        self.on_hold = false;
-        match &self.stage {
-            Stage::Offering { .. } if was_blocked => self.start_epoch(now, &mut effects),
-            Stage::Waiting { .. } if was_blocked => self.begin_attempt(now, &mut effects),
-            _ => {}
+    /// Applies a user's request to hold or resume the job. A key agreement or an attempt that is in progress finishes.
+    /// The time limits start anew when the job is resumed.
+    pub fn request_hold(&mut self, now: Now, is_requested: bool) -> Vec<Effect> {
+        let mut effects = Vec::new();
+        if std::mem::replace(&mut self.hold.is_requested, is_requested) == is_requested {
+            return effects;
+        }
+        match self.stage {
+            _ if is_requested || self.halted.is_some() => {}
+            Stage::Offering { .. } => {
+                self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };
+                if self.all_accepted() {
+                    self.start_epoch(now, &mut effects);
+                }
+            }
+            Stage::Waiting { .. } => {
+                self.stage = Stage::Waiting { deadline: u64::MAX, not_before: now.millis };
+                self.begin_attempt(now, &mut effects);
+            }
+            Stage::Keying { .. } | Stage::Running(_) | Stage::Ended { .. } => {}
         }
         effects
     }
 
-    /// Restarts the acceptance deadline if an agency has replied that it is busy. The driver calls this for as long as
-    /// the agency may be busy with another job.
-    pub fn wait_for_busy(&mut self, now: Now) {
-        if let Stage::Offering { deadline } = &mut self.stage
-            && self.members.iter().any(|member| member.busy.is_some())
-        {
-            *deadline = now.millis + self.timeouts.gather;
-        }
-    }
-
-    /// Whether the job is on hold.
+    /// See [`Progress::is_held`](crate::Progress::is_held).
     pub fn is_held(&self) -> bool {
-        self.on_hold
+        self.has_hold() && progress::is_held(self.pause().as_ref(), self.hold.since)
     }
 
-    /// Whether neither an attempt nor a key agreement is in progress.
-    pub fn is_idle(&self) -> bool {
-        !matches!(self.stage, Stage::Keying { .. } | Stage::Running(_))
+    /// Offers the job again to the nodes that have accepted or deferred it, so that they learn its new rank.
+    pub fn repeat_offers(&self) -> Vec<Effect> {
+        let members = (0..).map(NodeIndex).zip(&self.members);
+        let present = members.filter(|(_, m)| m.connected && m.excluded.is_none());
+        present.map(|(node, _)| Effect::Offer(node)).collect()
     }
 
-    /// Whether the job is in the offer stage, which precedes key agreement: it waits for acceptances or for its turn.
-    pub fn is_offered(&self) -> bool {
-        matches!(self.stage, Stage::Offering { .. })
+    /// Whether a hold is in place, even if it does not stop the job at this moment.
+    pub(super) fn has_hold(&self) -> bool {
+        self.hold.is_requested || self.hold.since.is_some()
     }
 
-    /// Returns the job's readiness to use a turn.
-    pub fn readiness(&self) -> TurnReadiness {
-        let u_min = usize::from(self.job.plan().thresholds.u_min);
-        let is_disconnected_or_deferring = |m: &Member| {
-            m.excluded.is_none() && !m.accepted && (!m.connected || m.deferral.is_some())
-        };
-        match &self.stage {
-            Stage::Keying { .. } | Stage::Running(_) => TurnReadiness::Running,
-            Stage::Ended { .. } => TurnReadiness::Blocked,
-            _ if self.halted.is_some() => TurnReadiness::Blocked,
-            Stage::Offering { .. } if self.all_accepted() => TurnReadiness::Ready,
-            Stage::Waiting { .. } if self.cohort().len() >= u_min => TurnReadiness::Ready,
-            _ if self.members.iter().any(is_disconnected_or_deferring) => TurnReadiness::Blocked,
-            _ => TurnReadiness::AwaitingReplies,
+    /// Holds the job for this reason, unless it is held already.
+    pub(super) fn begin_hold(&mut self, now: Now, why: &str, effects: &mut Vec<Effect>) {
+        if self.hold.since.is_none() {
+            self.hold.since = Some(now.unix);
+            effects.push(Effect::Note(format!("the job is held, and continues by itself: {why}")));
+            effects.push(self.persist(DurableUpdate::default()));
         }
-    }
-
-    /// Returns the duration in milliseconds of the latest attempt without a dropout, or 0 if the job has had no such
-    /// attempt in this process.
-    pub fn last_attempt_millis(&self) -> u64 {
-        self.last_attempt_millis
-    }
-
-    /// Whether the hold is all that blocks the job.
-    pub(super) fn is_blocked_by_hold(&self) -> bool {
-        self.on_hold
-            && match &self.stage {
-                Stage::Offering { .. } => self.all_accepted(),
-                // `u64::MAX` marks an attempt that is postponed indefinitely.
-                Stage::Waiting { not_before, .. } => *not_before == u64::MAX,
-                _ => false,
-            }
     }
 }

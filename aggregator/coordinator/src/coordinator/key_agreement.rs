@@ -15,16 +15,17 @@ use crate::record::KIND_EPOCH;
 const MAX_EPOCH_RESTARTS: u32 = 3;
 
 impl Coordinator {
-    /// Starts the key agreement of the next key epoch, unless the job is on hold while its agencies run another job.
+    /// Starts the key agreement of the next key epoch, unless the job lacks the turn or a user holds it.
     /// The epoch's number is persisted before any node receives it.
     pub(super) fn start_epoch(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if self.epoch >= MAX_EPOCHS {
             let text = format!("key agreement failed in {MAX_EPOCHS} epochs");
             return self.end(now, EndReason::Other, text, effects);
         }
-        if self.on_hold {
+        if self.lacks_turn || self.hold.is_requested {
             return;
         }
+        self.hold.since = None;
         self.epoch += 1;
         let (epoch, outputs) = ServerEpoch::open(&self.config, self.epoch, self.excluded());
         let deadline = now.millis + self.timeouts.step;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use tributary_secagg::{Evidence, Fault, NodeIndex, NodeSet};
 use tributary_wire::reasons::{AgencyRefusal, EndReason, RefusalReason};
-use tributary_wire::session::RefusalDetail;
+use tributary_wire::session::{RefusalDetail, ReportCode};
 
 use super::{Coordinator, Stage};
 use crate::event::{DurableUpdate, Effect, Now, Refusal, Resume};
@@ -116,6 +116,8 @@ impl Coordinator {
                 }
             }
             Stage::Waiting { not_before, .. }
+                if now.millis < *not_before && !self.may_shorten_pause() => {}
+            Stage::Waiting { not_before, .. }
                 if now.millis < *not_before && !self.all_reconnected() =>
             {
                 self.shorten_rejoin_wait(now);
@@ -149,7 +151,7 @@ impl Coordinator {
     /// Shortens the wait before the next attempt to a tenth of the timeout of a protocol step once at least `u_min`
     /// agencies can take part, because the missing nodes may have crashed, in which case a longer wait would not help.
     fn shorten_rejoin_wait(&mut self, now: Now) {
-        if self.cohort().len() < usize::from(self.job.plan().thresholds.u_min) {
+        if !self.has_enough_agencies() {
             return;
         }
         let shortened_deadline = now.millis + self.timeouts.step / 10;
@@ -353,15 +355,18 @@ impl Coordinator {
         now: Now,
         node: NodeIndex,
         round_and_attempt: (u32, u16),
-        text: &str,
+        (code, text): (ReportCode, &str),
         effects: &mut Vec<Effect>,
     ) {
         let running = (self.state.completed, self.next_attempt.saturating_sub(1));
-        let Stage::Running(attempt) = &self.stage else { return };
+        let (is_lasting, name) = (self.is_lasting(code), self.name(node));
+        let Stage::Running(attempt) = &mut self.stage else { return };
         let is_participating = attempt.cohort.contains(node) && !attempt.dropped.contains(node);
         if round_and_attempt != running || !is_participating {
             return;
         }
+        attempt.has_lasting_failure |= is_lasting;
+        attempt.first_report.get_or_insert_with(|| format!("{name}: {text}"));
         self.forget_state(node);
         self.log_incident(now, node, "report", (text, None), effects);
         self.leave_attempt(now, node, effects);
@@ -463,6 +468,11 @@ impl Coordinator {
         };
         let cohort = choose(false);
         if cohort.len() >= usize::from(roster.thresholds.u_min) { cohort } else { choose(true) }
+    }
+
+    /// Whether the cohort is large enough for an attempt.
+    pub(super) fn has_enough_agencies(&self) -> bool {
+        self.cohort().len() >= usize::from(self.job.plan().thresholds.u_min)
     }
 
     /// Checks that a node can be in a cohort, and returns the reason if not.

@@ -14,27 +14,32 @@ use tributary_secagg::{
 };
 use tributary_value::calendar::format_utc;
 use tributary_wire::reasons::EndReason;
+use tributary_wire::session::ReportCode;
 
 use crate::attempts::AttemptPolicy;
 use crate::event::{Capacity, DurableUpdate, Effect, Event, Now, Setup, Timeouts};
 use crate::record::{KIND_END, KIND_MANIFEST};
 use crate::snapshot::Snapshot;
 
-mod absence;
 mod deadlines;
 mod hold;
 mod key_agreement;
 mod members;
 mod pauses;
+mod retries;
 mod rollback_detection;
 mod rounds;
 mod status;
+mod time_limits;
+mod turns;
 
-use absence::Absence;
 use deadlines::UploadTurns;
+use hold::Hold;
 use members::Member;
+use retries::Retries;
+use time_limits::Absence;
 
-pub use hold::TurnReadiness;
+pub use turns::TurnReadiness;
 
 /// Coordinates one job.
 pub struct Coordinator {
@@ -58,8 +63,7 @@ pub struct Coordinator {
     epoch_facts: Option<EpochFacts>,
     /// The number of the next attempt within the current round, counted from 0.
     next_attempt: u16,
-    /// The cause of the last failed attempt in this process, which is reported if no attempts remain.
-    last_failure: Option<String>,
+    retries: Retries,
     /// The number of attempts begun in all rounds, except those of kind `AttemptKind::Empty` and those that failed
     /// before uploads were granted. Attempts that resend the vectors of an earlier attempt are not counted either.
     total_attempts: u32,
@@ -73,7 +77,8 @@ pub struct Coordinator {
     /// The reason for a halt, after which no attempt begins until the service is restarted.
     halted: Option<String>,
     /// Set while the scheduler runs another job instead of this one, so that no attempt or key agreement begins.
-    on_hold: bool,
+    lacks_turn: bool,
+    hold: Hold,
     /// Duration in milliseconds of the latest attempt without a dropout.
     last_attempt_millis: u64,
 }
@@ -90,8 +95,8 @@ enum Stage {
     },
     /// An attempt at a round is in progress.
     Running(Box<Attempt>),
-    /// No attempt runs. The next may begin at `not_before`, and the job fails at `deadline` if too few agencies are
-    /// connected. Both times are `u64::MAX` while the job is held, halted or shutting down.
+    /// No attempt runs. The next may begin at `not_before`, and `deadline` limits the wait for enough agencies.
+    /// Both times are `u64::MAX` while the job lacks the turn, or is halted, shutting down or held by a user.
     Waiting { deadline: u64, not_before: u64 },
     /// The job has ended.
     Ended { end: EndReason, reason: String },
@@ -111,6 +116,12 @@ struct Attempt {
     bytes_up: u64,
     /// Whether uploads were permitted (the upload grant), after which nodes may have charged privacy budget.
     upload_granted: bool,
+    /// Whether the newest snapshot states that uploads were not permitted.
+    is_stored_as_unpaid: bool,
+    /// The first report of a node that gave up, with the agency's name.
+    first_report: Option<String>,
+    /// Whether a node gave up for a reason that waiting does not remove.
+    has_lasting_failure: bool,
     /// Nodes that left, gave up or were evicted. They receive no more messages of this attempt.
     dropped: NodeSet,
     /// Nodes that left or gave up after the upload grant.
@@ -174,6 +185,7 @@ impl Coordinator {
             members: vec![Member::default(); job.manifest().roster.len()],
             stage: Stage::Offering { deadline: now.millis + timeouts.gather },
             absence: Absence::default(),
+            hold: Hold::for_job(&job),
             job,
             identity,
             timeouts,
@@ -184,14 +196,14 @@ impl Coordinator {
             chain: Chain::new(),
             epoch: 0,
             next_attempt: 0,
-            last_failure: None,
+            retries: Retries::default(),
             total_attempts: 0,
             attempt_policy: AttemptPolicy::default(),
             survivors_last: Vec::new(),
             checkpoint: None,
             draining: false,
             halted: None,
-            on_hold: false,
+            lacks_turn: false,
             last_attempt_millis: 0,
         })
     }
@@ -250,6 +262,9 @@ impl Coordinator {
             (0..).map(NodeIndex).take(coordinator.members.len()).collect();
         coordinator.epoch = snapshot.epoch;
         coordinator.next_attempt = snapshot.next_attempt;
+        coordinator.retries.uncounted = snapshot.uncounted_attempts;
+        coordinator.retries.interrupted.clone_from(&snapshot.unpaid_attempt);
+        coordinator.hold.since = snapshot.held_since;
         coordinator.total_attempts = snapshot.spent;
         coordinator.attempt_policy = snapshot.attempt_policy;
         coordinator.chain = Chain::resume(snapshot.head.clone());
@@ -351,13 +366,13 @@ impl Coordinator {
             }
             Event::Secagg(node, frame) => self.on_secagg_frame(now, node, &frame, &mut effects),
             Event::Computing(node) => self.on_still_computing(now, node),
-            Event::Reported { node, round, attempt, lacks_state, text } => {
+            Event::Reported { node, round, attempt, code, text } => {
                 // Record that the node lacks the certified state even if its report refers to an attempt that is
                 // already over.
-                if lacks_state {
+                if matches!(code, ReportCode::StateMissing | ReportCode::StateMismatch) {
                     self.forget_state(node);
                 }
-                self.on_report(now, node, (round, attempt), &text, &mut effects);
+                self.on_report(now, node, (round, attempt), (code, &text), &mut effects);
             }
             Event::Cancelled(reason) => self.end(now, EndReason::Other, reason, &mut effects),
             Event::Tick => self.tick(now, &mut effects),
@@ -381,37 +396,16 @@ impl Coordinator {
     }
 
     fn tick(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.check_absent_nodes(now, effects);
+        self.check_time_limits(now, effects);
         let has_passed = |deadline: u64| now.millis >= deadline;
         match &mut self.stage {
-            Stage::Offering { deadline } if has_passed(*deadline) => {
-                if self.is_blocked_by_hold() {
-                    return;
-                }
-                let absent = |m: &Member| !m.accepted && m.excluded.is_none();
-                let agencies = self.members_where(absent);
-                let missing = agencies.join(", ");
-                let text = format!("not every agency accepted in time; missing: {missing}");
-                let text = self.with_deferrals(&text);
-                self.end(now, EndReason::NotAccepted { agencies }, text, effects);
-            }
             Stage::Keying { deadline, .. } if has_passed(*deadline) => {
                 *deadline = now.millis + self.timeouts.step;
                 self.on_keying_deadline(now, effects);
             }
-            Stage::Running(_) => self.on_round_tick(now, effects),
-            Stage::Waiting { deadline, .. } if has_passed(*deadline) => {
-                // If even one agency reports a later round or key epoch than the aggregator's, halt the job (start no
-                // further attempts) instead of ending it. The aggregator may really have been restored from an older
-                // backup, and ending a job is irreversible at every agency.
-                if let Some(reason) = self.rollback_reason_above(0) {
-                    return self.halt(reason, effects);
-                }
-                let agencies = self.members_where(|m| !m.connected);
-                let missing = agencies.join(", ");
-                let text = format!("too few agencies came back in time; missing: {missing}");
-                let text = self.with_deferrals(&text);
-                self.end(now, EndReason::AgenciesLost { agencies }, text, effects);
+            Stage::Running(_) => {
+                self.on_round_tick(now, effects);
+                self.store_long_attempt_as_unpaid(now, effects);
             }
             Stage::Waiting { not_before, .. } if has_passed(*not_before) => {
                 self.begin_attempt(now, effects);
@@ -426,7 +420,9 @@ impl Coordinator {
         }
         let complete = end == EndReason::Completed;
         self.stage = Stage::Ended { end: end.clone(), reason: reason.clone() };
+        self.hold.since = None;
         let mut update = DurableUpdate::default();
+        self.log_interrupted_attempt(&mut update, now);
         let body = serde_json::json!({"complete": complete, "reason": reason,
             "rounds": self.state.completed, "attempts": self.total_attempts});
         self.append_entry(&mut update, now, KIND_END, body);
@@ -472,7 +468,7 @@ impl Coordinator {
         let members = || (0_u16..).zip(&self.members);
         let excluded = members().filter_map(|(i, m)| Some((i, m.excluded.clone()?)));
         let with_strikes = members().filter(|(_, m)| m.strikes > 0);
-        let snapshot = Snapshot {
+        let mut snapshot = Snapshot {
             epoch: self.epoch,
             transcript: self.epoch_facts.as_ref().map(|facts| facts.transcript.to_string()),
             coin: self.epoch_facts.as_ref().map(|facts| facts.coin.to_string()),
@@ -485,7 +481,11 @@ impl Coordinator {
             checkpoint: self.checkpoint.clone(),
             excluded: excluded.collect(),
             evictions: with_strikes.map(|(i, m)| (i, m.strikes)).collect(),
+            uncounted_attempts: self.retries.uncounted,
+            unpaid_attempt: self.retries.interrupted.clone(),
+            held_since: self.hold.since,
         };
+        self.describe_unpaid_attempt(&mut snapshot);
         update.snapshot = serde_json::to_vec(&snapshot).ok();
         update.progress = Some(self.progress());
     }

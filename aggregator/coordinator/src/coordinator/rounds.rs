@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tributary_job::{AttemptKind, AttemptPlan, StepError, Summands};
 use tributary_secagg::{
-    Abort, Digest, Fault, Limits, NodeIndex, NodeMessage, NodeSet, PackedSum, Party, ResultQc,
-    RoundView, ServerOutput, ServerPhase, ServerRound,
+    Digest, Fault, Limits, NodeIndex, NodeMessage, NodeSet, PackedSum, Party, ResultQc, RoundView,
+    ServerOutput, ServerPhase, ServerRound,
 };
 use tributary_wire::reasons::EndReason;
 
-use super::{Attempt, Coordinator, Stage, UploadTurns};
+use super::{Attempt, Coordinator, Retries, Stage, UploadTurns};
 use crate::attempts::NextAttempt;
 use crate::event::{CertifiedOutcome, DurableUpdate, Effect, Now};
-use crate::record::{AbortEntry, KIND_ABORT, KIND_ROUND, RoundEntry};
+use crate::record::{KIND_ROUND, RoundEntry};
 
 impl Coordinator {
     /// Starts the next attempt with all eligible nodes, or waits if they are too few.
@@ -33,9 +33,8 @@ impl Coordinator {
             self.stage = Stage::Waiting { deadline: u64::MAX, not_before: u64::MAX };
             return;
         }
-        if self.next_attempt >= self.job.plan().max_attempts {
-            let text = format!("round {round} failed {} times", self.next_attempt);
-            return self.end(now, EndReason::Other, self.with_last_failure(&text), effects);
+        if self.has_spent_attempts() {
+            return self.end(now, EndReason::Other, self.describe_failures(), effects);
         }
         let plan = self.job.plan();
         let max_total_attempts = plan.rounds + self.job.spare_attempts();
@@ -59,11 +58,20 @@ impl Coordinator {
         if cohort.len() < usize::from(self.job.plan().thresholds.u_min) {
             return self.wait_for_agencies(now, effects);
         }
-        if self.on_hold {
+        if self.lacks_turn || self.hold.is_requested {
             self.stage = Stage::Waiting { deadline: u64::MAX, not_before: u64::MAX };
             return;
         }
         let Some(facts) = self.epoch_facts.clone() else { return };
+        if self.retries.interrupted.is_some() {
+            let mut update = DurableUpdate::default();
+            self.log_interrupted_attempt(&mut update, now);
+            effects.push(self.persist(update));
+        }
+        // The hold of a round that keeps failing lasts until the round succeeds, so that it is announced only once.
+        if !self.keeps_failing() {
+            self.hold.since = None;
+        }
         let attempt = self.next_attempt;
         // The number of possibly charged attempts beyond one per certified round.
         let repeated = self.total_attempts.saturating_sub(round);
@@ -102,6 +110,7 @@ impl Coordinator {
             Err(fault) => return self.end(now, EndReason::Other, fault.to_string(), effects),
         };
         self.next_attempt += 1;
+        self.retries.uncounted += u16::from(self.is_free(kind));
         if self.job.plan().resends_vectors() {
             self.total_attempts = round + 1;
         } else {
@@ -122,6 +131,9 @@ impl Coordinator {
             deadline: now.millis + self.timeouts.train,
             bytes_up: 0,
             upload_granted: false,
+            is_stored_as_unpaid: false,
+            first_report: None,
+            has_lasting_failure: false,
             dropped: NodeSet::new(roster_size),
             left_after_grant: NodeSet::new(roster_size),
             late: NodeSet::new(roster_size),
@@ -132,14 +144,6 @@ impl Coordinator {
         self.persist_with_round(effects);
         self.bring_up_to_date(&cohort, effects);
         self.apply_round_outputs(now, outputs, effects);
-    }
-
-    /// Formats a reason for ending the job, followed by the cause of the last failed attempt in this process, if any.
-    fn with_last_failure(&self, reason: &dyn std::fmt::Display) -> String {
-        match &self.last_failure {
-            Some(last) => format!("{reason}, last failure: {last}"),
-            None => reason.to_string(),
-        }
     }
 
     /// Persists the attempt counters. If the previous round was just certified, they are written in the database
@@ -234,6 +238,7 @@ impl Coordinator {
         effects: &mut Vec<Effect>,
     ) {
         self.renew_deadline(now);
+        self.store_upload_grant(effects);
         let certified = outputs.iter().any(|o| matches!(o, ServerOutput::Certified(_)));
         // Persist the certified state before any node receives the certificate, and send the end of an attempt before
         // the start of the next.
@@ -341,7 +346,7 @@ impl Coordinator {
         }
         self.state = next;
         self.certificate = Some(round_certificate);
-        self.next_attempt = 0;
+        (self.next_attempt, self.retries, self.hold.since) = (0, Retries::default(), None);
         self.survivors_last = entry.survivors.clone();
         for node in survivors.iter().filter(|n| !attempt.dropped.contains(*n)) {
             if let Some(member) = self.members.get_mut(usize::from(node.0)) {
@@ -367,48 +372,7 @@ impl Coordinator {
         effects.push(self.persist(update));
     }
 
-    fn on_aborted(&mut self, now: Now, abort: &Abort, effects: &mut Vec<Effect>) {
-        let Some(attempt) = self.take_attempt(now) else { return };
-        // No node charges privacy budget before uploads are permitted, so an attempt that is aborted before then does
-        // not count towards the plan's limit on total attempts.
-        let is_empty = attempt.kind == AttemptKind::Empty;
-        let may_be_resent = self.job.plan().resends_vectors() && attempt.attempt > 0;
-        if !attempt.upload_granted && !is_empty && !may_be_resent {
-            self.total_attempts = self.total_attempts.saturating_sub(1);
-        }
-        self.attempt_policy.record_abort(attempt.kind, attempt.upload_granted);
-        self.suspend(&attempt.late.union(&attempt.left_after_grant));
-        let entry = AbortEntry {
-            round: self.state.completed,
-            attempt: attempt.attempt,
-            cohort: self.names(&attempt.cohort),
-            late: self.names(&attempt.late),
-            gone: self.names(&attempt.left_after_grant),
-            reason: abort.to_string(),
-            unpaid: (is_empty || !attempt.upload_granted)
-                && self.job.plan().main().version.adapts_attempts(),
-        };
-        self.last_failure = Some(entry.reason.clone());
-        effects.push(Effect::Note(format!(
-            "round {}, attempt {}: {}",
-            entry.round, entry.attempt, entry.reason
-        )));
-        let mut update = DurableUpdate::default();
-        self.append_entry(
-            &mut update,
-            now,
-            KIND_ABORT,
-            serde_json::to_value(&entry).unwrap_or_default(),
-        );
-        // Back off, because the outage that broke this attempt may break the next. The pause starts at a tenth of the
-        // step timeout and doubles with each attempt, up to 16 times its initial length.
-        let pause = (self.timeouts.step / 10) << attempt.attempt.min(4);
-        let (deadline, not_before) = (now.millis + self.timeouts.rejoin, now.millis + pause);
-        self.stage = Stage::Waiting { deadline, not_before };
-        effects.push(self.persist(update));
-    }
-
-    fn take_attempt(&mut self, now: Now) -> Option<Attempt> {
+    pub(super) fn take_attempt(&mut self, now: Now) -> Option<Attempt> {
         let waiting = Stage::Waiting { deadline: u64::MAX, not_before: 0 };
         match std::mem::replace(&mut self.stage, waiting) {
             Stage::Running(attempt) => {
@@ -469,35 +433,5 @@ impl Coordinator {
         }
         self.end(now, EndReason::Other, text, effects);
         true
-    }
-
-    fn wait_for_agencies(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if self.end_if_too_few(now, effects) {
-            return;
-        }
-        let u_min = self.job.plan().thresholds.u_min;
-        // If an agency has deferred the job, wait at least `timeouts.gather`, the time allowed for accepting an offer.
-        let has_deferrals = self.members.iter().any(|m| m.deferral.is_some());
-        let timeout =
-            self.timeouts.rejoin.max(if has_deferrals { self.timeouts.gather } else { 0 });
-        let rejoin_deadline = now.millis + self.timeouts.rejoin;
-        let deadline = match self.stage {
-            // `u64::MAX` means that the job had no deadline, for example while it was on hold, so set a deadline now.
-            Stage::Waiting { deadline: u64::MAX, .. } => now.millis + timeout,
-            Stage::Waiting { deadline, .. } if !has_deferrals || deadline > rejoin_deadline => {
-                deadline
-            }
-            _ => now.millis + timeout,
-        };
-        self.stage = Stage::Waiting { deadline, not_before: now.millis + self.timeouts.step };
-        // `absent` includes agencies that are connected but defer the job.
-        let absent = self.members_where(|m| !m.accepted && m.excluded.is_none()).join(", ");
-        let waiting_suffix =
-            if absent.is_empty() { absent } else { format!("; waiting for {absent}") };
-        effects.push(Effect::Note(format!(
-            "round {}: needs {u_min} agencies{waiting_suffix}",
-            self.state.completed
-        )));
-        effects.push(self.persist(DurableUpdate::default()));
     }
 }

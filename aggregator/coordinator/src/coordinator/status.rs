@@ -7,7 +7,7 @@ use tributary_wire::reasons::{EndReason, PauseReason};
 
 use super::members::Member;
 use super::{Coordinator, Stage};
-use crate::precedence::{Claim, FIRST_RANK};
+use crate::precedence::{Claim, FIRST_RANK, held_rank};
 use crate::progress::{JobPhase, Progress};
 
 impl Coordinator {
@@ -21,6 +21,9 @@ impl Coordinator {
                 | PauseReason::AgenciesBusy { agencies }
                 | PauseReason::TooFewAgencies { agencies },
             ) => Some(agencies.clone()),
+            Some(PauseReason::NextAttempt) if self.is_backing_off() => {
+                Some(self.retries.dropouts.clone())
+            }
             _ => None,
         };
         let ended_by_agencies = matches!(
@@ -52,6 +55,7 @@ impl Coordinator {
             phase,
             step,
             pause,
+            held_since: self.hold.since,
             round: self.state.completed,
             rounds: self.job.plan().rounds,
             attempt,
@@ -67,11 +71,10 @@ impl Coordinator {
     /// Returns why the job is paused, or `None` during a key agreement or round, and after the end.
     pub fn pause(&self) -> Option<PauseReason> {
         let has_yet_to_accept = |m: &Member| !m.accepted && m.excluded.is_none();
-        let has_enough_agencies =
-            || self.cohort().len() >= usize::from(self.job.plan().thresholds.u_min);
         Some(match &self.stage {
             Stage::Keying { .. } | Stage::Running(_) | Stage::Ended { .. } => return None,
             _ if self.halted.is_some() => PauseReason::Halted,
+            _ if self.hold.is_requested => PauseReason::Held,
             Stage::Offering { .. } if self.all_accepted() => PauseReason::Turn,
             Stage::Offering { .. } => {
                 let agencies = self.members_where(has_yet_to_accept);
@@ -82,8 +85,13 @@ impl Coordinator {
                 }
             }
             Stage::Waiting { .. } if self.draining => PauseReason::Handover,
-            Stage::Waiting { .. } if has_enough_agencies() && self.on_hold => PauseReason::Turn,
-            Stage::Waiting { .. } if has_enough_agencies() => PauseReason::NextAttempt,
+            Stage::Waiting { .. } if self.has_enough_agencies() => {
+                if self.lacks_turn && !self.is_backing_off() {
+                    PauseReason::Turn
+                } else {
+                    PauseReason::NextAttempt
+                }
+            }
             Stage::Waiting { .. } => {
                 let agencies = self.members_where(has_yet_to_accept);
                 // After a restart of the aggregator or a node, connected agencies need a moment to accept the job
@@ -101,10 +109,11 @@ impl Coordinator {
     }
 
     /// Returns the rank that the aggregator sends to the nodes when it offers them this job; a lower rank has priority.
-    /// A job whose key agreement was interrupted gets `FIRST_RANK`, the highest priority. Returns `None` if the job is
-    /// a query or is past the offer stage.
+    /// A job whose key agreement was interrupted gets `FIRST_RANK`, the highest priority, and a held job the lowest.
+    /// Returns `None` if the job is a query or is past the offer stage.
     pub fn offer_rank(&self, queue_rank: u64) -> Option<u64> {
         let is_ranked = self.is_offered() && !self.job.spec().is_query();
+        let queue_rank = if self.has_hold() { held_rank(queue_rank) } else { queue_rank };
         is_ranked.then_some(if self.epoch > 0 { FIRST_RANK } else { queue_rank })
     }
 
@@ -131,6 +140,10 @@ impl Coordinator {
             }
             PauseReason::TooFewAgencies { .. } => {
                 self.with_deferrals("too few agencies are available")
+            }
+            PauseReason::Held => "on hold until `tributary job resume`".to_owned(),
+            PauseReason::NextAttempt if self.is_backing_off() => {
+                format!("{}; it is tried again automatically", self.describe_failures())
             }
             PauseReason::NextAttempt => "the next attempt is about to begin".to_owned(),
             PauseReason::Handover => {

@@ -376,9 +376,15 @@ impl Federation {
         self.run(100_000);
     }
 
-    /// Undoes `Coordinator::hold`, so that the job may start attempts and key agreements again.
-    pub fn release_hold(&mut self) {
-        let effects = self.coordinator.release_hold(self.now);
+    /// Undoes `Coordinator::yield_turn`, so that the job may start attempts and key agreements again.
+    pub fn take_turn(&mut self) {
+        let effects = self.coordinator.take_turn(self.now);
+        self.carry_out(effects);
+    }
+
+    /// Holds or resumes the job as a user does.
+    pub fn request_hold(&mut self, is_held: bool) {
+        let effects = self.coordinator.request_hold(self.now, is_held);
         self.carry_out(effects);
     }
 
@@ -532,7 +538,10 @@ impl Node {
                     previous: self.certificate.as_ref().map_or(Digest::ZERO, ResultQc::digest),
                 };
                 let opened = NodeRound::open(
-                    &self.config(job).with_min_survivors(operation.min_survivors()),
+                    &self
+                        .config(job)
+                        .with_min_survivors(operation.min_survivors())
+                        .with_extra_attempts(plan.allows_extra_attempts(job.spec())),
                     &mut keys,
                     plan.max_attempts,
                     start,

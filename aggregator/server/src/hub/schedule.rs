@@ -38,10 +38,10 @@ impl Hub {
         for (id, step) in self.turns.decide(now, self.timeouts, &scheduled_jobs) {
             match (self.jobs.iter_mut().find(|job| job.id == id), step) {
                 (Some(job), Step::Proceed) => job.send(Command::Proceed),
-                (Some(job), Step::Hold) => job.send(Command::Hold),
+                (Some(job), Step::Yield) => job.send(Command::Yield),
                 (None, Step::Proceed) => self.start_waiting_job(id),
                 (None, Step::Blocked(reason)) => self.set_capacity_wait(&id, &reason),
-                (Some(_), Step::Blocked(_)) | (None, Step::Hold) => {}
+                (Some(_), Step::Blocked(_)) | (None, Step::Yield) => {}
             }
         }
     }
@@ -64,11 +64,14 @@ impl Hub {
         self.query_order.sort(&mut queue, |job| is_query(&job.id));
         let mut capacity_tracker = CapacityTracker::new(self.limits);
         for job in &self.jobs {
-            capacity_tracker.reserve(resource_demand(
-                &job.id,
-                &job.spec,
-                job.view().memory.or(job.memory_estimate),
-            ));
+            let view = job.view();
+            let demand = resource_demand(&job.id, &job.spec, view.memory.or(job.memory_estimate));
+            // A held job needs nothing of this machine. Nodes give its slots to other jobs, unless it has begun.
+            if !view.is_held {
+                capacity_tracker.reserve(demand);
+            } else if !view.is_offered {
+                capacity_tracker.reserve_at_agencies(demand);
+            }
         }
         let training_slots = |agency: &str| {
             self.sessions

@@ -80,9 +80,11 @@ pub(crate) enum Command {
         is_behind: bool,
     },
     /// Ends the job's turn after the running attempt.
-    Hold,
+    Yield,
     /// Gives the job the turn.
     Proceed,
+    /// Applies a user's request to hold the job (`true`) or to resume it.
+    SetHeld(bool),
     /// Prevents further attempts from starting in this process, which is shutting down.
     Drain,
     /// Hands the job over to another process as soon as no work would be lost, or immediately (`at_once`) if that
@@ -97,7 +99,7 @@ pub(crate) enum Command {
 impl Command {
     /// Returns whether the hub must see this command's outcome before it schedules the job again.
     pub(crate) fn affects_turn(&self) -> bool {
-        matches!(self, Self::Hold | Self::Proceed | Self::Drain)
+        matches!(self, Self::Yield | Self::Proceed | Self::SetHeld(_) | Self::Drain)
     }
 }
 
@@ -114,6 +116,8 @@ pub(crate) struct View {
     /// Whether the job is still waiting for its agencies to accept it, before key agreement.
     pub(crate) is_offered: bool,
     pub(crate) in_attempt: bool,
+    /// Whether the job is held, by a user or because a time limit has passed.
+    pub(crate) is_held: bool,
     /// Duration of the job's latest attempt, in milliseconds.
     pub(crate) last_attempt_millis: u64,
     /// The job's reservations of privacy budget and memory at its agencies; `None` for a query and during startup.
@@ -129,6 +133,7 @@ impl View {
         readiness: TurnReadiness::AwaitingReplies,
         is_offered: true,
         in_attempt: false,
+        is_held: false,
         last_attempt_millis: 0,
         claim: None,
     };

@@ -49,6 +49,8 @@ struct Runner {
     /// The progress that was last written for `tributary aggregator status`, and when.
     stored_progress: String,
     progress_stored_at: Instant,
+    /// The rank that the job's offers carry.
+    offered_rank: Option<u64>,
     is_over: bool,
     /// Whether the task exits as soon as no attempt is running, to hand the job over to another process.
     is_leaving: bool,
@@ -84,6 +86,7 @@ pub(crate) async fn run(
         job.clock.wake();
         (handled, affects_turn) = (handled + 1, command.affects_turn());
         job.handle_command(command).await?;
+        job.announce_rank().await?;
     }
     Ok(Exit::Ended(job.links.values().map(|link| link.session).collect()))
 }
@@ -92,6 +95,7 @@ impl Runner {
     fn new(id: String, context: Context, (coordinator, bridge): (Coordinator, Bridge)) -> Self {
         let (stage, now) = (coordinator.stage(), Instant::now());
         Self {
+            offered_rank: coordinator.offer_rank(context.rank),
             id,
             context,
             coordinator,
@@ -146,13 +150,18 @@ impl Runner {
                 Ok(())
             }
             Command::RetryBusy { .. } => Ok(()),
-            Command::Hold => {
-                self.coordinator.hold();
+            Command::Yield => {
+                self.coordinator.yield_turn();
                 Ok(())
             }
             Command::Proceed => {
                 let now = self.clock.now();
-                let effects = blocking(|| self.coordinator.release_hold(now));
+                let effects = blocking(|| self.coordinator.take_turn(now));
+                self.apply_effects(effects).await
+            }
+            Command::SetHeld(is_held) => {
+                let now = self.clock.now();
+                let effects = blocking(|| self.coordinator.request_hold(now, is_held));
                 self.apply_effects(effects).await
             }
             Command::Drain => {
@@ -170,6 +179,18 @@ impl Runner {
                 Ok(())
             }
         }
+    }
+
+    /// Repeats the job's offers when a hold begins or ends before the first key agreement, because a held job has the
+    /// lowest rank. Nodes then give its slot and reservation to any job that needs them.
+    async fn announce_rank(&mut self) -> anyhow::Result<()> {
+        let rank = self.coordinator.offer_rank(self.context.rank);
+        if std::mem::replace(&mut self.offered_rank, rank) == rank || self.coordinator.epoch() > 0 {
+            return Ok(());
+        }
+        self.bridge.set_rank(rank);
+        let offers = self.coordinator.repeat_offers();
+        self.apply_effects(offers).await
     }
 
     /// Reports an agency to the coordinator as connected, if it has a session.
@@ -241,12 +262,13 @@ impl Runner {
             readiness: job.readiness(),
             is_offered: job.is_offered(),
             in_attempt: job.in_attempt(),
+            is_held: job.is_held(),
             last_attempt_millis: job.last_attempt_millis(),
             claim: claim.or(previous_view.claim),
             ..previous_view
         };
-        let has_changed = (new_view.readiness, new_view.in_attempt)
-            != (previous_view.readiness, previous_view.in_attempt);
+        let has_changed = (new_view.readiness, new_view.in_attempt, new_view.is_held)
+            != (previous_view.readiness, previous_view.in_attempt, previous_view.is_held);
         view.send_replace(new_view);
         if affects_turn || has_changed {
             self.context.report(Report::Changed);

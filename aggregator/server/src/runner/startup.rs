@@ -148,7 +148,7 @@ impl Runner {
 
     /// Resumes a restored job, which then waits for its turn.
     async fn resume_after_restart(&mut self) -> anyhow::Result<()> {
-        self.coordinator.hold();
+        self.coordinator.yield_turn();
         let (job, state) = (self.coordinator.job(), self.coordinator.state());
         // The last sum of a query is certified, and only the job's end was not stored.
         if self.is_query() && job.plan().next(state.outline()).is_none() {

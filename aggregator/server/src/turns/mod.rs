@@ -42,7 +42,7 @@ pub(crate) enum Step {
     /// The job gets the turn.
     Proceed,
     /// The job's turn ends after the running attempt.
-    Hold,
+    Yield,
     /// The job is ready, but waits for this reason.
     Blocked(String),
 }
@@ -140,7 +140,7 @@ impl Turns {
                     && should_yield(job_states[other].0, scheduled, held_for, timeouts)
                 {
                     job_states[other].1.turn = Turn::Ending;
-                    steps.push((job_states[other].0.id.to_owned(), Step::Hold));
+                    steps.push((job_states[other].0.id.to_owned(), Step::Yield));
                 }
             }
             if let Some(other) = blockers.first() {

@@ -65,7 +65,7 @@ fn simulate(mut jobs: Vec<FakeJob>, time: u64) -> Vec<Vec<u64>> {
                 let job = jobs.iter_mut().find(|job| job.id == id).unwrap();
                 match step {
                     Step::Proceed => job.has_turn = true,
-                    Step::Hold => job.has_turn = false,
+                    Step::Yield => job.has_turn = false,
                     Step::Blocked(_) => {}
                 }
                 job.proceed(now);
@@ -139,7 +139,7 @@ fn stalled_job_yields_its_turn() {
         let is_held_at = |now: &u64| {
             let steps =
                 turns.decide(*now, TIMEOUTS, &[first_entry, second.scheduler_entry().unwrap()]);
-            steps.contains(&(name.to_owned(), Step::Hold))
+            steps.contains(&(name.to_owned(), Step::Yield))
         };
         assert_eq!(
             (0..9000).find(is_held_at),

@@ -56,11 +56,11 @@ impl Store {
         )
     }
 
-    /// Puts a waiting job on hold, or releases the hold. Returns false if no waiting job has this identifier.
+    /// Puts an unfinished job on hold, or releases the hold. Returns false if no such job has this identifier.
     pub async fn hold(&self, job: &str, held: bool) -> Result<bool, StoreError> {
         let result = query(
             "INSERT INTO arrangement (job, held)
-             SELECT id, $1 FROM job WHERE id = $2 AND state = 'waiting'
+             SELECT id, $1 FROM job WHERE id = $2 AND state IN ('waiting', 'training')
              ON CONFLICT (job) DO UPDATE SET held = excluded.held",
         )
         .bind(held)
@@ -113,7 +113,7 @@ mod tests {
     use crate::{Commit, Store};
 
     #[tokio::test]
-    async fn queue_order_persists_and_only_waiting_jobs_can_be_held() {
+    async fn queue_order_persists_and_only_unfinished_jobs_can_be_held() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.db");
         let store = Store::open(&path).await.unwrap();

@@ -115,6 +115,23 @@ impl Store {
         tx.commit().await
     }
 
+    /// Stores a notification about an unfinished job, unless one with its identifier exists or the job's submitter has been
+    /// revoked meanwhile.
+    pub async fn notify_once(
+        &self,
+        submitter: &str,
+        notification: &Notification,
+    ) -> Result<(), StoreError> {
+        let mut tx = self.pool.begin().await?;
+        let is_submitter =
+            query("UPDATE job SET submitter = submitter WHERE id = $1 AND submitter = $2");
+        let is_submitter = is_submitter.bind(&notification.subject).bind(submitter);
+        if is_submitter.execute(&mut tx).await?.rows_affected() > 0 {
+            insert(&mut tx, notification).await?;
+        }
+        tx.commit().await
+    }
+
     /// Returns a user's notifications, newest first.
     pub async fn notifications(&self, member: &str) -> Result<Vec<Notification>, StoreError> {
         let select =

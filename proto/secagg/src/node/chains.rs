@@ -157,17 +157,15 @@ impl NodeEpoch {
 
     /// Calls `derive` with each peer's chain key at the step of (round, attempt), then advances the chains past that
     /// step so that it cannot be reused. On error the epoch is unchanged.
+    ///
+    /// An extra attempt, whose number is not below `max_attempts`, has no step. The chains advance to the first step of
+    /// the next round, which stays unused, and the attempt's key is derived from it.
     pub(super) fn spend<T>(
         &mut self,
         (round, attempt): (u32, u16),
         max_attempts: u16,
         mut derive: impl FnMut(NodeIndex, &ChainKey) -> Result<T, Fault>,
     ) -> Result<BTreeMap<NodeIndex, T>, Fault> {
-        if attempt >= max_attempts {
-            return Err(Fault::aggregator(format!(
-                "opened attempt {attempt} of round {round}; the job's attempt limit is {max_attempts}"
-            )));
-        }
         if self.max_attempts.is_some_and(|known| known != max_attempts) {
             return Err(Fault::misuse("the number of attempts per round changed within an epoch"));
         }
@@ -179,7 +177,9 @@ impl NodeEpoch {
                  {last_round} attempt {last_attempt}"
             )));
         }
-        let step = u64::from(round) * u64::from(max_attempts) + u64::from(attempt);
+        let is_extra = attempt >= max_attempts;
+        let step =
+            u64::from(round) * u64::from(max_attempts) + u64::from(attempt.min(max_attempts));
         let ahead = step.checked_sub(self.step).ok_or_else(|| {
             Fault::aggregator(format!(
                 "opened round {round} attempt {attempt}, whose key chain step was already used"
@@ -198,11 +198,16 @@ impl NodeEpoch {
                 advanced_key = Some(advanced_key.as_ref().unwrap_or(chain).ratchet()?);
             }
             let current = advanced_key.as_ref().unwrap_or(chain);
-            derived.insert(*peer, derive(*peer, current)?);
-            next.insert(*peer, current.ratchet()?);
+            if is_extra {
+                derived.insert(*peer, derive(*peer, &current.extra_attempt(round, attempt)?)?);
+                next.insert(*peer, ChainKey::copied(current.expose()));
+            } else {
+                derived.insert(*peer, derive(*peer, current)?);
+                next.insert(*peer, current.ratchet()?);
+            }
         }
         self.chains = next;
-        self.step = step + 1;
+        self.step = step + u64::from(!is_extra);
         self.last_spent = Some((round, attempt));
         self.max_attempts = Some(max_attempts);
         Ok(derived)
@@ -302,6 +307,23 @@ mod tests {
     }
 
     #[test]
+    fn extra_attempts_have_keys_of_their_own_and_leave_the_next_round_unchanged() {
+        let (mut present, mut late, mut absent) = (epoch(), epoch(), epoch());
+        let mut seen = BTreeSet::new();
+        for at in [(0, 2), (0, 3), (0, 4), (0, u16::MAX), (1, 0), (1, 3), (2, 0)] {
+            let keys = spend(&mut present, at).unwrap();
+            assert!(keys.iter().all(|key| seen.insert(*key)), "a key was derived twice");
+            assert!(spend(&mut present, at).is_err(), "{at:?} was opened twice");
+            if at.1 >= 4 {
+                assert_eq!(spend(&mut late, at).unwrap(), keys);
+            }
+            if at.1 == 0 {
+                assert_eq!(spend(&mut absent, at).unwrap(), keys);
+            }
+        }
+    }
+
+    #[test]
     fn used_chain_keys_are_erased() {
         let mut epoch = epoch();
         let first = *epoch.chains[&NodeIndex(1)].expose();
@@ -317,9 +339,8 @@ mod tests {
         let mut epoch = epoch();
         spend(&mut epoch, (1, 1)).unwrap();
         let before = epoch.to_secret_bytes();
-        // Each pair is (round, attempt). The first three are not after the last used step, and the fourth exceeds the
-        // three attempts per round.
-        for at in [(1, 1), (1, 0), (0, 2), (2, 3)] {
+        // Each pair is (round, attempt). None is after the last used step.
+        for at in [(1, 1), (1, 0), (0, 2), (0, 3)] {
             assert!(matches!(spend(&mut epoch, at), Err(Fault::PeerMisbehaved { .. })), "{at:?}");
         }
         // Round 60,000 starts at step 180,000, which is more than `MAX_STEPS_AHEAD` steps ahead.

@@ -68,6 +68,12 @@ impl NodeRound {
         };
         attempt.check_start(&start, view, epoch)?;
         let members = attempt.cohort.clone();
+        if view.attempt >= max_attempts && !config.allows_extra_attempts {
+            return Err(Fault::aggregator(format!(
+                "opened attempt {} of round {}; the job's attempt limit is {max_attempts}",
+                view.attempt, view.round
+            )));
+        }
         let keys = epoch.spend((view.round, view.attempt), max_attempts, |peer, chain| {
             if !members.contains(peer) {
                 return Ok(None);

@@ -16,6 +16,7 @@ pub struct NodeConfig {
     pub(crate) identity: Arc<Identity>,
     pub(crate) threads: NonZeroUsize,
     pub(crate) min_survivors: u16,
+    pub(crate) allows_extra_attempts: bool,
 }
 
 impl NodeConfig {
@@ -30,7 +31,8 @@ impl NodeConfig {
             )));
         }
         let min_survivors = roster.thresholds.u_min;
-        Ok(Self { roster, me, identity, threads: NonZeroUsize::MIN, min_survivors })
+        let threads = NonZeroUsize::MIN;
+        Ok(Self { roster, me, identity, threads, min_survivors, allows_extra_attempts: false })
     }
 
     /// The configuration for an attempt in which this node accepts only survivor sets of at least
@@ -39,6 +41,13 @@ impl NodeConfig {
     #[must_use]
     pub fn with_min_survivors(self, survivors: u16) -> Self {
         Self { min_survivors: survivors.max(self.roster.thresholds.u_min), ..self }
+    }
+
+    /// Sets whether this node joins attempts whose number is not below the job's `max_attempts`. A caller that allows
+    /// them must itself limit the attempts in which the node uploads a vector.
+    #[must_use]
+    pub fn with_extra_attempts(self, allows_extra_attempts: bool) -> Self {
+        Self { allows_extra_attempts, ..self }
     }
 
     /// Sets the number of threads for masking and hashing.

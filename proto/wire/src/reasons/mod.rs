@@ -63,6 +63,8 @@ pub enum PauseReason {
         /// Those of the job's agencies that currently cannot take part.
         agencies: Vec<String>,
     },
+    /// A user has put the job on hold.
+    Held,
     /// Enough agencies take part, and the next attempt begins after a short delay.
     NextAttempt,
     /// The aggregator process that runs the job is stopping, or handing the job over to another process.
@@ -83,6 +85,7 @@ impl PauseReason {
             Self::NotAccepted { .. } => "not-accepted",
             Self::AgenciesBusy { .. } => "agencies-busy",
             Self::TooFewAgencies { .. } => "too-few-agencies",
+            Self::Held => "held",
             Self::NextAttempt => "next-attempt",
             Self::Handover => "handover",
             Self::Halted => "halted",

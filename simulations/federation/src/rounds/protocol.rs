@@ -115,6 +115,7 @@ impl Federation {
             tributary_coordinator::Setup { identity: aggregator, timeouts, scratch };
         let begun = Coordinator::begin(job, None, coordinator_setup, clock.coordinator());
         let (mut coordinator, effects) = begun.map_err(SimulationError::federation)?;
+        coordinator.end_instead_of_holding();
         // The nodes are idle while the coordinator runs, so the coordinator may use all cores.
         coordinator.set_capacity(Capacity { threads: parallel::cores(), ..Capacity::default() });
         Ok(Self {

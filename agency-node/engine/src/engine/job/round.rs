@@ -20,6 +20,9 @@ use crate::contribution::{self, AttemptContext, MaskableVector};
 use crate::engine::input::JobInput;
 use crate::engine::{EngineSetup, Now, Output, Secret, StateChange, constant_time, exact};
 
+/// The maximum number of a round's uploads if they cost no privacy budget. Each of them adds entries to the budget ledger.
+const MAX_FREE_UPLOADS: usize = 64;
+
 /// The running attempt.
 pub(in crate::engine) struct RunningAttempt {
     protocol: NodeRound,
@@ -169,6 +172,7 @@ impl ActiveJob {
             previous: self.certificate.as_ref().map_or(Digest::ZERO, ResultQc::digest),
         };
         let config = self.config(setup)?.with_min_survivors(operation.min_survivors());
+        let config = config.with_extra_attempts(self.plan().allows_extra_attempts(self.job.spec()));
         let max_attempts = self.plan().max_attempts;
         let mut rng = (setup.randomness)().map_err(|e| {
             AttemptFailure(
@@ -209,8 +213,8 @@ impl ActiveJob {
         Ok(())
     }
 
-    /// Returns the plan of the attempt that the aggregator announced. Fails if the attempt needs a charge, but the
-    /// round allows only one charge and has already been charged.
+    /// Returns the plan of the attempt that the aggregator announced. Fails if the round has had all the charges
+    /// that the plan allows.
     fn announced_attempt(
         &self,
         ledger: &BudgetLedger,
@@ -227,6 +231,15 @@ impl ActiveJob {
             let text =
                 "this node has already charged the round; it can only be closed as an empty round";
             return Err(AttemptFailure(ReportCode::AttemptSpent, text.to_owned()));
+        }
+        let is_free = attempt.kind == AttemptKind::Empty || plan.privacy.is_none();
+        let max_uploads = if is_free { MAX_FREE_UPLOADS } else { usize::from(plan.max_attempts) };
+        let has_reached_limit = plan.allows_extra_attempts(self.job.spec())
+            && ledger.round_charge_count(&self.hash_hex(), self.state.completed) >= max_uploads;
+        if has_reached_limit {
+            let text =
+                format!("this node has already uploaded in {max_uploads} attempts of the round");
+            return Err(AttemptFailure(ReportCode::AttemptSpent, text));
         }
         Ok(attempt)
     }

@@ -16,7 +16,13 @@ use crate::fixtures::{Federation, JOB, outgoing_messages};
 
 /// Returns five agencies that have agreed on keys, for a job without a statistics round.
 fn new_federation() -> (Federation, EpochFacts) {
+    federation_with("")
+}
+
+/// Like [`new_federation`], with these settings of secure aggregation.
+fn federation_with(settings: &str) -> (Federation, EpochFacts) {
     let job = JOB.replace("rounds = 3", "rounds = 8");
+    let job = job.replace("[secure_aggregation]\n", &format!("[secure_aggregation]\n{settings}"));
     let job = job.replace("max = 10.0 }", "max = 10.0, scaling = \"unit\" }");
     let mut federation = Federation::new(&job).accepted();
     let epoch_facts = federation.agree_keys(1);
@@ -116,4 +122,18 @@ fn empty_round_sends_zeros_at_no_cost_and_is_not_mistaken_for_a_ledger_rollback(
     federation.engines[4].load_checkpoints(&job, Vec::new());
     let restarted = federation.engines[4].job().unwrap();
     assert_eq!((restarted.state.completed, restarted.checkpoints.blocking_conflict()), (1, None));
+}
+
+#[test]
+fn extra_attempts_replace_unpaid_ones_but_add_no_charge_beyond_max_attempts() {
+    let (mut federation, epoch_facts) = federation_with("reserve_spare_attempts = true\n");
+    let limit = federation.job.plan().max_attempts;
+    for attempt in 0..limit {
+        assert!(
+            run_attempt(&mut federation, &epoch_facts, (40 + attempt, Tolerant), None).1.is_some()
+        );
+    }
+    assert!(run_attempt(&mut federation, &epoch_facts, (u16::MAX, Tolerant), None).1.is_none());
+    assert_eq!(federation.reports, [0, 1, 2, 3, 4].map(|i| (i, ReportCode::AttemptSpent)));
+    assert_eq!(charge_counts(&federation), [usize::from(limit); 5]);
 }

@@ -66,6 +66,9 @@ fn in_queue(job: &JobStatus) -> String {
 }
 
 fn while_running(job: &JobStatus) -> Vec<String> {
+    if job.held {
+        return vec![held()];
+    }
     let mut reasons = deferrals(job);
     // Drops the agencies that have deferred the job, because `reasons` already names them.
     let unexplained = |agencies: &[String]| -> Vec<String> {
@@ -73,7 +76,8 @@ fn while_running(job: &JobStatus) -> Vec<String> {
         agencies.iter().filter(|name| !has_deferred(name)).cloned().collect()
     };
     match &job.pause_reason {
-        None => {}
+        // `Held` is out of date, because the job has just been resumed.
+        None | Some(PauseReason::Held) => {}
         Some(PauseReason::NotAccepted { agencies } | PauseReason::AgenciesBusy { agencies })
             if unexplained(agencies).is_empty() => {}
         Some(PauseReason::NotAccepted { agencies }) => {
@@ -96,6 +100,9 @@ fn while_running(job: &JobStatus) -> Vec<String> {
         )),
         Some(PauseReason::Turn) => reasons
             .push("The job takes turns with another job at the same agencies, and continues automatically.".to_owned()),
+        Some(PauseReason::NextAttempt) if job.is_held() => {
+            reasons.push(format!("The job waits for {}: {}.", names(&job.waiting_for), job.step));
+        }
         Some(PauseReason::NextAttempt) => {
             reasons.push("The job waits a moment before the next attempt at this round.".to_owned());
         }
@@ -110,6 +117,7 @@ fn while_running(job: &JobStatus) -> Vec<String> {
         ),
         Some(PauseReason::Damaged) => reasons.push(damaged()),
     }
+    reasons.extend(job.describe_hold().map(|hold| format!("Held {hold}.")));
     reasons
 }
 

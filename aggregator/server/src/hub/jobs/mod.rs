@@ -29,8 +29,10 @@ pub(super) struct RunningJob {
     /// The latest status that the job's task has reported to the hub.
     view: watch::Receiver<View>,
     task: AbortHandle,
+    /// Whether the task has been told that a user holds the job.
+    is_hold_requested: bool,
     /// Number of commands sent, counting startup as one. The next two fields hold the sequence numbers of the latest
-    /// scheduling command (`Hold`, `Proceed` or `Drain`) and the latest tick.
+    /// scheduling command (see [`Command::affects_turn`]) and the latest tick.
     commands_sent: u64,
     last_turn_command: u64,
     last_tick_command: u64,
@@ -64,6 +66,13 @@ impl RunningJob {
         if self.view().commands_handled >= self.last_tick_command {
             self.send(Command::Tick { is_open });
             self.last_tick_command = self.commands_sent;
+        }
+    }
+
+    /// Tells the task when a user has held or resumed the job.
+    pub(super) fn set_held(&mut self, is_held: bool) {
+        if std::mem::replace(&mut self.is_hold_requested, is_held) != is_held {
+            self.send(Command::SetHeld(is_held));
         }
     }
 
@@ -111,17 +120,19 @@ impl Hub {
         ));
         let (agencies, (commands_sent, last_turn_command, last_tick_command)) =
             (spec.agencies.clone(), (1, 1, 0));
-        let job = RunningJob {
+        let mut job = RunningJob {
             id,
             spec,
             memory_estimate,
             commands,
             view,
             task,
+            is_hold_requested: false,
             commands_sent,
             last_turn_command,
             last_tick_command,
         };
+        job.set_held(queued.held);
         self.jobs.push(job);
         for agency in agencies {
             self.attach_session(self.jobs.len() - 1, &agency);

@@ -75,3 +75,45 @@ async fn no_job_ends_if_a_node_releases_its_reservation() {
         assert_eq!(fixture.state(job).await.0, JobState::Training);
     }
 }
+
+#[tokio::test]
+async fn job_that_awaits_a_late_steward_is_held_and_gives_way_to_later_jobs() {
+    let (mut fixture, held, _) = HubFixture::with_training_and_query().await;
+    fixture.hub.limits = Limits::new(std::num::NonZeroUsize::new(1), None);
+    fixture.cancel("short").await;
+    for agency in 0..AGENCIES.len() - 1 {
+        fixture.answer(agency, held, JobDecision::Accepted).await;
+    }
+    fixture.refuse(4, held, RefusalCode::NotApproved).await;
+    fixture.hub.store.submit("second", "toy", JOB, "local", 3, None).await.unwrap();
+    fixture.tick().await;
+    assert_eq!(fixture.state("second").await.0, JobState::Waiting);
+    fixture.take_frames();
+    fixture.hub.jobs[0].send(Command::AdvanceClock(Duration::from_secs(61)));
+    fixture.tick().await;
+    fixture.tick().await;
+    for job in ["long", "second"] {
+        assert_eq!(fixture.state(job).await.0, JobState::Training);
+    }
+    let [(first, Some(held_rank)), (_, Some(later_rank))] = offers(&mut fixture, 0)[..] else {
+        panic!("two offers expected")
+    };
+    assert!(first == held && held_rank > later_rank);
+}
+
+#[tokio::test]
+async fn users_hold_survives_a_restart() {
+    let (mut fixture, job, _) = HubFixture::with_training_and_query().await;
+    fixture.cancel("short").await;
+    assert!(fixture.hub.store.hold("long", true).await.unwrap());
+    fixture.hub = hub(fixture.hub.store.clone(), &fixture.identity);
+    fixture.tick().await;
+    fixture.connect(&[]).await;
+    fixture.take_frames();
+    fixture.all_accept(job).await;
+    fixture.tick().await;
+    assert_eq!(fixture.take_frames(), []);
+    assert!(fixture.hub.store.hold("long", false).await.unwrap());
+    fixture.tick().await;
+    assert_eq!(fixture.take_frames().last(), Some(&ReceivedFrame::KeyAgreement(job)));
+}

@@ -99,6 +99,13 @@ impl Plan {
         is_noisy_analysis && needs_all && self.main.version.resends_analysis_vectors()
     }
 
+    /// Whether `max_attempts` limits only the attempts that cost privacy budget, so that a round may have extra attempts
+    /// to replace the others. Up to manifest version 12, a job log cannot state that an attempt was not charged.
+    #[must_use]
+    pub fn allows_extra_attempts(&self, spec: &JobSpec) -> bool {
+        !spec.is_query() && (self.privacy.is_none() || self.main.version.adapts_attempts())
+    }
+
     /// Whether a round may have an attempt of this kind with a cohort of this size.
     #[must_use]
     pub fn allows(&self, operation: &OperationPlan, kind: AttemptKind, cohort: usize) -> bool {
