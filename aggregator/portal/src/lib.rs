@@ -205,6 +205,8 @@ fn router(portal: Arc<Portal>) -> Router {
             "/jobs/{job}/cancel",
             get(pages::jobs::cancel::page).post(pages::jobs::cancel::cancel),
         )
+        .route("/jobs/{job}/hold", get(pages::jobs::job::page).post(pages::jobs::hold::hold))
+        .route("/jobs/{job}/resume", get(pages::jobs::job::page).post(pages::jobs::hold::resume))
         .route(
             pages::notifications::PATH,
             get(pages::notifications::page).post(pages::notifications::change),

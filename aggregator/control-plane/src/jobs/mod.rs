@@ -8,6 +8,7 @@ pub mod older_software;
 pub mod omitted_settings;
 pub mod queue;
 pub mod reasons;
+pub mod recovery;
 pub mod resource_estimate;
 #[cfg(test)]
 mod rewording_tests;

@@ -16,6 +16,7 @@ use tributary_wire::reasons::{
 
 use crate::jobs::archived::ArchiveSummary;
 use crate::jobs::job_names::hash_of;
+use crate::jobs::recovery::Recovery;
 use crate::jobs::{StoredJob, reasons};
 use crate::text::sanitize_json;
 
@@ -114,6 +115,10 @@ pub struct JobStatus {
     /// The job whose model this job continues.
     #[serde(default)]
     pub from_job: Option<String>,
+    /// The model that a failed training job has kept, and the job that would finish it. Never present when the status is
+    /// part of a job list.
+    #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<Recovery>,
     /// The fairness results; see [`Fairness`]. Present only for a finished job that compares groups, and never when the
     /// status is part of a job list.
     // The value is untyped JSON, so that additions by newer software cannot make the whole status unreadable.
@@ -188,6 +193,7 @@ impl JobStatus {
                 .map(|summary| format_utc(summary.at)),
             lost_objects: Vec::new(),
             from_job: job.from_job.clone(),
+            recovery: None,
             fairness: None,
             row_account: None,
             row_note: None,
@@ -294,13 +300,23 @@ impl JobStatus {
     /// If `json` is not a valid job status.
     pub fn from_remote_json(json: &str) -> Result<Self, serde_json::Error> {
         let mut status: Value = serde_json::from_str(json)?;
-        // The job file keeps its newlines, tabs and zero-width joiners and non-joiners.
-        let file = status.get("specification").and_then(Value::as_str).map(|text| {
-            text.replace(|letter: char| letter.is_control() && !"\n\t".contains(letter), " ")
-        });
+        // A job file keeps its newlines, tabs and zero-width joiners and non-joiners.
+        let [file, remainder_file] =
+            ["/specification", "/recovery/remainder/job_file"].map(|path| {
+                let text = status.pointer(path)?.as_str()?;
+                Some(
+                    text.replace(
+                        |letter: char| letter.is_control() && !"\n\t".contains(letter),
+                        " ",
+                    ),
+                )
+            });
         sanitize_json(&mut status);
         let mut parsed =
             Self { specification: file, ..Self::deserialize(&status)? }.with_reason_of_state();
+        if let Some(remainder) = parsed.recovery.as_mut().and_then(|kept| kept.remainder.as_mut()) {
+            remainder.job_file = remainder_file;
+        }
         // An older aggregator reports deferrals and stalls only in the text of `step`.
         if status.get("deferrals").is_none() {
             parsed.deferrals = released::parse_deferrals(&parsed.step);
@@ -388,6 +404,10 @@ impl JobStatus {
             ("archived", self.archived_at.clone().unwrap_or_default()),
             ("lost objects", self.describe_lost_objects()),
         ];
+        if let Some(recovery) = &self.recovery {
+            facts.push(("model", recovery.describe_model(&self.id)));
+            facts.push(("remainder", recovery.describe_remainder(&self.id)));
+        }
         if self.state == JobState::Training {
             facts.extend([
                 ("step", format!("{}, attempt {}", self.step, self.attempt)),

@@ -8,6 +8,7 @@ use tributary_wire::session::StudyAnswer;
 use super::{has_access, recipient};
 use crate::config::Config;
 use crate::error::OperationError;
+use crate::jobs::recovery::Recovery;
 use crate::jobs::status::JobStatus;
 use crate::studies::{self, ApprovalState};
 use crate::unix_now;
@@ -50,6 +51,8 @@ async fn job_notification(view: &View, id: &str) -> Result<Option<Notification>,
     let noun = if is_query { "query" } else { "job" };
     // Redact the job's end reason, because it may name a job of another project.
     let reason = view.job_visibility().await?.redact(&status.reason);
+    let recovery = Recovery::load(view.store(), &job).await?;
+    let advice = recovery.map(|kept| format!(". {}", kept.describe(id))).unwrap_or_default();
     let (kind, outcome) = match status.state {
         JobState::Done => ("job-done", "is done".to_owned()),
         _ if status.is_cancelled() => ("job-cancelled", format!("was {reason}")),
@@ -59,7 +62,7 @@ async fn job_notification(view: &View, id: &str) -> Result<Option<Notification>,
         kind: kind.to_owned(),
         subject: id.to_owned(),
         project: view.store().project_of(id).await?.unwrap_or_default(),
-        text: format!("Your {noun} {id} {outcome}"),
+        text: format!("Your {noun} {id} {outcome}{advice}"),
         dataset: status.dataset,
         mail_due: !is_query || unix_now() - job.submitted_at > QUICK_QUERY_SECONDS,
         ..Notification::default()

@@ -39,6 +39,7 @@ const SUBMIT: &str = "/tributary.v1.Control/SubmitJob";
 const LIST: &str = "/tributary.v1.Control/ListJobs";
 const STATUS: &str = "/tributary.v1.Control/JobStatus";
 const CANCEL: &str = "/tributary.v1.Control/CancelJob";
+const ARRANGE: &str = "/tributary.v1.Control/ArrangeJob";
 const EVIDENCE: &str = "/tributary.v1.Control/FetchEvidence";
 const MODEL: &str = "/tributary.v1.Control/FetchModel";
 const RELEASE: &str = "/tributary.v1.Control/FetchRelease";
@@ -107,6 +108,8 @@ pub const PAGES: &[Rule] = &[
     ),
     unlisted("/jobs/{job}", Audience::CallersOf(STATUS)),
     unlisted("/jobs/{job}/cancel", Audience::CallersOf(CANCEL)),
+    unlisted("/jobs/{job}/hold", Audience::CallersOf(ARRANGE)),
+    unlisted("/jobs/{job}/resume", Audience::CallersOf(ARRANGE)),
     // The model page shows the model card, whose content is available to any user who may see jobs. Downloading the
     // signed release or the model's files needs a separate permission.
     unlisted("/models/{job}", Audience::CallersOf(STATUS)),

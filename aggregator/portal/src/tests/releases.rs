@@ -89,3 +89,20 @@ async fn submitter_or_operator_can_cancel_a_job_after_confirmation() {
     assert_eq!(state("waits").await, JobState::Failed);
     assert_eq!(status(&site.get(cancel, &joe).await), 409, "an ended job cannot be cancelled");
 }
+
+#[tokio::test]
+async fn submitter_can_hold_and_resume_a_running_job() {
+    let site = Site::start("").await;
+    let (ada, bob) = (site.sign_in("researcher/ada").await, site.sign_in("researcher/bob").await);
+    let is_held = async || site.store.queue().await.unwrap().iter().any(|job| job.held);
+    assert!(!site.get("/jobs/runs", &bob).await.contains("Hold this job"));
+    assert_ne!(status(&site.post("/jobs/runs/hold", &bob, "").await), 303);
+    assert!(!is_held().await);
+    assert!(site.get("/jobs/runs", &ada).await.contains("Hold this job</button>"));
+    assert_eq!(header(&site.post("/jobs/runs/hold", &ada, "").await, "location"), "/jobs/runs");
+    assert!(
+        is_held().await && site.get("/jobs/runs", &ada).await.contains("Resume this job</button>")
+    );
+    assert_eq!(status(&site.post("/jobs/runs/resume", &ada, "").await), 303);
+    assert!(!is_held().await);
+}

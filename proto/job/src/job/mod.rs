@@ -5,6 +5,7 @@
 mod answer;
 mod groups;
 mod metrics;
+mod remainder;
 mod spooled;
 pub(crate) mod start;
 mod states;

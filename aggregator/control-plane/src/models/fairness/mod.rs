@@ -17,6 +17,7 @@ use tributary_store::{CertifiedState, JobState, Store, StoreError};
 use tributary_transport::Member;
 
 use crate::error::OperationError;
+use crate::jobs::recovery::Recovery;
 use crate::jobs::status::JobStatus;
 use crate::jobs::{StoredJob, job_names, older_software, queue};
 use crate::models::{lineage, published_sums};
@@ -109,6 +110,7 @@ pub async fn status(
     let view = &View::for_caller(store, member);
     let job = job_names::resolve_job(view, id).await?;
     let mut status = queue::status_of(view, &job).await?;
+    status.recovery = Recovery::load(store, &job).await?.map(|kept| kept.for_viewer(&job, member));
     if matches!(status.state, JobState::Done | JobState::Failed)
         && let Some(results) = results_visible_to(store, &job, member).await?
     {

@@ -40,6 +40,7 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
     }
     let main = html! {
         p { "The job ends at once and cannot be resumed. The privacy budget that it has already spent is not refunded." }
+        p { "To pause a training job instead, hold it on its page." }
         (forms::post(&format!("/jobs/{id}/cancel"), token, &Markup::default(), "Cancel the job"))
         p { a href={ "/jobs/" (id) } { "Keep the job" } }
     };

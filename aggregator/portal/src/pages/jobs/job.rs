@@ -1,9 +1,10 @@
 //! The `/jobs/JOB` page: a finished job's model, or else its progress, followed by its participants and privacy cost.
 
 use axum::extract::{Path, Query};
-use maud::html;
+use maud::{Markup, html};
 use serde::Deserialize;
 use tributary_control_plane::error::OperationError;
+use tributary_control_plane::jobs::recovery::Recovery;
 use tributary_control_plane::jobs::{job_names, queue};
 use tributary_control_plane::models::fairness;
 use tributary_job::JobSpec;
@@ -11,9 +12,8 @@ use tributary_model_files::card::Fairness;
 use tributary_render::{Section, folded, message, rounds};
 use tributary_store::JobState;
 
-use super::cancel::may_cancel;
 use super::result::{ModelResult, card_warnings};
-use super::{model, progress, waiting};
+use super::{hold, model, progress, waiting};
 use crate::content::job_metrics::JobMetrics;
 use crate::pages::training;
 use crate::request::page_content::{ErrorPage, PageContent};
@@ -54,18 +54,15 @@ pub async fn page(
         let status = queue::status_of(&view, &job).await?;
         let metrics = JobMetrics::load(&store, &job_logs, &job).await;
         let fairness_results = fairness::results_visible_to(&store, &job, member.as_ref()).await?;
-        Ok::<_, OperationError>((job, status, metrics, fairness_results))
+        let recovery = Recovery::load(&store, &job).await?;
+        Ok::<_, OperationError>((job, status, metrics, fairness_results, recovery))
     });
-    let (job, status, metrics, fairness_results) = loaded.await??;
+    let (job, status, metrics, fairness_results, recovery) = loaded.await??;
     let (spec, is_query) = (job.spec(), job.is_known_query());
     let is_unfinished = matches!(status.state, JobState::Waiting | JobState::Training);
     let awaits_evaluation =
         is_unfinished && spec.as_ref().is_ok_and(|spec| spec.evaluation.is_some());
-    let cancel = html! {
-        @if may_cancel(&visitor, &job) {
-            form action={ "/jobs/" (status.id) "/cancel" } { button type="submit" { "Cancel this job" } }
-        }
-    };
+    let controls = hold::controls(&visitor, &job, &status);
     let is_trained = status.state == JobState::Done && !is_query;
     let card = if is_trained { model::exportable_card(&visitor, &status.id).await } else { None };
     let known = metrics.as_ref().ok();
@@ -91,7 +88,8 @@ pub async fn page(
             p { "Training is finished: " a href={ "/models/" (status.id) } { "see the model's card" } "." }
         } @else {
             @if status.state == JobState::Failed { p.problem { "The job has ended: " (message(&status.reason)) } }
-            (waiting::section(&status, &cancel))
+            @if let Some(recovery) = &recovery { (kept_work(&status.id, recovery)) }
+            (waiting::section(&status, &controls))
             (progress)
         }
         @if !status.lost_objects.is_empty() { p.problem { "Stored data of this job are lost: ask an operator." } }
@@ -131,6 +129,20 @@ pub async fn page(
         JobState::Done | JobState::Failed => None,
     };
     Ok(PageContent { reload, ..PageContent::new(status.id.clone(), main) })
+}
+
+/// Offers a failed job's last certified model, and the command that trains the rest.
+fn kept_work(id: &str, recovery: &Recovery) -> Markup {
+    html! {
+        section.attention {
+            h2 { "The work so far is kept" }
+            p {
+                a href={ "/models/" (id) } { "Get the last certified model" }
+                ", after " (recovery.trained_rounds) " of " (recovery.planned_rounds) " training rounds."
+            }
+            p { "To finish it: " (message(&recovery.describe_remainder(id))) "." }
+        }
+    }
 }
 
 fn costs(spec: &JobSpec, metrics: &anyhow::Result<JobMetrics>) -> Section {

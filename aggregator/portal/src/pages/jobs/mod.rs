@@ -1,6 +1,7 @@
 //! The `/jobs` page: all jobs, newest first, with a search form.
 
 pub mod cancel;
+pub mod hold;
 pub mod job;
 pub mod model;
 pub(crate) mod progress;

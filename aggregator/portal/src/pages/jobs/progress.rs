@@ -18,7 +18,7 @@ pub fn tone(job: &JobStatus) -> Tone {
     match job.state {
         JobState::Waiting => Tone::Waiting,
         JobState::Training if job.stalled => Tone::Failure,
-        JobState::Training if !job.deferrals.is_empty() => Tone::Waiting,
+        JobState::Training if job.is_held() || !job.deferrals.is_empty() => Tone::Waiting,
         JobState::Training => Tone::Busy,
         JobState::Done => Tone::Success,
         JobState::Failed if job.is_cancelled() => Tone::Plain,
@@ -62,7 +62,8 @@ pub fn section(job: &JobStatus, metrics: Option<&JobMetrics>, is_query: bool) ->
     let names = if is_query {
         ["In the queue", "Agencies accept", "Secure sum", "Answer"]
     } else {
-        ["In the queue", "Agencies accept", "Secure rounds", "Model"]
+        let model = if job.state == JobState::Failed { "Final model" } else { "Model" };
+        ["In the queue", "Agencies accept", "Secure rounds", model]
     };
     let step = |at: usize| match at {
         _ if at < current_stage => Step::Done,
@@ -75,6 +76,7 @@ pub fn section(job: &JobStatus, metrics: Option<&JobMetrics>, is_query: bool) ->
     // No estimate is possible while the job is stalled, or while an agency is disconnected or defers the job.
     let is_progressing = job.state == JobState::Training
         && !job.stalled
+        && !job.is_held()
         && job.missing.is_empty()
         && job.deferrals.is_empty();
     let round_millis = metrics

@@ -49,7 +49,10 @@ impl Job {
 
     /// Returns the cost of a job that ended after `completed` certified rounds. It includes the next round, which may have
     /// been charged, and all spare attempts of each kind of round that had begun.
-    fn epsilon_after(&self, completed: Option<u32>) -> Result<Option<Epsilon>, PlanError> {
+    pub(in crate::job) fn epsilon_after(
+        &self,
+        completed: Option<u32>,
+    ) -> Result<Option<Epsilon>, PlanError> {
         let plan = self.plan();
         // Early stopping depends on the records, so it cannot lower the bound.
         let may_stop =

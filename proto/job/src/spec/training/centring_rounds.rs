@@ -36,7 +36,7 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
 }
 
 /// Centring rounds do not change the model, so an evaluation among them would count towards an early stop.
-fn max_rounds(spec: &JobSpec) -> u32 {
+pub(crate) fn max_rounds(spec: &JobSpec) -> u32 {
     let stopping = spec.evaluation.filter(|evaluation| evaluation.stopping.is_some());
     let first_evaluation = stopping.and_then(|evaluation| evaluation.every).unwrap_or(u32::MAX);
     (spec.training.fitting_rounds() / 2).min(first_evaluation.saturating_sub(1))

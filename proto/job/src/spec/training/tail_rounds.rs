@@ -29,7 +29,7 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     require(rounds <= max_rounds(spec), field, problem)
 }
 
-fn max_rounds(spec: &JobSpec) -> u32 {
+pub(crate) fn max_rounds(spec: &JobSpec) -> u32 {
     spec.training.rounds.saturating_sub(spec.training.calibration_rounds) / ROUNDS_PER_TAIL_ROUND
 }
 
