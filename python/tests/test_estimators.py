@@ -131,6 +131,14 @@ class Estimators(unittest.TestCase):
         self.assertFalse({"site", "person"} & set(pipeline[-1].model_.columns))
         self.assertRaisesRegex(ValueError, "site has 2 values", pipeline[-1].fit, self.X, self.y, site=[1, 2])
 
+    def test_a_site_that_the_model_harms_is_a_warning(self):
+        draw = numpy.random.default_rng(1)
+        site, x = draw.choice(["north", "south", "harbour"], 2000, p=[0.6, 0.25, 0.15]), draw.normal(size=(2000, 1))
+        y = numpy.where(site == "harbour", -1.5, 1.5) * x[:, 0] + draw.logistic(size=2000)
+        for estimator, target in [(FederatedClassifier, y > 0), (FederatedRegressor, y)]:
+            with self.assertWarnsRegex(tributary.TributaryWarning, r"harms harbour \([^)]*\)[;.].* that column in X"):
+                estimator(epsilon=None, rounds=20).fit(x, target, site=site)
+
     def test_a_date_column_is_a_feature(self):
         draw = numpy.random.default_rng(3)
         days = pandas.Timestamp("2020-01-01") + pandas.to_timedelta(draw.integers(0, 730, 1000), "D")

@@ -131,7 +131,7 @@ class Fitting(unittest.TestCase):
         self.assertEqual(model.run.model.columns, ["branch", "income", "kind"])
         model, printed, _ = self.told(loans(), keep="written_off", ignore=["branch", "kind"], positive=False)
         self.assertEqual((model.run.model.columns, model.classes_.tolist()), (["income", "written_off"], [True, False]))
-        self.assertRegex(printed, r"Test AUC: \d\.\d+ federated\.\nPrivacy: none[^\n]*\n$")
+        self.assertRegex(printed, r"(?s)\ntest AUC   \d\.\d+ federated\n.*\nprivacy    no differential privacy guarantee\n")
 
     def test_a_question_names_the_argument_that_answers_it(self):
         frame = loans().assign(status=lambda rows: 1 + rows["defaulted"], days=lambda rows: rows["number"] % 90 + 1)
@@ -166,6 +166,47 @@ class Fitting(unittest.TestCase):
             self.told(frame, settings={"model.depht": 2})
         with self.assertRaisesRegex(tributary.SimulationError, "(?s)depht.*settings="):
             self.told(frame, depht=2)
+
+    def test_the_job_file_is_the_job_that_ran(self):
+        for options in ({"epsilon": 2}, {"epsilon": 2, "family": "mlp", "rounds": 7}, {"epsilon": None, "hidden": [4]}):
+            with self.subTest(options):
+                model, _, _ = self.told(loans(600), **{"rounds": None, **options})
+                self.assertRegex(model.job.read_text(), r"(?m)^rounds = \d+$")
+                with contextlib.redirect_stderr(io.StringIO()) as told:
+                    again = tributary.simulate(model.job.with_name("scenario.toml"), **OPTIONS)
+                self.assertEqual(again.summary["job_hash"], model.run.summary["job_hash"])
+                self.assertNotIn("learning_rate =", told.getvalue())
+
+    def test_a_harmed_site_is_named_for_every_kind_of_target(self):
+        draw = numpy.random.default_rng(1)
+        site, x = draw.choice(["north", "south", "harbour"], 3000, p=[0.6, 0.25, 0.15]), draw.normal(size=3000).round(2)
+        effect = numpy.where(site == "harbour", -1.5, 1.5) * x
+        noisy = effect + draw.logistic(size=3000)
+        targets = {
+            "AUC": ({"y": noisy > 0}, {}),
+            "accuracy": ({"y": numpy.array(["a", "b", "c"])[numpy.digitize(noisy, [-1, 1])]}, {}),
+            "R": ({"y": noisy.round(2)}, {}),
+            "explained deviance": ({"y": draw.poisson(numpy.exp(effect / 2))}, {"kind": "count"}),
+            "concordance": ({"y": draw.random(3000) < 0.8, "days": 1 + draw.exponential(50 / numpy.exp(effect)).round()}, {"duration": "days"}),
+        }
+        for metric, (columns, options) in targets.items():
+            for no_comparisons, reference in [(False, r"against \d\.\d+ alone"), (True, "worse than guessing")]:
+                with self.subTest(metric, no_comparisons=no_comparisons):
+                    table = {"site": site, "x": x, **columns}
+                    model, printed, warned = self.told(table, "y", site="site", rounds=20, no_comparisons=no_comparisons, **options)
+                    self.assertRegex(warned, rf"harms harbour \({metric}[^)]*, {reference}\)")
+                    self.assertIn("The shared model harms harbour", printed)
+                    # The compromise with the harbour may leave other agencies behind their own models too.
+                    harmed = model.run.sites.query("is_harmed")["agency"].tolist()
+                    self.assertTrue(harmed == ["harbour"] if no_comparisons else "harbour" in harmed, harmed)
+
+    def test_chance_differences_at_small_sites_are_no_harm(self):
+        draw = numpy.random.default_rng(2)
+        x = draw.normal(size=(3, 3000)).round(2)
+        table = {"site": draw.integers(30, size=3000), "a": x[0], "b": x[1], "c": x[2], "y": x[0] / 2 + draw.logistic(size=3000) > 0}
+        model, printed, warned = self.told(table, "y", site="site", rounds=20, no_comparisons=False)
+        self.assertGreater((model.run.sites["alone"] - model.run.sites["shared"]).max(), 0.05)
+        self.assertNotIn("harms", printed + warned)
 
     def test_a_model_outlives_its_folder(self):
         frame, out = loans(), self.folder / "out"

@@ -8,6 +8,7 @@ import contextlib
 import io
 import os
 import signal
+import subprocess
 import tempfile
 import threading
 import time
@@ -18,7 +19,6 @@ from unittest import mock
 import tributary
 from toy import SCENARIO
 from tributary import _program, _progress, _scenario, _toml
-from tributary._messages import usage_error, with_arguments
 
 TRANSLATIONS = {
     "to censor them, use --until 1825": "to censor them, use until=1825",
@@ -26,27 +26,27 @@ TRANSLATIONS = {
     "with --epsilon none, remove --records-per-person": "with epsilon=None, remove records_per_person=",
     "Surv(time, event) needs --family cox": "Surv(time, event) needs family='cox'",
     "Add --categorical stage to count each code": "Add categorical='stage' to count each code",
-    'draft the job with --keep "my --site", or use --from-cards': 'draft the job with keep=["my --site"], or use from_cards=True',
+    "größer: --positive 1 or --keep COLUMN, which --target names": "größer: positive='1' or keep=[COLUMN], which target= names",
+    "give --skip-rows totals,notes if they are\nno records": "give skip_rows='totals,notes' if they are\nno records",
+    'draft the job with --keep "my --site", or use --from-cards': 'draft the job with keep=[\'my --site\'], or use from_cards=True',
     "Run `tributary job status --wait`. Then pass --again": "Run `tributary job status --wait`. Then pass again=True",
 }
-UNCHANGED = ['the value "a --b" is not listed', "first run `tributary convert` with --labels x, or with --codes x", "1--2"]
+UNCHANGED = ['the value "a --b" is not listed', "first run `tributary convert` with --labels x, or with --codes x", "1--2", "--no-such"]
 
 
 class Messages(unittest.TestCase):
     """The programs' messages name Python's arguments."""
 
     def test_options_become_arguments(self) -> None:
-        for message, expected in TRANSLATIONS.items():
-            self.assertEqual(with_arguments(message), expected)
-            self.assertEqual(with_arguments(expected), expected)
+        self.assertEqual(_program.with_arguments(TRANSLATIONS), list(TRANSLATIONS.values()))
 
     def test_quotations_and_commands_stay(self) -> None:
-        for message in UNCHANGED:
-            self.assertEqual(with_arguments(message), message)
+        self.assertEqual(_program.with_arguments(UNCHANGED), UNCHANGED)
 
     def test_the_option_parser_names_arguments(self) -> None:
-        complaint = "invalid value 'x' for '--records-per-person <N>'\n\nUsage: tributary query"
-        self.assertEqual(usage_error(complaint), "invalid value 'x' for 'records_per_person'")
+        for options, complaint in [({"rounds": "x"}, "invalid value 'x' for 'rounds'"), ({"a_b": 1}, "unexpected argument 'a_b'")]:
+            with self.assertRaisesRegex(tributary.SimulationError, f"^{complaint}.*\nOptions are those of `tributary run --help`"):
+                tributary.simulate(SCENARIO, progress=False, **options)
 
 
 class MockProgram(unittest.TestCase):
@@ -66,26 +66,20 @@ class MockProgram(unittest.TestCase):
         heard = self.call(
             """echo "$*" >&2
             echo '{"event":"doing","text":"preparing tables"}' >&2
-            echo 'warning: {"event"' >&2
-            printf '{"event":"round","round":7,"of":60,"agen' >&2; sleep 0.1; echo 'cies":50,"epsilon":0.412}' >&2
+            echo '{"event":"warning","text":"use --a-b","options":[{"name":"a-b","start":4,"end":9,"value":true}]}' >&2
+            printf '{"event":"round","round":7,"of":60,"agen' >&2; sleep 0.1; echo 'cies":50,"epsilon":0.412,"loss":0.6931}' >&2
             printf 'no end of line' >&2"""
         )
-        words = "run --no-comparisons --progress=json --out=-o -- s.toml"
-        self.assertEqual(heard.said, [words, 'warning: {"event"', "no end of line"])
-        self.assertEqual((heard.done, heard.of, heard.text), (7, 60, "50 agencies, epsilon 0.41"))
+        words = "tributary run --no-comparisons --progress=json --out=-o -- s.toml"
+        self.assertEqual(heard.said, [words, "warning: use a_b=True", "no end of line"])
+        self.assertEqual((heard.done, heard.of, heard.status), (7, 60, "50 agencies, epsilon 0.41, loss 0.693"))
         self.assertEqual(self.call("echo a >&2").said, ["a"])
         self.assertTrue(heard.closed)
 
     def test_a_failure_has_the_words_of_the_program(self):
         with self.assertRaises(tributary.SimulationError) as caught:
-            self.call("echo note >&2; echo 'error: toy.toml: seed is missing' >&2; echo 'add one' >&2; exit 3")
-        self.assertEqual(str(caught.exception), "toy.toml: seed is missing\nadd one")
-        self.assertEqual(caught.exception.code, 3)
-        with self.assertRaises(tributary.SimulationError) as caught:
-            self.call("printf \"error: unexpected argument '--epsilon' found\\n\\n  tip: type --precision\\n\" >&2; exit 2")
-        first, more = str(caught.exception).splitlines()
-        self.assertEqual(first, "unexpected argument 'epsilon' found")
-        self.assertIn("Options are those of `tributary run --help`", more)
+            self.call("""echo note >&2; echo '{"event":"error","text":"toy.toml: seed is missing"}' >&2; exit 3""")
+        self.assertEqual((str(caught.exception), caught.exception.code), ("toy.toml: seed is missing", 3))
         with self.assertRaisesRegex(tributary.SimulationError, "SIGKILL"):
             self.call("kill -9 $$")
 
@@ -237,9 +231,11 @@ class Simulations(unittest.TestCase):
         options = {"rounds": 400, "trainer": "reference", "no_comparisons": True}
         whole = tributary.simulate(many, progress=False, **options)
 
+        earlier = set(_scenario._made)
+
         class Interrupting(Heard):
             def take(self, event):
-                (folder,) = map(Path, _scenario._made - {whole.folder})
+                (folder,) = map(Path, _scenario._made - earlier)
                 if event["event"] == "round" and (folder / ".simulate" / "rounds" / "rounds.jsonl").exists():
                     raise KeyboardInterrupt
 
@@ -250,6 +246,16 @@ class Simulations(unittest.TestCase):
         self.assertIn("note: resuming from round", told.getvalue())
         model = "model.safetensors"
         self.assertEqual((run.folder / model).read_bytes(), (whole.folder / model).read_bytes())
+
+    def test_progress_shows_the_loss_and_the_summary_is_the_commands(self):
+        with contextlib.redirect_stderr(io.StringIO()) as told:
+            run = tributary.simulate(SCENARIO, trainer="reference", no_comparisons=True)
+        self.assertIn(f"loss {run.summary['test_log_loss']:.3f}\n", told.getvalue())
+        words = ["run", run.folder / "from-python/scenario.toml", "--out", run.folder, "--trainer=reference", "--no-comparisons"]
+        printed = subprocess.run([_program.find(), *words], check=True, capture_output=True, text=True).stdout
+        summary = printed.partition("\nrounds  ")[0]
+        self.assertTrue("\nprivacy  " in summary and told.getvalue().endswith(summary + "\n"), told.getvalue())
+        self.assertIn(f"<h1>{summary.splitlines()[0]}</h1>", (run.folder / "report.html").read_text(encoding="utf-8"))
 
     def test_what_to_look_at_again_is_told(self):
         wide = [{**feature, "max": 4e6} for feature in SCENARIO["job"]["data"]["features"]]

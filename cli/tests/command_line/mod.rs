@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a panic in a test is a failing test")]
 
+mod events;
 mod program;
 mod released;
 mod shared_options;

@@ -7,9 +7,9 @@ import sys
 from pathlib import Path
 
 from ._cards import card_path
-from ._messages import warn
-from ._program import SimulationError, call
-from ._progress import Display
+from ._messages import Event, warn
+from ._program import Output, SimulationError, call
+from ._progress import without_progress
 
 STATISTICAL_SUFFIXES = (".sas7bdat", ".xpt", ".dta", ".sav", ".zsav", ".por")
 
@@ -28,17 +28,18 @@ def readable_file(file: Path, target: Path, encoding: str | None = None) -> Path
     card_path(converted).unlink(missing_ok=True)
     if card_path(file).is_file():
         shutil.copyfile(card_path(file), card_path(converted))
-    shown = Display()
-    shown.warnings = []
     options = {"python": sys.executable or None, "encoding": encoding, "replace": True, "progress": None}
 
-    def with_remedy(text: str) -> str:
-        text = text.replace("convert with --", "first run `tributary convert` with --")
-        return text.replace(str(card_path(converted)), str(card_path(file)))
+    def describe(event: Event) -> str:
+        text: str = event["text"].replace(str(card_path(converted)), str(card_path(file)))
+        # The options of `convert` have no equivalent in Python.
+        return f"{text}. To give these options, first run `tributary convert`" if event.get("options") else text
 
+    output = Output()
     try:
-        call("convert", file, converted, options, shown)
+        call("convert", file, converted, options, without_progress(), output)
     except SimulationError as error:
-        raise SimulationError(with_remedy(str(error)), error.code, error.folder) from None
-    warn(map(with_remedy, shown.warnings))
+        problem = output.last("error")
+        raise SimulationError(describe(problem) if problem else str(error), error.code, error.folder) from None
+    warn(map(describe, output.all("warning")))
     return converted

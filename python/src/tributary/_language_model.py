@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 import shutil
-import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Union
 
-from ._program import SimulationError, find
+from ._program import Output, SimulationError, call
+from ._progress import without_progress
 from .model import check_holds_no_pretrained_model
 
 #: A question, the messages of a conversation so far, or a text for each column of the prompt.
@@ -21,28 +21,25 @@ ADAPTER_FILES = ("adapter_config.json", "adapter_model.safetensors")
 DOCUMENT_FILES = ("model.safetensors", "model-card.md", "model-card.json", "privacy-statement.json")
 
 
-def run_command(words: list[str], folder: Path) -> str:
-    """Runs a command on the model in ``folder``, and returns its output. Raises ``SimulationError`` if it fails."""
-    command = [str(find()), *words, "--", str(folder)]
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, encoding="utf-8", check=False)
-    if done.returncode:
-        message = done.stderr.rpartition("error: ")[2].strip()
-        if message.startswith("--ask"):
-            message = f"pass a dictionary with a text for each column of the prompt ({message})"
-        raise SimulationError(message, done.returncode, folder)
-    return done.stdout
-
-
 def generate_text(folder: Path, prompt: Prompt, max_new_tokens: int, temperature: float, seed: int) -> str:
     """Returns what the model in ``folder`` writes after ``prompt``."""
+    question: dict[str, Any]
     if isinstance(prompt, str):
-        question = [f"--question={prompt}"]
+        question = {"question": prompt}
     elif isinstance(prompt, Mapping):
-        question = [f"--ask={column}={text}" for column, text in prompt.items()]
+        question = {"ask": [f"{column}={text}" for column, text in prompt.items()]}
     else:
-        question = [f"--messages={json.dumps(list(prompt))}"]
-    options = [f"--tokens={max_new_tokens}", f"--temperature={temperature}", f"--seed={seed}", "--no-base"]
-    return run_command(["generate", *question, *options], folder).removesuffix("\n")
+        question = {"messages": json.dumps(list(prompt))}
+    options = {**question, "tokens": max_new_tokens, "temperature": temperature, "seed": seed, "no_base": True, "progress": None}
+    output = Output()
+    try:
+        return call("model generate", folder, None, options, without_progress(notes=False), output).text.removesuffix("\n")
+    except SimulationError as error:
+        problem = output.last("error")
+        if not any(option["name"] == "ask" for option in problem.get("options", [])):
+            raise
+        advice = f"pass a dictionary with a text for each column of the prompt ({problem['text']})"
+        raise SimulationError(advice, error.code, folder) from None
 
 
 def save_adapters(folder: Path, target: Path) -> Path:
@@ -58,5 +55,5 @@ def save_adapters(folder: Path, target: Path) -> Path:
 
 def save_merged(folder: Path, target: Path) -> Path:
     """Merges the model in ``folder`` into its base, and writes the result into the folder ``target``."""
-    run_command(["tributary", "model", "export", "--merged", f"--out={target}"], folder)
+    call("model export", folder, target, {"merged": True, "progress": None}, without_progress(notes=False))
     return target

@@ -3,30 +3,25 @@
 from __future__ import annotations
 
 import os
-import re
 import sys
 import warnings
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from types import FrameType
+from typing import Any
 
-#: Arguments that take a list, and arguments that are switched on by ``True``.
+#: An event of the programs, as the reference page on events describes it.
+Event = Mapping[str, Any]
+
+#: Arguments that take a list.
 REPEATED = {"keep", "ignore", "category", "number", "missing"}
-FLAGS = {"keep_all", "from_cards", "again", "plan", "replace", "agency_effects", "agency_strata", "ph_test", "no_comparisons", "conversations"}
 #: Options that Python expresses in another way than by an argument of their name.
-EQUIVALENTS = {"data": "tributary.local()", "model": "models=", "svg": "the result's figure", "set": "settings="}
-QUOTED = r'"(?:[^"\\\n]|\\.)*"'
-#: An option's value in a sentence: quoted, numeric, a placeholder, a known choice, or a word that ends its clause.
-VALUE = (
-    rf"{QUOTED}|'[^']*'|-?\d+(?:\.\d+)?(?:,\d+(?:\.\d+)?)*\b|[A-Z]{{3,}}\b"
-    r"|(?:none|classes|number|count|bytes|characters|linear|logistic|poisson|cox)\b|(?<=skip-rows )[\w,=-]+(?:\.\w+)*"
-    r"|(?<=categorical )\w+(?= to )|(?<=person )\w+(?=[.;])|\w+(?= or --|$)"
-)
-#: Matches an option with its value, or a text whose options must stay: a quotation, or a sentence from the point at
-#: which it names a command.
-OPTION = re.compile(
-    rf"{QUOTED}|(?<![\w/.-])(?:tributary|cargo|pip) [a-z].*?(?:\. |\n|$)"
-    rf"|(?<![\w'-])--(?P<name>[a-z][a-z\d-]*)(?:[ =](?P<value>{VALUE}))?"
-)
+EQUIVALENTS = {
+    "data": "tributary.local()",
+    "model": "models=",
+    "svg": "the result's figure",
+    "set": "settings=",
+    "unset": "settings=",
+}
 
 
 class TributaryWarning(UserWarning):
@@ -38,53 +33,36 @@ class SimulatedPrivacyWarning(TributaryWarning):
 
 
 def warn(texts: Iterable[str], category: type[Warning] = TributaryWarning) -> None:
-    """Issues warnings, with options as arguments, and attributes them to the first caller outside this package."""
+    """Issues warnings, and attributes them to the first caller outside this package."""
     package = os.path.dirname(__file__) + os.sep
     frame: FrameType | None = sys._getframe()
     level = 1
     while frame is not None and frame.f_code.co_filename.startswith(package):
         frame, level = frame.f_back, level + 1
     for text in texts:
-        warnings.warn(with_arguments(text), category, stacklevel=level)
+        warnings.warn(text, category, stacklevel=level)
 
 
 def as_argument(option: str) -> str:
-    """``--keep Patient ID`` as ``keep=['Patient ID']``."""
+    """The option of a decision, such as ``--keep Patient ID``, as ``keep=['Patient ID']``."""
     flag, _, value = option.partition(" ")
-    name = flag.removeprefix("--").replace("-", "_")
-    return _argument(name, repr(value)) if value else f"{name}=True"
+    return _argument({"name": flag.removeprefix("--"), "value": value or True})
 
 
-def with_arguments(text: str) -> str:
-    """A message with the options that it names written as keyword arguments."""
-
-    def replaced(match: re.Match[str]) -> str:
-        if match["name"] is None:
-            return match[0]
-        name, value = match["name"].replace("-", "_"), match["value"]
-        if name in FLAGS:
-            return f"{name}=True" + (f" {value}" if value else "")
-        if name in EQUIVALENTS:
-            return EQUIVALENTS[name]
-        return _argument(name, _literal(name, value)) if value else f"{name}="
-
-    return OPTION.sub(replaced, text)
+def spell(event: Event, equivalents: Mapping[str, str] = EQUIVALENTS) -> str:
+    """The text of an event, with the options that it names written as keyword arguments."""
+    text: str = event["text"]
+    for option in reversed(event.get("options", [])):
+        is_usage = "value" not in option and "placeholder" not in option
+        name = option["name"].replace("-", "_")
+        argument = name if is_usage else equivalents.get(name) or _argument(option)
+        text = text[: option["start"]] + argument + text[option["end"] :]
+    return text
 
 
-def usage_error(message: str) -> str:
-    """The first paragraph of the option parser's complaint, with ``'--rounds <N>'`` written as ``'rounds'``."""
-    problem = message.split("\n\n")[0]
-    return re.sub(r"--([\w-]+)(?: <[^>]*>)?", lambda match: match[1].replace("-", "_"), problem)
-
-
-def _literal(name: str, value: str) -> str:
-    """An option's value as it is written in Python."""
+def _argument(option: Event) -> str:
+    name, value = option["name"].replace("-", "_"), option.get("value")
+    literal = option.get("placeholder") or ("" if value is None else repr(value))
     if (name, value) == ("epsilon", "none"):
-        return "None"
-    if re.fullmatch(r"-?[\d.,]+", value) and name not in ("positive", "event"):
-        return f"[{value.replace(',', ', ')}]" if "," in value else value
-    return value if value[0] in "\"'" or value == "COLUMN" else repr(value)
-
-
-def _argument(name: str, value: str) -> str:
-    return f"{name}=[{value}]" if name in REPEATED else f"{name}={value}"
+        literal = "None"
+    return f"{name}=[{literal}]" if literal and name in REPEATED and not isinstance(value, list) else f"{name}={literal}"

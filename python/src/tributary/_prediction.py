@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Mapping, Sequence, Union
 
 from ._frames import columns_of, has_names
 from ._messages import warn
-from ._program import call
-from ._progress import Display
+from ._program import Output, call
+from ._progress import Display, without_progress
 from ._scenario import AnyPath, table_file
 
 if TYPE_CHECKING:
@@ -36,35 +36,31 @@ def predict(
     """
     import numpy
 
-    shown = Display()
-    shown.warnings = []
     with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
         out = Path(folder, "rows.npy")
-        _call(model, copies, table, out, options, shown)
+        output = _call(model, copies, table, out, options, without_progress())
         rows: NDArray[numpy.float32] = numpy.load(out, allow_pickle=False)
-    warn([] if quiet else shown.warnings)
+    warn([] if quiet else output.warnings)
     return rows
 
 
 def true_labels(model: Path, copies: Mapping[str, bytes], table: Table, options: Mapping[str, Any]) -> list[str]:
     """The table's own label in each row that ``predict`` returns, or an empty text if it is missing."""
-    shown = Display()
-    shown.quiet, shown.warnings = True, []
     with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
         out = Path(folder, "labels.csv")
-        _call(model, copies, table, out, {"labels": True, **options}, shown)
+        _call(model, copies, table, out, {"labels": True, **options}, without_progress(notes=False))
         with out.open(encoding="utf-8", newline="") as lines:
             return [label for _, label in csv.reader(lines)][1:]
 
 
 def _call(
     model: Path, copies: Mapping[str, bytes], table: Table, out: Path, options: Mapping[str, Any], shown: Display
-) -> None:
+) -> Output:
     """Runs the command, with temporary files beside ``out``."""
     file = table_file(table, out.with_name("table.csv"), options.get("encoding"))
     # The result for a table in memory has a row for each of its rows, even for one that looks like a total.
     every_row = {} if isinstance(table, (str, os.PathLike)) else {"skip_rows": "none"}
-    call("predict", file, out, {"model": _as_loaded(model, copies, out.parent), **every_row, **options}, shown)
+    return call("predict", file, out, {"model": _as_loaded(model, copies, out.parent), **every_row, **options}, shown)
 
 
 def _as_loaded(model: Path, copies: Mapping[str, bytes], folder: Path) -> Path:

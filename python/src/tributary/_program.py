@@ -1,4 +1,4 @@
-"""The program `simulate`: where it is, and calls that are watched.
+"""The program `simulate`: where it is, and the one place that runs its commands and reads their events.
 
 Knows no scenario and no results.
 """
@@ -11,21 +11,27 @@ import selectors
 import signal
 import subprocess
 import sys
+import tempfile
+from dataclasses import dataclass, field
 from importlib import metadata
 from pathlib import Path
-from typing import IO, Any, Iterator, Mapping, Optional, Union
+from typing import IO, Any, Iterable, Iterator, Mapping, Optional, Sequence, Union
 
-from ._messages import usage_error, with_arguments
-from ._progress import Display
+from ._messages import Event, spell
+from ._progress import Display, without_progress
 
 NAME = "simulate"
 #: Names another program, for those who develop it.
 VARIABLE = "TRIBUTARY_SIMULATE"
 PACKAGE = "tributary-federated"
+#: Makes the program write JSON events instead of messages.
+EVENTS = "TRIBUTARY_EVENTS"
 #: The exit code for a command line that is wrong.
 MISUSED = 2
 #: Seconds after which something is drawn again although nothing was told.
 SILENCE = 1.0
+#: Seconds that an interrupted command has for its last events, and that a submission has to finish.
+STOP_SECONDS, FINISH_SECONDS = 3.0, 30.0
 
 
 class SimulationError(RuntimeError):
@@ -41,6 +47,47 @@ class SimulationError(RuntimeError):
     def __reduce__(self) -> tuple[Any, ...]:
         # Worker processes, such as those of scikit-learn's n_jobs, send errors back as pickles.
         return type(self), (str(self), self.code, self.folder)
+
+
+@dataclass
+class Output:
+    """What a command has written."""
+
+    #: The standard output.
+    text: str = ""
+    #: The exit code, which is negative if a signal ended the command.
+    code: Optional[int] = None
+    #: The events other than those of progress, in order.
+    events: list[Event] = field(default_factory=list)
+
+    def take(self, lines: Iterable[str], shown: Display) -> None:
+        """Reads lines of events, and shows them."""
+        for event in map(_event, filter(None, lines)):
+            if event["event"] not in ("doing", "round", "cell"):
+                self.events.append(event)
+            shown.take(event)
+
+    def all(self, *kinds: str) -> list[Event]:
+        """The events of these kinds."""
+        return [event for event in self.events if event["event"] in kinds]
+
+    def last(self, kind: str) -> Event:
+        """The last event of a kind; empty if there is none."""
+        return (self.all(kind) or [{}])[-1]
+
+    @property
+    def warnings(self) -> list[str]:
+        """The texts of the warnings."""
+        return [spell(event) for event in self.all("warning")]
+
+    def problem(self, command: str) -> str:
+        """Why the command has failed."""
+        if error := self.last("error"):
+            advice = f"\nOptions are those of `tributary {command} --help`" if self.code == MISUSED else ""
+            return spell(error) + advice
+        code = self.code or 0
+        ending = signal.Signals(-code).name if code < 0 else f"exit code {code}"
+        return "\n".join([f"`tributary {command}` ended with {ending}", *map(spell, self.all("text", "note")[-5:])])
 
 
 def find() -> Path:
@@ -66,52 +113,82 @@ def _places() -> Iterator[Path]:
     yield Path(sys.executable).with_name(NAME)
 
 
-def call(command: str, file: Union[Path, list[Path]], out: Path, options: Mapping[str, Any], display: Display) -> None:
-    """Runs a command over a file and shows how far it is. Whatever interrupts this ends the program, too.
-
-    Raises ``SimulationError`` if the program fails.
-    """
-    form = "json" if display.shown else "none"
-    # Commands that take no time have no progress: their callers say None.
-    options = {**options, "progress": options.get("progress", form), "out": out}
+def start(command: str, options: Mapping[str, Any], arguments: Sequence[Any], **process: Any) -> subprocess.Popen[bytes]:
+    """Starts a command that writes events. Values follow ``=`` and arguments ``--``, so none parses as an option."""
     words = [word for name, value in options.items() for word in _option(name, value)]
-    # `simulate` has a command of several words only under the name `tributary`.
-    names = ["tributary", *command.split()] if " " in command else [command]
-    failure: list[str] = []
-    with subprocess.Popen(
-        [find(), *names, *words, "--", *(file if isinstance(file, list) else [file])],
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.PIPE,
-    ) as child:
+    line = [str(find()), "tributary", *command.split(), *words, "--", *map(str, arguments)]
+    return subprocess.Popen(line, stdin=subprocess.DEVNULL, env={**os.environ, EVENTS: "json"}, **process)
+
+
+def watch(
+    command: str, options: Mapping[str, Any], arguments: Sequence[Any], shown: Display, output: Output, submits: bool = False
+) -> None:
+    """Runs a command to its end, shows its events, and collects all that it writes in ``output``.
+
+    Whatever interrupts this ends the command too, unless it ``submits`` something whose identifier would be lost.
+    """
+    # In a session of its own a command does not get the terminal's Ctrl-C.
+    with (
+        tempfile.TemporaryFile() as stdout,
+        start(command, options, arguments, stdout=stdout, stderr=subprocess.PIPE, start_new_session=submits) as child,
+    ):
         assert child.stderr is not None
         try:
             for lines in _lines(child.stderr):
-                for line in lines:
-                    event = _event(line)
-                    if event:
-                        display.take(event)
-                    elif failure or line.startswith("error: "):
-                        failure.append(line)
-                    else:
-                        display.hear(line)
-                display.draw()
-            code = child.wait()
-        except BaseException:
-            child.kill()
+                output.take(lines, shown)
+                shown.draw()
+            child.wait()
+        except KeyboardInterrupt:
+            output.take(_stop(child, submits), without_progress(notes=False))
             raise
         finally:
-            display.close()
-    if code != 0:
-        said = "\n".join(failure).strip().removeprefix("error: ")
-        if code == MISUSED:
-            said = usage_error(said)
-            said += f"\nOptions are those of `tributary {command} --help`; change other settings in the job or scenario"
-        elif command != "convert":
-            # The options of `convert` have no equivalent in Python.
-            said = with_arguments(said)
-        how = signal.Signals(-code).name if code < 0 else f"exit code {code}"
-        raise SimulationError(said or f"`tributary {command}` ended with {how}", code, out)
+            child.kill()
+            shown.close()
+            stdout.seek(0)
+            output.code, output.text = child.wait(), stdout.read().decode(errors="replace")
+
+
+def call(
+    command: str,
+    file: Union[Path, list[Path]],
+    out: Optional[Path],
+    options: Mapping[str, Any],
+    shown: Display,
+    output: Optional[Output] = None,
+) -> Output:
+    """Runs a command over local files, and shows how far it is. A caller that needs the events of a failure gives ``output``.
+
+    Raises ``SimulationError`` if the program fails.
+    """
+    # Commands that take no time have no progress: their callers say None.
+    options = {**options, "progress": options.get("progress", "json" if shown.shown else "none"), "out": out}
+    output, files = output or Output(), file if isinstance(file, list) else [file]
+    watch(command, options, files, shown, output)
+    if output.code:
+        advice = "; change other settings in the job or scenario" if output.code == MISUSED else ""
+        raise SimulationError(output.problem(command) + advice, output.code, out or files[0])
+    return output
+
+
+def with_arguments(texts: Iterable[str]) -> list[str]:
+    """Messages from a stored result, with the options that they name written as keyword arguments."""
+    texts = list(texts)
+    if not any("--" in text for text in texts):
+        return texts
+    lines = "".join(json.dumps({"event": "note", "text": text}) + "\n" for text in texts)
+    environment = {**os.environ, EVENTS: "convert"}
+    done = subprocess.run([find()], input=lines.encode(), env=environment, capture_output=True, check=False)
+    return texts if done.returncode else [spell(json.loads(line)) for line in done.stderr.splitlines()]
+
+
+def _stop(child: subprocess.Popen[bytes], may_finish: bool) -> list[str]:
+    """Ends a command, or waits for it, and returns the lines that had not been read yet."""
+    if not may_finish:
+        child.kill()
+    try:
+        return child.communicate(timeout=FINISH_SECONDS if may_finish else STOP_SECONDS)[1].decode(errors="replace").split("\n")
+    except subprocess.TimeoutExpired:
+        return []
 
 
 def _option(name: str, value: Any) -> list[str]:
@@ -142,11 +219,10 @@ def _lines(stream: IO[bytes]) -> Iterator[list[str]]:
                 return
 
 
-def _event(line: str) -> Union[dict[str, Any], None]:
-    if not line.startswith('{"event":'):
-        return None
+def _event(line: str) -> Event:
+    """Parses a line. Only a program that could not start, or was killed within a line, writes something else than events."""
     try:
         event = json.loads(line)
     except ValueError:
-        return None
-    return event if isinstance(event, dict) else None
+        event = None
+    return event if isinstance(event, dict) and "event" in event else {"event": "text", "text": line}

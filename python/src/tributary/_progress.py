@@ -1,6 +1,6 @@
 """Shows how far a program is: as a bar in notebooks and on terminals, in a few lines elsewhere.
 
-Knows the events of ``tributary run --progress json``.
+Knows the programs' events.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import time
 import warnings
 from typing import Any, Callable, Optional
 
-from ._messages import with_arguments
+from ._messages import Event, spell
 
 #: Seconds between two drawings of a bar, and between two lines.
 DRAWN, LINE = 0.1, 10.0
@@ -33,6 +33,13 @@ def display(shown: bool) -> Display:
     return Lines()
 
 
+def without_progress(notes: bool = True) -> Display:
+    """A display for a short command, whose caller issues the warnings afterwards."""
+    shown = Display()
+    shown.quiet, shown.on_warning = not notes, None
+    return shown
+
+
 class Display:
     """Shows nothing but what a program says besides: warnings."""
 
@@ -44,22 +51,28 @@ class Display:
         self.text = ""
         #: When it may be drawn again.
         self.due = 0.0
-        #: If it is a list, warnings are collected in it and not printed.
-        self.warnings: Optional[list[str]] = None
+        #: The newest loss on the held-out records.
+        self.loss: Optional[float] = None
+        #: What is done with a warning as it comes. By default it is printed.
+        self.on_warning: Optional[Callable[[str], None]] = lambda text: self.say(f"warning: {text}")
         #: Whether notes are left out.
         self.quiet = False
 
-    def hear(self, line: str) -> None:
-        """Collects, drops or prints a line of the program."""
-        if self.warnings is not None and line.startswith("warning: "):
-            self.warnings.append(line.removeprefix("warning: "))
-        elif not (self.quiet and line.startswith("note: ")):
-            self.say(with_arguments(line) if line.startswith(("note: ", "warning: ")) else line)
+    @property
+    def status(self) -> str:
+        """The current activity, and the loss."""
+        loss = "" if self.loss is None else f"loss {self.loss:.3f}"
+        return ", ".join(filter(None, [self.text, loss]))
 
-    def take(self, event: dict[str, Any]) -> None:
+    def take(self, event: Event) -> None:
         """Hears an event."""
         kind = event["event"]
-        if kind == "doing":
+        self.loss = event.get("loss", self.loss)
+        if kind == "warning" and self.on_warning:
+            self.on_warning(spell(event))
+        elif kind in ("note", "text") and not self.quiet:
+            self.say(("note: " if kind == "note" else "") + spell(event))
+        elif kind == "doing":
             self.text = event["text"]
         elif kind == "round":
             self.done, self.of = event["round"], event["of"]
@@ -92,7 +105,7 @@ class Lines(Display):
             self.close()
 
     def close(self) -> None:
-        line = f"{self.done} of {self.of}  {self.text}".rstrip() if self.of else self.text
+        line = f"{self.done} of {self.of}  {self.status}".rstrip() if self.of else self.status
         if line != self.line:
             self.line, self.due = line, time.monotonic() + LINE
             self.say(line)
@@ -116,7 +129,7 @@ class Bar(Display):
             if self.bar.total != self.of:
                 self.bar.reset(self.of)
             self.bar.n = self.done
-            self.bar.set_postfix_str(self.text)
+            self.bar.set_postfix_str(self.status)
 
     def close(self) -> None:
         self.due = 0.0

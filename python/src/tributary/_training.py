@@ -1,18 +1,21 @@
-"""The steps that ``fit`` and the estimators share: drafting a job from a table, and turning arguments into settings."""
+"""The steps that ``fit``, ``tune``, the estimators and local jobs share: drafting a job, and showing what was decided."""
 
 from __future__ import annotations
 
 import json
-import numbers
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from ._frames import cell_text
-from ._program import call
-from ._progress import Display
+from ._messages import as_argument, warn
+from ._program import Output, call
+from ._progress import Display, without_progress
+from ._settings import as_options
 
+#: Decisions that are printed for one topic. Warnings and columns that are left out are always shown.
+MAX_NOTES_PER_TOPIC = 10
 CLASS_WEIGHTS = "data.label.class_weights"
 #: The estimators' warning for a simulated model that is trained with differential privacy.
 SIMULATED_NOISE = (
@@ -21,64 +24,49 @@ SIMULATED_NOISE = (
 )
 
 
-class _Silent(Display):
-    """Discards the messages of ``tributary new``, because that command also writes them to ``decisions.json``."""
-
-    def say(self, line: str) -> None:
-        pass
-
-
-def draft(table: Path, folder: Path, epsilon: float | None, options: Mapping[str, Any]) -> list[dict[str, Any]]:
+def draft(
+    table: Path,
+    folder: Path,
+    epsilon: float | None,
+    options: Mapping[str, Any],
+    settings: Mapping[str, Any],
+    output: Output | None = None,
+) -> list[dict[str, Any]]:
     """Lets ``tributary new`` write ``job.toml`` and ``scenario.toml`` into a folder, and returns its decisions."""
     fixed = {"epsilon": "none" if epsilon is None else epsilon, "replace": True, "progress": None}
-    call("new", table, folder, {**options, **fixed}, _Silent())
+    # The command's messages are not shown, because the decisions and the run repeat them.
+    call("new", table, folder, {**options, **fixed, **as_options(settings)}, without_progress(notes=False), output)
+    return read_decisions(folder)
+
+
+def read_decisions(folder: Path) -> list[dict[str, Any]]:
+    """The decisions that ``tributary new`` has written into a folder."""
     decisions: list[dict[str, Any]] = json.loads((folder / "decisions.json").read_text(encoding="utf-8"))
     return decisions
 
 
-def describe_quality(summary: Mapping[str, Any]) -> str:
-    """The line that gives a run's main test metric beside that of the pooled baseline, if there is one."""
-    amounts = summary.get("amounts")
-    if amounts:
-        name = "explained deviance" if amounts["counts"] else "R squared"
-        federated, pooled = amounts["explained"]["federated"], amounts["explained"].get("pooled")
-    else:
-        key, name = ("test_auc", "AUC") if "test_auc" in summary else ("test_accuracy", "accuracy")
-        name = "concordance" if summary.get("times_to_event") else name
-        federated, pooled = summary.get(key), summary.get(f"pooled_{key}")
-    if federated is None:
-        return f"Test loss: {summary['test_log_loss']} federated."
-    baseline = "" if pooled is None else f", {pooled:.3f} on the pooled rows without privacy"
-    return f"Test {name}: {federated:.3f} federated{baseline}."
+def show_decisions(decisions: Sequence[Mapping[str, Any]]) -> tuple[dict[str, Any], ...]:
+    """Prints decisions, issues as warnings those that may make the model wrong, and returns all with Python's arguments.
 
-
-def print_outcome(summary: Mapping[str, Any]) -> None:
-    """Prints a simulated model's quality, and its privacy."""
-    Display().say(describe_quality(summary))
-    print_privacy(summary)
-
-
-def print_privacy(summary: Mapping[str, Any]) -> None:
-    """Prints the one line about the privacy of a simulated model."""
-    epsilon = summary.get("epsilon")
-    if epsilon is None:
-        Display().say("Privacy: none, so the model is as sensitive as the table.")
-    else:
-        exception = ", except for the bounds and values read from the table" if summary.get("not_covered") else ""
-        model = summary.get("model_privacy")
-        privacy = f"{model['all_stages']} (all stages)" if model else f"epsilon {epsilon:.2f} at real agencies"
-        Display().say(f"Privacy: {privacy}{exception}. A simulation protects nobody.")
-
-
-def seed_settings(seed: Any) -> dict[str, int]:
-    """The settings for a seed, or for a numpy generator that draws one. ``None`` keeps the default seed."""
-    if seed is None:
-        return {}
-    draw = getattr(seed, "integers", None) or getattr(seed, "randint", None)
-    number: Any = draw(0, 2**31 - 1) if draw else seed
-    if not isinstance(number, numbers.Integral) or not 0 <= int(number) < 2**63:
-        raise ValueError(f"a seed must be a non-negative integer or a NumPy random generator, not {seed!r}")
-    return {"seed": int(number), "training.seed": int(number)}
+    The decision about privacy is left to the summary that follows the training.
+    """
+    spelled = tuple({**each, "option": each["option"] and as_argument(each["option"])} for each in decisions)
+    printed: Counter[str] = Counter()
+    hidden = 0
+    for decision in spelled:
+        text = decision["text"] + (f" [{decision['option']}]" if decision["option"] else "")
+        if decision["warning"]:
+            warn([text])
+        elif decision["topic"] == "privacy":
+            continue
+        elif decision["topic"] == "left_out" or printed[decision["topic"]] < MAX_NOTES_PER_TOPIC:
+            printed[decision["topic"]] += 1
+            Display().say(text)
+        else:
+            hidden += 1
+    if hidden:
+        Display().say(f"{hidden} more decisions like these are in the model's `decisions` attribute.")
+    return spelled
 
 
 def balanced_weights(labels: Iterable[Any]) -> dict[str, float]:

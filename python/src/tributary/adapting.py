@@ -106,18 +106,15 @@ def adapt(
     """
     folder = temporary_folder() if out is None else Path(out).expanduser()
     shown = display(progress)
-    shown.warnings = []
+    shown.on_warning = None
     with tempfile.TemporaryDirectory(prefix="tributary-") as copies:
         given = {"validation": validation, "test": test}
         held_out = {name: texts_file(texts, Path(copies, name)) for name, texts in given.items() if texts is not None}
         options = {**held_out, "learning_rate": learning_rate, "passes": passes, "no_alone": not alone, "seed": seed}
         files = [Path(model).expanduser(), texts_file(data, Path(copies, "data"))]
-        call("model adapt", files, folder, {**options, **more}, shown)
-    warn(shown.warnings)
-    card = _read_card(folder)
-    scores = ", ".join(f"{name} {score['perplexity']:.1f}" for name, score in card["scores"].items())
-    for line in (card["row_account"]["summary"], f"Perplexity of the test texts: {scores}.", card["caveat"], card["warning"]):
-        Display().say(line)
+        output = call("model adapt", files, folder, {**options, **more}, shown)
+    warn(output.warnings)
+    Display().say(output.text.rstrip())
     return Adapted(folder.absolute())
 
 

@@ -39,9 +39,9 @@ from ._frames import (
     unused_name,
     write_csv,
 )
-from ._messages import SimulatedPrivacyWarning, warn
+from ._messages import SimulatedPrivacyWarning, spell, warn
 from ._program import call
-from ._progress import Display
+from ._progress import without_progress
 from ._scores import most_probable
 from .model import load_model
 
@@ -53,6 +53,8 @@ if TYPE_CHECKING:
 
 #: A simulation needs a test table. Its scores are not reported, so it is a copy of about this many training rows.
 TEST_ROWS = 20
+#: With ``site``, that table also has about this many rows of each agency, which show whether the model harms one.
+SITE_TEST_ROWS = 500
 #: A job accepts class weights that differ by a factor of up to 10,000; this leaves room for rounding.
 MAX_WEIGHT_RATIO = 9999
 #: Column names that a job accepts. If any name does not match, all columns are renamed ``x0``, ``x1`` and so on.
@@ -174,24 +176,25 @@ class _FederatedEstimator(BaseEstimator):  # type: ignore[misc]
             if values is not None:
                 table.append(_role_column(role, values, table))
                 options[role] = table[-1].name
-        shown = Display()
-        shown.quiet, shown.warnings = True, []
+        if "site" in options:
+            test_rows = sorted({*test_rows, *_rows_of_each(next(each for each in table if each.name == options["site"]))})
         with tempfile.TemporaryDirectory(prefix="tributary-") as name:
             folder = Path(name)
             categories = [column for column in table if column.name in options["category"]]
-            decisions = _training.draft(write_with_card(folder / "table.csv", table, categories), folder, self.epsilon, options)
-            # Without the site column the run does not judge single sites by these few rows.
-            tested = [each for each in table if each.name != options.get("site")]
-            write_csv(folder / "test.csv", [replace(each, values=[each.values[at] for at in test_rows]) for each in tested])
-            _settings.apply(folder, {"partition.test": "test.csv", **changes})
-            call("run", folder / "scenario.toml", folder / "results", {"no_comparisons": True}, shown)
+            write_csv(folder / "test.csv", [replace(each, values=[each.values[at] for at in test_rows]) for each in table])
+            file, changes = write_with_card(folder / "table.csv", table, categories), {"partition.test": "test.csv", **changes}
+            decisions = _training.draft(file, folder, self.epsilon, options, changes)
+            run_options = {"no_comparisons": True, "save_job": folder / "job.toml"}
+            output = call("run", folder / "scenario.toml", folder / "results", run_options, without_progress(notes=False))
             self.model_ = load_model(folder / "results")
             summary = json.loads((folder / "results" / "summary.json").read_text(encoding="utf-8"))
             self.row_account_: dict[str, Any] = summary["row_account"]
             self.job_ = (folder / "job.toml").read_text(encoding="utf-8")
         self._names, self._lazy = names, _LazyImportances(self.model_)
         warn(each["text"] for each in decisions if _needs_warning(each, options))
-        warn([*shown.warnings, *summary.get("warnings", [])])
+        # The test table is too small to judge the calibration.
+        found = [event for event in output.all("warning") if event.get("topic") != "calibration"]
+        warn(spell(event, {"keep": "that column in X", "set": "settings="}) for event in found)
         warn([] if self.epsilon is None else [_training.SIMULATED_NOISE], SimulatedPrivacyWarning)
 
     def _settings(self, own: Mapping[str, Any]) -> dict[str, Any]:
@@ -204,7 +207,7 @@ class _FederatedEstimator(BaseEstimator):  # type: ignore[misc]
         settings = {_settings.SHORTCUTS[name]: value for name, value in named.items()}
         settings["training.rounds"] = given["rounds"]
         return {
-            **_training.seed_settings(self.random_state),
+            **_settings.for_seed(self.random_state),
             **{key: value for key, value in settings.items() if value is not None},
             **own,
             **dict(_settings.flatten(self.settings or {})),
@@ -379,6 +382,14 @@ def _needs_warning(decision: Mapping[str, Any], options: Mapping[str, Any]) -> b
     is_clamp = topic == "bounds" and column == options["target"]
     is_omission = topic == "left_out" and column not in options["ignore"]
     return bool(decision["warning"] and topic != "privacy") or is_clamp or is_omission or topic == "words"
+
+
+def _rows_of_each(site: Column) -> list[int]:
+    """Evenly spaced rows of each agency, at most ``SITE_TEST_ROWS`` of one."""
+    rows: dict[str, list[int]] = {}
+    for at, value in enumerate(site.values):
+        rows.setdefault(cell_text(value), []).append(at)
+    return [at for own in rows.values() for at in own[:: 1 + (len(own) - 1) // SITE_TEST_ROWS]]
 
 
 def _mixes_types(X: Any) -> bool:

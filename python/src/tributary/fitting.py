@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-import inspect
-import re
-from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Mapping, Optional, Sequence, Union
 
-from . import _names, _scenario, _scores, _settings, _training
+from . import _scenario, _scores, _settings, _training
 from ._frames import cell_text, is_missing
 from ._given import Given
-from ._messages import as_argument, warn
 from ._prediction import with_names
-from ._program import MISUSED, SimulationError
-from ._progress import Display, display
 from ._scenario import GIVEN, AnyPath
 from .results import Run
-from .run import run_scenario
+from .run import run_draft
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -29,8 +23,6 @@ if TYPE_CHECKING:
 
 #: One column's name, or several.
 Names = Union[str, Sequence[Any], None]
-#: Decisions that are printed for one topic. Warnings and columns that are left out are always shown.
-MAX_NOTES_PER_TOPIC = 10
 
 
 @dataclass(frozen=True, repr=False)
@@ -65,7 +57,7 @@ class Fitted:
 
     @property
     def job(self) -> Path:
-        """The job file, which you can edit or simulate again.
+        """The job file with every setting that the run chose, which you can edit or simulate again.
 
         Its bounds, category values and classes were read from the table, and epsilon does not cover them. Replace them
         with public ones before you submit it to real agencies.
@@ -170,7 +162,7 @@ def fit(
     """Trains a model in a simulated federation, from a table and its target column.
 
     It prints how it interpreted the table's columns, with the argument that changes each decision, and then the
-    model's quality beside a baseline.
+    summary of ``tributary run``.
 
     Args:
         table: A file, a frame of pandas or polars, an Arrow table, a dictionary of columns or an array. Categorical
@@ -236,15 +228,10 @@ def fit(
     part = {"sheet": sheet, "member": member, "layout": layout, "lines_above": lines_above, "positions": positions}
     if given.columns and any(value is not None for value in part.values()):
         raise TypeError(f"{', '.join(part)} describe a file, and this table is in memory: leave them out")
-    more = _names.with_own_names(more)
-    if family is None and duration is None and more.get("hidden") is not None:
+    changes, more = _settings.split(more, settings)
+    if family is None and duration is None and changes.get("model.hidden") is not None:
         family = "mlp"
-    changes = {
-        **_training.seed_settings(random_state if seed is None else seed),
-        **_settings.take_shortcuts(more),
-        **_weights(given, class_weight),
-        **dict(_settings.flatten(settings or {})),
-    }
+    changes = {**_settings.for_seed(random_state if seed is None else seed), **_weights(given, class_weight), **changes}
     choices = {"keep": keep, "ignore": ignore, "category": category, "number": number}
     options = {
         **given.roles,
@@ -254,55 +241,10 @@ def fit(
         "decimal": decimal, "encoding": encoding, "timezone": timezone, "skip_rows": skip_rows, **part,
     }
     folder = _scenario.folder(out)
-    decisions = _training.draft(given.file(folder / GIVEN / "table.csv", encoding), folder / GIVEN, epsilon, options)
-    _settings.apply(folder / GIVEN, _settings.with_rounds(changes, more))
-    decisions += given.numeral_decisions(options)
-    decisions = [{**each, "option": each["option"] and as_argument(each["option"])} for each in decisions]
-    _show(decisions)
-    shown = display(progress)
-    shown.quiet, shown.warnings = not progress, []
-    cluster = more.pop("cluster", None)
-    try:
-        run = run_scenario(folder / GIVEN / "scenario.toml", folder, more, shown, cluster)
-    except SimulationError as error:
-        if error.code != MISUSED:
-            raise
-        raise SimulationError(_misuse(str(error).splitlines()[0]), error.code, error.folder) from None
-    warn(shown.warnings)
-    _training.print_outcome(run.summary)
-    return Fitted(run, _classes(run, given), tuple(decisions), given.layouts)
-
-
-def _misuse(problem: str) -> str:
-    """The program's complaint about its options, in terms of the arguments of ``fit``."""
-    option = re.search(r"unexpected argument '(\w+)", problem)
-    if option is None:
-        return f"{problem}\nhelp(tributary.fit) lists the arguments; {_names.OTHER_SETTINGS}"
-    name = option.group(1)
-    known = [*inspect.signature(fit).parameters, *_settings.SHORTCUTS, *_names.OTHER_NAMES, "rounds"]
-    return f"unexpected argument {name!r}: {_names.advice(name, known, {})}\nhelp(tributary.fit) lists the arguments"
-
-
-def _show(decisions: Sequence[Mapping[str, Any]]) -> None:
-    """Prints decisions, and issues as warnings those that may make the model wrong.
-
-    The decision about privacy is left to the line that follows the training.
-    """
-    printed: Counter[str] = Counter()
-    hidden = 0
-    for decision in decisions:
-        text = decision["text"] + (f" [{decision['option']}]" if decision["option"] else "")
-        if decision["warning"]:
-            warn([text])
-        elif decision["topic"] == "privacy":
-            continue
-        elif decision["topic"] == "left_out" or printed[decision["topic"]] < MAX_NOTES_PER_TOPIC:
-            printed[decision["topic"]] += 1
-            Display().say(text)
-        else:
-            hidden += 1
-    if hidden:
-        Display().say(f"{hidden} more decisions like these are in the model's `decisions` attribute.")
+    drafted = _training.draft(given.file(folder / GIVEN / "table.csv", encoding), folder / GIVEN, epsilon, options, changes)
+    decisions = _training.show_decisions(drafted + given.numeral_decisions(options))
+    run = run_draft(folder, more, progress, fit)
+    return Fitted(run, _classes(run, given), decisions, given.layouts)
 
 
 def _texts(values: Any) -> list[str]:

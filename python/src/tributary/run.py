@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import inspect
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Mapping, Optional
+from typing import TYPE_CHECKING, Any, Callable, Mapping, Optional
 
-from . import _scenario
-from ._program import call
+from . import _names, _scenario, _settings
+from ._messages import warn
+from ._program import MISUSED, Output, SimulationError, call
 from ._progress import Display, display
-from ._scenario import AnyPath, Scenario
+from ._scenario import GIVEN, AnyPath, Scenario
 from .cluster import trainers
 from .results import Run
 
@@ -38,7 +40,7 @@ def simulate(
         protocol: ``"full"`` runs the whole secure aggregation protocol, and ``"sums"`` computes only the sums. Both
             produce the same model.
         cluster: A Dask cluster, client or address. Its workers train the models that need libtorch.
-        progress: Whether to show progress. With tqdm installed, this is a bar in a notebook or a terminal.
+        progress: Whether to show progress and the summary. With tqdm installed, progress is a bar in a notebook or a terminal.
         more: Further options of ``tributary run``, such as ``trainer="reference"``, or ``assets="folder"`` with the
             tokenizer and base model that the job names.
 
@@ -49,28 +51,52 @@ def simulate(
         SimulationError: If the simulator fails.
     """
     options = {"rounds": rounds, "protocol": protocol, **more}
-    return run_scenario(scenario, _scenario.folder(out), options, display(progress), cluster)
+    output = Output()
+    run = run_scenario(scenario, _scenario.folder(out), options, display(progress), cluster, output)
+    if progress:
+        print_summary(output)
+    return run
+
+
+def run_draft(folder: Path, options: Mapping[str, Any], progress: bool, caller: Callable[..., Any]) -> Run:
+    """Runs the job that ``caller`` has drafted, prints its summary, and leaves the job that ran in the draft's file."""
+    shown, output, options = display(progress), Output(), {**options, "save_job": folder / GIVEN / "job.toml"}
+    # Warnings about the table or the noise matter before a long run, so they are issued as they come.
+    shown.quiet, shown.on_warning = not progress, lambda text: warn([text])
+    cluster = options.pop("cluster", None)
+    try:
+        run = run_scenario(folder / GIVEN / "scenario.toml", folder, options, shown, cluster, output)
+    except SimulationError as error:
+        if error.code != MISUSED:
+            raise
+        raise SimulationError(_misuse(output, caller), error.code, error.folder) from None
+    print_summary(output)
+    return run
+
+
+def print_summary(output: Output) -> None:
+    """Prints the summary of a run, as the command does."""
+    Display().say("\n".join(output.last("summary")["lines"]))
 
 
 def run_scenario(
-    scenario: Scenario, folder: Path, options: Mapping[str, Any], shown: Display, cluster: Optional[AnyCluster] = None
+    scenario: Scenario, folder: Path, options: Mapping[str, Any], shown: Display, cluster: Optional[AnyCluster], output: Output
 ) -> Run:
     """Calls ``tributary run`` with these options, and passes what it says to ``shown``."""
     if options.get("plan") or options.get("dry_run"):
         raise TypeError("a plan has no results to return: the command `tributary run SCENARIO.toml --plan` prints it")
     with _scenario.left_to_the_next(folder), trainers(cluster) as elsewhere:
-        call("run", _scenario.file(scenario, folder), folder, {**options, **elsewhere}, shown)
+        call("run", _scenario.file(scenario, folder), folder, {**options, **elsewhere}, shown, output)
     run = Run(folder)
     run._keep_copies()
-    for warning in run.summary.get("warnings", []):
-        shown.hear(f"warning: {warning}")
-    warnings = _warning_count(run.summary.get("calibration") or {})
-    for number, remark in enumerate(run.summary.get("remarks", [])):
-        shown.hear(f"{'warning' if number < warnings else 'note'}: {remark}")
     return run
 
 
-def _warning_count(calibration: Mapping[str, Any]) -> int:
-    """How many of a summary's remarks are warnings. They come first, one for each finding about calibration."""
-    is_biased = any(mean["is_biased"] for mean in calibration.get("means", []))
-    return bool(calibration.get("is_worse_than_constant")) + bool(is_biased or calibration.get("is_curve_off"))
+def _misuse(output: Output, caller: Callable[..., Any]) -> str:
+    """The program's complaint about its options, in terms of the arguments of ``caller``."""
+    see_help = f"help(tributary.{caller.__name__}) lists the arguments"
+    name = (output.last("error").get("unknown") or "").replace("-", "_")
+    if not name:
+        return f"{output.problem('run').splitlines()[0]}\n{see_help}; {_names.OTHER_SETTINGS}"
+    known = [*inspect.signature(caller).parameters, *_settings.SHORTCUTS, *_names.OTHER_NAMES, "rounds"]
+    return f"unexpected argument {name!r}: {_names.advice(name, known, {})}\n{see_help}"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import math
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -12,14 +11,13 @@ from typing import Any
 
 from . import _scenario, _scores, _settings, _training
 from ._language_model import Prompt, generate_text, save_adapters, save_merged
-from ._messages import as_argument, warn
-from ._progress import Display, display
+from ._program import Output
 from ._scenario import GIVEN, AnyPath
 from ._texts import texts_file, to_plain, to_rows
 from .adapting import Adapted, adapt
 from .fitting import Fitted
 from .results import Run
-from .run import run_scenario
+from .run import run_draft
 
 
 @dataclass(frozen=True, repr=False)
@@ -46,8 +44,8 @@ class Tuned:
 
     @property
     def job(self) -> Path:
-        """The job file, to change, to simulate again, or to submit to real agencies after ``tributary model pin``."""
-        return self.run.folder / GIVEN / "job.toml"
+        """The job file with every setting that the run chose, to change, to simulate again, or to submit to real agencies."""
+        return self.run._path(f"{GIVEN}/job.toml")
 
     def generate(self, prompt: Prompt, *, max_new_tokens: int = 100, temperature: float = 0.0, seed: int = 1) -> str:
         """Returns the model's answer, or the continuation of a text.
@@ -145,57 +143,38 @@ def tune(
     Raises:
         SimulationError: If the simulator fails.
     """
-    changes = {
-        **_training.seed_settings(seed),
-        **_settings.take_shortcuts(more),
-        **({} if rank is None else {"model.lora.rank": rank}),
-        **({} if passes is None else {"passes": passes}),
-        **dict(_settings.flatten(settings or {})),
-    }
+    changes, more = _settings.split(more, settings)
+    changes = {**_settings.for_seed(seed), **_settings.for_tuning(rank, passes), **changes}
     folder = _scenario.folder(out)
     options = {
         "base": os.path.expanduser(base), "target": target, "prompt": prompt, "site": site, "person": person,
-        "context": context, "keep": _names(keep), "ignore": _names(ignore), "picture": picture,
-        "positive": None if positive is None else _label_text(positive),
+        "context": context, "keep": column_names(keep), "ignore": column_names(ignore), "picture": picture,
+        "positive": None if positive is None else label_text(positive),
     }
     rows = None if isinstance(texts, (str, os.PathLike)) else list(to_rows(texts))
-    decisions = _training.draft(texts_file(texts if rows is None else rows, folder / GIVEN), folder / GIVEN, epsilon, options)
-    is_classifier = _settings.has_setting((folder / GIVEN / "job.toml").read_text(encoding="utf-8"), "data.label")
-    if is_classifier and rank is not None and "model.lora.layers" not in changes:
-        raise TypeError('a frozen encoder has no adapters: remove rank, or add settings={"model.lora.layers": 1}')
-    _settings.apply(folder / GIVEN, _settings.with_rounds(changes, more))
-    for decision in decisions:
-        text = decision["text"] + (f" [{as_argument(decision['option'])}]" if decision["option"] else "")
-        if decision["warning"]:
-            warn([text])
-        elif decision["topic"] != "privacy":
-            Display().say(text)
-    shown = display(progress)
-    # Warnings about truncated texts or too much noise matter before a long run, so they are printed immediately.
-    shown.quiet = not progress
-    run = run_scenario(folder / GIVEN / "scenario.toml", folder, {"no_comparisons": True, **more}, shown)
-    losses = [point["test_log_loss"] for point in run.summary.get("learning_curve") or []]
-    if is_classifier:
-        Display().say(f"Accuracy on the held-out records: {100 * run.summary['test_accuracy']:.1f} %.")
-    elif len(losses) > 1 and None not in losses:
-        # exp overflows above 709, which only a diverged model reaches.
-        before, after = (math.exp(min(loss, 700)) for loss in (losses[0], losses[-1]))
-        Display().say(f"Perplexity of the held-out texts: {before:.1f} before, {after:.1f} after.")
-    _training.print_privacy(run.summary)
+    table, output = texts_file(texts if rows is None else rows, folder / GIVEN), Output()
+    try:
+        drafted = _training.draft(table, folder / GIVEN, epsilon, options, changes, output)
+    finally:
+        is_classifier = output.last("draft").get("is_classifier")
+        if is_classifier and rank is not None and "model.lora.layers" not in changes:
+            raise TypeError('a frozen encoder has no adapters: remove rank, or add settings={"model.lora.layers": 1}') from None
+    decisions = _training.show_decisions(drafted)
+    run = run_draft(folder, {"no_comparisons": True, **more}, progress, tune)
     return _classifier(run, rows or [], decisions) if is_classifier else Tuned(run)
 
 
-def _classifier(run: Run, rows: Sequence[Mapping[str, Any]], decisions: Sequence[dict[str, Any]]) -> Fitted:
+def _classifier(run: Run, rows: Sequence[Mapping[str, Any]], decisions: tuple[dict[str, Any], ...]) -> Fitted:
     """The trained classifier. Its labels have the types that they have in ``rows``."""
     import numpy
 
     column = run.model.description["data"]["label"]["column"]
-    known = {_label_text(row[column]): row[column] for row in rows if row.get(column) is not None}
+    known = {label_text(row[column]): row[column] for row in rows if row.get(column) is not None}
     classes = numpy.array([known.get(text, text) for text in _scores.labels(run.model) or []])
-    return Fitted(run, classes, tuple({**each, "option": each["option"] and as_argument(each["option"])} for each in decisions))
+    return Fitted(run, classes, decisions)
 
 
-def _label_text(label: Any) -> str:
+def label_text(label: Any) -> str:
     """A label as the programs read it from JSON lines."""
     value = json.loads(json.dumps(label, default=to_plain))
     if isinstance(value, float) and value.is_integer():
@@ -203,5 +182,6 @@ def _label_text(label: Any) -> str:
     return value.strip() if isinstance(value, str) else json.dumps(value)
 
 
-def _names(columns: str | Sequence[str]) -> list[str]:
+def column_names(columns: str | Sequence[str]) -> list[str]:
+    """One column's name, or several, as a list."""
     return [columns] if isinstance(columns, str) else list(columns)

@@ -293,7 +293,11 @@ class Llama(Family):
     def test_an_adapted_model_has_its_scores_in_peft_and_never_replaces_the_shared_one(self):
         self.publish_llama("bytes", WITH_START)
         shared = tributary.tune(PAIRS, self.base, epsilon=4, context=CONTEXT, passes=0.5, progress=False)
-        self.assertIn("\npasses = 0.5\n", shared.job.read_text())
+        # The job file has the rounds and rates that the run derived from the passes.
+        self.assertNotIn("passes", shared.job.read_text())
+        self.assertIn(f"\nsampling_rate = {shared.run.summary['sampling_rate']}\n", shared.job.read_text())
+        again = tributary.simulate(shared.job.with_name("scenario.toml"), no_comparisons=True, progress=False)
+        self.assertEqual(again.summary["job_hash"], shared.run.summary["job_hash"])
         own = [{"prompt": f"Who flew {number}?", "completion": "A small bird."} for number in range(40)]
         own, test = own[:32], own[32:]
         with self.assertWarnsRegex(tributary.TributaryWarning, "higher passes="):

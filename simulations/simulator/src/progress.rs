@@ -157,7 +157,8 @@ mod tests {
 
     #[test]
     fn progress_events_serialise_as_json_lines() {
-        let round = |epsilon| Event::Round { round: 7, of: 60, agencies: 50, epsilon, loss: None }.line();
+        let round =
+            |epsilon| Event::Round { round: 7, of: 60, agencies: 50, epsilon, loss: None }.line();
         let line = r#"{"event":"round","round":7,"of":60,"agencies":50,"epsilon":0.41}"#;
         assert_eq!(round(Some(0.41)), line);
         assert_eq!(round(None), r#"{"event":"round","round":7,"of":60,"agencies":50}"#);

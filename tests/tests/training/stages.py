@@ -1,9 +1,11 @@
-"""Writes a tiny base model, and checks a merged model with transformers, for the test in ``stages.rs``.
+"""Writes a tiny base model, checks a merged model with transformers, and tunes from Python, for the tests in ``stages.rs``.
 
     python stages.py write BASE
     python stages.py check BASE RELEASE MERGED JOB
+    python stages.py tune BASE
 """
 
+import json
 import sys
 from pathlib import Path
 
@@ -54,5 +56,26 @@ def check(base: str, release: str, merged: str, job: str) -> None:
     assert (saved / "model.safetensors").read_bytes() == Path(merged, "model.safetensors").read_bytes()
 
 
+def tune(base: str) -> None:
+    """Tunes the base in two stages with ``federation.tune``, and uses the model."""
+    federation = tributary.connect(progress=False)
+    options = {"context": 48, "rounds": 2, "learning_rate": 0.02, "epsilon": 2}
+    plan = federation.tune("notes", base, target="answer", rank=2, plan=True, **options)
+    assert 1.9 < plan.epsilon <= 2 and federation.jobs().empty, plan
+    documents = federation.tune("notes", base, target="text", prompt="", rank=2, seed=3, **options)
+    model = federation.fit("notes", "answer", base=documents, **options).wait()
+    saved = model.save("saved")
+    stages = json.loads((saved / "model-card.json").read_text())["stages"]["jobs"]
+    assert [stage["content"] for stage in stages] == ["documents", "answers"], stages
+    assert json.loads((saved / "adapter_config.json").read_text())["r"] == 2
+    generate = transformers.pipeline("text-generation", str(model.save("merged", merged=True)))
+    question = [{"role": "user", "content": "What hit 7?"}]
+    expected = generate(question, max_new_tokens=4, do_sample=False)[0]["generated_text"][-1]["content"]
+    assert model.generate("What hit 7?", max_new_tokens=4).strip() == expected.strip(), expected
+    own = [{"question": f"Who flew {number}?", "answer": "An owl."} for number in range(40)]
+    scores = model.adapt(own, learning_rate=0.02, passes=2, alone=False, progress=False).scores
+    assert scores["adapted"]["perplexity"] < scores["shared"]["perplexity"], scores
+
+
 if __name__ == "__main__":
-    {"write": write, "check": check}[sys.argv[1]](*sys.argv[2:])
+    {"write": write, "check": check, "tune": tune}[sys.argv[1]](*sys.argv[2:])

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -108,11 +109,42 @@ impl Researcher {
         job
     }
 
+    /// Runs `stages.py` with the researcher's identity, and returns its output.
+    fn script(&self, python: &OsStr, arguments: &[&str]) -> String {
+        let mut command = Command::new(python);
+        command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/training/stages.py"));
+        command
+            .env("PYTHONPATH", root().join("python/src"))
+            .env("TRIBUTARY_SIMULATE", path(Program::Simulate));
+        command.env("TRIBUTARY_IDENTITY", &self.identity).env("XDG_CACHE_HOME", self.file("cache"));
+        call_within(command.args(arguments).current_dir(self.federation.root()), TIMEOUT).ok()
+    }
+
     /// Writes a job's signed release into the folder `out`, and returns its card.
     fn release(&self, job: &str, out: &str) -> Value {
         self.run(&format!("model release {job} --out {out}")).ok();
         serde_json::from_slice(&fs::read(self.file(out).join("model-card.json")).unwrap()).unwrap()
     }
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask check-hf` runs it"]
+fn python_tunes_two_stages_at_agencies_and_uses_the_model() {
+    let Some(python) = std::env::var_os("TRIBUTARY_HF_PYTHON").filter(|_| trainer_is_built())
+    else {
+        println!("skipped: `cargo xtask check-hf` runs this");
+        return;
+    };
+    let ada = Researcher::new();
+    ada.script(&python, &["write", "base"]);
+    for node in &ada.federation.nodes {
+        node.call(&["model", "fetch", "--from", ada.file("base").to_str().unwrap()]).ok();
+        eventually("the dataset's card", SHORT_TIMEOUT, || {
+            let shown = ada.run(&format!("catalogue show {}/notes", node.agency()));
+            if shown.code == Some(0) { Ok(()) } else { Err(shown.stderr) }
+        });
+    }
+    ada.script(&python, &["tune", "base"]);
 }
 
 #[test]
@@ -125,15 +157,7 @@ fn agencies_build_a_second_stage_on_a_release_and_transformers_runs_the_merged_m
     };
     let ada = Researcher::new();
     let federation = &ada.federation;
-    let script = |arguments: &[&str]| {
-        let mut command = Command::new(&python);
-        command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/training/stages.py"));
-        command
-            .env("PYTHONPATH", root().join("python/src"))
-            .env("TRIBUTARY_SIMULATE", path(Program::Simulate));
-        command.env("TRIBUTARY_IDENTITY", &ada.identity).env("XDG_CACHE_HOME", ada.file("cache"));
-        call_within(command.args(arguments).current_dir(federation.root()), TIMEOUT).ok()
-    };
+    let script = |arguments: &[&str]| ada.script(&python, arguments);
     script(&["write", "base"]);
 
     let first = ada.tune("--base base --target text --prompt= --epsilon 2 --without west");

@@ -4,6 +4,7 @@
 >>> federation.catalogue("visits")
 >>> federation.regress("back ~ age + sex", "visits", family="logistic", epsilon=1).summary()
 >>> federation.fit("visits", target="back", epsilon=2).wait().predict_proba(today)
+>>> federation.tune("chats", "HuggingFaceTB/SmolLM2-135M-Instruct", epsilon=8).wait().generate("What is ...?")
 """
 
 from ._command import FederationError

@@ -18,13 +18,11 @@ from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
 
-from .._messages import warn
-from .._program import _event
-from .._progress import Display
-from .._training import print_outcome
-from ..results import Run
-from ..run import _warning_count
-from ._command import FederationError, Output, command_line
+from .._messages import spell, warn
+from .._program import Output, start
+from .._progress import Display, without_progress
+from ..run import print_summary
+from ._command import FederationError
 from .jobs import Job
 from .trained import TrainedModel
 
@@ -43,17 +41,18 @@ class LocalJob(Job):
         #: The folder with the job file, the scenario and, in ``results``, the report.
         self.folder = folder
 
-    def start(self, dataset: str, target: str) -> None:
-        """Starts the simulation of the scenario in the job's folder."""
-        options = {"out": self.folder / RESULTS, "progress": "json"}
+    def start(self, dataset: str, purpose: str, options: Mapping[str, Any]) -> None:
+        """Starts the simulation of the scenario in the job's folder, with these options of ``tributary run``."""
+        options = {**options, "out": self.folder / RESULTS, "progress": "json"}
         with (
             (self.folder / LOCK).open("w") as lock,
             (self.folder / LOG).open("wb") as log,
         ):
             fcntl.flock(lock, fcntl.LOCK_EX)
-            child = subprocess.Popen(
-                command_line("run", options, [self.folder / "scenario.toml"]),
-                stdin=subprocess.DEVNULL,
+            child = start(
+                "run",
+                options,
+                [self.folder / "scenario.toml"],
                 stdout=subprocess.DEVNULL,
                 stderr=log,
                 pass_fds=[lock.fileno()],
@@ -68,7 +67,7 @@ class LocalJob(Job):
             json.dumps(
                 {
                     "dataset": dataset,
-                    "purpose": f"Predicts {target}",
+                    "purpose": purpose,
                     "submitted_at": now,
                 }
             )
@@ -77,22 +76,14 @@ class LocalJob(Job):
 
     def status(self) -> dict[str, Any]:
         is_running = self._is_running()
-        shown, output, has_ended = Display(), Output(), False
-        for line in (
-            (self.folder / LOG)
-            .read_text(encoding="utf-8", errors="replace")
-            .splitlines()
-        ):
-            if event := _event(line):
-                shown.take(event)
-                has_ended |= event["event"] == "end"
-            else:
-                output.take(line, echo=False)
+        shown = without_progress(notes=False)
+        output = self._read_log(shown)
+        error = output.last("error")
         if is_running:
             state, reason = "training", ""
         elif (
-            has_ended
-            and not output.failure
+            output.last("end")
+            and not error
             and (self.folder / RESULTS / "summary.json").is_file()
         ):
             state, reason = "done", ""
@@ -101,7 +92,7 @@ class LocalJob(Job):
         else:
             state, reason = (
                 "failed",
-                output.error_message() or "the simulation process was killed: call fit again",
+                spell(error) if error else "the simulation process was killed: start the job again",
             )
         if not is_running:
             (self.folder / TABLE).unlink(missing_ok=True)
@@ -114,7 +105,7 @@ class LocalJob(Job):
             "reason": reason,
             "round": shown.done,
             "rounds": shown.of or 0,
-            "step": shown.text,
+            "step": shown.status,
             "warnings": output.warnings,
         }
 
@@ -129,13 +120,16 @@ class LocalJob(Job):
             time.sleep(0.02)
 
     def _result(self, status: Mapping[str, Any]) -> TrainedModel:
-        summary = Run(self.folder / RESULTS).summary
-        remarks = summary.get("remarks", [])[
-            : _warning_count(summary.get("calibration") or {})
-        ]
-        warn([*status["warnings"], *summary.get("warnings", []), *remarks])
-        print_outcome(summary)
+        warn(status["warnings"])
+        output = self._read_log(without_progress(notes=False))
+        if output.last("summary"):
+            print_summary(output)
         return TrainedModel(self.id, self.folder / RESULTS)
+
+    def _read_log(self, shown: Display) -> Output:
+        output = Output()
+        output.take((self.folder / LOG).read_text(encoding="utf-8", errors="replace").split("\n"), shown)
+        return output
 
     def _is_running(self) -> bool:
         with (self.folder / LOCK).open() as lock:

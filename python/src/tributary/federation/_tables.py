@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from .._messages import with_arguments
+from .._program import with_arguments
 
 if TYPE_CHECKING:
     import pandas
@@ -99,5 +99,5 @@ def answer_frame(report: Mapping[str, Any]) -> pandas.DataFrame:
             answer.attrs[name] = report[name]
     answer.attrs["row_account"] = report.get("row_account")
     for name in ("warnings", "notes"):
-        answer.attrs[name] = list(map(with_arguments, report.get(name, [])))
+        answer.attrs[name] = with_arguments(report.get(name, []))
     return answer

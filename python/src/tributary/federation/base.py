@@ -6,7 +6,7 @@ import copy
 import os
 import tempfile
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import date
 from enum import Enum
 from functools import partial
@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal, Union, overload
 
 from .. import _settings
 from .._scenario import AnyPath, temporary_folder
+from ..tuning import label_text
 from . import _command
 from ._catalogue import Entry, columns_frame, datasets_frame
 from ._derived import parse_definitions, propensity_file
@@ -47,6 +48,13 @@ DEFAULT = Default.DEFAULT
 Epsilon = Union[float, Literal["none"], Default, None]
 #: One column's name, or several.
 Names = Union[str, Sequence[str]]
+
+#: The arguments of ``tributary.tune`` that a federation has no use for, with what replaces them.
+SIMULATION_ARGUMENTS = {
+    "site": "each agency has its own rows; choose among them with agencies=",
+    "out": "write the model with job.wait().save(folder)",
+    "test_share": "hold out records with evaluate=True, or with settings={'evaluation.holdout': 0.2}",
+}
 
 #: The class of a result by the field ``analysis`` of its JSON.
 RESULTS: dict[str, type[Result]] = {
@@ -385,22 +393,56 @@ class Federation(ABC):
             plan: Whether to return the job file and its privacy cost instead.
             options: Those of ``tributary job new``, such as ``family``, ``ignore``, ``positive``, ``duration`` and
                 ``person``; and the settings that ``tributary.fit`` takes by name, such as ``rounds`` and ``depth``.
+                With ``base``, the call is that of ``tune``.
         """
-        shortcuts = {
-            key: options.pop(name, None)
-            for name, key in {
-                "rounds": "training.rounds",
-                **_settings.SHORTCUTS,
-            }.items()
-        }
-        changes = {key: value for key, value in shortcuts.items() if value is not None}
-        changes.update(_settings.flatten(settings or {}))
-        return self._fit(
-            table,
-            self._scoped({**options, "target": target, "epsilon": _epsilon(epsilon)}),
-            changes,
-            plan,
-        )
+        if options.get("base") is not None:
+            tuning: Callable[..., Job | Plan] = self.tune
+            return tuning(table, target=target, epsilon=epsilon, settings=settings, plan=plan, **options)
+        return self._train(table, {**options, "target": target}, epsilon, {}, settings, plan)
+
+    @overload
+    def tune(self, table: str, base: Any, *, plan: Literal[False] = False, **options: Any) -> Job: ...
+    @overload
+    def tune(self, table: str, base: Any, *, plan: Literal[True], **options: Any) -> Plan: ...
+    def tune(
+        self,
+        table: str,
+        base: Any,
+        *,
+        epsilon: Epsilon = DEFAULT,
+        rank: int | None = None,
+        passes: float | str | None = None,
+        positive: Any = None,
+        settings: Mapping[str, Any] | None = None,
+        progress: bool | None = None,
+        plan: bool = False,
+        **options: Any,
+    ) -> Job | Plan:
+        """Starts a job that tunes a pretrained model, and returns at once. ``wait()`` of the job returns its model.
+
+        A language model then has ``generate``, ``adapt`` and ``save``, and a classifier on an encoder has ``predict``.
+
+        Args:
+            table: The dataset's name.
+            base: The model's name on the Hugging Face hub, or its folder. An earlier job, its identifier or its model is
+                trained further; for a job that is still running, this call waits.
+            epsilon: The privacy cost to each agency; ``None`` for no differential privacy.
+            rank: The rank of the adapters.
+            passes: How often each text is used on average.
+            positive: For a classifier, the label whose probability is predicted.
+            settings: Any keys of the job file, such as ``{"evaluation.holdout": 0.1}``.
+            progress: Whether to show notes and the job's progress. The default is the federation's setting.
+            plan: Whether to return the job file and its privacy cost instead.
+            options: The other arguments of ``tributary.tune``, such as ``target``, ``prompt``, ``context``, ``person``,
+                ``rounds`` and ``learning_rate``; and the options of ``tributary job new``, such as ``study`` and ``evaluate``.
+        """
+        for name, advice in SIMULATION_ARGUMENTS.items():
+            if options.get(name) is not None:
+                raise TypeError(f"{name} is an argument of a simulation on one table: {advice}")
+        federation = copy.copy(self)
+        federation.progress = self.progress if progress is None else progress
+        options = {**options, "base": federation._base_name(base), "positive": None if positive is None else label_text(positive)}
+        return federation._train(table, options, epsilon, _settings.for_tuning(rank, passes), settings, plan)
 
     @overload
     def evaluate(
@@ -547,6 +589,31 @@ class Federation(ABC):
         self, data: Mapping[str, Any], folder: Path, table: str
     ) -> Synthetic:
         return Synthetic(data, folder, table, partial(self.catalogue, table))
+
+    def _train(
+        self,
+        table: str,
+        arguments: Mapping[str, Any],
+        epsilon: Epsilon,
+        own: Mapping[str, Any],
+        settings: Mapping[str, Any] | None,
+        plan: bool,
+    ) -> Job | Plan:
+        """Starts or plans a training job. ``own`` has the settings for the arguments that only the caller has."""
+        changes, options = _settings.split(arguments, settings)
+        return self._fit(table, self._scoped({**options, "rounds": None, "epsilon": _epsilon(epsilon)}), {**own, **changes}, plan)
+
+    def _base_name(self, base: Any) -> str:
+        """The name by which a job finds its base from any folder."""
+        if isinstance(base, Job):
+            base._await_end(progress=self.progress)
+            return self._earlier_model(base.id)
+        name = model_name(base)
+        return os.path.abspath(name) if os.path.isdir(name) else self._earlier_model(name)
+
+    @abstractmethod
+    def _earlier_model(self, job: str) -> str:
+        """The name of the model of the job with this identifier, as a base; any other name is unchanged."""
 
     def _training_plan(self, table: str, job_file: str) -> Plan:
         """A training job's privacy cost against the aggregator and its colluders, for the declared record counts."""

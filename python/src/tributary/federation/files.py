@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import os
 import re
 import secrets
@@ -14,9 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from .. import _settings, _training
-from .._messages import as_argument
 from .._scenario import AnyPath, temporary_folder
-from ..fitting import _show
 from . import _command
 from ._catalogue import Entry
 from ._command import FederationError
@@ -115,6 +112,9 @@ class LocalFederation(Federation):
             options["model"] = [self._model_folder(name) for name in options["model"]]
         return {**self._formats, **options, "data": folder}
 
+    def _earlier_model(self, job: str) -> str:
+        return self._model_folder(job)
+
     def _model_folder(self, name: str) -> str:
         """The results folder of the job with this identifier; any other name is unchanged."""
         folder = self.jobs_folder / name / RESULTS
@@ -164,7 +164,7 @@ class LocalFederation(Federation):
         plan: bool,
     ) -> Job | Plan:
         options = _without_remote(options)
-        settings = {**_training.seed_settings(options.pop("seed", None)), **settings}
+        settings = {**_settings.for_seed(options.pop("seed", None)), **settings}
         self.jobs_folder.mkdir(parents=True, exist_ok=True)
         name = re.sub(r"[^a-z0-9]+", "-", table.lower()).strip("-")[:40] or "job"
         job = LocalJob(
@@ -173,14 +173,14 @@ class LocalFederation(Federation):
         # The folder gets a copy of the records, and a model that is as confidential as those records.
         job.folder.mkdir(mode=0o700)
         try:
-            self._draft(table, job.folder, options)
-            _settings.apply(job.folder, {"name": name, "dataset": name, **settings})
+            self._draft(table, job.folder, {**options, **_settings.as_options({"name": name, "dataset": name, **settings})})
             if plan:
                 return self._training_plan(
                     table, (job.folder / "job.toml").read_text(encoding="utf-8")
                 )
             _command.run("check-config", {}, [job.folder / "scenario.toml"])
-            job.start(table, options["target"])
+            purpose = f"Tunes {options['base']}" if "base" in options else f"Predicts {options['target']}"
+            job.start(table, purpose, {"no_comparisons": "base" in options})
             return job
         finally:
             if not (job.folder / RECORD).exists():
@@ -192,19 +192,7 @@ class LocalFederation(Federation):
         choice = {name: options.pop(name, None) for name in ("agencies", "without")}
         site = self._tables(table, pool=folder / TABLE, **choice)["site"]
         _command.run("new", {**options, "site": site, "out": folder}, [folder / TABLE])
-        decisions = json.loads((folder / "decisions.json").read_text(encoding="utf-8"))
-        shown = [
-            decision for decision in decisions if self.progress or decision["warning"]
-        ]
-        _show(
-            [
-                {
-                    **decision,
-                    "option": decision["option"] and as_argument(decision["option"]),
-                }
-                for decision in shown
-            ]
-        )
+        _training.show_decisions([each for each in _training.read_decisions(folder) if self.progress or each["warning"]])
 
     def _all_jobs(self) -> list[LocalJob]:
         return [

@@ -69,6 +69,10 @@ class Job(ABC):
             FederationError: If the job fails or was cancelled, with the reason.
             TimeoutError: After ``timeout`` seconds.
         """
+        return self._result(self._await_end(timeout, progress))
+
+    def _await_end(self, timeout: float | None = None, progress: bool | None = None) -> Mapping[str, Any]:
+        """Waits until the job is done, and returns its status."""
         shown: Display | None = None
         try:
             for status in poll(self.status, timeout, f"job {self.id} has not ended"):
@@ -94,7 +98,7 @@ class Job(ABC):
             raise FederationError(
                 f"job {self.id} failed: {status['reason']}", job=self.id
             )
-        return self._result(status)
+        return status
 
 
 def jobs_frame(statuses: Iterable[Mapping[str, Any]]) -> pandas.DataFrame:

@@ -14,6 +14,7 @@ from typing import Any
 
 from .. import _settings, _toml
 from .._messages import warn
+from .._program import with_arguments
 from .._scenario import AnyPath, temporary_folder
 from . import _command
 from ._catalogue import Entry
@@ -166,15 +167,19 @@ class RemoteFederation(Federation):
             "study": options.get("study"),
             "from_job": options.pop("from_job", None),
         }
-        text = self._run("job new", options, [table]).text
-        for key, value in settings.items():
-            text = _settings.with_setting(text, key, value)
+        # Real agencies draw their own noise, so a seed decides only the model's initial values.
+        seed = _settings.for_seed(options.pop("seed", None)).get("seed")
+        settings = settings if seed is None else {"training.seed": seed, **settings}
+        text = self._run("job new", {**options, **_settings.as_options(settings)}, [table]).text
         if plan:
             return self._training_plan(table, text)
         submission["project"] = options.get("project")
         return RemoteJob(
             self, self._send("job submit", text, submission, "federation.job({!r})")
         )
+
+    def _earlier_model(self, job: str) -> str:
+        return job
 
     def _job_status(self, id: str) -> dict[str, Any]:
         return _with_kind(self._run("job status", {"json": True}, [id]).json())
@@ -236,7 +241,7 @@ class RemoteJob(Job):
         if status["kind"] == "fit":
             model = self.model()
             found = [*model.row_warnings, *model.mean_warnings, *status.get("row_warnings", [])]
-            warn(dict.fromkeys(found))
+            warn(with_arguments(dict.fromkeys(found)))
             return model
         federation = self._federation
         # `query --job` also prints the results of analyses, in a different JSON format for each type of analysis.

@@ -14,7 +14,7 @@ from pathlib import Path
 from statistics import NormalDist
 from typing import TYPE_CHECKING, Any
 
-from .._messages import with_arguments
+from .._program import with_arguments
 from .._scenario import AnyPath
 from ._tables import records_frame
 
@@ -67,9 +67,9 @@ class Result(ABC):
             data.get("left_out_agencies", [])
         )
         #: The warnings about this result.
-        self.warnings: list[str] = list(map(with_arguments, data.get("warnings", [])))
+        self.warnings: list[str] = with_arguments(data.get("warnings", []))
         #: Notes on how to read this result.
-        self.notes: list[str] = list(map(with_arguments, data.get("notes", [])))
+        self.notes: list[str] = with_arguments(data.get("notes", []))
         #: The rows that were ``read``, ``used``, ``left_out`` and ``changed``; ``None`` if older software took part.
         self.row_account: dict[str, Any] | None = data.get("row_account")
         #: The plot, if the analysis has one.

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
-from .._language_model import save_merged
+from .._language_model import Prompt, generate_text, save_merged
 from .._scenario import AnyPath, temporary_folder
 from .._scores import most_probable
 from ..adapting import Adapted, adapt
@@ -117,6 +117,10 @@ class TrainedModel:
     def to_xgboost(self, table: Table, **more: Any) -> tuple[Any, Any]:
         """The trees as an XGBoost booster, and the table as its inputs: see ``Model.to_xgboost``."""
         return self.model.to_xgboost(table, **more)
+
+    def generate(self, prompt: Prompt, *, max_new_tokens: int = 100, temperature: float = 0.0, seed: int = 1) -> str:
+        """Returns a tuned language model's answer, or the continuation of a text, as ``Tuned.generate`` does."""
+        return generate_text(Path(self), prompt, max_new_tokens, temperature, seed)
 
     def adapt(self, data: Any, **options: Any) -> Adapted:
         """Trains a tuned language model further on this agency's own texts, without noise, as ``tributary.adapt`` does."""

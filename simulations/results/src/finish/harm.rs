@@ -1,9 +1,12 @@
 //! Decides whether the shared model harms an agency: whether, on that agency's test rows, it is clearly worse than the
 //! agency's own model or, if none was trained, than guessing.
 
+use tributary_data::Dataset;
 use tributary_diagnostics::shortfall;
+use tributary_federation::tables::data::all_rows;
 use tributary_job::spec::{DataSpec, LabelValues};
 use tributary_training::Evaluation;
+use tributary_training::scoring::numeric_targets::evaluate_constant;
 
 use crate::summary::sites::FALSE_ALARM_DIVISOR;
 
@@ -15,8 +18,8 @@ const MIN_SHORTFALL: f64 = 0.05;
 pub(super) struct Reference {
     /// The score on all test rows of the agency.
     whole: f64,
-    /// The score on each of the [`shortfall::parts`]; `None` if it is `whole` on every part.
-    parts: Option<Vec<Option<f64>>>,
+    /// The score on each of the [`shortfall::parts`].
+    parts: Vec<Option<f64>>,
 }
 
 impl Reference {
@@ -27,19 +30,24 @@ impl Reference {
         parts: &[Evaluation],
     ) -> Option<Self> {
         let parts = parts.iter().map(|part| score(data, part)).collect();
-        Some(Self { whole: score(data, whole)?, parts: Some(parts) })
+        Some(Self { whole: score(data, whole)?, parts })
     }
 
     /// The score of guessing, which for a number or a count is to predict the agency's mean. A model without a label
     /// has none.
-    pub(super) fn from_guessing(data: &DataSpec, shared: &Evaluation) -> Option<Self> {
+    pub(super) fn from_guessing(data: &DataSpec, test: &Dataset) -> Option<Self> {
+        let parts = shortfall::parts(test);
         let whole = match data.label.values {
-            _ if data.is_language_model() || data.targets_are_features() => return None,
+            _ if !test.has_labels() => return None,
             LabelValues::Binary { .. } => 0.5,
-            LabelValues::Number { .. } | LabelValues::Count { .. } => -shared.errors?.constant_loss,
+            LabelValues::Number { .. } | LabelValues::Count { .. } => {
+                let parts: Vec<_> =
+                    parts.iter().map(|rows| evaluate_constant(test, rows)).collect();
+                return Self::from_model(data, &evaluate_constant(test, &all_rows(test)), &parts);
+            }
             _ => 1.0 / data.output_width() as f64,
         };
-        Some(Self { whole, parts: None })
+        Some(Self { whole, parts: vec![Some(whole); parts.len()] })
     }
 
     /// Whether the shared model's shortfall on all test rows is large enough to matter.
@@ -59,14 +67,9 @@ impl Reference {
         shared_parts: &[Evaluation],
         agencies: usize,
     ) -> bool {
-        let on_part = |(index, shared): (usize, &Evaluation)| {
-            let reference = match &self.parts {
-                Some(parts) => (*parts.get(index)?)?,
-                None => self.whole,
-            };
-            Some(reference - score(data, shared)?)
-        };
-        let shortfalls: Vec<f64> = shared_parts.iter().enumerate().filter_map(on_part).collect();
+        let pairs = self.parts.iter().zip(shared_parts);
+        let shortfalls: Vec<f64> =
+            pairs.filter_map(|(own, shared)| Some((*own)? - score(data, shared)?)).collect();
         shortfall::p_value(&shortfalls) * agencies as f64 * f64::from(FALSE_ALARM_DIVISOR) <= 1.0
     }
 }

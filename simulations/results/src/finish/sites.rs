@@ -50,7 +50,7 @@ pub(super) fn measure(
         let own = baselines.on_own_test(index);
         let reference = match own {
             Some((alone, parts)) => Reference::from_model(&spec.data, &alone, parts),
-            None => Reference::from_guessing(&spec.data, &shared),
+            None => Reference::from_guessing(&spec.data, test),
         };
         let mut is_harmed = false;
         if let Some(reference) = reference.filter(|found| found.is_far_above(&spec.data, &shared)) {

@@ -393,6 +393,10 @@ pub struct RunArgs {
     /// Also train federated boosted trees with the same privacy guarantee, and compare them with the job's model.
     #[arg(long, conflicts_with = "no_comparisons")]
     pub with_trees: bool,
+    /// After the run, write the job file to FILE with every setting that the run chose, so that real agencies train with
+    /// the same values. FILE may be the job file itself.
+    #[arg(long, value_name = "FILE", conflicts_with = "plan")]
+    pub save_job: Option<PathBuf>,
     /// A proxy to start instead of the trainer program. The Python package uses this to train on a cluster.
     #[arg(long, value_name = "FILE", hide = true, requires = "trainers")]
     pub trainer_program: Option<PathBuf>,

@@ -74,6 +74,7 @@ pub fn run(args: &DemoArgs) -> Result<()> {
         assets: None,
         no_comparisons: args.no_comparisons,
         with_trees: false,
+        save_job: None,
         trainer_program: None,
         trainers: None,
         training,

@@ -3,6 +3,7 @@
 mod adapt;
 mod analysis;
 mod audit;
+mod chosen_job;
 mod demo;
 pub mod evaluate;
 mod experiment;
@@ -13,7 +14,6 @@ mod query;
 mod run;
 mod run_summary;
 mod secagg;
-mod site_table;
 mod sweep;
 mod tables;
 mod tokenizer;

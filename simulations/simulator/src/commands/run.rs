@@ -30,6 +30,7 @@ use crate::tuning_plan::{TuningPlan, measure_tables};
 /// Runs the scenario and writes its results.
 pub fn run(args: &RunArgs) -> Result<()> {
     let mut scenario = Scenario::load(&args.scenario)?;
+    let written_job = scenario.job.clone();
     if let Some(rounds) = args.rounds {
         scenario.job.choose_rounds(rounds);
         scenario.job.validate_simulated().context("with --rounds the job is not valid")?;
@@ -66,6 +67,13 @@ pub fn run(args: &RunArgs) -> Result<()> {
     spinner.finish_and_clear();
     let chosen = scenario.choose_hyperparameters(&declared).map(|chosen| format!("note: {chosen}"));
     remarks.iter().chain(&chosen).for_each(|remark| eprintln!("{remark}"));
+    let chosen_job = |path| {
+        anyhow::Ok((
+            path,
+            super::chosen_job::text(&scenario.job_path, &written_job, &scenario.job)?,
+        ))
+    };
+    let job_to_save = args.save_job.as_ref().map(chosen_job).transpose()?;
     let mut timings = BTreeMap::from([("data".to_owned(), started.elapsed().as_secs_f64())]);
 
     let started = Instant::now();
@@ -100,7 +108,8 @@ pub fn run(args: &RunArgs) -> Result<()> {
         bar.round(round.round + 1, round.survivors.len(), epsilon, loss.get());
     };
     let mut on_status = |text: &str| bar.set_message(text.to_owned());
-    let mut background = BackgroundEvaluator::begin(trainer, &scenario.job, (test, data.assets()), bar.is_shown());
+    let mut background =
+        BackgroundEvaluator::begin(trainer, &scenario.job, (test, data.assets()), bar.is_shown());
     let mut on_state = |plan: &Plan, state: &ModelState| {
         if let Some(background) = &mut background {
             background.submit(plan, state);
@@ -137,6 +146,10 @@ pub fn run(args: &RunArgs) -> Result<()> {
     folder.publish()?;
     saved.remove_files();
     spinner.finish_and_clear();
+    if let Some((path, text)) = job_to_save {
+        tributary_files::replace(path, text.as_bytes(), None)
+            .with_context(|| format!("cannot write {}", path.display()))?;
+    }
     progress_format.end_with_loss(out, Some(summary.test_log_loss));
     print_summary(&summary, out);
     Ok(())

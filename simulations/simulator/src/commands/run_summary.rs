@@ -11,7 +11,8 @@ use tributary_value::terminal::printable;
 
 /// Prints the report's headline, a run's main results, and its warnings and notes.
 pub(super) fn print_summary(summary: &Summary, out: &Path) {
-    let lines: Vec<String> = [report::headline(summary)].into_iter().chain(summary.lines()).collect();
+    let lines: Vec<String> =
+        [report::headline(summary)].into_iter().chain(summary.lines()).collect();
     lines.iter().for_each(|line| println!("{line}"));
     events::emit("summary", json!({ "lines": lines }));
     let total = summary.seconds.get("total").copied().unwrap_or(0.0);

@@ -77,6 +77,16 @@ pub(crate) fn evaluate(
     Ok(predictions.map_or_else(Evaluation::default, |predictions| compute_metrics(&predictions)))
 }
 
+/// Evaluates the constant model of a whole dataset, which predicts its mean label or overall rate, on some of its records.
+#[must_use]
+pub fn evaluate_constant(dataset: &Dataset, rows: &[u32]) -> Evaluation {
+    let exposures = |rows: &[u32]| dataset.exposures(rows).unwrap_or_else(|| vec![1.0; rows.len()]);
+    let all: Vec<u32> = (0..dataset.len() as u32).collect();
+    let total: f64 = dataset.labels(&all).into_iter().map(f64::from).sum();
+    let rate = total / exposures(&all).iter().sum::<f64>();
+    evaluate_predictions(dataset, rows, exposures(rows).iter().map(|size| rate * size).collect())
+}
+
 /// Evaluates given predictions, which are in the label's original unit.
 pub(crate) fn evaluate_predictions(
     dataset: &Dataset,

@@ -1,0 +1,76 @@
+//! Tests the events of `TRIBUTARY_EVENTS=json`, and the options with which a calling program has job files written.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::means::Random;
+
+/// Runs a command line with events. Returns its exit code, its standard output and the events.
+fn run(folder: &Path, line: &str) -> (Option<i32>, String, Vec<Value>) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tributary"));
+    command.args(line.split(' ')).current_dir(folder).env("TRIBUTARY_EVENTS", "json");
+    let output = command.output().unwrap();
+    let events = String::from_utf8(output.stderr).unwrap();
+    let events = events.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
+    (output.status.code(), String::from_utf8(output.stdout).unwrap(), events)
+}
+
+fn last<'a>(events: &'a [Value], kind: &str) -> &'a Value {
+    events.iter().rfind(|event| event["event"] == kind).expect(kind)
+}
+
+fn folder_with_table() -> tempfile::TempDir {
+    let (folder, mut random) = (tempfile::tempdir().unwrap(), Random(5));
+    let row = |_| {
+        let x = random.normal();
+        format!("{x:.2},{}\n", u8::from(x + random.normal() > 0.0))
+    };
+    let rows: String = (0..1000).map(row).collect();
+    fs::write(folder.path().join("t.csv"), format!("x,y\n{rows}")).unwrap();
+    folder
+}
+
+#[test]
+fn a_run_reports_its_loss_and_its_summary_and_saves_the_job_that_ran() {
+    let folder = folder_with_table();
+    let read = |name: &str| fs::read_to_string(folder.path().join(name)).unwrap();
+    let new = "new t.csv --target y --out job --set partition.agencies=4 --set model.depth=2 --unset seed";
+    assert_eq!(run(folder.path(), new).0, Some(0));
+    assert!(
+        read("job/job.toml").contains("depth = 2") && !read("job/job.toml").contains("\nrounds")
+    );
+    assert!(!read("job/scenario.toml").contains("seed"));
+
+    let line =
+        "run job/scenario.toml --out out --no-comparisons --progress json --save-job job/job.toml";
+    let (code, printed, events) = run(folder.path(), line);
+    assert_eq!(code, Some(0), "{events:?}");
+    let summary: Value = serde_json::from_str(&read("out/summary.json")).unwrap();
+    assert_eq!(summary["agencies"].as_array().unwrap().len(), 4);
+    assert_eq!(last(&events, "end")["loss"], summary["test_log_loss"]);
+    let lines = last(&events, "summary")["lines"].as_array().unwrap();
+    assert!(lines.len() > 3 && lines.iter().zip(printed.lines()).all(|(a, b)| a == b), "{printed}");
+    let is_choice = |event: &Value| event.to_string().contains("chosen by default");
+    assert!(events.iter().any(is_choice), "{events:?}");
+
+    let (_, _, again) = run(folder.path(), line);
+    assert!(!again.iter().any(is_choice), "{again:?}");
+    assert!(read("out/summary.json").contains(summary["job_hash"].as_str().unwrap()));
+}
+
+#[test]
+fn an_error_keeps_its_exit_code_and_lists_the_options_that_it_names() {
+    let folder = folder_with_table();
+    let (code, _, events) = run(folder.path(), "new t.csv --target y --ignore x --keep x");
+    let options = &last(&events, "error")["options"];
+    assert_eq!(
+        (code, &options[0]["name"], &options[1]["name"]),
+        (Some(1), &json!("ignore"), &json!("keep"))
+    );
+
+    let (code, _, events) = run(folder.path(), "new t.csv --target y --no-such");
+    assert_eq!((code, &last(&events, "error")["unknown"]), (Some(2), &json!("no-such")));
+}

@@ -1,1 +1,0 @@
-//! The lines about each agency are part of `Summary::lines`.
