@@ -132,6 +132,14 @@ fn adapted_model_learns_the_agencys_texts_and_claims_no_privacy() {
     )
     .unwrap();
     agency.tune("adapted", "later");
+    for file in ["later/model.safetensors", "later/adapter_model.safetensors"] {
+        assert!(agency.read(file).contains("as sensitive as they are"), "{file}");
+        let permissions = fs::metadata(agency.0.path().join(file)).unwrap().permissions();
+        assert_eq!(std::os::unix::fs::PermissionsExt::mode(&permissions) & 0o077, 0, "{file}");
+    }
+    let folder = fs::metadata(agency.0.path().join("later")).unwrap().permissions();
+    assert_eq!(std::os::unix::fs::PermissionsExt::mode(&folder) & 0o077, 0);
+    agency.succeed("model verify later");
     let stages = &agency.read_json("later/model-card.json")["stages"];
     assert_eq!(stages["datasets"][0]["composed"], "unprotected", "{stages}");
     agency

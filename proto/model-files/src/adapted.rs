@@ -10,6 +10,7 @@ use std::path::Path;
 
 use serde::Serialize;
 use serde_json::Value;
+use tributary_job::Job;
 use tributary_job::account::RowAccount;
 use tributary_job::spec::DataSpec;
 use tributary_job::spec::stage::{Content, Stage};
@@ -31,6 +32,9 @@ pub const WARNING: &str = "This model was adapted to one agency's texts without 
 /// The caveat of every score of the shared and the adapted model.
 pub const SEEN_TEXTS: &str = "If the shared model was trained on these test texts, its scores and those of the adapted \
                               model are too good.";
+
+/// The name under which a later job lists an adaptation among its stages.
+const STAGE_NAME: &str = "local-adaptation";
 
 /// The card of an adapted model.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -139,6 +143,28 @@ pub fn is_adapted(folder: &Path) -> bool {
 /// Whether a file holds an adapted model.
 pub(crate) fn is_adapted_file(file: &Path) -> bool {
     merged::header_of_weights(file).is_some_and(|all| all.contains_key(KEY_ADAPTED))
+}
+
+/// Whether a simulated job builds on an adapted model, directly or through other stages. Its model is then as sensitive.
+#[must_use]
+pub fn is_inherited_by(job: &Job) -> bool {
+    let mut stages = job.manifest().start.iter().flat_map(|start| &start.stages);
+    stages.any(|stage| stage.job == STAGE_NAME && stage.guarantee.is_none())
+}
+
+/// Writes the model of a job that builds on an adapted one, with the mark and permissions of an adapted model.
+///
+/// # Errors
+/// If the file cannot be written, or the parameters do not fit the job.
+pub fn write_later_stage(
+    path: &Path,
+    job: &Job,
+    parameters: &[f32],
+    mut metadata: BTreeMap<String, String>,
+) -> Result<(), ExportError> {
+    metadata.insert(KEY_ADAPTED.to_owned(), WARNING.to_owned());
+    let model = encode_model(&job.plan().layout, parameters, &metadata)?;
+    tributary_files::replace(path, &model, Some(0o600)).map_err(ExportError::io(path))
 }
 
 /// Creates the folder for an adapted model, which only its owner can read.
@@ -278,7 +304,7 @@ impl Scores {
 /// Returns the stage that an adaptation is for a later job. It has no guarantee, so that job states no total epsilon.
 pub(crate) fn stage(hash: &str, data: &DataSpec) -> Stage {
     Stage {
-        job: "local-adaptation".to_owned(),
+        job: STAGE_NAME.to_owned(),
         job_hash: hash.to_owned(),
         continues: true,
         dataset: String::new(),

@@ -29,6 +29,7 @@ use tributary_federation::trainers::TrainerKind;
 use tributary_job::JobSpec;
 use tributary_job::calibration::MeanCheck;
 use tributary_job::spec::{DataSpec, LabelValues};
+use tributary_model_files::adapted;
 use tributary_model_files::card::MARKDOWN;
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::write_model;
@@ -250,6 +251,9 @@ fn compute_results(
         summary.warnings.extend(plan.row_warnings(task.job, state, replayed.job.declared_counts()));
     }
     summary.warnings.extend(task.job.first_rows_warning());
+    summary
+        .warnings
+        .extend(adapted::is_inherited_by(&replayed.job).then(|| adapted::WARNING.to_owned()));
     summary.sites =
         sites::measure(task, &replayed, &mut evaluator.model_evaluator, &own_tests, &baselines)?;
     let site_warning = sites::warning(task, &summary);
@@ -331,8 +335,13 @@ fn write_released_model(path: &Path, replayed: &Replay) -> Result<(), Simulation
     let (job, plan) = (&replayed.job, replayed.job.plan());
     let description = ModelDescription::from_job(job, &replayed.state.normalisation);
     let metadata = description.to_metadata_of(job).map_err(|e| refuse(&e))?;
-    write_model(path, &plan.layout, replayed.state.released_parameters(), &metadata)
-        .map_err(|e| refuse(&e))?;
+    let parameters = replayed.state.released_parameters();
+    let written = if adapted::is_inherited_by(job) {
+        adapted::write_later_stage(path, job, parameters, metadata)
+    } else {
+        write_model(path, &plan.layout, parameters, &metadata)
+    };
+    written.map_err(|e| refuse(&e))?;
     write_config(path, &description.model, &description.data).map_err(|e| refuse(&e))?;
     Ok(())
 }

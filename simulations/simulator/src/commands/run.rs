@@ -18,6 +18,7 @@ use tributary_federation::tables::data::DataDir;
 use tributary_federation::trainers;
 use tributary_job::plan::TableSize;
 use tributary_job::{JobSpec, ModelState, Plan};
+use tributary_model_files::adapted::is_adapted;
 use tributary_model_files::xgboost;
 use tributary_results::finish::{BackgroundEvaluator, FinishTask, finish_simulated};
 use tributary_results::results_folder::{EVIDENCE, RunFolder};
@@ -51,6 +52,12 @@ pub fn run(args: &RunArgs) -> Result<()> {
             "{} holds the model that this job builds on, which the results would replace: name another --out",
             out.display()
         );
+        if is_adapted(&release.folder) {
+            // The evidence contains the adapted parameters too.
+            tributary_files::create_folder(out)?;
+            #[cfg(unix)]
+            std::fs::set_permissions(out, std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
+        }
     }
     if let (Some(program), Some(count)) = (&args.trainer_program, args.trainers) {
         trainers::use_proxy(program, count);

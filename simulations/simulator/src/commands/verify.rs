@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
+use tributary_evidence::RunDir;
 use tributary_model_files::adapted::is_adapted;
 use tributary_results::{signed_release, verify};
 
@@ -27,7 +28,7 @@ pub fn run(args: &VerifyArgs) -> Result<()> {
 
 fn verify_run(run: &Path, args: &VerifyArgs) -> Result<()> {
     ensure!(
-        !is_adapted(run),
+        !is_adapted(run) || RunDir::find(run).is_ok(),
         "{} holds a model that one agency has adapted, which has no evidence, signature or privacy guarantee: verify \
          the shared model instead",
         run.display()
