@@ -134,6 +134,17 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "libtorch is isolated behind one trait, in a program without network code",
     ),
     (
+        "tributary-inference",
+        &[
+            "tributary-data",
+            "tributary-job",
+            "tributary-model-files",
+            "tributary-training",
+            "tributary-value",
+        ],
+        "a node applies a released model to its records with this crate, so it runs no federation and sends nothing",
+    ),
+    (
         "tributary-engine",
         &[
             "tributary-settings",
@@ -270,11 +281,6 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "a job is drafted from a table, without training anything",
     ),
     (
-        "tributary-inference",
-        &["tributary-sweep", "tributary-audit", "tributary-scaffold"],
-        "inference needs only a released model, not the tools that produced it",
-    ),
-    (
         "tributary-simulator",
         DAEMONS,
         "the simulator runs the engine and coordinator without the daemons' files and sockets",
@@ -311,6 +317,7 @@ const AGENCY: &[&str] = &[
     "tributary-convert",
     "tributary-training",
     "tributary-torch",
+    "tributary-inference",
     "tributary-engine",
     "tributary-node",
 ];
@@ -324,7 +331,6 @@ const SIMULATOR: &[&str] = &[
     "tributary-sweep",
     "tributary-audit",
     "tributary-scaffold",
-    "tributary-inference",
     "tributary-simulator",
 ];
 
@@ -425,6 +431,7 @@ const FORBIDDEN_EXTERNAL_CRATES: &[(&[&str], &[&str], &str)] = &[
             "tributary-convert",
             "tributary-training",
             "tributary-torch",
+            "tributary-inference",
         ],
         &["tokio", "tonic", "hyper", "rustls", "socket2"],
         "this crate reads records, so it must have no network access",

@@ -11,3 +11,4 @@ mod run_for_real;
 mod shared_options;
 mod sql;
 mod synthetic;
+mod use_a_model;

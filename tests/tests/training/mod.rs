@@ -11,7 +11,7 @@ mod latency;
 mod limits;
 mod queue;
 mod row_account;
-mod same_draft;
+pub(crate) mod same_draft;
 mod stages;
 mod throughput;
 mod trainer;

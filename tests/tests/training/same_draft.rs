@@ -92,7 +92,7 @@ fn labelled(name: &'static str, column: &str, cell: &str, description: &str) -> 
 }
 
 /// Writes a Llama model with zero weights, a byte tokenizer and a chat template.
-pub(super) fn write_base_model(folder: &Path) {
+pub(crate) fn write_base_model(folder: &Path) {
     fs::create_dir(folder).unwrap();
     let write = |name: &str, value: Value| fs::write(folder.join(name), value.to_string()).unwrap();
     write(

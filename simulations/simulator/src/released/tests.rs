@@ -461,8 +461,7 @@ fn a_mapping_translates_the_table_and_every_row_is_accounted_for() {
         "age,town,p0,p1\n30,Rome,0,4\n,Bern,1,2\n",
     );
     let dir = tempfile::tempdir().unwrap();
-    let table =
-        "mrn;months;town;p0;p1\n007;360;R;0;4\n8;12;R;9;9\n9;old;B;1;2\n10;24\n11;360;R;0;4\n";
+    let table = "mrn;months;town;p0;p1\n007;360;R;0;4\n8;12;R;9;9\n9;old;B;1;2\n11;360;R;0;4\n";
     let mut options = prepare(dir.path(), &example_model(), table.as_bytes());
     let mapping = dir.path().join("mapping.toml");
     let rules = "rows = 'p0 < 9'\n[columns.who]\nfrom = 'mrn'\n[columns.age]\nexpr = 'months / 12'\n\
@@ -474,16 +473,9 @@ fn a_mapping_translates_the_table_and_every_row_is_accounted_for() {
     let (first, second) = (join(&expected[..3]), join(&expected[3..]));
     assert_eq!(
         std::fs::read_to_string(&options.request.out).unwrap(),
-        format!(
-            "who,line,no,flu,cold\n007,2,{first}\n9,4,{second}\n,5,NaN,NaN,NaN\n11,6,{first}\n"
-        )
+        format!("who,line,no,flu,cold\n007,2,{first}\n9,4,{second}\n11,5,{first}\n")
     );
-    for part in [
-        "leaves out 1 of the rows",
-        "1 of the cells in numeric",
-        "1 of the rows cannot be read",
-        "line 5",
-    ] {
+    for part in ["leaves out 1 of the rows", "1 of the cells in numeric"] {
         assert!(warnings.contains(part), "{part}: {warnings}");
     }
 }

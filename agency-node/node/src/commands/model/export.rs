@@ -15,11 +15,11 @@ use tributary_model_files::hugging_face::write_config;
 use tributary_model_files::provenance::{MODEL, PRIVACY_STATEMENT, SIGNATURE};
 
 use super::held::{self, HeldJob};
+use super::{access, apply};
 use crate::commands::DataDirArg;
 use crate::commands::support::context;
 use crate::commands::support::names::JobArgument;
 use crate::data_dir::DataDir;
-use crate::engine::personalise_release;
 use crate::state::releases::Files;
 use crate::state::storage::Storage;
 
@@ -32,8 +32,12 @@ pub struct Export {
     job: JobArgument,
     /// A file, for the model with its card and privacy statement beside it. Or a folder, which is a name without an
     /// extension, for the whole signed release.
-    #[arg(long, default_value = "model.safetensors")]
+    #[arg(long, default_value = "model.safetensors", default_value_if("merged", "true", "merged"))]
     out: PathBuf,
+    /// Merge a tuned language model into its base, in an empty or new folder [default: merged] that transformers loads
+    /// without PEFT. JOB may also be the folder of an adapted model.
+    #[arg(long, conflicts_with = "working_state")]
+    merged: bool,
     /// Write the state of the job's last round at this node instead of the release. It may be unfinished or have failed
     /// its fairness gate, and it has no card.
     #[arg(long, conflicts_with_all = ["wait", "timeout"])]
@@ -46,6 +50,10 @@ impl Export {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let (dir, out) = (self.dir.open()?, self.out.as_path());
         let storage = dir.storage_unchecked().await?;
+        access::check_writable_folder(out)?;
+        if self.merged {
+            return apply::export_merged(&dir, &storage, (self.job.as_str(), self.wait), out).await;
+        }
         let is_folder = out.is_dir() || (out.extension().is_none() && !out.exists());
         if self.working_state {
             ensure!(!is_folder, "a working state is one file: give --out FILE.safetensors");
@@ -86,7 +94,7 @@ async fn export_signed(
             "it has the shared parameters only; `--out FILE.safetensors` adds this agency's personalised tensors"
         );
     }
-    Ok(())
+    warn_of_mapping(storage, &release.job).await
 }
 
 /// Checks that `folder` holds nothing that the release's signature would not cover.
@@ -110,12 +118,10 @@ async fn export_model(
     out: &Path,
 ) -> anyhow::Result<()> {
     let (release, mut files) = held.open_release(dir)?;
-    let mut model = files.remove(MODEL).unwrap_or_default();
-    if !release.job.plan().personal_names().is_empty() {
-        let (stored, agency) = (storage.model(&held.hash).await?, dir.config()?.agency);
-        model = personalise_release(&release.job, &model, stored.as_ref(), &agency)
-            .context("`--out FOLDER` writes the release, which has the shared parameters only")?;
-    }
+    let personalised = release.personalise(dir, storage, &files).await;
+    let personalised = personalised
+        .context("`--out FOLDER` writes the release, which has the shared parameters only")?;
+    let model = personalised.or_else(|| files.remove(MODEL)).unwrap_or_default();
     write_model(storage, &release.job, &model, out).await?;
     for (name, content) in files.iter().filter(|(name, _)| {
         [card::JSON, card::MARKDOWN, PRIVACY_STATEMENT].contains(&name.as_str())
@@ -130,7 +136,7 @@ async fn export_model(
         held.status()
     );
     warn_of_personalised_tensors(&release.job);
-    Ok(())
+    warn_of_mapping(storage, &release.job).await
 }
 
 /// Writes the state of the job's last round at this node to the file `out`. Once the job has ended, a state that is not
@@ -167,7 +173,7 @@ async fn export_state(
         );
     }
     warn_of_personalised_tensors(&model.job);
-    Ok(())
+    warn_of_mapping(storage, &model.job).await
 }
 
 async fn write_model(storage: &Storage, job: &Job, model: &[u8], out: &Path) -> anyhow::Result<()> {
@@ -181,6 +187,26 @@ async fn write_model(storage: &Storage, job: &Job, model: &[u8], out: &Path) -> 
     let outcome = format!("the model of job {}, {contents}", job.hash());
     context::audit_command(storage, "model export", &outcome).await?;
     save(out, model, true).with_context(|| format!("writing {}", out.display()))
+}
+
+/// Warns that an exported model misreads this agency's own table, if jobs read that table through rules.
+async fn warn_of_mapping(storage: &Storage, job: &Job) -> anyhow::Result<()> {
+    let (spec, datasets) = (job.spec(), storage.datasets().await?);
+    let dataset = datasets.iter().find(|dataset| dataset.name == spec.dataset);
+    let is_translated = dataset.and_then(|dataset| dataset.records().ok()).is_some_and(|records| {
+        let mapping = records.mapping();
+        mapping.columns().next().is_some()
+            || !mapping.missing().is_empty()
+            || !mapping.card_rules().is_empty()
+    });
+    if is_translated && !spec.data.is_language_model() {
+        eprintln!(
+            "warning: the model expects the codebook's names, codes and units, but the dataset {} has a mapping or \
+             coded values: predict your own tables with `tributary node model predict`, which translates them",
+            spec.dataset
+        );
+    }
+    Ok(())
 }
 
 fn warn_of_personalised_tensors(job: &Job) {

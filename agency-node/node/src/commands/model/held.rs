@@ -8,12 +8,13 @@ use tributary_arguments::Wait;
 use tributary_daemon::waiting::{Progress, wait_until};
 use tributary_job::{Job, Manifest};
 use tributary_model_files::card::{self, ModelCard};
+use tributary_model_files::provenance::MODEL;
 use tributary_secagg::VerifyingKey;
 
 use crate::commands::status::daemon::Daemon;
 use crate::commands::support::names::names_job;
 use crate::data_dir::DataDir;
-use crate::engine::AgencyModel;
+use crate::engine::{AgencyModel, personalise_release};
 use crate::state::releases::{Delivery, Files, read_files, verify};
 use crate::state::storage::Storage;
 
@@ -46,6 +47,23 @@ pub(crate) struct HeldRelease {
     pub job: Job,
     /// The folder with the signed files, which must not be changed.
     pub folder: PathBuf,
+}
+
+impl HeldRelease {
+    /// Returns the model in the release's `files` with this agency's personalised tensors, if the job has any.
+    pub(crate) async fn personalise(
+        &self,
+        dir: &DataDir,
+        storage: &Storage,
+        files: &Files,
+    ) -> anyhow::Result<Option<Vec<u8>>> {
+        if self.job.plan().personal_names().is_empty() {
+            return Ok(None);
+        }
+        let shared = files.get(MODEL).context("the release has no model")?;
+        let stored = storage.model(&self.job.hash().to_string()).await?;
+        Ok(Some(personalise_release(&self.job, shared, stored.as_ref(), &dir.config()?.agency)?))
+    }
 }
 
 impl HeldJob {
@@ -89,12 +107,6 @@ impl HeldJob {
     pub(crate) fn describe_missing_release(&self) -> String {
         format!("this agency has no release of job {}: {}", self.identifier, self.status())
     }
-}
-
-/// Returns the release of the job with this identifier, name or hash prefix.
-pub(crate) async fn release(dir: &DataDir, job: &str) -> anyhow::Result<HeldRelease> {
-    let held = find_delivered(dir, &dir.storage_unchecked().await?, job, Wait::default()).await?;
-    Ok(held.open_release(dir)?.0)
 }
 
 /// Like [`find`], but waits for the job's release: briefly if a connected daemon is about to collect it, and with

@@ -1,9 +1,13 @@
 //! The list of the `tributary node model` commands, which may run while the daemon does.
 
+mod access;
+mod apply;
 pub(crate) mod base;
+mod chosen;
 mod export;
 mod forget;
 pub(crate) mod held;
+mod host;
 pub(crate) mod list;
 mod trial;
 
@@ -12,7 +16,7 @@ use clap::Subcommand;
 use super::{DataDirArg, ListingArgs};
 use crate::commands::support::names::{JobArgument, or_job_name};
 
-/// List and export this agency's models, or fetch and try the pretrained model that a job needs.
+/// List, use and export this agency's models, or fetch and try the pretrained model that a job needs.
 #[derive(Debug, Subcommand)]
 pub enum Model {
     /// List the models that this agency holds, with their quality and privacy cost.
@@ -26,6 +30,19 @@ pub enum Model {
     /// those tensors are trained without noise, so anyone who has them can learn about this agency's records.
     #[command(mut_arg("job", or_job_name))]
     Export(export::Export),
+    /// Predict the rows of the job's dataset, or of another table in its layout, through this agency's mapping.
+    ///
+    /// The table is read exactly as jobs read it, and this agency's personalised tensors are used if the job has any. Each
+    /// prediction follows the row's person identifier and line or, in a folder, the file's name and label. A row that
+    /// cannot be read gets NaN and a warning.
+    Predict(Box<apply::Predict>),
+    /// Generate text with a job's language model, and with its base model for comparison.
+    Generate(Box<apply::Generate>),
+    /// Train a job's language model further on this agency's own texts, without differential privacy.
+    ///
+    /// It spends no privacy budget, and stops when the validation texts no longer improve. It scores the "base", the base
+    /// tuned on these texts "alone", the "shared" model and the "adapted" one, which is as sensitive as the texts.
+    Adapt(Box<apply::Adapt>),
     /// Install a pretrained model, named by a job or by its name on the hub: from a folder, the local Hugging Face
     /// cache, or the model hub (set HF_ENDPOINT to use a mirror).
     ///
@@ -59,6 +76,9 @@ impl Model {
         match self {
             Self::List(listing) => list::run(listing).await,
             Self::Export(export) => export.run().await,
+            Self::Predict(predict) => predict.run().await,
+            Self::Generate(generate) => generate.run().await,
+            Self::Adapt(adapt) => adapt.run().await,
             Self::Fetch(fetch) => fetch.run().await,
             Self::Download(download) => download.run(),
             Self::Try { dir, job, options } => trial::run(&dir, job.as_str(), &options).await,

@@ -1,0 +1,186 @@
+//! The `tributary node model predict`, `generate` and `adapt` commands, and `export --merged`.
+//!
+//! They share their code and options with the researcher's commands of the same names. They use no network and spend no
+//! budget, and their results stay at the agency.
+
+use std::io::IsTerminal as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use tokio::task::block_in_place;
+use tributary_arguments::{Output, Wait};
+use tributary_inference::prediction::STANDARD_OUTPUT;
+use tributary_inference::{adapt, generate, prediction};
+use tributary_model_files::bundle::{self, Form};
+use tributary_model_files::merged::{self, TunedModel};
+
+use super::access;
+use super::chosen::{ChosenModel, ModelArgument};
+use super::host::NodeHost;
+use crate::commands::DataDirArg;
+use crate::commands::support::context::{self, CommandContext, find_dataset};
+use crate::data_dir::DataDir;
+use crate::state::storage::{DatasetRow, Storage};
+
+/// The arguments of `model predict`.
+#[derive(Debug, clap::Args)]
+pub struct Predict {
+    #[command(flatten)]
+    dir: DataDirArg,
+    #[command(flatten)]
+    model: ModelArgument,
+    /// A table or folder in the layout of the dataset, or `-` for standard input. It needs no label column [default: the
+    /// dataset itself].
+    #[arg(value_name = "TABLE")]
+    table: Option<PathBuf>,
+    #[command(flatten)]
+    dataset: DatasetOption,
+    #[command(flatten)]
+    request: prediction::Request,
+}
+
+/// The arguments of `model generate`.
+#[derive(Debug, clap::Args)]
+pub struct Generate {
+    #[command(flatten)]
+    dir: DataDirArg,
+    #[command(flatten)]
+    model: ModelArgument,
+    #[command(flatten)]
+    request: generate::Request,
+}
+
+/// The arguments of `model adapt`.
+#[derive(Debug, clap::Args)]
+pub struct Adapt {
+    #[command(flatten)]
+    dir: DataDirArg,
+    #[command(flatten)]
+    model: ModelArgument,
+    /// A table or folder of texts in the layout of the dataset, or `-` for standard input [default: the dataset itself].
+    #[arg(value_name = "DATA")]
+    table: Option<PathBuf>,
+    #[command(flatten)]
+    dataset: DatasetOption,
+    #[command(flatten)]
+    request: adapt::Request,
+    #[command(flatten)]
+    output: Output,
+}
+
+#[derive(Debug, clap::Args)]
+struct DatasetOption {
+    /// The registered dataset whose mapping and format apply [default: the job's].
+    #[arg(long, value_name = "NAME")]
+    dataset: Option<String>,
+}
+
+impl Predict {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        let (dir, request) = (self.dir.open()?, &self.request);
+        let context = CommandContext::open(&self.dir).await?;
+        let model =
+            ChosenModel::find(&dir, &context.storage, self.model.as_str(), Wait::default()).await?;
+        let dataset = self.dataset.find(&context, &model)?;
+        let table = access::Table::open(self.table.as_deref(), dataset)?;
+        let is_file = request.out.as_os_str() != STANDARD_OUTPUT;
+        if is_file {
+            access::check_writable(&request.out, "use `--out -` and redirect the output")?;
+        }
+        audit(&context, "model predict", &model, dataset).await?;
+        let host = NodeHost::new(&dir, &context, Some(dataset));
+        warn(&block_in_place(|| prediction::run(&host, model.file(), table.path(), request))?);
+        if is_file {
+            println!("results    {}", request.out.display());
+        }
+        Ok(())
+    }
+}
+
+impl Generate {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        let (dir, context) = (self.dir.open()?, CommandContext::open(&self.dir).await?);
+        let model =
+            ChosenModel::find(&dir, &context.storage, self.model.as_str(), Wait::default()).await?;
+        let host = NodeHost::new(&dir, &context, None);
+        println!("{}", block_in_place(|| generate::run(&host, model.file(), &self.request))?);
+        Ok(())
+    }
+}
+
+impl Adapt {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        let (dir, request) = (self.dir.open()?, &self.request);
+        let context = CommandContext::open(&self.dir).await?;
+        let model =
+            ChosenModel::find(&dir, &context.storage, self.model.as_str(), Wait::default()).await?;
+        let dataset = self.dataset.find(&context, &model)?;
+        let table = access::Table::open(self.table.as_deref(), dataset)?;
+        for path in request.validation.iter().chain(&request.test) {
+            access::check_readable(path, "let that user read it")?;
+        }
+        access::check_writable_folder(&request.out)?;
+        audit(&context, "model adapt", &model, dataset).await?;
+        let host = NodeHost::new(&dir, &context, Some(dataset));
+        let card =
+            block_in_place(|| adapt::run(&host, model.file(), table.path(), request, &show_status));
+        show_status("");
+        let card = card?;
+        warn(&card.report.warnings);
+        print!("{}", adapt::format_card(&card, &request.out, self.output.is_json())?);
+        Ok(())
+    }
+}
+
+/// Merges a tuned language model into its base from the node's assets, in the new folder `out`.
+pub(super) async fn export_merged(
+    dir: &DataDir,
+    storage: &Storage,
+    (job, wait): (&str, Wait),
+    out: &Path,
+) -> anyhow::Result<()> {
+    merged::check_output_folder(out)?;
+    let model = ChosenModel::find(dir, storage, job, wait).await?;
+    let base = TunedModel::open(model.file())?.base()?.name.clone();
+    let assets = dir.assets();
+    let form = Form::Merged { base: assets.folder().context("this node has no assets")? };
+    // Write the audit event before the files, so that every export is recorded.
+    let outcome = format!("{}, merged into its base", model.description());
+    context::audit_command(storage, "model export", &outcome).await?;
+    warn(&block_in_place(|| bundle::export(model.file(), form, out))?);
+    println!("{}: the model of {job}, merged into {base}", out.display());
+    Ok(())
+}
+
+impl DatasetOption {
+    fn find<'a>(
+        &self,
+        context: &'a CommandContext,
+        model: &ChosenModel,
+    ) -> anyhow::Result<&'a DatasetRow> {
+        let name = self.dataset.as_deref().or(model.dataset());
+        let name = name.context("name the dataset whose mapping applies, with --dataset")?;
+        find_dataset(&context.datasets, name)
+    }
+}
+
+async fn audit(
+    context: &CommandContext,
+    command: &str,
+    model: &ChosenModel,
+    dataset: &DatasetRow,
+) -> anyhow::Result<()> {
+    let outcome = format!("{}, with the mapping of {}", model.description(), dataset.name);
+    context::audit_command(&context.storage, command, &outcome).await
+}
+
+/// Replaces the current line of a terminal with `text`.
+fn show_status(text: &str) {
+    if std::io::stderr().is_terminal() {
+        eprint!("\r\x1b[K{text}");
+    }
+}
+
+fn warn(warnings: &[String]) {
+    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+}

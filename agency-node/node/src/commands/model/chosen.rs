@@ -1,0 +1,82 @@
+//! The model that a command applies: a job's release, or a model file such as the result of an adaptation.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use tempfile::NamedTempFile;
+use tributary_arguments::Wait;
+use tributary_model_files::provenance::MODEL;
+
+use super::{access, held};
+use crate::data_dir::DataDir;
+use crate::state::storage::Storage;
+
+/// The argument that names a model.
+#[derive(Debug, clap::Args)]
+pub struct ModelArgument {
+    /// The job's identifier, its name or a prefix of its hash. The folder of an adapted or exported model is accepted too.
+    #[arg(value_name = "JOB")]
+    job: String,
+}
+
+impl ModelArgument {
+    /// Returns the argument as the user typed it.
+    pub fn as_str(&self) -> &str {
+        &self.job
+    }
+}
+
+/// A model file that is ready to use.
+pub(super) struct ChosenModel {
+    file: PathBuf,
+    /// The release with this agency's personalised tensors, if the job has any. Only this user can read the file.
+    personalised: Option<NamedTempFile>,
+    /// The dataset of the job, if the user has named a job.
+    dataset: Option<String>,
+    description: String,
+}
+
+impl ChosenModel {
+    /// Finds the model of the job that `argument` names or, if there is no such job, the model at that path.
+    pub(super) async fn find(
+        dir: &DataDir,
+        storage: &Storage,
+        argument: &str,
+        wait: Wait,
+    ) -> anyhow::Result<Self> {
+        let path = Path::new(argument);
+        if path.exists() && held::find(dir, storage, argument).await.is_err() {
+            let file = if path.is_dir() { path.join(MODEL) } else { path.to_owned() };
+            access::check_readable(&file, "let that user read it")?;
+            let description = "the model in a local file".to_owned();
+            return Ok(Self { file, personalised: None, dataset: None, description });
+        }
+        let held = held::find_delivered(dir, storage, argument, wait).await?;
+        let (release, files) = held.open_release(dir)?;
+        let mut personalised = None;
+        if let Some(model) = release.personalise(dir, storage, &files).await? {
+            let copy = NamedTempFile::new().context("cannot create a temporary file")?;
+            std::fs::write(&copy, model).context("cannot write a temporary file")?;
+            personalised = Some(copy);
+        }
+        Ok(Self {
+            file: release.folder.join(MODEL),
+            personalised,
+            dataset: Some(held.dataset),
+            description: format!("the model of job {}", held.hash),
+        })
+    }
+
+    pub(super) fn file(&self) -> &Path {
+        self.personalised.as_ref().map_or(self.file.as_path(), NamedTempFile::path)
+    }
+
+    pub(super) fn dataset(&self) -> Option<&str> {
+        self.dataset.as_deref()
+    }
+
+    /// Describes the model for the audit log.
+    pub(super) fn description(&self) -> &str {
+        &self.description
+    }
+}

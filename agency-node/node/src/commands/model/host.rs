@@ -1,0 +1,84 @@
+//! The assets, trainer and mappings with which a node applies a model: the ones that its jobs use.
+
+use std::path::Path;
+
+use tributary_data::Assets;
+use tributary_data::records::{self, Records};
+use tributary_inference::{Host, InferenceError, ReadSource, records_with_detected_format};
+use tributary_job::spec::{DataSpec, ModelSpec};
+use tributary_model_files::description::ModelDescription;
+use tributary_training::Trainer;
+
+use crate::commands::support::context::CommandContext;
+use crate::data_dir::DataDir;
+use crate::datasets::records::Kind;
+use crate::engine::{MakeTrainerError, TrainerHandle};
+use crate::state::storage::DatasetRow;
+use crate::trainers::Trainers;
+
+/// A node that applies a model.
+pub(super) struct NodeHost<'a> {
+    context: &'a CommandContext,
+    trainers: Trainers,
+    /// The dataset as which every table is read.
+    dataset: Option<&'a DatasetRow>,
+}
+
+impl<'a> NodeHost<'a> {
+    pub(super) fn new(
+        dir: &DataDir,
+        context: &'a CommandContext,
+        dataset: Option<&'a DatasetRow>,
+    ) -> Self {
+        let trainers = dir.trainers(&context.config, context.config.trainer, &context.policy);
+        Self { context, trainers, dataset }
+    }
+
+    fn records(&self, dataset: &DatasetRow, path: &Path) -> Result<Records, InferenceError> {
+        let source = &dataset.source;
+        if path == Path::new(&dataset.path) {
+            return self.context.records(&dataset.name).map_err(InferenceError::Data);
+        }
+        if Kind::parse(&source.kind) == Ok(Kind::Postgres) {
+            // A database has no file format, so that of its extract is detected.
+            let mapping = (source.mapping.as_deref().unwrap_or_default(), &source.card_rules);
+            return records_with_detected_format(path, &records::Source::File, mapping);
+        }
+        source.records(path).map_err(InferenceError::Data)
+    }
+}
+
+impl Host for NodeHost<'_> {
+    fn find_assets(&self, model: &ModelDescription) -> Result<Assets, InferenceError> {
+        self.trainers.assets_for(&model.model, &model.data).map_err(|error| {
+            InferenceError::Settings(format!(
+                "{error}; `tributary node model fetch` installs a base model"
+            ))
+        })
+    }
+
+    fn create_trainer(
+        &self,
+        model: &ModelDescription,
+        _: &Assets,
+    ) -> Result<Box<dyn Trainer>, InferenceError> {
+        let factory = self.trainers.clone().factory();
+        let trainer = match factory(&model.model, &model.data, &self.context.policy) {
+            TrainerHandle::Ready(trainer) => trainer,
+            TrainerHandle::Loading(thread) => {
+                thread.join().unwrap_or(Err(MakeTrainerError::Panicked))
+            }
+        };
+        trainer.map_err(|error| InferenceError::Trainer(error.to_string()))
+    }
+
+    fn read_table(
+        &self,
+        path: &Path,
+        _: (&ModelSpec, &DataSpec),
+        read: &mut ReadSource<'_>,
+    ) -> Result<(), InferenceError> {
+        let no_dataset = || InferenceError::Settings("this command reads no dataset".to_owned());
+        read(&self.records(self.dataset.ok_or_else(no_dataset)?, path)?)
+    }
+}
