@@ -28,6 +28,7 @@ pub use self::research::evaluate::Evaluate;
 pub use self::research::job::JobCommand;
 pub use self::research::model::Model;
 pub use self::research::query::{AGENCIES_HEADING, Question};
+pub use self::research::submit::PinFile;
 pub use self::target::{TARGET_OPTIONS, WithTarget};
 
 /// The function that runs the service for `tributary aggregator serve`. The program passes it in, so that the commands
@@ -82,11 +83,21 @@ On this machine commands call the running service through control.sock in the da
 pub struct Cli {
     #[command(subcommand)]
     command: Command,
+    #[arg(skip)]
+    pin: Option<PinFile>,
+}
+
+impl Cli {
+    /// Lets the command pin the base models of the jobs that it submits.
+    #[must_use]
+    pub fn with_pin(self, pin: PinFile) -> Self {
+        Self { pin: Some(pin), ..self }
+    }
 }
 
 impl From<ResearchCommand> for Cli {
     fn from(command: ResearchCommand) -> Self {
-        Self { command: Command::Research(command) }
+        Self { command: Command::Research(command), pin: None }
     }
 }
 
@@ -238,7 +249,7 @@ impl Cli {
             Command::Certificate(certificate) => certificate.run().await,
             Command::Ca(ca) => ca.run().await,
             Command::Keys(keys) => keys.run().await,
-            Command::Research(command) => command.run().await,
+            Command::Research(command) => command.run(self.pin).await,
             Command::Audit(audit) => audit.run().await,
             Command::Follow(command) => administration::follow::run(command).await,
             Command::Backup(backup) => backup.run().await,

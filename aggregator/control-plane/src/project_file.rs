@@ -118,6 +118,7 @@ impl Project {
                 epsilon: if self.epsilon.is_finite() { self.epsilon } else { 0.0 },
                 until: self.until.clone(),
                 project: Some(self.name.clone()),
+                bases: Vec::new(),
                 charter: true,
                 asked: creator.clone(),
             };

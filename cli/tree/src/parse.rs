@@ -8,7 +8,7 @@ use clap::{ArgMatches, Command, Error, FromArgMatches};
 use tributary_command_line::{ShellSupport, TRIBUTARY};
 use tributary_commands::{Evaluate, Question, ResearchCommand, WithTarget};
 use tributary_node::program as node;
-use tributary_simulator::program::{LocalFiles, Task, pin};
+use tributary_simulator::program::{LocalFiles, Task, pin, pin_file};
 
 use crate::aliases::{self, Program};
 use crate::questions::{self, Sources};
@@ -74,7 +74,7 @@ fn parse_tree(
     if name == tributary_commands::SUBTREE {
         return aggregator_command(inner);
     }
-    let research = |command: ResearchCommand| Invocation::Aggregator(Box::new(command.into()));
+    let research = |command: ResearchCommand| with_pinning(command.into());
     let simulator = |task| Invocation::Simulator(Box::new(task));
     let mut local_files = || {
         let command = tree.find_subcommand_mut(name).ok_or_else(no_command)?;
@@ -122,7 +122,11 @@ fn node_command(matches: &ArgMatches) -> Result<Invocation, Error> {
 }
 
 fn aggregator_command(matches: &ArgMatches) -> Result<Invocation, Error> {
-    FromArgMatches::from_arg_matches(matches).map(Invocation::Aggregator)
+    FromArgMatches::from_arg_matches(matches).map(with_pinning)
+}
+
+fn with_pinning(cli: tributary_commands::Cli) -> Invocation {
+    Invocation::Aggregator(Box::new(cli.with_pin(pin_file)))
 }
 
 /// If the unknown first word is a command within a group, such as `verify`, suggests its whole path.

@@ -15,7 +15,7 @@ const OTHER_ENCODERS: [&str; 8] =
 /// Returns whether a model, given by its name on the hub or its folder, is an encoder of texts, proteins or images.
 ///
 /// # Errors
-/// If the model's configuration is not available.
+/// If the model's configuration is not available, or [`HubError::Timm`].
 pub fn is_encoder(name: &str) -> Result<bool, HubError> {
     // The folder of a job's model has a card instead of a configuration.
     let folder = std::path::Path::new(name);
@@ -30,14 +30,28 @@ pub fn is_encoder(name: &str) -> Result<bool, HubError> {
     let downloaded = OnceCell::new();
     // The error ends a download before the weights.
     let note_and_stop = |config: &Value| {
-        _ = downloaded.set(describes_encoder(config));
+        _ = downloaded.set(config.clone());
         Err(String::new())
     };
     let found = find((name, None), &download_folder(), &note_and_stop, &mut |_| {});
-    match downloaded.into_inner() {
-        Some(is_encoder) => Ok(is_encoder),
-        None => Ok(describes_encoder(&read_json(&found?.folder.join(CONFIG))?)),
-    }
+    let config = match downloaded.into_inner() {
+        Some(config) => config,
+        None => read_json(&found?.folder.join(CONFIG))?,
+    };
+    refuse_timm(name, &config)?;
+    Ok(describes_encoder(&config))
+}
+
+/// Refuses a model of the timm library, whose configuration does not describe its layers.
+///
+/// # Errors
+/// [`HubError::Timm`].
+pub fn refuse_timm(name: &str, config: &Value) -> Result<(), HubError> {
+    let is_timm = match config.get("model_type").and_then(Value::as_str) {
+        Some(model_type) => model_type == "timm_wrapper",
+        None => ["architecture", "pretrained_cfg"].iter().any(|key| config.get(key).is_some()),
+    };
+    if is_timm { Err(HubError::Timm(name.to_owned())) } else { Ok(()) }
 }
 
 fn describes_encoder(config: &Value) -> bool {
@@ -77,5 +91,8 @@ mod tests {
             std::fs::write(folder.path().join(CONFIG), config.to_string()).unwrap();
             assert_eq!(is_encoder(name).unwrap(), expected, "{config}");
         }
+        let timm = json!({ "architecture": "resnet18", "num_classes": 1000 });
+        std::fs::write(folder.path().join(CONFIG), timm.to_string()).unwrap();
+        assert!(matches!(is_encoder(name), Err(HubError::Timm(_))));
     }
 }

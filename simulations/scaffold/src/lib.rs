@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use tributary_drafting::{Ask, Decision, DraftedJob, JobOptions, Task, Topic, is_classifier};
 use tributary_federation::error::{SimulationError, make_folder, write_file};
 use tributary_federation::tables::user_tables::{NumberColumns, TableFormat, with_options};
-use tributary_hub_client::is_encoder;
+use tributary_hub_client::{HubError, is_encoder};
 use tributary_process::events;
 use tributary_process::shell::quoted;
 use tributary_scenario_loader::scenario::Scenario;
@@ -73,8 +73,12 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
     }
     let mut job_options = options.for_job();
     // Loading the scenario below reports a base model that is not available.
-    job_options.tuning.is_encoder =
-        options.base.as_deref().is_some_and(|base| is_encoder(base).unwrap_or(false));
+    job_options.tuning.is_encoder = match options.base.as_deref().map(is_encoder) {
+        Some(Err(error @ HubError::Timm(_))) => {
+            return Err(SimulationError::Settings(error.to_string()));
+        }
+        found => matches!(found, Some(Ok(true))),
+    };
     let drafted = draft(options, &job_options, ask)?;
     let is_classifier = options.base.is_some() && is_classifier(&job_options);
     events::emit("draft", serde_json::json!({ "is_classifier": is_classifier }));

@@ -12,6 +12,7 @@ use tributary_process::format_error_chain;
 pub use crate::cli::{CatalogueCommand, Command, JobCommand, ModelCommand, Task};
 use crate::commands;
 pub use crate::commands::evaluate::pin;
+pub use crate::pinning::pin_file;
 
 /// Exit code for evidence that failed verification.
 const EXIT_NOT_VERIFIED: u8 = 3;

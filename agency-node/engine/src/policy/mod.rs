@@ -262,6 +262,15 @@ impl Policy {
         (self.max_memory_mib << 20) / 4
     }
 
+    /// Returns whether some allowed model family can build on a pretrained model.
+    pub fn allows_bases(&self) -> bool {
+        let takes_base = |family: &String| {
+            family.starts_with("encoder")
+                || ["pretrained", "transformers", "graph"].contains(&&**family)
+        };
+        self.model_families.iter().any(takes_base)
+    }
+
     /// Parses and validates a policy file.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, ensure};
+use tributary_control_plane::api::study_fields;
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::studies::{self, StudyStatus};
@@ -115,7 +116,8 @@ impl Client {
     /// # Errors
     /// If the call fails.
     pub async fn studies(&mut self) -> anyhow::Result<Vec<StudyStatus>> {
-        let stream = self.client.list_studies(v1::ListStudiesRequest::default()).await;
+        let request = study_fields::request(v1::ListStudiesRequest::default());
+        let stream = self.client.list_studies(request).await;
         let reports =
             collect_stream(stream.map_err(explain_unsupported(STUDIES_UNSUPPORTED))?.into_inner())
                 .await?;
@@ -140,7 +142,7 @@ impl Client {
         let request = v1::ListStudiesRequest { spending_of: hex::decode(hash)? };
         let stream = self
             .client
-            .list_studies(request)
+            .list_studies(study_fields::request(request))
             .await
             .map_err(explain_unsupported(STUDIES_UNSUPPORTED))?;
         let reports = collect_stream(stream.into_inner()).await?;

@@ -87,7 +87,7 @@ fn names_job(name: &str) -> bool {
     let digits = name.rsplit('-').next().unwrap_or_default();
     digits.len() >= 8
         && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
-        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
 
 fn receiver(stream: Streaming<v1::FileChunk>) -> FileReceiver {

@@ -12,6 +12,7 @@ use super::model::Model;
 use super::project::ProjectCommand;
 use super::query::Question;
 use super::study::StudyCommand;
+use super::submit::PinFile;
 use crate::members::notifications::Notifications;
 use crate::members::portal::Portal;
 use crate::members::role::Connect;
@@ -68,9 +69,9 @@ pub enum ModelReport {
 }
 
 impl ResearchCommand {
-    pub(crate) async fn run(self) -> anyhow::Result<()> {
+    pub(crate) async fn run(self, pin_file: Option<PinFile>) -> anyhow::Result<()> {
         match self {
-            Self::Job(group) => group.command.run(&group.target).await,
+            Self::Job(group) => group.command.run(&group.target, pin_file).await,
             Self::Model(group) => group.command.run(&group.target).await,
             Self::Catalogue(group) => group.command.run(&group.target).await,
             Self::Question(question) => question.run().await,

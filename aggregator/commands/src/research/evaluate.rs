@@ -10,13 +10,14 @@ use tributary_arguments::Wait;
 use tributary_control_plane::models::predecessor::SEEN_HOLDOUT;
 use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope};
 use tributary_drafting::{JobOptions, TuningOptions};
-use tributary_job::JobSpec;
+use tributary_job::{JobSpec, Operation};
 use tributary_model_files::provenance::{MODEL, sha256};
 use tributary_store::JobState;
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
 
 use super::agencies::RemoteArgs;
+use super::first_job::choose_study;
 use super::query::AGENCIES_HEADING;
 use super::waiting;
 use crate::client::Client;
@@ -70,10 +71,8 @@ impl Evaluate {
             candidates.push(candidate);
         }
         let entries = client.find_datasets(CatalogueSearch::Words(Text::clipped(""))).await?;
-        let study = match &self.remote.study {
-            Some(hash) => Some(client.study(hash).await?),
-            None => None,
-        };
+        let named = self.remote.study.as_deref();
+        let study = choose_study(&mut client, named, dataset, Operation::is_evaluation).await?;
         let project = self
             .remote
             .project

@@ -8,7 +8,8 @@ use tributary_control_plane::planning::drafting::{self, DraftRequest, Evaluation
 use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::studies::StudyStatus;
 use tributary_drafting::{EpsilonTarget, FAMILIES, Kind};
-use tributary_job::JobSpec;
+use tributary_hub_client::HubError;
+use tributary_job::{JobSpec, Operation};
 use tributary_settings::edit::{self, Setting};
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
@@ -163,26 +164,36 @@ impl From<JobOptions> for DraftRequest {
     }
 }
 
-/// Prints the job file on standard output, and notes about the job on standard error. `study` is a study's hash, or
-/// `none` to ignore the caller's studies (`--study` shares the reserved word [`NO_PROJECT`] with `--project`).
-pub(super) async fn run(
+/// How a draft finds its study.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct StudyChoice<'a> {
+    /// A study's hash, or `none` to ignore the caller's studies (`--study` shares the reserved word [`NO_PROJECT`] with
+    /// `--project`).
+    pub named: Option<&'a str>,
+    /// Whether the job runs under the caller's newest study if none is named. Otherwise it only keeps within its epsilon.
+    pub joins_own: bool,
+}
+
+/// Returns the job file, and prints notes about the job on standard error.
+pub(super) async fn draft(
     mut client: Client,
     request: &DraftRequest,
     project: Option<&str>,
-    study: Option<&str>,
+    study: StudyChoice<'_>,
     settings: &Changes,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<String> {
     let search_for = |words: &str| CatalogueSearch::Words(Text::clipped(words));
     let mut entries = client.find_datasets(search_for(&request.dataset)).await?;
     if drafting::dataset_entries(&entries, &request.dataset).next().is_none() {
         // Fetch all datasets, to suggest one with a similar name.
         entries = client.find_datasets(search_for("")).await?;
     }
-    let is_study_implied = study.is_none();
-    let study = match study {
-        Some(NO_PROJECT) => None,
-        Some(hash) => Some(client.study(hash).await?),
-        None => newest_own_study(&mut client, &request.dataset).await,
+    let is_study_implied = study.named.is_none() && !study.joins_own;
+    let study = match study.named {
+        None if is_study_implied => {
+            newest_own_study(&mut client, &request.dataset, Operation::is_training).await
+        }
+        named => choose_study(&mut client, named, &request.dataset, Operation::is_training).await?,
     };
     let explicit_study = study.as_ref().filter(|_| !is_study_implied);
     let project = project.or(explicit_study.and_then(|status| status.study.project.as_deref()));
@@ -198,7 +209,7 @@ pub(super) async fn run(
         is_study_implied,
         spending: spending.as_ref(),
     };
-    let request = &with_kind_of_base(request.clone());
+    let request = &with_kind_of_base(request.clone())?;
     let draft = drafting::write(request, &scope, &mut |question| {
         tributary_process::prompt::choose(&question.text, &question.choices)
     });
@@ -211,33 +222,58 @@ pub(super) async fn run(
             "note: the job trains on all records; to measure the model's quality, add --evaluate"
         );
     }
-    print!("{text}");
-    Ok(())
+    Ok(text)
 }
 
 /// Records whether the request's base model is an encoder.
-fn with_kind_of_base(mut request: DraftRequest) -> DraftRequest {
+fn with_kind_of_base(mut request: DraftRequest) -> anyhow::Result<DraftRequest> {
     let is_decided = tributary_drafting::is_classifier(&request.options);
     let tuning = &mut request.options.tuning;
-    match tuning.base.as_deref().filter(|_| !is_decided).map(tributary_hub_client::is_encoder) {
+    match tuning.base.as_deref().map(tributary_hub_client::is_encoder) {
         Some(Ok(is_encoder)) => tuning.is_encoder = is_encoder,
+        Some(Err(error @ HubError::Timm(_))) => return Err(error.into()),
         // A folder without a configuration holds a tuned language model, or is reported when the job is pinned.
-        None | Some(Err(tributary_hub_client::HubError::File { .. })) => {}
+        None | Some(Err(HubError::File { .. })) => {}
+        Some(Err(_)) if is_decided => {}
         Some(Err(error)) => eprintln!(
-            "warning: the base model is assumed to generate text, because its configuration is not available ({error}); \
-             for a classifier on an encoder, add --kind classes"
+            "warning: unless the dataset has pictures, the base model is assumed to generate text, because its \
+             configuration is not available ({error}); for a classifier on an encoder, add --kind classes"
         ),
     }
-    request
+    Ok(request)
 }
 
-/// Returns the caller's newest study that has not ended and allows training on `dataset`, or `None` if there is none or
-/// the aggregator does not support studies.
-async fn newest_own_study(client: &mut Client, dataset: &str) -> Option<StudyStatus> {
+/// Returns the study that `--study` names, or by default the caller's newest one that allows the work.
+pub(super) async fn choose_study(
+    client: &mut Client,
+    named: Option<&str>,
+    dataset: &str,
+    is_needed: fn(Operation) -> bool,
+) -> anyhow::Result<Option<StudyStatus>> {
+    Ok(match named {
+        Some(NO_PROJECT) => None,
+        Some(hash) => Some(client.study(hash).await?),
+        None => newest_own_study(client, dataset, is_needed).await.inspect(|status| {
+            eprintln!(
+                "note: using your study {} ({}); --study names another, or none",
+                status.short_hash(),
+                status.study.title
+            );
+        }),
+    })
+}
+
+/// Returns the caller's newest study on `dataset` that has not ended and allows a needed operation, or `None` if there is
+/// none or the aggregator does not support studies.
+async fn newest_own_study(
+    client: &mut Client,
+    dataset: &str,
+    is_needed: fn(Operation) -> bool,
+) -> Option<StudyStatus> {
     client.studies().await.ok()?.into_iter().find(|status| {
         !status.is_over
             && status.submitter == client.member
             && status.study.dataset.eq_ignore_ascii_case(dataset)
-            && status.study.operations.iter().any(|kind| kind.is_training())
+            && status.study.operations.iter().copied().any(is_needed)
     })
 }

@@ -10,8 +10,8 @@ use tributary_wire::control::JobAction;
 
 use crate::administration::archive;
 use crate::output;
-use crate::research::first_job::{self, JobOptions};
-use crate::research::submit::Submit;
+use crate::research::first_job::{self, JobOptions, StudyChoice};
+use crate::research::submit::{PinFile, Submit};
 use crate::research::waiting;
 use crate::target::TargetArgs;
 
@@ -25,7 +25,8 @@ pub enum JobCommand {
     /// publish.
     ///
     /// The job includes the agencies whose dataset cards describe the target column, and respects their published
-    /// policy limits. Edit the job file as needed, then submit it.
+    /// policy limits. Edit the job file as needed, then submit it; --submit does so at once, and --wait then waits
+    /// until the job has ended.
     #[command(
         after_help = "Example:\n  tributary job new flights --target late > job.toml\n  tributary job submit job.toml"
     )]
@@ -45,9 +46,17 @@ pub enum JobCommand {
         /// The changes to the drafted job file.
         #[command(flatten)]
         settings: first_job::Changes,
+        /// Submit the job, and print its identifier instead of the job file. Without --study, the job runs under your
+        /// newest study that has not ended and allows training on the dataset.
+        #[arg(long)]
+        submit: bool,
+        /// The options for waiting.
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Check a job file and queue it. Prints the job's identifier as the last line.
     ///
+    /// A base model that the file only names is downloaded if necessary, and pinned by its hashes.
     /// A job that violates the agencies' published limits, its study or its project is rejected, and all reasons are
     /// listed. --wait waits until the job has ended.
     Submit(Submit),
@@ -123,18 +132,29 @@ pub struct JobArg {
 }
 
 impl JobCommand {
-    pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
+    pub(crate) async fn run(self, target: &TargetArgs, pin: Option<PinFile>) -> anyhow::Result<()> {
         match self {
-            Self::New { options, project, study, settings } => {
+            Self::New { options, project, study, settings, submit, wait } => {
+                anyhow::ensure!(
+                    submit || !wait.is_requested(),
+                    "--wait and --timeout need --submit"
+                );
                 let (mut client, mut options) = (target.open().await?, *options);
                 if let Some(base) = &mut options.tuning.base {
                     *base = client.resolve_base(base).await?;
                 }
                 let request = options.into();
-                first_job::run(client, &request, project.as_deref(), study.as_deref(), &settings)
-                    .await
+                let study = StudyChoice { named: study.as_deref(), joins_own: submit };
+                let draft =
+                    first_job::draft(client, &request, project.as_deref(), study, &settings)
+                        .await?;
+                if submit {
+                    return Submit::run_draft(&draft, project, wait, (target, pin)).await;
+                }
+                print!("{draft}");
+                Ok(())
             }
-            Self::Submit(submit) => submit.run(target).await,
+            Self::Submit(submit) => submit.run(target, pin).await,
             Self::List { words, dataset, state, by, limit, all, output } => {
                 let filter = JobFilter { words: words.join(" "), dataset, state, by, retired: all };
                 let max_jobs = limit.unwrap_or(if output.is_json() || all {

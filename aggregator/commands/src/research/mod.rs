@@ -12,5 +12,6 @@ pub(crate) mod model;
 pub(crate) mod project;
 pub(crate) mod query;
 pub(crate) mod study;
+mod study_options;
 mod submit;
 mod waiting;

@@ -13,7 +13,9 @@ use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_render::format_sections;
 use tributary_value::calendar::format_utc_date;
 
+use super::study_options::StudyOptions;
 use super::waiting;
+use crate::client::Client;
 use crate::output;
 use crate::target::TargetArgs;
 
@@ -30,9 +32,12 @@ pub enum StudyCommand {
     ///
     /// A data steward at each agency decides on it once. Jobs and queries then name the study, with `--study`.
     /// --wait waits until every agency has decided, and fails unless all have approved.
+    #[command(
+        after_help = "Example:\n  tributary study request --dataset reports --dataset chats --epsilon 8 \\\n    --base distilbert/distilgpt2 --purpose \"Tune a shared assistant\""
+    )]
     Request {
         /// The study file, in TOML. `--new` prints a template.
-        #[arg(value_name = "STUDY.toml", required_unless_present = "new")]
+        #[arg(value_name = "STUDY.toml", required_unless_present_any = ["new", "dataset"])]
         file: Option<PathBuf>,
         /// Print a study file template. Nothing is sent.
         #[arg(long, conflicts_with = "file")]
@@ -44,6 +49,8 @@ pub enum StudyCommand {
         project: Option<String>,
         #[command(flatten)]
         wait: Wait,
+        #[command(flatten)]
+        options: Box<StudyOptions>,
     },
     /// Show a study (a data access request) with each agency's decision. Without STUDY, show all studies that have not
     /// ended.
@@ -75,13 +82,26 @@ pub enum StudyCommand {
 impl StudyCommand {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
-            Self::Request { file, project, wait, .. } => match file {
-                Some(file) => request(target, &file, project, wait).await,
-                None => {
-                    print!("{}", template_text());
-                    Ok(())
+            Self::Request { new: true, .. } => {
+                print!("{}", template_text());
+                Ok(())
+            }
+            Self::Request { file, project, wait, options, .. } => {
+                let from_file = file.as_deref().map(read_study).transpose()?;
+                let mut client = target.open().await?;
+                let studies = match from_file {
+                    Some(study) => vec![study],
+                    None => options.to_studies(&mut client, &placeholder_requester()).await?,
+                };
+                let mut hashes = Vec::new();
+                for study in studies {
+                    hashes.push(request(&mut client, study, project.clone()).await?);
                 }
-            },
+                for hash in &hashes {
+                    waiting::for_study(&mut client, hash, wait).await?;
+                }
+                Ok(())
+            }
             Self::Status { study: Some(study), output, wait } => {
                 let mut client = target.open().await?;
                 let waited = waiting::for_study(&mut client, &study, wait).await;
@@ -112,13 +132,12 @@ impl StudyCommand {
     }
 }
 
+/// Sends a study, and prints and returns its hash.
 async fn request(
-    target: &TargetArgs,
-    file: &Path,
+    client: &mut Client,
+    mut study: Study,
     project: Option<String>,
-    wait: Wait,
-) -> anyhow::Result<()> {
-    let (mut study, mut client) = (read_study(file)?, target.open().await?);
+) -> anyhow::Result<String> {
     let project_name = project.or(study.project.take());
     let project =
         client.choose_project(project_name.as_deref(), &study.dataset, &study.agencies).await?;
@@ -128,18 +147,23 @@ async fn request(
     let (hash, notes) = client.request_access(&text).await?;
     notes.iter().for_each(|note| eprintln!("{note}"));
     println!("{hash}");
-    waiting::for_study(&mut client, &hash, wait).await
+    Ok(hash)
 }
 
 /// Reads a study file. It is validated locally so that all errors can be reported; an error returned by the aggregator
 /// holds only one line.
 fn read_study(file: &Path) -> anyhow::Result<Study> {
     let text = tributary_files::read_text(file).context("reading the study")?;
-    let requester = StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
+    let requester = placeholder_requester();
     let path_text = file.display();
     Study::from_toml(&text, requester).map_err(|error| {
         anyhow!("{path_text}: {error}\n`tributary study request --new` prints a template")
     })
+}
+
+/// Stands in for the requester, whom the aggregator fills in, while a study is validated.
+fn placeholder_requester() -> StudyRequester {
+    StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) }
 }
 
 fn template_text() -> String {

@@ -1,12 +1,14 @@
-//! The `tributary job submit` command, which checks a job file and queues it, or shows its plan.
+//! The `tributary job submit` command, which pins a job file's base model, checks the job and queues it, or shows its
+//! plan.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use serde_json::json;
-use tributary_arguments::{Output, SharedOption as _, Wait};
+use tributary_arguments::{Output, SharedOption as _, TextOrJson, Wait};
 use tributary_control_plane::catalogue::wide_columns::picture_refusals;
 use tributary_control_plane::jobs::omitted_settings;
+use tributary_control_plane::planning::drafting::unpinned_base;
 use tributary_control_plane::planning::forecast;
 use tributary_control_plane::submission::{
     describe_plan, learning_warning, provisional_plan, time_note,
@@ -19,6 +21,10 @@ use super::waiting;
 use crate::client::Client;
 use crate::output;
 use crate::target::TargetArgs;
+
+/// Returns the text of a job file with its base model pinned. The program passes it in, because pinning reads tokenizers
+/// with the code that reads records, which the aggregator's crates must not contain.
+pub type PinFile = fn(&Path) -> anyhow::Result<String>;
 
 // The options of `job submit`.
 #[derive(Debug, clap::Args)]
@@ -56,12 +62,46 @@ pub struct Submit {
 }
 
 impl Submit {
-    pub(super) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
-        let Self { job, rounds, agencies, mut from_job, study, project, plan, output, wait } = self;
-        let text =
-            std::fs::read_to_string(&job).with_context(|| format!("reading {}", job.display()))?;
-        let mut spec = parse_job_file(&text, rounds, agencies)
-            .with_context(|| format!("job file {}", job.display()))?;
+    /// Submits a job file that was just drafted.
+    pub(super) async fn run_draft(
+        draft: &str,
+        project: Option<String>,
+        wait: Wait,
+        (target, pin): (&TargetArgs, Option<PinFile>),
+    ) -> anyhow::Result<()> {
+        // A base's folder is relative to the job file, and becomes the model's name, which agencies see.
+        let is_relative = unpinned_base(draft)
+            .is_some_and(|base| Path::new(&base).is_relative() && Path::new(&base).is_dir());
+        let folder = if is_relative { PathBuf::from(".") } else { std::env::temp_dir() };
+        let file = tempfile::Builder::new().prefix(".draft-").suffix(".toml").tempfile_in(&folder);
+        let file = file.with_context(|| format!("cannot write into {}", folder.display()))?;
+        std::fs::write(file.path(), draft).context("cannot write the draft")?;
+        let name = file.path().file_name().filter(|_| is_relative);
+        let text = read_pinned(name.map_or(file.path(), Path::new), pin)?;
+        drop(file);
+        let spec = parse_job_file(&text, None, None).context("the drafted job")?;
+        let options = Self {
+            job: PathBuf::new(),
+            rounds: None,
+            agencies: None,
+            from_job: None,
+            study: None,
+            project,
+            plan: false,
+            output: Output(TextOrJson::Text),
+            wait,
+        };
+        options.submit(spec, target).await
+    }
+
+    pub(super) async fn run(self, target: &TargetArgs, pin: Option<PinFile>) -> anyhow::Result<()> {
+        let spec = parse_job_file(&read_pinned(&self.job, pin)?, self.rounds, self.agencies)
+            .with_context(|| format!("job file {}", self.job.display()))?;
+        self.submit(spec, target).await
+    }
+
+    async fn submit(self, mut spec: JobSpec, target: &TargetArgs) -> anyhow::Result<()> {
+        let Self { mut from_job, study, project, plan, output, wait, .. } = self;
         let mut client = target.open().await?;
         let mut project_name = project.or(spec.project.take());
         if let Some(study) = study.or(spec.study.take()) {
@@ -144,6 +184,17 @@ async fn print_plan(client: &mut Client, mut spec: JobSpec, output: Output) -> a
     }
     ensure!(refusals.is_empty(), "the job would be refused\n  {}", refusals.join("\n  "));
     Ok(())
+}
+
+/// Reads a job file, and pins its base model unless that has been done.
+fn read_pinned(job: &Path, pin: Option<PinFile>) -> anyhow::Result<String> {
+    let text =
+        std::fs::read_to_string(job).with_context(|| format!("reading {}", job.display()))?;
+    let Some(base) = unpinned_base(&text) else { return Ok(text) };
+    let pin = pin.with_context(|| {
+        format!("this program cannot pin the base model {base}: submit the job with `tributary job submit`")
+    })?;
+    pin(job)
 }
 
 /// Parses a job file and applies the command line's overrides.

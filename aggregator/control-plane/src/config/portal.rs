@@ -30,6 +30,10 @@ pub struct PortalConfig {
     /// Whether the catalogue can be browsed without signing in.
     #[serde(default)]
     pub public_catalogue: bool,
+    /// Whether the portal accepts jobs that only name a pretrained model; true if left out. To pin such a job, the
+    /// aggregator downloads that model from the hub in its `HF_ENDPOINT`, and keeps the latest one in a temporary folder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pin_bases: Option<bool>,
     /// Minutes without activity after which a session ends, from 1 to 480; 30 if left out. A page that reloads itself
     /// does not count as activity.
     #[serde(default, skip_serializing_if = "Option::is_none")]

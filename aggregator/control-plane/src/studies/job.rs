@@ -90,6 +90,12 @@ pub async fn check_job(
         spec.agencies.iter().filter(|agency| status.exclusion_reason(agency).is_some());
     let without_approval: Vec<&str> = without_approval.map(String::as_str).collect();
     let mut notes = uncovered_column_notes(view, spec, &status).await?;
+    if let Some(base) = study.unlisted_base(&spec.model) {
+        notes.push(format!(
+            "note: the job uses the pretrained model {base}, which study {short_hash} does not name: the job waits for a \
+             data steward at each agency"
+        ));
+    }
     if spec.card.as_ref().is_some_and(|card| card.name_agencies) {
         let why = "the model's documents name the agencies (`name_agencies`)";
         notes.push(format!("note: {why}: the job waits for a data steward at each agency"));

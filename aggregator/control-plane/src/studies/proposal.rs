@@ -78,6 +78,7 @@ fn placeholder_study(research: &str) -> Study {
         epsilon: 1.0,
         until: today.clone(),
         project: None,
+        bases: Vec::new(),
         charter: false,
         asked: StudyRequester { by: String::new(), on: today },
     }

@@ -242,6 +242,7 @@ impl StudyStatus {
                     study.columns.join(", ")
                 },
             ),
+            ("pretrained models", study.bases.join(", ")),
             ("status", self.summary()),
         ];
         let row = |decision: &AgencyDecision| {

@@ -119,6 +119,20 @@ pub fn draft_job(
     Ok(DraftedJob { task, notes })
 }
 
+/// Whether the cards show that a job with a base classifies pictures: they describe pictures, and the job has no prompt
+/// and no column of texts to learn.
+#[must_use]
+pub fn classifies_pictures(columns: &Columns, options: &JobOptions) -> bool {
+    let has_pictures =
+        columns.iter().any(|column| column.card().picture.is_some() && !column.card().hidden);
+    let learns_text = text_column(columns, options).is_ok_and(|target| {
+        columns
+            .find(&target)
+            .is_some_and(|column| column.card().messages || !column.card().has_type())
+    });
+    has_pictures && !learns_text && options.tuning.prompt.is_none()
+}
+
 impl DraftedJob {
     /// Generates the job file.
     ///

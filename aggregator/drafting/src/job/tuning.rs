@@ -1,4 +1,4 @@
-//! Generates a starter job file for fine-tuning a pretrained language model. `tributary model pin` completes it from
+//! Generates a starter job file for fine-tuning a pretrained language model. Submission completes it from
 //! the model's files.
 
 use toml::Value;

@@ -11,8 +11,9 @@ use tributary_render::forms::Field;
 use tributary_render::operators::{operator_note, plain_message};
 
 /// The command-line options that messages name, with the labels of the fields that have the same effect.
-const FIELD_LABELS: [(&str, &str); 11] = [
+const FIELD_LABELS: [(&str, &str); 13] = [
     ("--agencies", "Agencies"),
+    ("--base", "Pretrained model"),
     ("--duration", "Duration"),
     ("--epsilon", "Epsilon"),
     ("--event", "Positive value"),
@@ -21,6 +22,7 @@ const FIELD_LABELS: [(&str, &str); 11] = [
     ("--kind", "Kind of target"),
     ("--person", "Column with the person identifier"),
     ("--positive", "Positive value"),
+    ("--prompt", "Prompt"),
     ("--target", "Target"),
     ("--within", "Accuracy in rows"),
 ];

@@ -16,12 +16,19 @@ use super::CardError;
 use super::card::{MAX_DESCRIPTION_CHARS, check_required_line, is_iso_date};
 use super::column::{MAX_COLUMNS, MAX_NAME_CHARS};
 use crate::Operation;
+use crate::family::{Encoder, Graph};
 use crate::serde_defaults::is_default;
-use crate::spec::{ErrorCollector, check_line, check_name};
+use crate::spec::{ErrorCollector, ModelSpec, check_line, check_name};
 use tributary_settings::SettingsError;
 
 /// Maximum number of agencies in a study.
 const MAX_AGENCIES: usize = 1000;
+
+/// Maximum number of pretrained models in a study.
+const MAX_BASES: usize = 20;
+
+/// Maximum characters in a pretrained model's name, which has two parts of up to 96.
+const MAX_BASE_CHARS: usize = 200;
 
 /// Maximum characters in a title, ethics reference or requester name.
 const MAX_TITLE_CHARS: usize = 120;
@@ -43,6 +50,10 @@ pub struct Study {
     /// for digits: `px*` matches `px0`, `px1` and so on. Defaults to the columns that each agency's dataset card shows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<String>,
+    /// Pretrained models that the study's jobs may build on or evaluate, by their names on the hub. Defaults to any that
+    /// an agency's policy allows. Agencies need release 0.6.0 or later to read a study that lists some.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bases: Vec<String>,
     /// Agencies that receive the request. Defaults to all that have the dataset.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub agencies: Vec<String>,
@@ -159,6 +170,13 @@ impl Study {
         self.project.as_deref().filter(|_| self.charter)
     }
 
+    /// Returns the name of a job's pretrained model if the study lists others. A later stage has the base of the first.
+    #[must_use]
+    pub fn unlisted_base<'a>(&self, model: &'a ModelSpec) -> Option<&'a str> {
+        let name = model.base_name().filter(|_| !self.bases.is_empty())?;
+        (!self.bases.iter().any(|listed| listed.eq_ignore_ascii_case(name))).then_some(name)
+    }
+
     /// Returns the noun for messages: `study` or `project`.
     #[must_use]
     pub fn noun(&self) -> &'static str {
@@ -207,6 +225,10 @@ impl Study {
         for column in self.columns.iter().take(MAX_COLUMNS) {
             check_required_line(mistakes, "columns", column, MAX_NAME_CHARS);
         }
+        mistakes.require(self.bases.len() <= MAX_BASES, "bases", "at most 20 models are allowed");
+        for base in self.bases.iter().take(MAX_BASES) {
+            check_required_line(mistakes, "bases", base, MAX_BASE_CHARS);
+        }
         let problem = "must be general, health, disease:MONDO:0005148 (with the MONDO ID of the disease), ancestry or \
             methods";
         mistakes.require(self.kind().is_some(), "research", problem);
@@ -223,6 +245,20 @@ impl Study {
         mistakes.require(is_iso_date(&self.asked.on), "asked.on", "must be a date, YYYY-MM-DD");
         // ISO dates sort lexicographically.
         mistakes.require(self.until >= self.asked.on, "until", "is in the past");
+    }
+}
+
+impl ModelSpec {
+    /// Returns the name of the pretrained model, as a study lists it, or its hash if the job gives no name.
+    #[must_use]
+    pub fn base_name(&self) -> Option<&str> {
+        match self {
+            Self::Encoder(Encoder { base, origin, .. }) => {
+                origin.as_ref().map(|origin| origin.name.as_str()).or(base.as_deref())
+            }
+            Self::Graph(Graph { base, .. }) => base.as_ref().map(|base| base.name.as_str()),
+            other => other.base_files().map(|base| base.name.as_str()),
+        }
     }
 }
 

@@ -35,8 +35,8 @@ pub enum ModelCommand {
     ///
     /// Expands the job's `base` setting, a model name such as "distilbert/distilgpt2" or the path of a folder, into the
     /// file hashes, sizes and architecture settings that every party checks. The model is downloaded if it is neither
-    /// in a folder nor cached. `run` does this automatically; for real agencies, run `pin` before
-    /// `tributary job submit`.
+    /// in a folder nor cached. `run` and `tributary job submit` do this automatically, so use `pin` only to keep
+    /// the pinned file.
     #[command(alias = "resolve")]
     Pin {
         /// The job.

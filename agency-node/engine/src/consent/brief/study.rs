@@ -43,6 +43,10 @@ pub struct StudyBrief {
     /// The requester, if the aggregator has named one. The caller fills it in from the node's state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requester: Option<crate::consent::Requester>,
+    /// Whether the policy allows a model family that builds on pretrained models. The caller fills it in.
+    pub allows_bases: bool,
+    /// Whether the node downloads the pretrained models of approved jobs. The caller fills it in.
+    pub fetches_bases: bool,
     /// Total number of approvals required, including those already given.
     pub people: u32,
 }
@@ -121,6 +125,8 @@ impl StudyBrief {
             decision,
             approvals,
             requester: None,
+            allows_bases: false,
+            fetches_bases: false,
             people: required_approvals,
         }
     }

@@ -229,6 +229,9 @@ pub(super) fn check_access(
             return not_covered(format!("is only for jobs of the project {project}"));
         }
     }
+    let unlisted_base = study.unlisted_base(&case.spec.model).map(|name| {
+        format!("the job uses the pretrained model {name}, which its study does not name")
+    });
     let (now, dataset_version) = (case.now, case.dataset_version);
     let compute_status = |with_networks| {
         let (agency, terms) = (case.agency, &terms);
@@ -252,6 +255,7 @@ pub(super) fn check_access(
                 }
                 _ => columns.describe_hidden().or_else(|| columns.describe_outside_study(study)),
             };
+            let uncovered_reason = uncovered_reason.or_else(|| unlisted_base.clone());
             let pending_verdict = uncovered_reason.map(|uncovered_reason| {
                 let awaited_stewards = case.subject(Vec::new()).describe_awaited_stewards(&policy.approval, consent);
                 Verdict::Pending(format!(
@@ -290,6 +294,7 @@ pub(super) fn check_access(
     // cannot.
     let is_refused = by_steward.is_err() && consent.refusal(hash).is_some();
     let by_policy = !is_refused
+        && unlisted_base.is_none()
         && fit_to_terms(&terms, study) == TermsMatch::Permitted
         && columns.describe_outside_study(study).is_none();
     Ok(JobAccess { by_policy, by_steward: Some(by_steward) })

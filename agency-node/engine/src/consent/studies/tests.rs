@@ -437,3 +437,25 @@ fn study_approval_does_not_cover_a_card_that_names_agencies() {
     fixture.approve("j", ("d", "v1"));
     fixture.assert_verdict("granted", "approved by jane");
 }
+
+#[test]
+fn a_study_that_lists_bases_covers_no_job_with_another() {
+    let encoder = |base: &str| {
+        let text = format!(
+            "family = 'encoder'\nbase = '{base}'\nvocabulary = 9\npositions = 9\nwidth = 4\nlayers = 1\nheads = 1\nhidden = 4"
+        );
+        toml::from_str(&text).unwrap()
+    };
+    let (listed, other) = ("ab".repeat(32), "cd".repeat(32));
+    for mut fixture in [StudyFixture::approved(), StudyFixture::without_required_approval()] {
+        fixture.terms = terms("GRU", &[]);
+        study_mut(&mut fixture).bases = vec![listed.clone()];
+        assert!(matches!(fixture.verdict(), Verdict::Granted(_)), "a job without a base");
+        fixture.spec.model = encoder(&listed);
+        assert!(matches!(fixture.verdict(), Verdict::Granted(_)));
+        fixture.spec.model = encoder(&other);
+        fixture.assert_verdict("waits", "which its study does not name");
+        study_mut(&mut fixture).bases.clear();
+        assert!(matches!(fixture.verdict(), Verdict::Granted(_)));
+    }
+}

@@ -30,7 +30,7 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
     let approval_exceptions = "Some jobs still need your approval: for example, if a job trains without noise, if its \
         model's provenance documents name this agency, if its feature bounds were derived from records without noise, \
         or if it uses a custom network that your approval does not cover (`--own-networks`).";
-    vec![
+    let mut sections = vec![
         requester_section(brief),
         Section::new("Purpose").facts([
             ("research", describe_research(study).as_str()),
@@ -46,10 +46,41 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
             ))
             .paragraph(Text::from_markdown(if brief.may_train() { approval_exceptions } else { "" })),
         columns_section(brief),
+    ];
+    sections.extend(bases_section(brief));
+    sections.extend([
         budget_section(brief),
         terms_section(brief),
         approvals_section(&brief.approvals, brief.people, refusal),
-    ]
+    ]);
+    sections
+}
+
+/// Explains which pretrained models the approval permits, if the study's jobs could use any.
+fn bases_section(brief: &StudyBrief) -> Option<Section> {
+    let study = &brief.asks;
+    let section = Section::new("Pretrained models that the study's jobs may use");
+    let uses_models =
+        study.operations.iter().any(|kind| kind.is_training() || kind.is_evaluation());
+    let section = if !study.bases.is_empty() {
+        section
+            .paragraph(study.bases.join(", "))
+            .paragraph("A job with any other pretrained model needs your separate approval.")
+    } else if uses_models && brief.allows_bases {
+        section.paragraph("any that the policy allows, because the study names none")
+    } else {
+        return None;
+    };
+    let installation = if !brief.allows_bases {
+        "The policy allows no pretrained model, so such jobs are refused."
+    } else if brief.fetches_bases {
+        "Once you approve, the node downloads the model of each job by itself (fetch_bases)."
+    } else {
+        "A job waits until the node's operator has installed its model."
+    };
+    let stages = "The approval also covers jobs that continue or evaluate an earlier job's model, within the study's \
+        operations and epsilon.";
+    Some(section.paragraph(stages).paragraph(installation))
 }
 
 fn requester_section(brief: &StudyBrief) -> Section {

@@ -6,6 +6,7 @@
 
 pub(crate) mod approval;
 mod arrival;
+mod by_dataset;
 pub(crate) mod decide;
 pub(crate) mod studies;
 
@@ -70,7 +71,8 @@ pub enum Requests {
     /// The daemon accepts a pending job within a second of its approval. The policy still applies and may refuse an
     /// approved job. An invalid approval is not stored.
     ///
-    /// Approving a study authorises every job of the study that stays within the study's limits. By default
+    /// Approving a study authorises every job of the study that stays within the study's limits, including later
+    /// stages of a model and their evaluations. By default
     /// the approval ends after 30 days or when the data are refreshed; --whole-study covers the whole study.
     /// Jobs with a custom network are covered only with --own-networks.
     ///
@@ -82,8 +84,15 @@ pub enum Requests {
         #[command(flatten)]
         dir: DataDirArg,
         /// The hash of the job or study, or the beginning of it.
-        #[arg(value_name = "HASH")]
-        job: String,
+        #[arg(value_name = "HASH", required_unless_present = "dataset")]
+        job: Option<String>,
+        /// Instead of HASH: show the study on this dataset that awaits a decision, and approve it after a confirmation.
+        /// The command fails if there are several.
+        #[arg(long, value_name = "DATASET", conflicts_with = "job")]
+        dataset: Option<String>,
+        /// With --dataset, do not ask for the confirmation.
+        #[arg(long, conflicts_with = "job")]
+        yes: bool,
         /// The steward's key file.
         #[arg(long, value_name = "FILE")]
         key: PathBuf,
@@ -183,6 +192,8 @@ impl Requests {
             Self::Approve {
                 dir,
                 job,
+                dataset,
+                yes,
                 key,
                 passphrase,
                 expires,
@@ -199,6 +210,12 @@ impl Requests {
                     any_version,
                     own_networks,
                     expected_version: dataset_version.as_deref(),
+                };
+                let job = match job {
+                    Some(job) => job,
+                    None => {
+                        by_dataset::choose(&dir, &dataset.unwrap_or_default(), yes, wait).await?
+                    }
                 };
                 arrival::await_request(&dir.open()?, &job, wait).await?;
                 let context = CommandContext::open(&dir).await?;

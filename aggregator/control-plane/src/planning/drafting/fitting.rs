@@ -11,8 +11,8 @@ use tributary_job::catalogue::Limits;
 use tributary_job::spec::{PLACEHOLDER_RECORDS, SecureAggregationSpec};
 use tributary_job::{JobSpec, Operation, Plan};
 
-use super::Evaluations;
 use super::{DraftRequest, Scope, dataset_entries};
+use super::{Evaluations, unpinned};
 use crate::catalogue::Entry;
 use crate::planning::forecast::{self, Allowance, Finding};
 use crate::studies::catalogue_text::group_by_key;
@@ -160,6 +160,35 @@ impl<'a> AdjustableSettings<'a> {
             }),
         );
         Ok(Attempt::Fits(text, self.notes().into_iter().chain(notes).collect()))
+    }
+
+    /// Lowers the default epsilon of a draft whose base is not pinned yet, and returns the job file that `render` writes,
+    /// with a warning for each foreseeable refusal. `families` are the model families that the base may turn out to have.
+    pub(super) fn fit_unpinned(
+        &mut self,
+        families: &[&str],
+        render: &mut dyn FnMut(&Self) -> String,
+    ) -> (String, Vec<String>) {
+        let mut text = render(self);
+        let mut findings = Vec::new();
+        for _ in 0..MAX_ADJUSTMENTS {
+            // Submission reports a job that has no plan.
+            let planned = unpinned::stand_in(&text).and_then(|job| self.plan(&job).ok());
+            let Some((spec, plan)) = planned else { break };
+            let entries = self.scope.entries;
+            findings = unpinned::findings((&spec, &plan), families, entries, &self.allowances);
+            if !self.shrink_epsilon(&findings) {
+                break;
+            }
+            text = render(self);
+        }
+        let warnings =
+            [(true, "would"), (false, "may")].into_iter().flat_map(|(is_certain, verb)| {
+                let selected = findings.iter().filter(|finding| finding.is_certain == is_certain);
+                let lines = forecast::format_findings(selected).into_iter();
+                lines.map(move |line| format!("warning: the job {verb} be refused {line}"))
+            });
+        (text, warnings.collect())
     }
 
     /// Adds the project, the study and any adjusted `[training]` and `[secure_aggregation]` sections to a draft's text.

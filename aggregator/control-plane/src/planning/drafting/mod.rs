@@ -7,26 +7,25 @@
 
 mod fitting;
 mod participants;
+mod unpinned;
 
 use std::collections::BTreeMap;
 
 use tributary_drafting::{
-    Ask, EpsilonTarget, JobOptions, JobSettings, TableHints, Task, default_delta, draft_job,
-    sanitise_name,
+    Ask, EpsilonTarget, JobOptions, JobSettings, TableHints, Task, classifies_pictures,
+    default_delta, draft_job, sanitise_name,
 };
 use tributary_process::shell::quoted;
 use tributary_settings::nearest::nearest;
 
 use self::fitting::{AdjustableSettings, Attempt};
 use self::participants::{Disconnected, Participants, merge_cards, participants};
+pub use self::unpinned::unpinned_base;
 use crate::catalogue::Entry;
 use crate::planning::forecast::Spending;
 use crate::planning::selection::AgencyChoice;
 use crate::projects::ProjectStatus;
 use crate::studies::{StudyStatus, refusal_at};
-
-/// The last note on a tuning job.
-const PIN_HINT: &str = "Before you submit the job, pin its base model: `tributary model pin JOB.toml --out pinned.toml`.";
 
 /// The note on a tuning job that may not evaluate its model.
 const NO_COMPARISON: &str = "note: the job does not compare its model with the base, because its study or an agency's \
@@ -158,6 +157,7 @@ pub fn write(
     ask: Ask<'_>,
 ) -> Result<(String, Vec<String>), String> {
     let (entries, refusal_reasons) = admissible(request, scope)?;
+    let request = &with_kind_from_cards(request, &entries);
     let is_connected =
         dataset_entries(scope.entries, &request.dataset).all(|entry| !entry.report.away);
     let scope = Scope { entries: &entries, ..*scope };
@@ -169,6 +169,19 @@ pub fn write(
     }
     // A job file may be submitted much later, so an outage does not prevent a draft.
     draft(Disconnected::LeftOut).or_else(|_| draft(Disconnected::Included))
+}
+
+/// Makes a job with a base a classifier if the cards describe pictures, whatever is known about that base.
+fn with_kind_from_cards(request: &DraftRequest, entries: &[Entry]) -> DraftRequest {
+    let mut request = request.clone();
+    if request.options.tuning.base.is_some() {
+        let entries = dataset_entries(entries, &request.dataset);
+        let members: Vec<_> =
+            entries.filter_map(|entry| Some((entry, entry.card.as_ref()?))).collect();
+        let has_pictures = classifies_pictures(&merge_cards(&members), &request.options);
+        request.options.tuning.is_encoder |= has_pictures;
+    }
+    request
 }
 
 /// Returns the catalogue's entries that the project covers, and the reason for each agency that the study or the
@@ -249,7 +262,7 @@ fn attempt(
     let agencies: Vec<String> =
         members.iter().map(|(entry, _)| entry.report.agency.as_str().to_owned()).collect();
     let dataset = members.first().map_or(&request.dataset, |(_, card)| &card.facts.dataset);
-    let fitting = AdjustableSettings::new(request, scope, &agencies, default_delta(records));
+    let mut fitting = AdjustableSettings::new(request, scope, &agencies, default_delta(records));
     let settings = JobSettings {
         origin: format!(
             "Written by `tributary job new` from the cards of {} agencies.",
@@ -264,30 +277,36 @@ fn attempt(
     };
     let mut job =
         draft_job(&merge_cards(&members), &TableHints::default(), &request.options, settings, ask)?;
-    let (text, fitting_notes, pin_hint) = match &mut job.task {
+    let (text, fitting_notes) = match &mut job.task {
         Task::Tuning(draft) => {
             draft.is_evaluated = fitting.allows_evaluation();
-            let mut notes = fitting.notes();
+            let (text, warnings) = fitting.fit_unpinned(&unpinned::TUNING, &mut |fitting| {
+                draft.settings.epsilon = fitting.epsilon;
+                fitting.complete(&draft.to_toml())
+            });
+            let mut notes = [fitting.notes(), warnings].concat();
             let is_unexplained = !draft.is_evaluated && request.evaluation.is_none();
             notes.extend(is_unexplained.then(|| NO_COMPARISON.to_owned()));
             let is_uncertain =
                 draft.is_evaluated && members.iter().any(|(entry, _)| entry.limits().is_none());
             notes.extend(is_uncertain.then(|| UNKNOWN_POLICY.to_owned()));
-            (fitting.complete(&draft.to_toml()), notes, Some(PIN_HINT))
+            (text, notes)
         }
         Task::Classifier(draft) => {
-            let text = fitting.complete(&draft.to_toml()) + &fitting.final_evaluation(records);
-            (text, fitting.notes(), Some(PIN_HINT))
+            let (text, warnings) = fitting.fit_unpinned(&unpinned::CLASSIFIER, &mut |fitting| {
+                draft.settings.epsilon = fitting.epsilon;
+                fitting.complete(&draft.to_toml()) + &fitting.final_evaluation(records)
+            });
+            (text, [fitting.notes(), warnings].concat())
         }
         Task::Prediction(draft) => match fitting.fit(draft)? {
-            Attempt::Fits(text, fitting_notes) => (text, fitting_notes, None),
+            Attempt::Fits(text, fitting_notes) => (text, fitting_notes),
             refused @ Attempt::RefusedBy(_) => return Ok(refused),
         },
     };
     let mut notes: Vec<String> = notes.iter().map(|note| format!("note: {note}")).collect();
     notes.extend(fitting_notes);
     notes.extend(job.decisions().iter().map(|decision| decision.line(|value| quoted(value))));
-    notes.extend(pin_hint.map(str::to_owned));
     Ok(Attempt::Fits(text, notes))
 }
 

@@ -248,7 +248,46 @@ fn base_model_yields_an_unpinned_fine_tuning_job() {
     ] {
         assert!(text.lines().any(|job_line| job_line == line), "{line}: {text}");
     }
-    assert!(notes.last().unwrap().contains("tributary model pin"), "{notes:?}");
+    assert_eq!(unpinned_base(&text).as_deref(), Some("maker/model"));
+    assert!(!notes.concat().contains("refused"), "{notes:?}");
+}
+
+fn tuning_request(target: &str, epsilon: Option<f64>) -> DraftRequest {
+    let tuning = TuningOptions { base: Some("maker/model".into()), ..TuningOptions::default() };
+    let epsilon = epsilon.map(|epsilon| EpsilonTarget(Some(epsilon)));
+    DraftRequest { epsilon, ..request_with(target, JobOptions { tuning, ..JobOptions::default() }) }
+}
+
+#[test]
+fn a_tuning_draft_warns_of_the_published_limits_that_refuse_it() {
+    let operations = vec!["training".to_owned(), "evaluation".to_owned()];
+    let model_families = vec!["pretrained".to_owned()];
+    let willing = Limits { model_families, operations, max_parameters: 1, ..generous() };
+    let strict = Limits { max_epsilon_per_job: 2.0, ..generous() };
+    let entries = entries_with_limits(&[willing, strict]);
+    let (_, notes) = draft_job(&tuning_request("port", Some(8.0)), &entries).unwrap();
+    let refusals: Vec<&String> = notes.iter().filter(|note| note.contains("refused")).collect();
+    assert_eq!(refusals.len(), 2, "{notes:?}");
+    for (refusal, limit) in refusals.iter().zip(["max_epsilon_per_job", "model_families"]) {
+        assert!(refusal.contains("would be refused at aa: "), "{refusal}");
+        assert!(refusals.iter().any(|refusal| refusal.contains(limit)), "{notes:?}");
+    }
+}
+
+#[test]
+fn the_default_epsilon_of_a_tuning_draft_fits_the_remaining_budget() {
+    let entries = entries_with_limits(&[with_remaining(0.01, false)]);
+    let (text, notes) = draft_job(&tuning_request("port", None), &entries).unwrap();
+    let epsilon = text.parse::<toml::Table>().unwrap()["privacy"]["epsilon"].as_float().unwrap();
+    assert!(epsilon < 1.0 && !notes.concat().contains("% of the budget"), "{epsilon} {notes:?}");
+}
+
+#[test]
+fn a_base_on_a_dataset_of_pictures_drafts_a_classifier() {
+    let pictures = "[columns.p0]\npicture = { height = 8, width = 8, channels = 1 }\n";
+    let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(pictures), "record"));
+    let (text, _) = draft_job(&tuning_request("late", None), &entries).unwrap();
+    assert!(text.contains("image = { height = 8") && !text.contains("[data.text]"), "{text}");
 }
 
 /// Returns the catalogue entries of five agencies. Agency `i` publishes `limits[i]`, and the remaining agencies publish

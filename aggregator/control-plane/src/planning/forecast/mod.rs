@@ -54,6 +54,8 @@ pub struct Finding {
     pub epsilon_factor: Option<f64>,
     /// Whether the job has fewer agencies than the policy requires in a sum.
     pub needs_more_agencies: bool,
+    /// The policy's setting that the job violates, if the finding is about one.
+    pub limit: Option<&'static str>,
 }
 
 /// Returns all predicted reasons for the job's agencies to refuse it. `entries` may include other datasets and
@@ -81,6 +83,7 @@ pub fn findings(
             let is_too_small = limits.min_survivors > plan.thresholds.n;
             agency_findings.extend(violations.map(|one| Finding {
                 needs_more_agencies: is_too_small && one.key == "min_survivors",
+                limit: Some(one.key),
                 ..Finding::certain(format!("{} ({})", one.text, one.key))
             }));
             agency_findings.extend(over_budget(&mut pricer, limits));
@@ -125,13 +128,14 @@ pub fn refusing_agencies(spec: &JobSpec, plan: &Plan, entries: &[Entry]) -> Vec<
 }
 
 impl Finding {
-    fn certain(text: String) -> Self {
+    pub(super) fn certain(text: String) -> Self {
         Self {
             agency: String::new(),
             text,
             is_certain: true,
             epsilon_factor: None,
             needs_more_agencies: false,
+            limit: None,
         }
     }
 

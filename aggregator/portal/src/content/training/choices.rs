@@ -10,10 +10,11 @@ use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::planning::selection::AgencyChoice;
 use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::projects;
-use tributary_drafting::{FAMILIES, JobOptions};
+use tributary_drafting::{FAMILIES, JobOptions, TuningOptions};
 use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::{MAX_DESCRIPTION_CHARS, is_printable};
 
+use super::bases::Pinner;
 use super::{JobText, attribute_to_field, find_study, non_blank};
 use crate::request::error::{FieldError, PortalError};
 use crate::request::visitor::Visitor;
@@ -33,10 +34,30 @@ pub struct DraftedJob {
 
 /// The columns of a dataset that some card describes as numbers, dates or categories, sorted by name.
 pub fn usable_columns<'a>(entries: &'a [Entry], dataset: &str) -> Vec<(&'a str, &'a ColumnCard)> {
+    columns_where(entries, dataset, |column| {
+        column.has_type() && !column.messages && !column.is_wide()
+    })
+}
+
+/// The columns that only a pretrained model reads: texts, conversations and pictures, sorted by name.
+pub fn pretrained_columns<'a>(
+    entries: &'a [Entry],
+    dataset: &str,
+) -> Vec<(&'a str, &'a ColumnCard)> {
+    columns_where(entries, dataset, |column| {
+        !column.has_type() || column.messages || column.picture.is_some()
+    })
+}
+
+fn columns_where<'a>(
+    entries: &'a [Entry],
+    dataset: &str,
+    filter: fn(&ColumnCard) -> bool,
+) -> Vec<(&'a str, &'a ColumnCard)> {
     let cards = drafting::dataset_entries(entries, dataset).filter_map(|entry| entry.card.as_ref());
     let mut columns = BTreeMap::new();
     for (name, column) in cards.flat_map(|card| &card.columns) {
-        if column.has_type() && !column.hidden && !column.messages && !column.is_wide() {
+        if !column.hidden && filter(column) {
             columns.entry(name.to_lowercase()).or_insert((name.as_str(), column));
         }
     }
@@ -74,7 +95,12 @@ impl Choices {
         visitor: &Visitor,
         entries: &[Entry],
     ) -> Result<DraftedJob, PortalError> {
-        let (view, request) = (visitor.view(), self.draft_request()?);
+        let (view, mut request) = (visitor.view(), self.draft_request()?);
+        let tuning = &mut request.options.tuning;
+        if let Some(base) = &tuning.base {
+            let is_encoder = Pinner::new(&visitor.portal).is_encoder(base);
+            tuning.is_encoder = is_encoder.map_err(|problem| FieldError::new("base", problem))?;
+        }
         let study = find_study(visitor, non_blank(self.value("study"))).await?;
         let study_project = study.as_ref().and_then(|status| status.study.project.as_deref());
         let (all, wanted) =
@@ -108,12 +134,18 @@ impl Choices {
 
     fn draft_request(&self) -> Result<DraftRequest, FieldError> {
         let text = |name| non_blank(self.value(name)).map(str::to_owned);
-        let target = text("target")
-            .ok_or_else(|| FieldError::new("target", "choose the column to predict"))?;
-        let columns: Vec<String> = self.values("columns").map(str::to_owned).collect();
-        if columns.iter().all(|column| *column == target) {
-            return Err(FieldError::new("columns", "tick at least one column besides the target"));
-        }
+        let (target, base) = (text("target"), text("base"));
+        // White space at the end of a prompt is part of it.
+        let prompt = text("prompt").map(|_| self.value("prompt").to_owned());
+        let columns = if base.is_some() {
+            let for_tables = ["family", "duration", "exposure"];
+            if let Some(field) = for_tables.into_iter().find(|&field| text(field).is_some()) {
+                return Err(FieldError::new(field, "leave this empty for a pretrained model"));
+            }
+            Vec::new()
+        } else {
+            self.feature_columns(target.as_deref())?
+        };
         let epsilon = text("epsilon").map(|epsilon| epsilon.parse()).transpose().map_err(|_| {
             FieldError::new(
                 "epsilon",
@@ -134,16 +166,17 @@ impl Choices {
         let (event, positive) =
             if duration.is_some() { (text("positive"), None) } else { (None, text("positive")) };
         let options = JobOptions {
-            target: Some(target),
+            target,
             columns,
             // Ticking a column of dates is the request to use it.
-            keep_all: true,
+            keep_all: base.is_none(),
             kind: kind.map_err(|problem| FieldError::new("kind", format!("the kind {problem}")))?,
             duration,
             event,
             positive,
             exposure: text("exposure"),
             person: text("person"),
+            tuning: TuningOptions { base, prompt, ..TuningOptions::default() },
             ..JobOptions::default()
         };
         let is_ticked = |wanted: &str| self.values("curve").any(|value| value == wanted);
@@ -155,6 +188,20 @@ impl Choices {
         let dataset = self.value("dataset").to_owned();
         let agencies = AgencyChoice::from_list(&self.agencies());
         Ok(DraftRequest { dataset, options, epsilon, evaluation, family, agencies })
+    }
+
+    /// Returns the ticked features of a job without a pretrained model.
+    fn feature_columns(&self, target: Option<&str>) -> Result<Vec<String>, FieldError> {
+        if non_blank(self.value("prompt")).is_some() {
+            return Err(FieldError::new("base", "name the model that continues the prompt"));
+        }
+        let target =
+            target.ok_or_else(|| FieldError::new("target", "choose the column to predict"))?;
+        let columns: Vec<String> = self.values("columns").map(str::to_owned).collect();
+        if columns.iter().all(|column| column == target) {
+            return Err(FieldError::new("columns", "tick at least one column besides the target"));
+        }
+        Ok(columns)
     }
 
     /// Replaces the draft's description with the form's `purpose` field unless that is blank, and keeps the draft's

@@ -2,12 +2,14 @@
 //!
 //! A drafted job and an uploaded one take the same path: both are the text of a job file, with a project and a study.
 
+pub mod bases;
 pub mod choices;
 
 use tokio::sync::Mutex;
 use tributary_control_plane::api::caller::required_owner;
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::{job_list, job_names};
+use tributary_control_plane::planning::drafting::unpinned_base;
 use tributary_control_plane::projects;
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_control_plane::submission::{self, Preview};
@@ -36,6 +38,8 @@ pub struct JobText {
 
 /// The predicted outcome of submitting a job now.
 pub struct Review {
+    /// The job file, with its base model pinned.
+    pub toml: String,
     /// The job before its defaults are chosen, with its project and study.
     spec: JobSpec,
     /// The job with resolved defaults, its plan, notes and predicted refusals.
@@ -53,8 +57,13 @@ pub struct Review {
 pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, PortalError> {
     let (view, (member, _)) = (visitor.view(), visitor.require_member()?);
     let (store, submitter) = (view.store(), member.to_string());
+    let toml = match unpinned_base(&job.toml) {
+        Some(base) => bases::Pinner::new(&visitor.portal).pin(&job.toml, &base).await,
+        None => Ok(job.toml.clone()),
+    };
+    let toml = toml.map_err(|problem| FieldError::new("job", problem))?;
     let mut spec =
-        JobSpec::from_toml(&job.toml).map_err(|error| FieldError::new("job", error.to_string()))?;
+        JobSpec::from_toml(&toml).map_err(|error| FieldError::new("job", error.to_string()))?;
     let study = find_study(visitor, non_blank(&job.study).or(spec.study.as_deref())).await?;
     spec.study = study.as_ref().map(|status| status.hash.clone());
     let file_project = spec.project.take();
@@ -77,7 +86,7 @@ pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, PortalEr
         }
     }
     let duplicate = find_open_duplicate(visitor, &preview.spec, &submitter).await?;
-    Ok(Review { spec, preview, study, duplicate })
+    Ok(Review { toml, spec, preview, study, duplicate })
 }
 
 /// Queues a job and returns its identifier. If an identical job of the visitor is already waiting or running, its

@@ -1,7 +1,7 @@
 //! On the page `/train/file`, a user uploads or edits a job file and reviews its privacy cost. `/train/submit` then
 //! queues the job.
 //!
-//! The file is only parsed. The portal never opens a path that the file names, such as a base model's folder.
+//! The portal never opens a path that the file names, such as a base model's folder.
 
 use axum::Extension;
 use axum::http::StatusCode;
@@ -39,7 +39,7 @@ pub async fn check(
         let outcome = async {
             decode_result?;
             let checked = training::review(&visitor, &job).await?;
-            Ok(review::section(&job, &checked, &[], visitor.require_member()?.1))
+            Ok(review::section(&checked, &[], visitor.require_member()?.1))
         };
         show(&visitor, &job, outcome.await).await
     });

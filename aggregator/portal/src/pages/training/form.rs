@@ -17,7 +17,7 @@ use tributary_render::forms::Field;
 use tributary_render::{checkboxes, message};
 
 use super::{FILE, FORM, problem_of, review, scope_fields};
-use crate::content::training::choices::{Choices, usable_columns};
+use crate::content::training::choices::{Choices, pretrained_columns, usable_columns};
 use crate::content::training::{self, own_studies};
 use crate::pages::fields::{
     LARGEST_GROUP, agencies_field, dataset_field, field_with_error, hint, mark_invalid,
@@ -66,7 +66,8 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Er
     let entries = catalogue::all(&visitor.view()).await?;
     let dataset = choices.value("dataset").to_owned();
     let columns = usable_columns(&entries, &dataset);
-    if columns.is_empty() {
+    let for_base = pretrained_columns(&entries, &dataset);
+    if columns.is_empty() && for_base.is_empty() {
         return Ok(PageContent::new(TITLE, dataset_step(&entries, &choices)));
     }
     let mut studies = own_studies(visitor).await?;
@@ -88,7 +89,12 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Er
     }
     let scope = (choices.value("project"), choices.value("study"));
     let scope = scope_fields(visitor, scope, &studies, "None", field_error.as_ref()).await?;
-    let form = Form { choices: &choices, columns: &columns, field_error: field_error.as_ref() };
+    let form = Form {
+        choices: &choices,
+        columns: &columns,
+        for_base: &for_base,
+        field_error: field_error.as_ref(),
+    };
     let offering: Vec<&Entry> = drafting::dataset_entries(&entries, &dataset).collect();
     let mut cards = offering.iter().filter_map(|entry| entry.card.as_ref());
     let needs_person = cards.any(|card| card.facts.unit == "person" && card.person.is_none());
@@ -124,7 +130,7 @@ async fn draft_and_review(
     let checked = training::review(visitor, &drafted.job).await?;
     let csrf_token = visitor.require_member()?.1;
     Ok(html! {
-        (review::section(&drafted.job, &checked, &drafted.notes, csrf_token))
+        (review::section(&checked, &drafted.notes, csrf_token))
         (review::job_file(&drafted.job, csrf_token))
     })
 }
@@ -168,8 +174,7 @@ fn preselect(choices: &mut Choices, columns: &[(&str, &ColumnCard)], studies: &[
 /// The first step: the datasets that have a dataset card, each with the number of agencies that publish a card for it.
 fn dataset_step(entries: &[Entry], choices: &Choices) -> Markup {
     let value = choices.value("dataset");
-    let problem =
-        format!("no dataset card lists numeric or categorical columns for the dataset {value:?}");
+    let problem = format!("no dataset card lists usable columns for the dataset {value:?}");
     let problem = (!value.is_empty()).then_some(problem.as_str());
     let hint = "A job needs at least three agencies that describe the dataset in a card.";
     let field = Field { name: "dataset", label: "Dataset", hint, value };
@@ -186,8 +191,8 @@ fn dataset_step(entries: &[Entry], choices: &Choices) -> Markup {
             p { "No agency has published a card for a dataset yet, so there are no columns to choose from." }
         }
         p {
-            "The " a href="/catalogue" { "catalogue" } " describes each dataset. For custom neural networks, language \
-             models and all other settings, " a href=(FILE) { "upload a job file" } "."
+            "The " a href="/catalogue" { "catalogue" } " describes each dataset. For custom neural networks \
+             and all other settings, " a href=(FILE) { "upload a job file" } "."
         }
     }
 }
@@ -196,6 +201,8 @@ fn dataset_step(entries: &[Entry], choices: &Choices) -> Markup {
 struct Form<'a> {
     choices: &'a Choices,
     columns: &'a [(&'a str, &'a ColumnCard)],
+    /// The columns that only a pretrained model reads.
+    for_base: &'a [(&'a str, &'a ColumnCard)],
     field_error: Option<&'a FieldError>,
 }
 
@@ -222,7 +229,9 @@ impl Form<'_> {
     }
 
     fn main_fields(&self) -> Markup {
-        let targets = self.column_list("Choose a column", |column| column.date.is_none());
+        let mut targets = self.column_list("Choose a column", |column| column.date.is_none());
+        let texts = self.for_base.iter().filter(|(_, column)| column.picture.is_none());
+        targets.extend(texts.map(|(name, _)| (*name, *name)));
         let label = |(name, column): &(&str, &ColumnCard)| {
             if column.about.is_empty() {
                 (*name).to_owned()
@@ -250,7 +259,8 @@ impl Form<'_> {
          maximum that the published limits and the study allow, up to 2.";
         html! {
             (self.field("target", "Target", "The column that the model predicts.", |field| field.select(&targets)))
-            (mark_invalid(problem, &checkboxes("columns", "Feature columns", &about, &features)))
+            @if !self.for_base.is_empty() { (self.base_fields()) }
+            @if !features.is_empty() { (mark_invalid(problem, &checkboxes("columns", "Feature columns", &about, &features))) }
             (self.field("epsilon", "Epsilon", epsilon, |field| field.text_input()))
             (self.field(
                 "purpose",
@@ -260,6 +270,17 @@ impl Form<'_> {
             ))
             (checkboxes("curve", "Evaluation", "Up to 30 % of the records are held out of training. The \
                 evaluation costs no extra epsilon.", &curve))
+        }
+    }
+
+    fn base_fields(&self) -> Markup {
+        let base = "For texts or pictures: a model's name on the Hugging Face hub. A language model is fine-tuned on the \
+            target, and an encoder classifies it. Feature columns are then not used.";
+        let prompt = "For a language model: the text that the target answers, with column names in braces, as in \
+            Summarize: {report}. Leave it empty to use the columns with conventional names, such as question.";
+        html! {
+            (self.field("base", "Pretrained model", base, |field| field.text_input()))
+            (self.field("prompt", "Prompt", prompt, |field| field.text_input()))
         }
     }
 

@@ -33,13 +33,13 @@ pub fn error_section(field: &str, problem: &Markup) -> Markup {
 
 /// Renders the review. `draft_notes` are the choices that were made automatically when the job was drafted, and `token`
 /// is the form's CSRF token.
-pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &str) -> Markup {
+pub fn section(review: &Review, draft_notes: &[String], token: &str) -> Markup {
     let (preview, spec) = (&review.preview, &review.preview.spec);
     let is_refused = !preview.refusals.is_empty() && review.duplicate.is_none();
     // Put the project and study that this review shows into the form. Otherwise submission would choose them again, and
     // might choose different ones.
     let shown = JobText {
-        toml: job.toml.clone(),
+        toml: review.toml.clone(),
         project: spec.project.as_deref().unwrap_or(NO_PROJECT).to_owned(),
         study: spec.study.clone().unwrap_or_default(),
     };
@@ -121,13 +121,15 @@ fn summary(Review { preview, study, .. }: &Review) -> Markup {
         | FeatureSpec::Vector { column, .. } => column.clone(),
         FeatureSpec::Block { prefix, count, .. } => format!("{count} columns {prefix}*"),
     });
+    let text = spec.data.text.as_ref().filter(|_| spec.data.is_language_model());
     let study =
         study.as_ref().map(|status| format!("{}: {}", status.study.title, status.summary()));
     let project = spec.project.as_ref().map(|name| format!("{name}, whose members see the job"));
     facts(&[
         ("purpose", spec.description.clone()),
         ("dataset", spec.dataset.clone()),
-        ("target", spec.data.label.column.clone()),
+        ("pretrained model", spec.model.base_name().unwrap_or_default().to_owned()),
+        ("target", text.map_or(&spec.data.label.column, |text| &text.column).clone()),
         ("columns", join_truncated(columns, MAX_NAMES).unwrap_or_default()),
         ("agencies", join_truncated(&spec.agencies, MAX_NAMES).unwrap_or_default()),
         ("secure rounds", preview.plan.rounds.to_string()),

@@ -19,6 +19,7 @@ fn study(research: &str) -> Study {
         epsilon: 1.0,
         until: "2027-06-30".into(),
         project: None,
+        bases: Vec::new(),
         charter: false,
         asked: StudyRequester { by: "researcher/ada".into(), on: "2026-12-21".into() },
     }

@@ -82,7 +82,9 @@ impl OfferedStudy {
         // Show the requester's details only if they belong to the person whom the signed study names.
         let requester =
             context.requesters.get(&self.hash).filter(|one| one.member == self.study.asked.by);
-        StudyBrief { requester: requester.cloned(), ..brief }
+        let (allows_bases, fetches_bases) =
+            (context.policy.allows_bases(), context.policy.fetch_bases);
+        StudyBrief { requester: requester.cloned(), allows_bases, fetches_bases, ..brief }
     }
 
     /// Returns warnings if the dataset's columns do not match its mapping or card. Only the steward sees these
