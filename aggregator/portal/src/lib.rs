@@ -70,6 +70,8 @@ pub struct Portal {
     releases: Arc<Semaphore>,
     /// The verified logs of recently viewed jobs.
     job_logs: Arc<content::job_log_cache::JobLogCache>,
+    /// Pins the base models of jobs.
+    pinner: content::training::bases::Pinner,
     /// Wakes the server's hub, which manages node sessions, when a job or study is submitted.
     submitted: Arc<Notify>,
 }
@@ -124,6 +126,7 @@ impl Portal {
             data_dir,
             releases: Arc::new(Semaphore::new(MAX_RELEASE_DOWNLOADS)),
             job_logs: Arc::default(),
+            pinner: content::training::bases::Pinner::new(settings.pin_bases.unwrap_or(true)),
             submitted: Arc::default(),
         }
     }

@@ -41,6 +41,8 @@ pub struct BudgetAccount {
     pub(super) gaussian_by_job: BTreeMap<String, f64>,
     /// Charges of closed jobs, with one total for each study and one for each project that those jobs name.
     pub(super) studies: BTreeMap<String, Spent>,
+    /// The jobs that a data steward approved, individually or through their study.
+    pub(super) by_steward: BTreeSet<String>,
 }
 
 impl BudgetAccount {
@@ -56,6 +58,7 @@ impl BudgetAccount {
             history: Vec::new(),
             gaussian_by_job: BTreeMap::new(),
             studies: BTreeMap::new(),
+            by_steward: BTreeSet::new(),
         }
     }
 

@@ -89,6 +89,10 @@ pub enum BudgetEntry {
         /// The project that the job names.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         project: Option<String>,
+        /// Whether a data steward approved the job or its study. Such a job does not count towards the yearly limit for
+        /// automatic approval. Releases before 0.6.0 did not record this, so all their jobs count.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        by_steward: bool,
     },
     /// A reservation as version 0.1 wrote it. Later versions write `Granted`.
     Reserved {

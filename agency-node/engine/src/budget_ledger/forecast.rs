@@ -71,9 +71,9 @@ impl BudgetLedger {
         })
     }
 
-    /// Returns the account's epsilon over the 365 days up to `now`, including a new job, or `None` if the account
-    /// already has a reservation for the job, whether open or closed.
-    pub fn yearly_epsilon_with_job(
+    /// Returns the epsilon of a new job and of the jobs that no data steward approved in the 365 days up to `now`, or
+    /// `None` if the account already has a reservation for the job, whether open or closed.
+    pub fn unattended_epsilon_with_job(
         &self,
         dataset: &str,
         job: &str,
@@ -82,8 +82,8 @@ impl BudgetLedger {
     ) -> Option<f64> {
         let account = self.account(dataset)?;
         let is_new = !account.open.contains_key(job) && !account.closed.contains(job);
-        let year = self.yearly_spending(dataset, job, Some(cost), now).filter(|_| is_new)?;
-        Some(year.committed_with_job)
+        let additional = cost.grant(&account.limit).filter(|_| is_new)?.reserved();
+        Some(account.limit.epsilon_at(&account.unattended_in_last_year(now).plus(additional)))
     }
 
     /// Returns whether a job has an open reservation, which it gets when the node accepts it.

@@ -108,6 +108,7 @@ impl BudgetLedger {
         merged.open.extend(account.open);
         merged.closed.extend(account.closed);
         merged.unprotected.extend(account.unprotected);
+        merged.by_steward.extend(account.by_steward);
         merged.history.extend(account.history);
         for (job, gaussian_cost) in account.gaussian_by_job {
             let sum = merged.gaussian_by_job.entry(job).or_default();

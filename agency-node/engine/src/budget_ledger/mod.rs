@@ -480,9 +480,11 @@ impl BudgetLedger {
             BudgetEntry::Joined { dataset, with: account_owner, limit } => {
                 self.apply_merge(dataset, account_owner, limit)?
             }
-            BudgetEntry::Granted { dataset, job, grant, study, project } => {
+            BudgetEntry::Granted { dataset, job, grant, study, project, by_steward } => {
                 let scope_keys = study.iter().cloned().chain(project.as_deref().map(project_key));
-                self.account_mut(dataset)?.grant(dataset, (job, scope_keys.collect()), grant)?;
+                let account = self.account_mut(dataset)?;
+                account.grant(dataset, (job, scope_keys.collect()), grant)?;
+                account.set_by_steward(job, *by_steward);
             }
             BudgetEntry::Reserved { dataset, job, rdp, statistics, training } => {
                 let attempt_counts =

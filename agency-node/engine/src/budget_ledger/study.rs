@@ -29,8 +29,23 @@ impl BudgetLedger {
     pub fn reserve_for(
         &mut self,
         dataset: &str,
-        (job, study, project): (&str, Option<&str>, Option<&str>),
+        job: (&str, Option<&str>, Option<&str>),
         cost: &JobCost,
+        timestamp: &str,
+        identity: &Identity,
+    ) -> Result<Option<Entry>, BudgetError> {
+        self.reserve_approved(dataset, job, (cost, false), timestamp, identity)
+    }
+
+    /// As [`BudgetLedger::reserve_for`], and records whether a data steward approved the job or its study.
+    ///
+    /// # Errors
+    /// As [`BudgetLedger::reserve_for`].
+    pub fn reserve_approved(
+        &mut self,
+        dataset: &str,
+        (job, study, project): (&str, Option<&str>, Option<&str>),
+        (cost, by_steward): (&JobCost, bool),
         timestamp: &str,
         identity: &Identity,
     ) -> Result<Option<Entry>, BudgetError> {
@@ -38,8 +53,14 @@ impl BudgetLedger {
         let grant = cost.grant(&account.limit).ok_or(BudgetError::BadCost)?;
         let (job, study) = (job.to_owned(), study.map(str::to_owned));
         let project = project.map(str::to_owned);
-        let entry =
-            BudgetEntry::Granted { dataset: dataset.to_owned(), job, grant, study, project };
+        let entry = BudgetEntry::Granted {
+            dataset: dataset.to_owned(),
+            job,
+            grant,
+            study,
+            project,
+            by_steward,
+        };
         let opened = self.open_job(entry, timestamp, identity);
         opened.map_err(|error| self.with_advice(dataset, cost, error))
     }

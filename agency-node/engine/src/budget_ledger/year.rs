@@ -12,7 +12,6 @@ use time::{Duration, OffsetDateTime};
 use tributary_dp::account::{Spent, round_up};
 
 use super::account::BudgetAccount;
-use super::reservation::Reservation;
 
 /// Length of the yearly window in days.
 pub const DAYS_PER_YEAR: i64 = 365;
@@ -51,7 +50,21 @@ impl BudgetAccount {
     /// period. The job pays a fixed part of its cost (`Price::first`) with its first noisy sum, so counting only later
     /// sums would understate the cost.
     pub(super) fn committed_in_last_year(&self, now: Option<OffsetDateTime>) -> Spent {
-        self.spent_in_last_year(now, true)
+        self.spent_in_last_year(now, &|_| true)
+    }
+
+    /// Like [`Self::committed_in_last_year`], without the jobs that a data steward approved.
+    pub(super) fn unattended_in_last_year(&self, now: Option<OffsetDateTime>) -> Spent {
+        self.spent_in_last_year(now, &|job| !self.by_steward.contains(job))
+    }
+
+    /// Records who approved a job that was just granted. A job whose reservation was freed may be granted again.
+    pub(super) fn set_by_steward(&mut self, job: &str, by_steward: bool) {
+        if by_steward {
+            self.by_steward.insert(job.to_owned());
+        } else {
+            self.by_steward.remove(job);
+        }
     }
 
     /// Returns the fraction of the total budget that remains under both the permanent limit and the yearly epsilon
@@ -82,19 +95,26 @@ impl BudgetAccount {
             // `abs` turns -0 into 0.
             ((share * 1000.0).ceil() / 1000.0).clamp(0.0, 1.0).abs()
         };
-        let after_closed_jobs = remaining_share(self.settled, self.spent_in_last_year(now, false));
+        let closed_in_year = self.spent_in_last_year(now, &|job| !self.open.contains_key(job));
+        let after_closed_jobs = remaining_share(self.settled, closed_in_year);
         (after_closed_jobs, remaining_share(self.committed(), self.committed_in_last_year(now)))
     }
 
-    fn spent_in_last_year(&self, now: Option<OffsetDateTime>, include_open_jobs: bool) -> Spent {
+    fn spent_in_last_year(
+        &self,
+        now: Option<OffsetDateTime>,
+        is_counted: &dyn Fn(&str) -> bool,
+    ) -> Spent {
         let window_start = now.and_then(|now| now.checked_sub(Duration::days(DAYS_PER_YEAR)));
         let recent = |charge: &&Charge| match (charge.at, window_start) {
             (Some(at), Some(window_start)) => at > window_start,
             _ => true,
         };
-        let closed = |charge: &&Charge| !self.open.contains_key(&charge.job);
+        let closed =
+            |charge: &&Charge| !self.open.contains_key(&charge.job) && is_counted(&charge.job);
         let charges = || self.history.iter().filter(closed).filter(recent);
-        let open = self.open.values().filter(|_| include_open_jobs).map(Reservation::reserved);
+        let open = self.open.iter().filter(|(job, _)| is_counted(job));
+        let open = open.map(|(_, reservation)| reservation.reserved());
         let rdp = charges().map(|charge| charge.rdp).chain(open.clone().map(|open| open.rdp));
         let jobs: BTreeSet<&str> = charges().map(|charge| charge.job.as_str()).collect();
         let closed_job_costs =

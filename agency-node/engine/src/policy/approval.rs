@@ -65,8 +65,8 @@ pub struct Automatic {
     /// out. The policy's top-level `operations` must permit them too.
     #[serde(default)]
     pub operations: Option<Vec<Operation>>,
-    /// A job is not approved automatically if it would bring the total epsilon of all jobs on the dataset's budget in
-    /// the last 365 days above this value. If left out, only the policy's top-level `max_epsilon_per_year` applies.
+    /// A job is not approved automatically if it would bring the total epsilon of the dataset's jobs of the last 365 days
+    /// above this value. Jobs that a data steward approved, also through a study, are not counted. If left out, only the policy's top-level `max_epsilon_per_year` applies.
     #[serde(default)]
     pub max_epsilon_per_year: Option<f64>,
 }

@@ -374,9 +374,11 @@ impl Control for ControlService {
         request: Request<v1::ListStudiesRequest>,
     ) -> Reply<Self::ListStudiesStream> {
         let view = self.view(&Caller::from_request(&request)?);
+        let is_readable = super::study_fields::readable_by(&request);
         let (spending_study_hash, mut items) =
             (hex::encode(request.into_inner().spending_of), Vec::new());
-        for status in studies::all(&view).await? {
+        let all = studies::all(&view).await?;
+        for status in all.into_iter().filter(|status| is_readable(&status.study)) {
             let mut report = v1::StudyReport { json: json(&status)?, ..Default::default() };
             if status.hash == spending_study_hash {
                 let spending = Spending::for_study(&view, &spending_study_hash).await;

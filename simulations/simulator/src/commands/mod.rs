@@ -27,12 +27,9 @@ use tributary_federation::evidence::RunDir;
 use tributary_federation::query::LocalFiles;
 use tributary_federation::tables::data::DataDir;
 use tributary_federation::trainers::{self, TrainerKind};
-use tributary_job::JobSpec;
-use tributary_model_files::adapted::is_adapted;
 use tributary_results::finish::{self, FinishTask, as_submitted, finish};
 use tributary_results::report;
 use tributary_results::results_folder::RunFolder;
-use tributary_scenario_loader::pretrained;
 use tributary_scenario_loader::scenario::{Scenario, load_job};
 use tributary_training::{Compute, remote};
 
@@ -40,6 +37,7 @@ use crate::cli::{
     CatalogueCommand, Command, FinishArgs, JobCommand, ModelCommand, Task, TrainingArgs,
 };
 use crate::commands::run_summary::print_summary;
+use crate::pinning;
 use crate::plan_report::PlanReport;
 use crate::released;
 
@@ -94,7 +92,7 @@ fn run_top_level(command: Command) -> Result<()> {
 fn run_model(command: ModelCommand) -> Result<()> {
     match command {
         ModelCommand::Verify(args) => verify::run(&args),
-        ModelCommand::Pin { job, out } => pin_job(&job, &out),
+        ModelCommand::Pin { job, out } => pinning::run(&job, &out),
         ModelCommand::Generate(args) => {
             let trainer = configure_trainer(&args.training)?;
             println!("{}", released::generate(&args.options, trainer)?);
@@ -103,34 +101,6 @@ fn run_model(command: ModelCommand) -> Result<()> {
         ModelCommand::Adapt { args, output } => adapt::run(&args, output),
         ModelCommand::Tokenizer(args) => tokenizer::run(&args),
     }
-}
-
-fn pin_job(job: &Path, out: &Path) -> Result<()> {
-    let pinned = pretrained::find(job, &mut |text| eprintln!("note: {text}"))?;
-    let pinned = pinned.with_context(|| {
-        format!("{} names no base model: there is nothing to pin", job.display())
-    })?;
-    if let Some(release) = pinned.release.as_ref().filter(|release| is_adapted(&release.folder)) {
-        anyhow::bail!(
-            "{} was adapted at one agency without differential privacy, so other agencies cannot build on it: name the \
-             shared model as the base",
-            release.folder.display()
-        );
-    }
-    JobSpec::from_toml(&pinned.text).with_context(|| format!("job {}", job.display()))?;
-    let text =
-        format!("# Generated from {} by `tributary model pin`.\n\n{}", job.display(), pinned.text);
-    tributary_files::replace(out, text.as_bytes(), None)
-        .with_context(|| format!("cannot write {}", out.display()))?;
-    println!("{}", pinned.description);
-    if let Some(release) = &pinned.release {
-        println!("builds on  job {}", release.start.job);
-        if release.is_simulated {
-            eprintln!("warning: real agencies cannot build on the model of a simulation");
-        }
-    }
-    println!("job        {}", out.display());
-    Ok(())
 }
 
 /// Prints the plan of the scenario that was read from `path`.

@@ -120,3 +120,27 @@ fn absorbed_spending_counts_towards_its_study() {
     local.write_off(&Head::default(), AT, &identity).unwrap();
     assert!(committed(&local, "d") > 7.99, "{}", committed(&local, "d"));
 }
+
+#[test]
+fn a_job_that_a_steward_approved_counts_towards_every_limit_but_that_of_automatic_approval() {
+    let identity = identity();
+    let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
+    let (small, large) = (cost(50.0, 1), cost(2.0, 2));
+    let automatic = |ledger: &BudgetLedger| {
+        ledger.unattended_epsilon_with_job("d", "next", &small, None).unwrap()
+    };
+    let yearly =
+        |ledger: &BudgetLedger| ledger.yearly_spending("d", "", None, None).unwrap().committed;
+    let unused = automatic(&ledger);
+    let job = ("model", None, None);
+    entries.extend(ledger.reserve_approved("d", job, (&large, true), AT, &identity).unwrap());
+    assert!(automatic(&ledger) == unused && yearly(&ledger) > 1.0);
+    entries
+        .push(ledger.charge("d", charge("model", 0), Some(&gaussian(2.0)), AT, &identity).unwrap());
+    entries.extend(ledger.close("model", AT, &identity).unwrap());
+    let mut ledger = BudgetLedger::replay(&entries).unwrap();
+    assert!(automatic(&ledger) == unused && yearly(&ledger) > 1.0);
+    // Entries without the mark, which are all that earlier releases wrote, count.
+    let written = spend(&mut ledger, ("d", "query"), &identity);
+    assert!(written[0].body.get("by_steward").is_none() && automatic(&ledger) > unused);
+}

@@ -34,7 +34,7 @@ pub struct JobCase<'a> {
     pub colluders: u16,
     /// Whether this node has already accepted the job and reserved its budget.
     pub is_admitted: bool,
-    /// Returns the epsilon charged to the dataset's budget account over the last 365 days, including this job's cost,
+    /// Returns the epsilon of this job and of the dataset's jobs of the last 365 days that no data steward approved,
     /// or `None` if the job is already in the budget ledger. Called only if the policy sets a yearly bound.
     pub yearly_epsilon: &'a dyn Fn() -> Option<f64>,
     /// The latest time that this node has observed. If it is `None`, nothing with an expiry time is valid.
@@ -105,6 +105,11 @@ impl ApprovalBasis {
     /// Returns whether the job runs within pre-approved bounds, without a review of the job itself.
     pub fn is_unreviewed(&self) -> bool {
         matches!(self, Self::Automatic | Self::Study { .. })
+    }
+
+    /// Returns whether data stewards approved the job or its study.
+    pub fn is_by_steward(&self) -> bool {
+        matches!(self, Self::Steward { .. } | Self::Study { .. })
     }
 
     /// Returns the approvers and the dataset version, if the approval is limited to one version.

@@ -553,7 +553,7 @@ impl Engine {
             return Err(Deferral { local, needs_steward: true, ..public.into() });
         }
         self.preempt_jobs(now, preempted, &active.job, out);
-        let entry = self.reserve(now, &active).map_err(budget_refusal)?;
+        let entry = self.reserve(now, &active, &admitted.grounds).map_err(budget_refusal)?;
         let is_query = active.job.spec().query.is_some();
         if is_query {
             self.recent_samplers.keep(&active.noise_pool.usual_samplers);
@@ -598,14 +598,20 @@ impl Engine {
 
     /// Records the job's maximum cost in the budget ledger, or, for a job without differential privacy, that its cost
     /// is unbounded.
-    fn reserve(&mut self, now: &Now, active: &ActiveJob) -> Result<Option<Entry>, BudgetError> {
+    fn reserve(
+        &mut self,
+        now: &Now,
+        active: &ActiveJob,
+        grounds: &ApprovalBasis,
+    ) -> Result<Option<Entry>, BudgetError> {
         let (spec, job_hash) = (active.job.spec(), active.hash_hex());
         let dataset = &spec.dataset;
         let identity = &self.setup.identity;
         match &active.cost {
             Some(cost) => {
                 let job = (&*job_hash, spec.study.as_deref(), spec.project.as_deref());
-                self.ledger.reserve_for(dataset, job, cost, &now.0, identity)
+                let cost = (cost, grounds.is_by_steward());
+                self.ledger.reserve_approved(dataset, job, cost, &now.0, identity)
             }
             None => self.ledger.accept_unprotected(dataset, &job_hash, &now.0, identity),
         }

@@ -99,7 +99,7 @@ impl Engine {
         };
         let hash = job.hash().to_string();
         let yearly_epsilon =
-            || self.ledger.yearly_epsilon_with_job(&spec.dataset, &hash, cost?, now.time());
+            || self.ledger.unattended_epsilon_with_job(&spec.dataset, &hash, cost?, now.time());
         let study_epsilon =
             |key: &str| self.ledger.study_epsilon_with_job(&spec.dataset, key, &hash, cost?);
         let case = JobCase {

@@ -194,7 +194,7 @@ impl CommandContext {
         let hash = job.hash().to_string();
         let yearly_epsilon = || {
             let cost = job_cost(job).ok()??;
-            self.ledger.yearly_epsilon_with_job(&spec.dataset, &hash, &cost, self.now.time())
+            self.ledger.unattended_epsilon_with_job(&spec.dataset, &hash, &cost, self.now.time())
         };
         let study_epsilon = |key: &str| {
             let cost = job_cost(job).ok()??;

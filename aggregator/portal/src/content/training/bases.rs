@@ -5,6 +5,7 @@
 
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -12,25 +13,21 @@ use tempfile::TempDir;
 use tokio::sync::Mutex;
 use tributary_hub_client::{HubError, is_model_name};
 
-use crate::Portal;
-
 /// How long a page waits for a model, which is less than the server's limit for a response.
 const MAX_WAIT: Duration = Duration::from_secs(45);
 
-/// The name of the latest model, and the folder with its download. The lock lets one job be pinned at a time.
-static LATEST: Mutex<Option<(String, TempDir)>> = Mutex::const_new(None);
-
-/// Pins jobs, if the portal's settings allow it.
+/// Pins one job at a time.
 #[derive(Debug)]
 pub struct Pinner {
     is_allowed: bool,
+    /// The name of the latest model, and the folder with its download.
+    latest: Arc<Mutex<Option<(String, TempDir)>>>,
 }
 
 impl Pinner {
-    /// Creates a pinner that follows `portal.pin_bases`.
-    pub fn new(portal: &Portal) -> Self {
-        let setting = portal.config.portal.as_ref().and_then(|settings| settings.pin_bases);
-        Self { is_allowed: setting.unwrap_or(true) }
+    /// Creates a pinner, which refuses every model unless `is_allowed` is set.
+    pub fn new(is_allowed: bool) -> Self {
+        Self { is_allowed, latest: Arc::default() }
     }
 
     /// Returns whether a model on the hub is an encoder. This blocks while the hub is asked for its configuration.
@@ -50,7 +47,7 @@ impl Pinner {
         self.check_name(base)?;
         let (job_file, name) = (job_file.to_owned(), base.to_owned());
         let pinned = async {
-            let mut latest = LATEST.lock().await;
+            let mut latest = self.latest.clone().lock_owned().await;
             let work = tokio::task::spawn_blocking(move || {
                 let kept = latest.take().filter(|(latest_name, _)| *latest_name == name);
                 let folder = kept.map_or_else(tempfile::tempdir, |(_, folder)| Ok(folder))?;
@@ -114,10 +111,10 @@ mod tests {
     async fn only_names_on_the_hub_are_accepted_and_only_if_the_settings_allow_it() {
         // Tests run in the crate's folder, which has `src`.
         for base in ["src", "./base", "a/b/c"] {
-            let problem = Pinner { is_allowed: true }.pin("", base).await.unwrap_err();
+            let problem = Pinner::new(true).pin("", base).await.unwrap_err();
             assert!(problem.contains("not a model's name"), "{problem}");
         }
-        let problem = Pinner { is_allowed: false }.is_encoder("made-up/tiny").unwrap_err();
+        let problem = Pinner::new(false).is_encoder("made-up/tiny").unwrap_err();
         assert!(problem.contains("downloads no pretrained models"), "{problem}");
     }
 }

@@ -14,7 +14,6 @@ use tributary_drafting::{FAMILIES, JobOptions, TuningOptions};
 use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::{MAX_DESCRIPTION_CHARS, is_printable};
 
-use super::bases::Pinner;
 use super::{JobText, attribute_to_field, find_study, non_blank};
 use crate::request::error::{FieldError, PortalError};
 use crate::request::visitor::Visitor;
@@ -98,7 +97,7 @@ impl Choices {
         let (view, mut request) = (visitor.view(), self.draft_request()?);
         let tuning = &mut request.options.tuning;
         if let Some(base) = &tuning.base {
-            let is_encoder = Pinner::new(&visitor.portal).is_encoder(base);
+            let is_encoder = visitor.portal.pinner.is_encoder(base);
             tuning.is_encoder = is_encoder.map_err(|problem| FieldError::new("base", problem))?;
         }
         let study = find_study(visitor, non_blank(self.value("study"))).await?;

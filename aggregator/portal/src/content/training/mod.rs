@@ -58,7 +58,7 @@ pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, PortalEr
     let (view, (member, _)) = (visitor.view(), visitor.require_member()?);
     let (store, submitter) = (view.store(), member.to_string());
     let toml = match unpinned_base(&job.toml) {
-        Some(base) => bases::Pinner::new(&visitor.portal).pin(&job.toml, &base).await,
+        Some(base) => visitor.portal.pinner.pin(&job.toml, &base).await,
         None => Ok(job.toml.clone()),
     };
     let toml = toml.map_err(|problem| FieldError::new("job", problem))?;
