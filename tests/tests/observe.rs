@@ -274,7 +274,7 @@ fn pending_approval_is_counted_and_runs_the_on_request_hook_once() {
     };
     wait_for_pending_count(1);
     let status = federation.nodes[0].call(&["status"]).ok();
-    let job_label = format!("toy ({})", &hash[..12]);
+    let job_label = format!("{job} ({})", &hash[..12]);
     assert!(status.contains(&job_label), "{status}");
     assert!(status.contains("waiting: not-approved: awaiting approval by jane"), "{status}");
     let deadline = Instant::now() + SHORT_TIMEOUT;

@@ -1,6 +1,10 @@
 //! Every agency of a training job receives its signed release, and nobody else does.
 
+#![allow(clippy::unwrap_used)]
+
 use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
@@ -85,7 +89,7 @@ fn agencies_that_were_away_or_restored_receive_the_final_release() {
     }
     let list = returned.call(&["model", "list"]).ok();
     assert!(list.contains(&job) && list.contains("epsilon"), "{list}");
-    let lineage = federation.aggregator.call(&["model", "lineage", &job, "--json"]).ok();
+    let lineage = federation.aggregator.call(&["lineage", &job, "--json"]).ok();
     let lineage: Value = serde_json::from_str(&lineage).unwrap();
     assert!(lineage["given"].as_array().unwrap().iter().any(|export| export["to"] == "e"));
 
@@ -95,6 +99,54 @@ fn agencies_that_were_away_or_restored_receive_the_final_release() {
         "not the final model",
         "--working-state",
     ]);
+}
+
+#[test]
+fn stewards_name_a_job_by_its_identifier_and_download_its_release_at_the_desk() {
+    let mut federation = Federation::enrolled(&["a", "b", "c"]);
+    let (key, notices) =
+        (federation.nodes[0].require_approval(), federation.root().join("notices"));
+    let follow =
+        format!("\n[[follow]]\nto = \"file:{}\"\nonly = [\"waits\", \"model\"]\n", text(&notices));
+    federation.nodes[0].edit("node.toml", |settings| format!("{settings}{follow}"));
+    federation.serve_nodes();
+    let (job, node) = (federation.aggregator.submit(&federation.job(2)), &federation.nodes[0]);
+    assert!(node.call(&["study", "show", &job, "--timeout", "30s"]).ok().starts_with(&job));
+    for command in [&["study", "list"][..], &["status"]] {
+        let said = node.call(command).ok();
+        assert!(said.contains(&job), "{said}");
+    }
+    node.call(&["study", "approve", "toy-00000000", "--key", text(&key)]).refused(&["no job"]);
+    node.call(&["study", "approve", &job, "--key", text(&key)]).ok();
+    await_delivery(node, "received");
+    assert!(node.call(&["lineage", &job]).ok().contains(&job));
+    eventually("both notifications name the job", SHORT_TIMEOUT, || {
+        let sent = fs::read_to_string(&notices).unwrap_or_default();
+        let has_both = sent.contains(&format!("job {job} ("))
+            && sent.contains(&format!("job {job} was received"));
+        if has_both { Ok(()) } else { Err(sent) }
+    });
+
+    let (_desk, link) = node.launched().open_desk().unwrap();
+    let (host, secret) = link.trim_start_matches("http://").split_once('/').unwrap();
+    let send = |method: &str, path: &str, cookie: &str| {
+        let mut stream = TcpStream::connect(host).unwrap();
+        let head =
+            format!("host: {host}\r\ncookie: {cookie}\r\ncontent-length: 0\r\nconnection: close");
+        write!(stream, "{method} {path} HTTP/1.1\r\n{head}\r\n\r\n").unwrap();
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).unwrap();
+        String::from_utf8_lossy(&response).into_owned()
+    };
+    let download = format!("/models/{job}/release");
+    assert!(send("GET", &download, "").starts_with("HTTP/1.1 401"));
+    let entered = send("POST", &format!("/{secret}"), "");
+    let cookie = entered.split("set-cookie: ").nth(1).unwrap().split(';').next().unwrap();
+    let list = send("GET", "/models", cookie);
+    assert!(list.contains(&job) && list.contains("epsilon"), "{list}");
+    assert!(send("GET", &format!("/models/{job}"), cookie).contains("Download the signed release"));
+    assert!(send("GET", &download, cookie).contains(&format!("{job}/model.sig")));
+    assert!(node.audit().iter().any(|entry| entry.body["command"] == "model download"));
 }
 
 #[test]
@@ -129,7 +181,9 @@ fn failed_gate_holds_until_it_is_waived() {
 
 #[test]
 fn cancelled_job_is_delivered_as_unfinished_and_only_to_its_agencies() {
-    let federation = Federation::start(&["a", "b", "c", "outsider"]);
+    let mut federation = Federation::enrolled(&["a", "b", "c", "outsider"]);
+    federation.nodes.iter().for_each(|node| node.write_policy(&["toy"], 3));
+    federation.serve_nodes();
     let job = federation.aggregator.submit(&tributary_tests::Job::new(["a", "b", "c"], 400));
     federation.aggregator.wait_for_round(&job, 2);
     federation.aggregator.call(&["job", "cancel", &job]).ok();

@@ -60,6 +60,15 @@ pub trait Source: Clone + Send + Sync + 'static {
 
     /// Returns an entry's notification kind and human-readable summary.
     fn summarize(entry: &Entry) -> EventSummary;
+
+    /// Adds what the entry itself lacks to the summary of a notification that is about to be sent.
+    fn complete(
+        &self,
+        _entry: &Entry,
+        summary: EventSummary,
+    ) -> impl Future<Output = EventSummary> + Send {
+        std::future::ready(summary)
+    }
 }
 
 /// Owns the delivery tasks of all targets. Dropping the follower stops the tasks, which is safe at any time.
@@ -220,6 +229,7 @@ impl<S: Source> DeliveryTask<S> {
                 next = entry.sequence.max(next).saturating_add(1);
                 let summary = S::summarize(&entry);
                 if self.target.wants(&summary) && !self.probed.contains(&entry.sequence) {
+                    let summary = self.source.complete(&entry, summary).await;
                     pending.push(Notification::from_entry(entry, line, &summary));
                 }
             }
@@ -321,6 +331,7 @@ impl<S: Source> DeliveryTask<S> {
                 let Ok(entry) = serde_json::from_str::<Entry>(&line) else { continue };
                 let summary = S::summarize(&entry);
                 if self.target.wants(&summary) {
+                    let summary = self.source.complete(&entry, summary).await;
                     return Ok(Some(Notification::from_entry(entry, line, &summary)));
                 }
             }

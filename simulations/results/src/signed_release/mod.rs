@@ -99,7 +99,7 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     // A confirmed roster covers the aggregator's key in the evidence.
     let confirmed_key = request.roster.and(aggregator).map(|key| key.to_string());
     let given_key = request.aggregator_key.or(confirmed_key.as_deref());
-    match tributary_model_files::provenance::check_release_key(&files, given_key, aggregator) {
+    match provenance::check_release_key(&files, given_key, aggregator) {
         Ok(text) => verdict.record_check("key", text),
         Err(problem) => verdict.findings.push(problem),
     }

@@ -68,7 +68,7 @@ fn requester_section(brief: &JobBrief) -> Section {
         ("aggregator", address),
         ("pinned aggregator key", key),
         ("job", &brief.job),
-        ("submission ID", &brief.submission),
+        ("identifier", &brief.submission),
         ("project", &brief.project.clone().unwrap_or_default()),
         ("study", &study),
     ]);

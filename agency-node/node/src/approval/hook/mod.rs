@@ -138,8 +138,9 @@ impl HookWorker {
     /// Returns the jobs and studies for which the program has not yet succeeded.
     async fn pending_requests(&self) -> Result<Vec<PendingRequest>, StorageError> {
         let job = |(job, manifest): (String, String)| {
-            let spec = Manifest::from_canonical(&manifest).ok()?.spec;
-            let (kind, title) = ("job", spec.name.clone());
+            let manifest = Manifest::from_canonical(&manifest).ok()?;
+            let (kind, title) = ("job", manifest.identifier().to_owned());
+            let spec = manifest.spec;
             Some(PendingRequest { job, name: spec.name, dataset: spec.dataset, kind, title })
         };
         let study = |(job, text): (String, String)| {

@@ -17,7 +17,7 @@ pub(super) struct PendingRequest {
     /// `job`, `study` or `project` (an invitation to join a project). For a project, the other fields are filled in as
     /// for a study.
     pub(super) kind: &'static str,
-    /// A study's title, which may contain any characters, or a job's name.
+    /// A study's title, which may contain any characters, or a job's identifier.
     pub(super) title: String,
 }
 

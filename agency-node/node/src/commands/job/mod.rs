@@ -10,14 +10,12 @@ use tributary_arguments::Output;
 use super::{DataDirArg, ListingArgs};
 use crate::budget_ledger::BudgetLedger;
 use crate::clock::timestamp;
-use crate::commands::support::context;
+use crate::commands::support::context::{self, MIN_HASH_PREFIX};
 use crate::commands::support::io::print_json;
+use crate::commands::support::names::names_job;
 use crate::data_dir::DataDir;
 use crate::engine::{StateChange, StoredJob};
 use crate::state::storage::DurableStore as _;
-
-/// Minimum length of a hash prefix that identifies a job.
-const MIN_HASH_PREFIX: usize = 8;
 
 /// Inspect the jobs in progress, or end one at this node.
 #[derive(Debug, Subcommand)]
@@ -32,7 +30,7 @@ pub enum Job {
     Abandon {
         #[command(flatten)]
         dir: DataDirArg,
-        /// The job's name or hash prefix, as printed by `job show`. Required if several training jobs are in progress.
+        /// The job's identifier, name or hash prefix, as printed by `job show`. Required if several training jobs are in progress.
         /// If it is omitted, the command ends the one training job, if any, and all queries in progress.
         job: Option<String>,
     },
@@ -87,8 +85,9 @@ async fn show(dir: &DataDir, output: Output) -> anyhow::Result<()> {
 
 fn job_json(job: &StoredJob, ledger: &BudgetLedger) -> Value {
     let hash = hex::encode(job.hash());
-    let spec =
-        tributary_job::Manifest::from_canonical(&job.manifest).ok().map(|manifest| manifest.spec);
+    let manifest = tributary_job::Manifest::from_canonical(&job.manifest).ok();
+    let identifier = manifest.as_ref().map(|manifest| manifest.identifier().to_owned());
+    let spec = manifest.map(|manifest| manifest.spec);
     let mut budgets = Vec::new();
     for (dataset, account) in ledger.accounts() {
         let Some(open) = account.open.get(&hash) else { continue };
@@ -101,7 +100,7 @@ fn job_json(job: &StoredJob, ledger: &BudgetLedger) -> Value {
         budgets.push(json!({"dataset": dataset, "attempts_charged": open.attempts.len(), "attempts_reserved": reserved}));
     }
     json!({
-        "hash": hash, "name": spec.as_ref().map(|spec| &spec.name),
+        "hash": hash, "identifier": identifier, "name": spec.as_ref().map(|spec| &spec.name),
         "purpose": spec.as_ref().map(|spec| spec.purpose()), "budgets": budgets,
     })
 }
@@ -139,12 +138,7 @@ fn select_jobs(
         ensure!(training <= 1, "several jobs are in progress; name the one to abandon:{job_list}");
         return Ok(jobs);
     };
-    jobs.retain(|job| {
-        let manifest = tributary_job::Manifest::from_canonical(&job.manifest);
-        manifest.is_ok_and(|manifest| manifest.spec.name == name_or_prefix)
-            || (name_or_prefix.len() >= MIN_HASH_PREFIX
-                && hex::encode(job.hash()).starts_with(name_or_prefix))
-    });
+    jobs.retain(|job| names_job(name_or_prefix, &hex::encode(job.hash()), &job.manifest));
     ensure!(
         jobs.len() == 1,
         "{name_or_prefix:?} matches {} of the jobs in progress, so nothing was abandoned; give at least \
@@ -179,7 +173,7 @@ async fn abandon(dir: &DataDir, name_or_prefix: Option<&str>) -> anyhow::Result<
 /// Describes a job, as far as its stored manifest is readable.
 fn describe_job(job: &StoredJob) -> String {
     match tributary_job::Manifest::from_canonical(&job.manifest) {
-        Ok(manifest) => format!("job {}: {}", manifest.spec.name, manifest.spec.purpose()),
+        Ok(manifest) => format!("job {}: {}", manifest.identifier(), manifest.spec.purpose()),
         Err(error) => format!("a job whose manifest this version cannot read ({error})"),
     }
 }

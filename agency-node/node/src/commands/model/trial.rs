@@ -106,7 +106,7 @@ fn report(
     ];
     let refusal =
         policy.check(job).err().map(|refusal| format!("the policy refuses this job: {refusal}"));
-    let title = format!("Trial of {} on synthetic records", job.spec().name);
+    let title = format!("Trial of {} on synthetic records", job.manifest().identifier());
     print!("{}", format_sections(&[Section::new(title).facts(facts).warn(refusal)]));
     compare_with_cpu(job, (trainers, policy), &measurement.gradient, options)
 }

@@ -153,7 +153,7 @@ async fn submit_for_job(
 ) -> anyhow::Result<ApprovalReceipt> {
     let Approval { job, steward, dataset, dataset_version: version, expires, .. } =
         &submission.approval;
-    let (name, short_hash) = (&requested_job.spec().name, job.get(..12).unwrap_or(job));
+    let (name, short_hash) = (requested_job.manifest().identifier(), job.get(..12).unwrap_or(job));
     let receipt_text = format!(
         "{steward} approved {name} ({short_hash}) on {dataset} version {version} until {expires}"
     );

@@ -73,7 +73,8 @@ impl Overview {
         for (hash, job) in hashes.iter().zip(&manifests) {
             let stored = storage.checkpoints(hash).await?;
             let newest = stored.into_iter().rev().find_map(|stored| stored.conflict);
-            checkpoint_conflicts.extend(newest.map(|why| format!("job {}: {why}", job.spec.name)));
+            checkpoint_conflicts
+                .extend(newest.map(|why| format!("job {}: {why}", job.identifier())));
         }
         let (open_queries, jobs) = manifests.into_iter().partition(|job| job.spec.is_query());
         let refused = last_refusal(storage).await?;

@@ -61,8 +61,8 @@ impl Overview {
         let row = |request: &PendingRequest| {
             let kind =
                 if request.kind == "job" { String::new() } else { format!("{}: ", request.kind) };
-            let PendingRequest { name, job, dataset, why, .. } = request;
-            let name = Text::link(&format!("{kind}{name}"), format!("/requests/{job}"));
+            let PendingRequest { label, job, dataset, why, .. } = request;
+            let name = Text::link(&format!("{kind}{label}"), format!("/requests/{job}"));
             [name, job.get(..12).unwrap_or(job).into(), dataset.into(), why.into()]
         };
         let table = Table::new_text("Pending requests", ["request", "hash", "dataset", "reason"]);
@@ -78,7 +78,7 @@ impl Overview {
     fn running_section(&self) -> Section {
         let job = |job: &Manifest| {
             let address = job.hash().map(|hash| format!("/requests/{hash}")).unwrap_or_default();
-            Text::link(&format!("in job {}: {}", job.spec.name, job.spec.purpose()), address)
+            Text::link(&format!("in job {}: {}", job.identifier(), job.spec.purpose()), address)
         };
         Section::new("Running")
             .paragraphs(self.jobs.is_empty().then_some("no job is in progress"))

@@ -19,6 +19,9 @@ pub(crate) struct PendingRequest {
     /// The hash of the job or study, in hex.
     pub(crate) job: String,
     pub(crate) name: String,
+    /// The job's identifier or the study's title.
+    #[serde(skip)]
+    pub(crate) label: String,
     pub(crate) dataset: String,
     /// The time at which the job or study was first offered to this node.
     first_seen: String,
@@ -32,7 +35,7 @@ impl fmt::Display for PendingRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind_prefix =
             if self.kind == "job" { String::new() } else { format!("{} ", self.kind) };
-        write!(f, "{kind_prefix}{} ({})", self.name, self.job.get(..12).unwrap_or(&self.job))
+        write!(f, "{kind_prefix}{} ({})", self.label, self.job.get(..12).unwrap_or(&self.job))
     }
 }
 
@@ -65,7 +68,16 @@ fn waiting_study(context: &CommandContext, offered: OfferedStudy) -> Option<Pend
     let StudyStatus::Pending(why) = offered.status(context, &context.consent) else { return None };
     let OfferedStudy { hash: job, first_seen, study } = offered;
     let (kind, name, dataset) = (study.noun(), study.title, study.dataset);
-    Some(PendingRequest { kind, job, name, dataset, first_seen, for_steward: true, why })
+    Some(PendingRequest {
+        kind,
+        job,
+        label: name.clone(),
+        name,
+        dataset,
+        first_seen,
+        for_steward: true,
+        why,
+    })
 }
 
 /// Returns a job as a pending request, or `None` if it was refused. `awaiting_steward` lists the jobs that need a data
@@ -95,10 +107,11 @@ fn waiting_job(
             | Verdict::HiddenColumn(_) => return None,
         },
     };
+    let label = parsed.as_ref().map_or("a job", |job| job.manifest().identifier()).to_owned();
     let name_and_dataset = parsed.map(|job| (job.spec().name.clone(), job.spec().dataset.clone()));
     let (name, dataset) = name_and_dataset.unwrap_or_else(|_| ("a job".to_owned(), String::new()));
     let (job, first_seen) = (request.job, request.first_seen);
-    Some(PendingRequest { kind: "job", job, name, dataset, first_seen, for_steward, why })
+    Some(PendingRequest { kind: "job", job, name, label, dataset, first_seen, for_steward, why })
 }
 
 /// Describes when an approved job will start.

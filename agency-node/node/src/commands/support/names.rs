@@ -53,13 +53,21 @@ impl DatasetArgument {
     }
 }
 
+/// Returns whether `argument` has the form of a job's identifier, which no hash has.
+pub fn is_identifier(argument: &str) -> bool {
+    argument.rsplit_once('-').is_some_and(|(_, digits)| {
+        digits.len() == 8 && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+    })
+}
+
 /// Returns whether `argument` is the identifier of the job with this hash and manifest, or a prefix of its hash. Several
 /// jobs may match, and the caller must then refuse to choose.
 pub fn identifies_job(argument: &str, hash: &str, manifest: &str) -> bool {
-    let is_identifier = |job: Manifest| job.identifier() == argument && job.nonce == argument;
+    let has_identifier = |job: Manifest| job.identifier() == argument && job.nonce == argument;
     (argument.len() >= MIN_HASH_PREFIX && hash.starts_with(argument))
-        || (manifest.contains(argument)
-            && Manifest::from_canonical(manifest).is_ok_and(is_identifier))
+        || (is_identifier(argument)
+            && manifest.contains(argument)
+            && Manifest::from_canonical(manifest).is_ok_and(has_identifier))
 }
 
 /// Like [`identifies_job`], but also accepts the `name` in the job file, which all submissions of that file share.

@@ -114,7 +114,7 @@ async fn job_names(
         };
         let manifest = stored_request
             .and_then(|stored_request| Manifest::from_canonical(&stored_request.manifest).ok());
-        names.extend(manifest.map(|manifest| (job.clone(), manifest.spec.name)));
+        names.extend(manifest.map(|manifest| (job.clone(), manifest.identifier().to_owned())));
     }
     Ok(names)
 }

@@ -84,7 +84,7 @@ fn attention_section(
                 (badge(if for_steward { Tone::Waiting } else { Tone::Plain }, badge_text)) " "
                 a href={ "/requests/" (request.job) } {
                     @if request.kind != "job" { (request.kind) ": " }
-                    (request.name)
+                    (request.label)
                 }
                 p.note { @if !request.dataset.is_empty() { "On " (request.dataset) ": " } (message(&request.why)) }
             }

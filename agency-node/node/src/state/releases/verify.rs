@@ -50,14 +50,7 @@ pub fn check_certified(
     let mut pairs = model.parameters.iter().zip(state.released_parameters());
     let is_certified = pairs.all(|(found, certified)| found.to_bits() == certified.to_bits());
     ensure!(is_certified, "{MODEL}: its parameters are not those that the agencies certified");
-    let expected = ModelDescription {
-        job: Some(job.hash().to_string()),
-        data: spec.data.without_groups(),
-        model: spec.model.clone(),
-        normalisation: state.normalisation.clone(),
-        personal: plan.personal_names(),
-        agency: None,
-    };
+    let expected = ModelDescription::from_job(job, &state.normalisation);
     // Compare both descriptions as they are read from a file.
     let expected = ModelDescription::from_metadata(&expected.to_metadata()?)?;
     let is_described = ModelDescription::from_metadata(&model.metadata)? == expected;

@@ -42,4 +42,15 @@ impl Source for Storage {
     fn summarize(entry: &Entry) -> EventSummary {
         notification_kinds::classify(entry)
     }
+
+    /// Names the job of a notification by its identifier, because audit events have only its hash.
+    async fn complete(&self, entry: &Entry, summary: EventSummary) -> EventSummary {
+        let hash = entry.body.get("job").and_then(|job| job.as_str());
+        let Some(hash) = hash.filter(|_| summary.kind.is_some()) else { return summary };
+        let Ok(Some(identifier)) = self.job_identifier(hash).await else { return summary };
+        let short_hash = hash.get(..12).unwrap_or(hash);
+        let (by_hash, by_both) =
+            (format!("job {short_hash}"), format!("job {identifier} ({short_hash})"));
+        EventSummary { text: summary.text.replacen(&by_hash, &by_both, 1), ..summary }
+    }
 }

@@ -1,5 +1,7 @@
 //! Reads the stored models of running and finished jobs.
 
+use tributary_job::Manifest;
+
 use super::{Storage, StorageError};
 use crate::engine::StoredJob;
 
@@ -43,6 +45,18 @@ impl Storage {
         let select = sqlx::query_as("SELECT hash, manifest, outcome FROM job WHERE hash = ?");
         let row = select.bind(job).fetch_optional(&self.pool).await?;
         Ok(row.map(|(job, manifest, outcome)| ModelRow { job, manifest, outcome }))
+    }
+
+    /// Returns the identifier of the offered or accepted job with this hex hash.
+    ///
+    /// # Errors
+    /// Fails on database errors.
+    pub async fn job_identifier(&self, job: &str) -> Result<Option<String>, StorageError> {
+        let select = "SELECT manifest FROM request WHERE job = ? UNION ALL SELECT manifest FROM job WHERE hash = ?";
+        let select = sqlx::query_scalar(select).bind(job).bind(job);
+        let manifest: Option<String> = select.fetch_optional(&self.pool).await?;
+        let manifest = manifest.and_then(|text| Manifest::from_canonical(&text).ok());
+        Ok(manifest.map(|manifest| manifest.identifier().to_owned()))
     }
 
     /// Returns the certificate of the newest stored state of a job (hex hash).

@@ -103,7 +103,7 @@ pub(super) async fn page(
     let title = match (spec.analysis(), &spec.query) {
         (Some(_), _) => format!("Analysis of {}", spec.dataset),
         (None, Some(_)) => format!("Query on {}", spec.dataset),
-        (None, None) => spec.name.clone(),
+        (None, None) => job.manifest().identifier().to_owned(),
     };
     Ok(PageContent::new(title, summary.render(&findings, &decision, &details)))
 }
