@@ -28,7 +28,7 @@ expect 124 job status "$job" --timeout 0.3
 expect 0 job cancel "$job"
 expect 1 job status "$job" --wait
 expect 1 job status no-such-job --wait
-expect 1 node study show --data-dir nih "$job" --wait
+expect 1 node study show --data-dir nih no-such-job --wait
 cat > refused.toml <<STUDY
 title = "Stays"
 purpose = "Count the stays in each ward, to plan the number of beds."

@@ -13,7 +13,8 @@ use tributary_arguments::Output;
 
 use self::audit_history::{JobPeriod, RecordedJob};
 use super::DataDirArg;
-use crate::commands::support::names::JobArgument;
+use crate::commands::support::context::find_request;
+use crate::commands::support::names::{JobArgument, is_identifier};
 use crate::data_dir::DataDir;
 use crate::datasets::version::VersionTracker;
 use crate::state::storage::{DatasetRow, Storage, WithdrawnRow};
@@ -35,6 +36,8 @@ pub struct Lineage {
 struct Report {
     #[serde(flatten)]
     job: RecordedJob,
+    /// The job's identifier, if this node still has its manifest.
+    identifier: Option<String>,
     /// The dataset as it is registered now.
     registered: Option<Registration>,
     /// The time at which the dataset was withdrawn, in RFC 3339 format.
@@ -89,7 +92,12 @@ async fn report(dir: &DataDir, prefix: &str) -> anyhow::Result<Report> {
     if let Err(error) = storage.check_audit().await {
         eprintln!("warning: {error}");
     }
-    let job = find_recorded_job(&storage, prefix).await?;
+    let hash = if is_identifier(prefix) {
+        find_request(&storage, prefix).await?.job
+    } else {
+        prefix.to_owned()
+    };
+    let job = find_recorded_job(&storage, &hash).await?;
     let job = job.with_context(|| {
         format!(
             "no job whose hash begins with {prefix:?} was accepted here; `tributary node study list --all` lists the \
@@ -101,7 +109,8 @@ async fn report(dir: &DataDir, prefix: &str) -> anyhow::Result<Report> {
     let salt = storage.salt().await?;
     let registered = row.map(|row| Registration::from_row(row, &salt));
     let withdrawn = storage.withdrawn().await?.get(&job.dataset).map(WithdrawnRow::since);
-    Ok(Report { job, registered, withdrawn })
+    let identifier = storage.job_identifier(&job.job).await?;
+    Ok(Report { job, identifier, registered, withdrawn })
 }
 
 impl Registration {
@@ -121,6 +130,7 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let RecordedJob { job, name, dataset, mode, epsilon, parts, ended } = &self.job;
         let epsilon = epsilon.map(|epsilon| format!(", epsilon {epsilon:.3}")).unwrap_or_default();
+        let name = self.identifier.as_ref().unwrap_or(name);
         writeln!(f, "job {name}, mode {mode}{epsilon}\n  hash {job}")?;
         let since = self.withdrawn.as_ref().map(|since| format!(", withdrawn since {since}"));
         writeln!(f, "dataset {dataset}{}", since.unwrap_or_default())?;

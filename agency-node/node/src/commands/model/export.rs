@@ -10,9 +10,9 @@ use anyhow::{Context, ensure};
 use tributary_arguments::Wait;
 use tributary_files::{create_folder, if_exists, save};
 use tributary_job::Job;
-use tributary_model_files::card;
+use tributary_model_files::bundle::{self, DOCUMENTS, Form};
 use tributary_model_files::hugging_face::write_config;
-use tributary_model_files::provenance::{MODEL, PRIVACY_STATEMENT, SIGNATURE};
+use tributary_model_files::provenance::{MODEL, SIGNATURE};
 
 use super::held::{self, HeldJob};
 use super::{access, apply};
@@ -123,12 +123,12 @@ async fn export_model(
         .context("`--out FOLDER` writes the release, which has the shared parameters only")?;
     let model = personalised.or_else(|| files.remove(MODEL)).unwrap_or_default();
     write_model(storage, &release.job, &model, out).await?;
-    for (name, content) in files.iter().filter(|(name, _)| {
-        [card::JSON, card::MARKDOWN, PRIVACY_STATEMENT].contains(&name.as_str())
-    }) {
+    for (name, content) in files.iter().filter(|(name, _)| DOCUMENTS.contains(&name.as_str())) {
         save(&out.with_file_name(name), content, false)?;
     }
-    write_config(out, &release.job.spec().model, &release.job.spec().data)?;
+    for warning in bundle::export(out, Form::Files, out)? {
+        eprintln!("warning: {warning}");
+    }
     println!(
         "{}: the model of job {} with its card and privacy statement, from {}",
         out.display(),

@@ -5,7 +5,8 @@ use tributary_arguments::Wait;
 use tributary_daemon::waiting::{Progress, wait_until};
 
 use super::{RequestStatus, list_requests};
-use crate::commands::support::context::{CommandContext, MIN_HASH_PREFIX};
+use crate::commands::support::context::{CommandContext, MIN_HASH_PREFIX, matching_requests};
+use crate::commands::support::names::is_identifier;
 use crate::data_dir::DataDir;
 
 /// With `--wait`, waits until some request awaits a data steward's decision.
@@ -21,19 +22,26 @@ pub(super) async fn await_any(dir: &DataDir, wait: Wait) -> anyhow::Result<()> {
     .await
 }
 
-/// With `--wait`, waits until this node knows a job, study or project whose hash begins with `prefix`.
-pub(super) async fn await_request(dir: &DataDir, prefix: &str, wait: Wait) -> anyhow::Result<()> {
+/// With `--wait`, waits until this node knows a job with the identifier `name`, or a job, study or project whose hash
+/// begins with it.
+pub(super) async fn await_request(dir: &DataDir, name: &str, wait: Wait) -> anyhow::Result<()> {
+    let is_hash = name.len() >= MIN_HASH_PREFIX
+        && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     wait_until(wait, async || {
         ensure!(
-            prefix.len() >= MIN_HASH_PREFIX && prefix.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')),
-            "{prefix:?} is not a hash: give at least {MIN_HASH_PREFIX} of the hexadecimal digits that \
-             `tributary node study list` shows"
+            is_hash || is_identifier(name),
+            "{name:?} is not a hash or a job's identifier: give the identifier, or at least {MIN_HASH_PREFIX} of the \
+             hexadecimal digits, that `tributary node study list` shows"
         );
         let context = CommandContext::load_quietly(dir).await?;
         let requests = list_requests(&context, true).await?;
-        let is_known = requests.iter().any(|request| request.hash.starts_with(prefix))
-            || !context.storage.jobs_without_request(prefix).await?.is_empty();
-        Ok(if is_known { Progress::Done } else { Progress::Pending(format!("no request {prefix} has reached this node")) })
+        let is_known = requests.iter().any(|request| request.hash.starts_with(name))
+            || !matching_requests(&context.storage, name).await?.is_empty();
+        Ok(if is_known {
+            Progress::Done
+        } else {
+            Progress::Pending(format!("no request {name} has reached this node"))
+        })
     })
     .await
 }

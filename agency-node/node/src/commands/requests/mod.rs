@@ -57,7 +57,7 @@ pub enum Requests {
     Show {
         #[command(flatten)]
         dir: DataDirArg,
-        /// The hash of the job or study, or the beginning of it.
+        /// The job's identifier, or the hash of the job or study, or the beginning of that hash.
         #[arg(value_name = "HASH")]
         job: String,
         #[command(flatten)]
@@ -83,7 +83,7 @@ pub enum Requests {
     Approve {
         #[command(flatten)]
         dir: DataDirArg,
-        /// The hash of the job or study, or the beginning of it.
+        /// The job's identifier, or the hash of the job or study, or the beginning of that hash.
         #[arg(value_name = "HASH", required_unless_present = "dataset")]
         job: Option<String>,
         /// Instead of HASH: show the study on this dataset that awaits a decision, and approve it after a confirmation.
@@ -122,7 +122,7 @@ pub enum Requests {
     Deny {
         #[command(flatten)]
         dir: DataDirArg,
-        /// The hash of the job or study, or the beginning of it.
+        /// The job's identifier, or the hash of the job or study, or the beginning of that hash.
         #[arg(value_name = "HASH")]
         job: String,
         #[command(flatten)]
@@ -133,7 +133,7 @@ pub enum Requests {
     Revoke {
         #[command(flatten)]
         dir: DataDirArg,
-        /// The hash of the job or study, or the beginning of it.
+        /// The job's identifier, or the hash of the job or study, or the beginning of that hash.
         #[arg(value_name = "HASH")]
         job: String,
         #[command(flatten)]
@@ -284,7 +284,7 @@ fn print_list(rows: &[RequestStatus], output: Output) -> anyhow::Result<()> {
     let headings = ["request", "state", "kind", "name", "dataset", "received", "details"];
     let cells = rows.iter().map(|row| -> [&str; 7] {
         let short_hash = row.hash.get(..12).unwrap_or(&row.hash);
-        [short_hash, row.state, row.kind, &row.name, &row.dataset, &row.first_seen, &row.why]
+        [short_hash, row.state, row.kind, row.label(), &row.dataset, &row.first_seen, &row.why]
     });
     let mut lines = Table::new_text("Requests", headings).rows(cells).lines().into_iter();
     // The headings go to standard error, because scripts take a hash from the first line of standard output.
@@ -306,6 +306,9 @@ pub(crate) struct RequestStatus {
     pub(crate) hash: String,
     /// The job's name or the study's title.
     pub(crate) name: String,
+    /// The identifier by which all parties name a job. `None` for a study.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) identifier: Option<String>,
     /// The requested dataset.
     pub(crate) dataset: String,
     /// The time at which this node first received the request, in RFC 3339 format.
@@ -321,6 +324,11 @@ pub(crate) struct RequestStatus {
 }
 
 impl RequestStatus {
+    /// Returns the job's identifier or the study's title.
+    pub(crate) fn label(&self) -> &str {
+        self.identifier.as_deref().unwrap_or(&self.name)
+    }
+
     /// Whether the request awaits a data steward's decision.
     fn is_pending(&self) -> bool {
         self.state == "waits"
@@ -340,7 +348,8 @@ pub(crate) fn request_status(context: &CommandContext, request: &RequestRow) -> 
     let asks =
         spec.filter(|spec| spec.query.is_some()).map(|spec| spec.legacy_purpose().into_owned());
     let (hash, first_seen) = (request.job.clone(), request.first_seen.clone());
-    RequestStatus { kind: "job", hash, name, dataset, first_seen, state, why, asks }
+    let identifier = parsed.as_ref().ok().map(|job| job.manifest().identifier().to_owned());
+    RequestStatus { kind: "job", hash, name, identifier, dataset, first_seen, state, why, asks }
 }
 
 /// Returns a job's status word and explanation.
@@ -371,7 +380,7 @@ async fn show(context: &CommandContext, job: &str, json: bool) -> anyhow::Result
     let TableInspection { rows, warnings } = inspect_table(context, &job);
     let brief = context.brief_with(&job, rows);
     let RequestStatus { state, why, .. } = request_status(context, &request);
-    println!("{}: {}", brief.name, brief.purpose);
+    println!("{}: {}", job.manifest().identifier(), brief.purpose);
     print!("\n{}", format_sections(&briefs::job_sections(&brief, request.outcome.is_some())));
     let status_section = briefs::status_section(state, &why, &request.first_seen, &warnings);
     print!("\n{status_section}");

@@ -13,6 +13,7 @@ use tributary_secagg::VerifyingKey;
 use zeroize::Zeroizing;
 
 use super::io::read_secret;
+use super::names::{identifies_job, is_identifier};
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::DataDirArg;
 use crate::config::Config;
@@ -126,24 +127,9 @@ impl CommandContext {
         })
     }
 
-    /// Finds the unique request with this hash prefix.
-    pub async fn request(&self, prefix: &str) -> anyhow::Result<RequestRow> {
-        ensure!(
-            prefix.len() >= MIN_HASH_PREFIX,
-            "give at least {MIN_HASH_PREFIX} characters of the hash"
-        );
-        let mut requests = self.storage.requests().await?;
-        requests.extend(self.storage.jobs_without_request(prefix).await?);
-        let mut found = requests.into_iter().filter(|request| request.job.starts_with(prefix));
-        match (found.next(), found.next()) {
-            (Some(request), None) => Ok(request),
-            (None, _) => bail!(
-                "no job {prefix} has been offered for approval here; `tributary node study list --all` lists all requests"
-            ),
-            (Some(_), Some(_)) => {
-                bail!("more than one job begins with {prefix}: give more of the hash")
-            }
-        }
+    /// Finds the unique request with this identifier or hash prefix.
+    pub async fn request(&self, job: &str) -> anyhow::Result<RequestRow> {
+        find_request(&self.storage, job).await
     }
 
     /// Parses a request's stored manifest, and checks that it has the request's hash.
@@ -279,6 +265,30 @@ impl CommandContext {
     pub async fn record(&self, event: &Event, change: Change<'_>) -> anyhow::Result<()> {
         Ok(self.storage.record(&self.now.0, event, change).await?)
     }
+}
+
+/// Finds the unique request with this identifier or hash prefix. The aggregator chooses identifiers, so one that two
+/// jobs share selects neither.
+pub async fn find_request(storage: &Storage, job: &str) -> anyhow::Result<RequestRow> {
+    ensure!(job.len() >= MIN_HASH_PREFIX, "give at least {MIN_HASH_PREFIX} characters of the hash");
+    let mut found = matching_requests(storage, job).await?;
+    if found.len() > 1 {
+        let hashes: String = found.iter().map(|request| format!("\n  {}", request.job)).collect();
+        bail!("more than one job matches {job}: give more of the hash{hashes}");
+    }
+    found.pop().with_context(|| {
+        format!(
+            "no job {job} has been offered for approval here; `tributary node study list --all` lists all requests"
+        )
+    })
+}
+
+/// Returns the requests of all jobs with this identifier or hash prefix.
+pub async fn matching_requests(storage: &Storage, job: &str) -> anyhow::Result<Vec<RequestRow>> {
+    let mut requests = storage.requests().await?;
+    requests.extend(storage.jobs_without_request(if is_identifier(job) { "" } else { job }).await?);
+    requests.retain(|request| identifies_job(job, &request.job, &request.manifest));
+    Ok(requests)
 }
 
 /// Returns the node's time (the system time, except that it never goes backwards), and warns about a wrong system

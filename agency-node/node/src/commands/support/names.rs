@@ -80,3 +80,33 @@ pub fn names_job(argument: &str, hash: &str, manifest: &str) -> bool {
 pub fn or_job_name(argument: clap::Arg) -> clap::Arg {
     argument.help("The job's identifier, its name, or the beginning of its hash")
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::commands::support::context::find_request;
+    use crate::engine::StateChange;
+    use crate::fixtures::{Federation, JOB, enrolled_data_dir};
+    use crate::state::storage::DurableStore as _;
+
+    #[tokio::test]
+    async fn identifier_that_two_jobs_share_selects_neither() {
+        let (_root, dir) = enrolled_data_dir();
+        let (storage, mut federation) = (dir.storage().await.unwrap(), Federation::new(JOB));
+        let mut accept = async |description: &str| {
+            federation.change(|manifest| {
+                (manifest.nonce, manifest.spec.description) =
+                    ("toy-1f2e3d4c".into(), description.into());
+            });
+            let (job, manifest) = (federation.job.hash().to_string(), federation.job.text().into());
+            let accepted = StateChange::Accepted { entry: None, job: job.clone(), manifest };
+            storage.persist(&accepted).await.unwrap();
+            job
+        };
+        let first = accept("The job that the steward reviewed.").await;
+        assert_eq!(find_request(&storage, "toy-1f2e3d4c").await.unwrap().job, first);
+        let second = accept("Another job.").await;
+        let error = find_request(&storage, "toy-1f2e3d4c").await.unwrap_err().to_string();
+        assert!(error.contains(&first) && error.contains(&second), "{error}");
+        assert_eq!(find_request(&storage, &second[..12]).await.unwrap().job, second);
+    }
+}

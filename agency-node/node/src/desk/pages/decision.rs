@@ -482,7 +482,9 @@ async fn ask_for_passkey(
         (_, Some(offered)) => format!("the {} {}", offered.study.noun(), offered.study.title),
         (job, None) => format!(
             "the job {}",
-            request_status(context, &context.request(&job).await.map_err(failure_page)?).name
+            request_status(context, &context.request(&job).await.map_err(failure_page)?)
+                .label()
+                .to_owned()
         ),
     };
     let is_any_version = statement.dataset_version == ANY_VERSION;

@@ -58,7 +58,7 @@ fn row(state: &RequestStatus) -> Vec<Markup> {
     let kind = if *kind == "job" { String::new() } else { format!("{kind}: ") };
     vec![
         html! {
-            a href={ "/requests/" (hash) } { (kind) (state.name) }
+            a href={ "/requests/" (hash) } { (kind) (state.label()) }
             @if let Some(query_description) = &state.asks { p.note { (query_description) } }
         },
         html! { (state.dataset) },

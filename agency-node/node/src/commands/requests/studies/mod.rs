@@ -122,7 +122,17 @@ impl OfferedStudy {
         };
         let (hash, first_seen) = (self.hash.clone(), self.first_seen.clone());
         let (kind, dataset) = (self.study.noun(), self.study.dataset.clone());
-        RequestStatus { kind, hash, name, dataset, first_seen, state, why, asks: None }
+        RequestStatus {
+            kind,
+            hash,
+            name,
+            identifier: None,
+            dataset,
+            first_seen,
+            state,
+            why,
+            asks: None,
+        }
     }
 }
 
