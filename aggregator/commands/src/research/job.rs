@@ -97,11 +97,16 @@ pub enum JobCommand {
     },
     /// Cancel a waiting or running job. The privacy cost of its rounds so far stays charged.
     Cancel(JobArg),
-    /// Keep a waiting job from starting until you run `job resume`. Later jobs may overtake it.
+    /// Pause a job until you run `job resume`. A running job first finishes its current attempt, and keeps its approvals.
     Hold(JobArg),
-    /// Undo `job hold`, so that the waiting job can start.
+    /// Undo `job hold`, so that the job can start or go on.
     #[command(alias = "release")]
     Resume(JobArg),
+    /// Finish a training job that has failed or was cancelled. Prints the new job's identifier as the last line.
+    ///
+    /// The new job starts from the last certified model, under the same study and project. It has the remaining agencies,
+    /// rounds and epsilon, so the model's total stays within the original plan's epsilon.
+    Continue(super::continue_job::Continue),
     /// Move a waiting job to the front of the queue. Running jobs are not interrupted.
     First(JobArg),
     /// Hide a finished job from lists. Its model and evidence are kept.
@@ -184,6 +189,7 @@ impl JobCommand {
             }
             Self::Hold(job_arg) => job_arg.arrange(target, JobAction::Hold).await,
             Self::Resume(job_arg) => job_arg.arrange(target, JobAction::Release).await,
+            Self::Continue(options) => options.run(target).await,
             Self::First(job_arg) => job_arg.arrange(target, JobAction::First).await,
             Self::Retire(job_arg) => job_arg.arrange(target, JobAction::Retire).await,
             Self::Archive(archive) => archive.run(target).await,

@@ -3,6 +3,7 @@
 mod agencies;
 pub(crate) mod catalogue;
 pub(crate) mod command;
+mod continue_job;
 pub(crate) mod evaluate;
 pub(crate) mod fairness;
 pub(crate) mod first_job;

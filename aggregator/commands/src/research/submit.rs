@@ -53,7 +53,7 @@ pub struct Submit {
     #[arg(long)]
     project: Option<String>,
     /// Show the privacy cost and the refusals that the agencies' published limits predict, without submitting the job.
-    #[arg(plan_option(), conflicts_with_all = ["from_job", "wait", "timeout"])]
+    #[arg(plan_option(), conflicts_with_all = ["wait", "timeout"])]
     plan: bool,
     #[command(flatten)]
     output: Output,
@@ -128,26 +128,42 @@ impl Submit {
             spec = spec.in_project(project.name())?;
         }
         if plan {
-            return print_plan(&mut client, spec, output).await;
+            return print_plan(&mut client, spec, from_job.as_deref(), output).await;
         }
-        let (id, notes) = client.submit(&spec, from_job.as_deref()).await?;
-        notes.iter().for_each(|note| eprintln!("{note}"));
-        // The identifier is printed before the wait, so that it survives an interruption.
-        if output.is_json() {
-            eprintln!("submitted {id}");
-        } else {
-            println!("{id}");
-        }
-        let waited = waiting::for_job(&mut client, &id, wait).await;
-        if output.is_json() {
-            output::print_item(output, &client.status(&id).await?, &[])?;
-        }
-        waited
+        submit(&mut client, &spec, from_job.as_deref(), output, wait).await
     }
 }
 
+/// Submits a job, and prints its identifier and the aggregator's notes.
+pub(super) async fn submit(
+    client: &mut Client,
+    spec: &JobSpec,
+    from_job: Option<&str>,
+    output: Output,
+    wait: Wait,
+) -> anyhow::Result<()> {
+    let (id, notes) = client.submit(spec, from_job).await?;
+    notes.iter().for_each(|note| eprintln!("{note}"));
+    // The identifier is printed before the wait, so that it survives an interruption.
+    if output.is_json() {
+        eprintln!("submitted {id}");
+    } else {
+        println!("{id}");
+    }
+    let waited = waiting::for_job(client, &id, wait).await;
+    if output.is_json() {
+        output::print_item(output, &client.status(&id).await?, &[])?;
+    }
+    waited
+}
+
 /// Prints the job's cost and its predicted refusals, and fails if a refusal is certain.
-async fn print_plan(client: &mut Client, mut spec: JobSpec, output: Output) -> anyhow::Result<()> {
+pub(super) async fn print_plan(
+    client: &mut Client,
+    mut spec: JobSpec,
+    from_job: Option<&str>,
+    output: Output,
+) -> anyhow::Result<()> {
     let entries =
         client.find_datasets(CatalogueSearch::Words(Text::clipped(&spec.dataset))).await?;
     let declared = entries.iter().map(|entry| {
@@ -156,7 +172,7 @@ async fn print_plan(client: &mut Client, mut spec: JobSpec, output: Output) -> a
     omitted_settings::choose_defaults(&mut spec, declared)
         .iter()
         .for_each(|note| eprintln!("{note}"));
-    let plan = provisional_plan(&spec, spec.from_job.is_some())?;
+    let plan = provisional_plan(&spec, from_job.is_some())?;
     learning_warning(&spec, &entries).iter().for_each(|warning| eprintln!("{warning}"));
     time_note(&spec, &entries).iter().for_each(|note| eprintln!("{note}"));
     let findings = forecast::findings(&spec, &plan, &entries, &[]);
@@ -176,6 +192,12 @@ async fn print_plan(client: &mut Client, mut spec: JobSpec, output: Output) -> a
         println!("{}", summary.as_deref().unwrap_or("plan: no differential privacy"));
         println!("agencies: {}", spec.agencies.join(", "));
         warnings.iter().for_each(|warning| eprintln!("warning: the job may be refused {warning}"));
+    }
+    if let Some(earlier) = from_job {
+        eprintln!(
+            "note: the plan covers only this job, whose cost adds to that of {earlier}; whether the two models fit is \
+             checked when the job is submitted"
+        );
     }
     if spec.study.is_some() || spec.project.is_some() {
         eprintln!(

@@ -111,9 +111,15 @@ fn job_progress(status: &JobStatus) -> anyhow::Result<Progress> {
     let JobStatus { id, reason, round, rounds, step, .. } = status;
     Ok(match status.state {
         JobState::Done => Progress::Done,
-        JobState::Failed => bail!("job {id} failed: {reason}"),
+        JobState::Failed => match &status.recovery {
+            Some(recovery) => bail!("job {id} failed: {reason}. {}", recovery.describe(id)),
+            None => bail!("job {id} failed: {reason}"),
+        },
         JobState::Waiting if reason.is_empty() => Progress::Pending(format!("job {id} is queued")),
         JobState::Waiting => Progress::Pending(format!("job {id} is queued: {reason}")),
+        JobState::Training if status.is_held() => {
+            Progress::Pending(format!("job {id} is held at round {round} of {rounds}: {step}"))
+        }
         JobState::Training => {
             Progress::Pending(format!("job {id} is at round {round} of {rounds}: {step}"))
         }

@@ -144,7 +144,8 @@ impl CapacityConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct TimeoutConfig {
-    /// Time limit for all of a job's agencies to accept the job. When it expires, the job fails.
+    /// Time limit for all of a job's agencies to accept the job. When it expires, a training job is held until they
+    /// do, and a query or an analysis ends.
     pub gather_seconds: u32,
     /// Timeout for each protocol step that `train_seconds` does not cover.
     pub step_seconds: u32,
@@ -154,7 +155,8 @@ pub struct TimeoutConfig {
     /// `20 * train_seconds` seconds. Once a quorum has confirmed the new state, the other agencies get as much further
     /// time as the quorum took to confirm, and at least `step_seconds`.
     pub train_seconds: u32,
-    /// How long a job with too few agencies for its next round waits for agencies to reconnect before it fails.
+    /// How long a job with too few agencies for its next round waits for agencies to reconnect. After that, a training job
+    /// is held until they return, and an analysis fails.
     pub rejoin_seconds: u32,
     /// How long the service waits at shutdown for the current attempt of a round to finish. With 0, it stops at once.
     /// Keep this value below the systemd unit's `TimeoutStopSec`.

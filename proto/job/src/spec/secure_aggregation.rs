@@ -33,7 +33,8 @@ pub struct SecureAggregationSpec {
     /// Minimum number of agencies that a sum must include before it may be unmasked. The effective minimum is the
     /// larger of this value and the threshold derived from `corrupt_fraction` and `dropout_fraction`.
     pub min_survivors: u16,
-    /// Maximum number of attempts per round, including the first, before the job stops.
+    /// Maximum number of attempts per round, including the first, before the job stops. In a training job at real agencies,
+    /// an attempt that costs no privacy budget and fails for a temporary reason does not count.
     pub max_attempts: u16,
     /// Number of attempts, over the whole job, that may fail after they were charged to the privacy budget. Each such
     /// training attempt uses up one round without changing the model, and unused spare attempts cost nothing. However,

@@ -1,0 +1,112 @@
+//! The `tributary job continue` command, which submits the rest of a training job that has failed or was cancelled.
+
+use anyhow::{Context, bail, ensure};
+use tributary_arguments::{Output, SharedOption as _, Wait};
+use tributary_control_plane::jobs::recovery::Remainder;
+use tributary_control_plane::jobs::status::JobStatus;
+use tributary_job::JobSpec;
+use tributary_store::JobState;
+
+use super::submit;
+use crate::client::Client;
+use crate::target::TargetArgs;
+
+// The options of `job continue`.
+#[derive(Debug, clap::Args)]
+pub struct Continue {
+    /// The job's identifier, or a prefix (8 digits or more) of the hash by which agencies identify the job.
+    job: String,
+    /// Also leave out this agency, for example because it will not return. May be repeated.
+    #[arg(long, value_name = "AGENCY")]
+    without: Vec<String>,
+    /// Show the privacy cost and the refusals that the agencies' published limits predict, without submitting the job.
+    #[arg(plan_option(), conflicts_with_all = ["wait", "timeout"])]
+    plan: bool,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+impl Continue {
+    pub(super) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
+        let mut client = target.open().await?;
+        let status = client.status(&self.job).await?;
+        let (id, mut remainder) = (&status.id, remainder(&status)?);
+        let file = remainder.job_file.take().with_context(|| {
+            format!("job {id} was submitted by {}; ask them, or an operator", status.submitter)
+        })?;
+        check_not_continued(&mut client, &status).await?;
+        let mut spec = JobSpec::from_toml(&file).context("the aggregator's job file")?;
+        for agency in self.without {
+            if !remainder.left_out.contains(&agency) {
+                ensure!(spec.agencies.contains(&agency), "--without: {agency} is not in job {id}");
+                remainder.left_out.push(agency);
+            }
+        }
+        if let Err(error) = spec.continue_without(&remainder.left_out) {
+            bail!("job {id} cannot be continued: {}", error.0);
+        }
+        eprintln!("note: the new job trains {}", remainder.describe());
+        for agency in status.missing.iter().filter(|agency| spec.agencies.contains(agency)) {
+            eprintln!(
+                "warning: {agency} was not connected when the job ended, and the new job waits for it unless you give \
+                 --without {agency}"
+            );
+        }
+        if self.plan {
+            return submit::print_plan(&mut client, spec, Some(id), self.output).await;
+        }
+        submit::submit(&mut client, &spec, Some(id), self.output, self.wait).await
+    }
+}
+
+/// Returns what is left of a job, or explains why nothing is.
+fn remainder(status: &JobStatus) -> anyhow::Result<Remainder> {
+    let id = &status.id;
+    match (status.state, &status.recovery) {
+        (JobState::Waiting | JobState::Training, _) => bail!(
+            "job {id} has not ended. A held job continues by itself, or after `tributary job resume`; to go on without an \
+             agency that will not return, cancel the job first"
+        ),
+        (JobState::Done, _) => {
+            bail!(
+                "job {id} is done; `tributary job submit --from-job {id}` trains its model further"
+            )
+        }
+        (_, Some(recovery)) => recovery.remainder.clone().with_context(|| {
+            format!("{}; {}", recovery.describe_remainder(id), recovery.describe_model(id))
+        }),
+        _ if status.archived_at.is_some() => {
+            bail!(
+                "job {id} is archived: an operator can bring it back with `tributary job unarchive`"
+            )
+        }
+        _ if status.round == 0 => match &status.from_job {
+            Some(earlier) => {
+                bail!("job {id} has no certified round: continue job {earlier} instead")
+            }
+            None => bail!("job {id} has no certified round: submit its job file again"),
+        },
+        _ => bail!(
+            "job {id} has no model to continue: it is not a training job, or the aggregator is older than release 0.6.0"
+        ),
+    }
+}
+
+/// Refuses to spend a job's remaining epsilon twice.
+async fn check_not_continued(client: &mut Client, status: &JobStatus) -> anyhow::Result<()> {
+    let continues = |other: &JobStatus| {
+        let is_void = other.state == JobState::Failed && other.round == 0;
+        other.from_job.as_ref() == Some(&status.id) && other.name == status.name && !is_void
+    };
+    if let Some(other) = client.jobs().await?.into_iter().find(continues) {
+        bail!(
+            "job {} is already continued by job {}, which is {}",
+            status.id,
+            other.id,
+            other.state_word()
+        );
+    }
+    Ok(())
+}

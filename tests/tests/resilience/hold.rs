@@ -1,0 +1,96 @@
+//! Tests that a training job outlasts its time limits, and that its paid work is kept after a real loss.
+
+#![allow(clippy::unwrap_used)]
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::{call, expect_words};
+use tributary_tests::{Federation, SHORT_TIMEOUT, eventually};
+
+const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
+
+/// Enough rounds that the job is still running when the test interrupts it.
+const ROUNDS: u32 = 150;
+
+/// Enrols agencies at an aggregator that waits one second for them.
+fn impatient_federation(agencies: &[&str]) -> Federation {
+    Federation::configured(agencies, |_, text| {
+        let text = text.replace("gather_seconds = 600", "gather_seconds = 1");
+        Some(text.replace("rejoin_seconds = 3600", "rejoin_seconds = 1"))
+    })
+}
+
+fn wait_until_held_for(federation: &Federation, job: &str, agency: &str) {
+    federation.aggregator.wait_until(job, "held", SHORT_TIMEOUT, |status| {
+        status["held_since"].is_string() && status["waiting_for"] == json!([agency])
+    });
+}
+
+#[test]
+fn job_outlasts_a_late_steward_an_outage_and_a_restart() {
+    let mut federation = impatient_federation(&AGENCIES[..3]);
+    let key = federation.node("south").require_approval();
+    federation.serve_nodes();
+    let job = federation.aggregator.submit(&federation.job(ROUNDS));
+    let hash = federation.node("south").wait_for_request();
+    wait_until_held_for(&federation, &job, "south");
+    eventually("the submitter is notified", SHORT_TIMEOUT, || {
+        let listed = federation.aggregator.call(&["notifications", "list"]).ok();
+        if listed.contains("is held") && listed.contains("south") { Ok(()) } else { Err(listed) }
+    });
+    let approval = ["study", "approve", &hash, "--key", key.to_str().unwrap()];
+    federation.node("south").call(&approval).ok();
+
+    federation.aggregator.wait_for_round(&job, 2);
+    federation.node("east").kill();
+    wait_until_held_for(&federation, &job, "east");
+    federation.aggregator.kill();
+    federation.aggregator.serve();
+    wait_until_held_for(&federation, &job, "east");
+    federation.node("east").serve();
+    federation.aggregator.wait_until_done(&job);
+    let mut verify = Command::new(binaries::path(Program::Simulate));
+    call(verify.arg("verify").arg("--run").arg(federation.export(&job))).ok();
+}
+
+#[test]
+fn agencies_leave_a_held_job_and_one_command_finishes_it_within_the_plan() {
+    let mut federation = Federation::enrolled(&AGENCIES);
+    federation.nodes.iter().for_each(|node| node.write_policy(&["toy"], 3));
+    federation.serve_nodes();
+    let aggregator = &federation.aggregator;
+    let job = aggregator.submit(&federation.job(ROUNDS));
+    aggregator.wait_for_round(&job, 3);
+    aggregator.call(&["job", "hold", &job]).ok();
+    let is_held = |status: &Value| status["pause_reason"]["code"] == "held";
+    let status = aggregator.wait_until(&job, "held", SHORT_TIMEOUT, is_held);
+    aggregator.call(&["job", "continue", &job]).refused(&["has not ended"]);
+
+    for node in &federation.nodes[3..] {
+        let budget = node.budget("toy");
+        assert_ne!(budget["spent"], budget["committed"]);
+        let hash = status["hash"].as_str().unwrap();
+        node.call(&["study", "revoke", hash, "--reason", "the agency has other plans"]).ok();
+        node.settled_budget("toy");
+    }
+    aggregator.wait_until_failed(&job);
+    let text = aggregator.call(&["job", "status", &job]).ok();
+    expect_words("job status", &text, &["model export", "job continue", "without west, isle"]);
+    let plan = aggregator.call(&["job", "continue", &job, "--plan"]).ok();
+    expect_words("the plan", &plan, &["agencies: north, east, south\n"]);
+    let rest = aggregator.call(&["job", "continue", &job]).last_line();
+    aggregator.call(&["job", "continue", &job]).refused(&["already continued", &rest]);
+    aggregator.wait_until_done(&rest);
+
+    let [first, second] = [&job, &rest].map(|id| {
+        let text = std::fs::read_to_string(federation.export(id).join("manifest.json")).unwrap();
+        tributary_job::Job::from_canonical(text.trim_end()).unwrap()
+    });
+    let trained =
+        first.plan().schedule.training_rounds_in(status["round"].as_u64().unwrap() as u32);
+    assert_eq!(trained + second.spec().training.rounds, ROUNDS);
+    let total = second.model_total().unwrap().unwrap().guarantee().unwrap().epsilon;
+    assert!(total <= first.plan().epsilon().unwrap().unwrap().epsilon, "{total}");
+}
