@@ -149,6 +149,12 @@ fn a_codebook_of_texts_widens_no_policy_without_the_agencys_agreement() {
         .ok();
     expect_words("allow", &allowed, &["already allows this"]);
 
+    // Repeating the command keeps a limit that the agency has lowered since.
+    let lowered = after.replace("max_epsilon_per_job = 8.0", "max_epsilon_per_job = 3.0");
+    fixture.write("a/policy.toml", &lowered);
+    fixture.run(&add).ok();
+    assert_eq!(fixture.read("a/policy.toml"), lowered);
+
     // A later invitation brings a codebook that the card does not follow.
     fixture.write("a/codebooks/reports.card.toml", "columns.text.about = 'A whole report.'");
     expect_words("doctor", &doctor(&fixture, "a"), &["[codebook:reports]"]);

@@ -10,6 +10,7 @@ use toml::Table;
 use tributary_job::catalogue::{Codebook, Purpose, SharedCodebook};
 
 use super::Steps;
+use super::extension::Stage;
 use super::options::Answers;
 use super::person::UnitChoice;
 use super::proposal::Proposal;
@@ -102,10 +103,14 @@ impl Steps {
         let card = self.prepare_card(dir, table, &descriptions, &agreement, &choice)?;
         let epsilon_limit = self.choose_budget(dir, table, choice.unit).await?;
         let storage = dir.storage_unchecked().await?;
-        // A registered dataset without a card may be the result of an interrupted run.
-        let is_further =
-            !is_published && storage.datasets().await?.iter().any(|row| row.name != *name);
-        let extended = self.extend_policy(dir, name, epsilon_limit, is_further)?;
+        let stage = if *is_published {
+            Stage::Complete
+        } else if storage.datasets().await?.iter().any(|row| row.name != *name) {
+            Stage::Further
+        } else {
+            Stage::First
+        };
+        let extended = self.extend_policy(dir, name, epsilon_limit, stage)?;
 
         match &table.registered {
             Some(row) => fit::store_edits(dir, row, &agreement.edits).await?,

@@ -12,19 +12,39 @@ use crate::commands::policy::models::allows_pretrained;
 use crate::commands::policy::preset::Preset;
 use crate::data_dir::DataDir;
 
+/// The place of a dataset among those of the node.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Stage {
+    /// It is the only dataset, and has no card yet.
+    First,
+    /// It is added beside others, and has no card yet, perhaps because a run was interrupted.
+    Further,
+    /// Its card is published.
+    Complete,
+}
+
 impl Steps {
     /// Returns the policy file with the edits that the agency has confirmed for a dataset, or `None` if it has confirmed
-    /// none. `is_further` says whether the dataset is being added beside others. Nothing is saved.
+    /// none. Nothing is saved.
     pub(super) fn extend_policy(
         &self,
         dir: &DataDir,
         dataset: &str,
         epsilon_limit: f64,
-        is_further: bool,
+        stage: Stage,
     ) -> anyhow::Result<Option<PolicyFile>> {
         let proposed = self.terminal.map(|_| self.proposal.preset());
         let Some(preset) = self.answers.preset.or(proposed) else { return Ok(None) };
-        if !is_further && self.answers.preset != Some(Preset::Models) {
+        let asks_for_models = self.answers.preset == Some(Preset::Models);
+        let is_wanted = match stage {
+            Stage::First => asks_for_models,
+            Stage::Further => true,
+            // Repeating a script must not undo the agency's later edits.
+            Stage::Complete => {
+                asks_for_models && (self.answers.widen_policy || self.terminal.is_some())
+            }
+        };
+        if !is_wanted {
             return Ok(None);
         }
         let Some(mut file) = self.admit_dataset(dir, dataset, preset)? else { return Ok(None) };

@@ -311,8 +311,13 @@ impl Steps {
     ) -> anyhow::Result<()> {
         let path = dir.path().join(dir.config()?.policy);
         if has_policy(dir)? {
-            let preset_note =
-                if self.answers.preset.is_some() { ", regardless of --preset" } else { "" };
+            let preset_note = match self.answers.preset {
+                Some(Preset::Models) if !self.answers.widen_policy => {
+                    "; --widen-policy adds any rules of the preset that it lacks"
+                }
+                Some(Preset::Models) | None => "",
+                Some(_) => ", regardless of --preset",
+            };
             println!("the policy {} is kept{preset_note}", path.display());
             return Ok(());
         }
