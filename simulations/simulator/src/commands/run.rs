@@ -56,7 +56,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
             // The evidence contains the adapted parameters too.
             tributary_files::create_folder(out)?;
             #[cfg(unix)]
-            std::fs::set_permissions(out, std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
+            fs::set_permissions(out, std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
         }
     }
     if let (Some(program), Some(count)) = (&args.trainer_program, args.trainers) {
