@@ -48,6 +48,18 @@ fn tuned_models_agree_with_transformers() {
 
 #[test]
 #[ignore = "slow: it needs PyTorch"]
+fn tuned_models_generate_alike_when_merged() {
+    run(&["tuning/test_merged.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn tuned_models_pool_as_their_encoders_were_published() {
+    run(&["tuning/test_encoders.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
 fn the_language_demo_runs() {
     run(&["tuning/test_demo.py"]);
 }

@@ -13,6 +13,7 @@ use tributary_data::{Detokenizer, PromptEncoder, input_only_token};
 use tributary_job::family::transformers::Task;
 use tributary_job::spec::{ChatRole, ModelSpec, TextSpec, is_printable};
 use tributary_model_files::export::read_with_description;
+use tributary_model_files::merged;
 use tributary_training::{Rows, Trainer};
 
 use crate::error::InferenceError;
@@ -92,16 +93,21 @@ pub fn run(
     let assets = host.find_assets(&model)?;
     let prompt_encoder =
         PromptEncoder::open(text, &assets).map_err(|e| make_error(e.to_string()))?;
-    let question = prompt_tokens(options, &prompt_encoder, text)?;
+    let is_pretrained = model.model.tunes_language_model();
+    let question = prompt_tokens(options, &prompt_encoder, (text, is_pretrained))?;
     let mut trainer = host.create_trainer(&model, &assets)?;
     let detokenizer = Detokenizer::open(text, &assets).map_err(|e| make_error(e.to_string()))?;
+    let stop_tokens = match assets.folder().filter(|_| is_pretrained) {
+        Some(base) => merged::stop_tokens(&model, base).map_err(|e| make_error(e.to_string()))?,
+        None => Vec::new(),
+    };
     let has_encoder =
         matches!(&model.model, ModelSpec::Transformers(spec) if spec.task() == Task::Seq2seq);
     let mut generate_text = |parameters: &[f32]| {
         let tokens = generate_tokens(
             trainer.as_mut(),
             parameters,
-            (&question, &prompt_encoder),
+            (&question, &prompt_encoder, &stop_tokens),
             (text, has_encoder),
             options,
         )?;
@@ -113,7 +119,7 @@ pub fn run(
     };
     let tuned = generate_text(&parameters)?;
     // Freshly initialised adapters output zero, so the initial parameters reproduce the base model.
-    let has_base = model.model.tunes_language_model() && !options.no_base;
+    let has_base = is_pretrained && !options.no_base;
     let base =
         has_base.then(|| generate_text(&model.layout().initial_parameters(0))).transpose()?;
     Ok(GeneratedTexts { tuned, base })
@@ -123,7 +129,7 @@ pub fn run(
 fn prompt_tokens(
     options: &Request,
     prompt_encoder: &PromptEncoder,
-    text: &TextSpec,
+    (text, is_pretrained): (&TextSpec, bool),
 ) -> Result<Vec<u32>, InferenceError> {
     let make_error = |problem: &str| InferenceError::Settings(problem.to_owned());
     let given = options.question.as_ref().or(options.text.as_ref());
@@ -150,7 +156,7 @@ fn prompt_tokens(
             prompt_encoder.encode_prompt(std::slice::from_ref(text))
         }
         (Some(text), columns) if options.text.is_some() || columns.is_empty() => {
-            prompt_encoder.encode_prefix(text)
+            prompt_encoder.encode_prefix(text, is_pretrained)
         }
         (_, columns) => prompt_encoder.encode_prompt(&prompt_values(columns, &options.ask)?),
     })
@@ -183,12 +189,12 @@ fn prompt_values(columns: &[String], given: &[String]) -> Result<Vec<String>, In
     }
 }
 
-/// Continues `prompt` until the model generates its end marker or has generated `options.tokens` tokens, and returns the
-/// new tokens.
+/// Continues `prompt` until the model generates its end marker or one of `stop_tokens`, or has generated
+/// `options.tokens` tokens, and returns the new tokens.
 fn generate_tokens(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
-    (prompt, encoder): (&[u32], &PromptEncoder),
+    (prompt, encoder, stop_tokens): (&[u32], &PromptEncoder, &[u32]),
     (text, has_encoder): (&TextSpec, bool),
     options: &Request,
 ) -> Result<Vec<u32>, InferenceError> {
@@ -223,6 +229,9 @@ fn generate_tokens(
             && sequence.get(prompt.len()..).is_some_and(|generated| generated.ends_with(end_tokens))
         {
             sequence.truncate(sequence.len() - end_tokens.len());
+            break;
+        }
+        if sequence.pop_if(|token| stop_tokens.contains(token)).is_some() {
             break;
         }
     }

@@ -131,6 +131,7 @@ pub async fn preview(
         None => None,
     };
     if let Some(parent) = parent.as_ref().map(|parent| parent.spec()) {
+        notes.extend(older_software::inherit_pooling(&mut resolved_spec, parent));
         resolved_spec.inherit_split_from(parent.evaluation.map(|_| &parent.data));
     }
     if resolved_spec.data.secret_split && !spec.allows_version_15() {

@@ -25,13 +25,18 @@ const IDENTIFYING_KEYS: [&str; 4] = ["column", "prefix", "agency", "name"];
 
 /// Returns all errors, and whether all of them could be corrected in `table`.
 pub(super) fn check(schema: &Value, table: &mut toml::Table) -> (Vec<SettingError>, bool) {
-    let mut checker =
-        SchemaChecker { definitions: schema.get("$defs"), mistakes: Vec::new(), is_repaired: true };
+    let mut checker = SchemaChecker {
+        root: schema,
+        definitions: schema.get("$defs"),
+        mistakes: Vec::new(),
+        is_repaired: true,
+    };
     checker.check_table("", schema, table);
     (checker.mistakes, checker.is_repaired)
 }
 
 struct SchemaChecker<'a> {
+    root: &'a Value,
     definitions: Option<&'a Value>,
     mistakes: Vec<SettingError>,
     /// Whether every error found so far has been corrected in the parsed table.
@@ -224,7 +229,18 @@ impl<'a> SchemaChecker<'a> {
             }
             let unused_names = names.iter().copied().filter(|name| !table.contains_key(*name));
             let suggestion = nearest(&key, unused_names);
-            self.report(field, unknown_name_message("field", &key, suggestion, &names));
+            // In TOML, a key that is added at the end of a file belongs to the last section.
+            let is_misplaced = !path.is_empty()
+                && !value.is_table()
+                && field_names(self.root).any(|name| name == key);
+            let problem = if is_misplaced && suggestion.is_none() {
+                format!(
+                    "unknown field `{key}` in this section: it is a top-level key, so move it above the first section"
+                )
+            } else {
+                unknown_name_message("field", &key, suggestion, &names)
+            };
+            self.report(field, problem);
             if let Some(suggestion) = suggestion {
                 table.insert(suggestion.to_owned(), value);
             }

@@ -59,13 +59,15 @@ impl PromptEncoder {
         Some(self.conversations.as_ref()?.encode_prompt(messages, &self.tokenizer))
     }
 
-    /// Tokenizes a text for the model to continue.
-    pub fn encode_prefix(&self, text: &str) -> Vec<u32> {
+    /// Tokenizes a text for the model to continue. If the model `is_pretrained` and its tokenizer has no start tokens,
+    /// it reads the text alone, as in transformers. Otherwise a text without start tokens follows the separator.
+    pub fn encode_prefix(&self, text: &str, is_pretrained: bool) -> Vec<u32> {
         let mut tokens = self.start_tokens.clone();
-        if tokens.is_empty() {
-            tokens.push(self.tokenizer.separator());
-        }
         self.tokenizer.encode(text, &mut tokens);
+        let reads_text_alone = is_pretrained && self.tokenizer.leading_special_tokens().is_empty();
+        if tokens.is_empty() || (self.start_tokens.is_empty() && !reads_text_alone) {
+            tokens.insert(0, self.tokenizer.separator());
+        }
         tokens
     }
 

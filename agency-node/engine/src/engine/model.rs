@@ -7,7 +7,6 @@
 use tributary_job::fairness::Verdict;
 use tributary_job::{Job, ModelState};
 use tributary_model_files::description::ModelDescription;
-use tributary_model_files::description::{KEY_FROM_JOB, simulation_mark};
 use tributary_model_files::export::{decode_model, encode_model};
 
 use super::StoredJob;
@@ -70,17 +69,10 @@ impl AgencyModel {
     /// # Errors
     /// Fails if a number cannot be serialised.
     pub fn encode(&self, agency: &str) -> Result<Vec<u8>, AgencyModelError> {
-        let (spec, plan, state) = (self.job.spec(), self.job.plan(), &self.state);
-        let personal = plan.personal_names();
-        let description = ModelDescription {
-            job: Some(self.job.hash().to_string()),
-            data: spec.data.without_groups(),
-            model: spec.model.clone(),
-            normalisation: state.normalisation.clone(),
-            agency: (!personal.is_empty()).then(|| agency.to_owned()),
-            personal,
-        };
-        let mut metadata = description.to_metadata()?;
+        let (plan, state) = (self.job.plan(), &self.state);
+        let mut description = ModelDescription::from_job(&self.job, &state.normalisation);
+        description.agency = (!description.personal.is_empty()).then(|| agency.to_owned());
+        let mut metadata = description.to_metadata_of(&self.job)?;
         for (key, value) in [
             ("tributary.rounds", state.completed.to_string()),
             ("tributary.training_rounds", plan.model_selection(state).trained.to_string()),
@@ -88,10 +80,6 @@ impl AgencyModel {
         ] {
             metadata.insert(key.to_owned(), value);
         }
-        if let Some(start) = &self.job.manifest().start {
-            metadata.insert(KEY_FROM_JOB.to_owned(), start.job.clone());
-        }
-        metadata.extend(simulation_mark(&self.job));
         metadata.extend(self.warning.clone().map(|text| (KEY_WORKING_STATE.to_owned(), text)));
         Ok(encode_model(plan.full_layout(), &self.parameters, &metadata)?)
     }

@@ -425,7 +425,7 @@ fn rust_and_libtorch_adapter_trainers_agree() {
     let threads = NonZeroUsize::new(3).unwrap();
     // Each case has the sizes for `write_base_with_sizes`, the number of logits, the number of final blocks with
     // adapters (`None` for all), and the layers that get adapters.
-    for (sizes, outputs, layers, targets) in [
+    let cases = [
         ([8, 2, 12], 1, None, vec![Query, Down]),
         ([32, 2, 48], 3, None, vec![Value, Query, Key, Output, Up, Down]),
         ([24, 3, 20], 2, Some(1), vec![Up, Key]),
@@ -433,7 +433,9 @@ fn rust_and_libtorch_adapter_trainers_agree() {
         ([40, 2, 20], 1, None, vec![Query, Value]),
         // Train only the classification head.
         ([24, 3, 20], 2, Some(0), vec![Query]),
-    ] {
+    ];
+    let cases = cases.into_iter().flat_map(|case| [(case.clone(), false), (case, true)]);
+    for ((sizes, outputs, layers, targets), has_own_pooling) in cases {
         let folder = tempfile::tempdir().unwrap();
         let mut model = write_base_with_sizes(folder.path(), sizes, |name, _, values| {
             // Without larger weights, a block hardly changes its input.
@@ -443,6 +445,9 @@ fn rust_and_libtorch_adapter_trainers_agree() {
         });
         let lora = model.lora.as_mut().unwrap();
         (lora.layers, lora.targets) = (layers, targets);
+        if has_own_pooling {
+            (model.pooling, model.normalise) = (tributary_job::family::Pooling::First, true);
+        }
         let assets = Assets::new(folder.path());
         let mut plain_rust = text_trainer(&model, CONTEXT, outputs, &assets, threads).unwrap();
         let mut libtorch = ClassifierTrainer::new(&model, CONTEXT, outputs, &assets).unwrap();

@@ -144,6 +144,18 @@ pub fn limit_to_older_aggregator(spec: &mut JobSpec) -> Option<String> {
     downgrade_note("the aggregator's software is older than this client", &before, spec)
 }
 
+/// Makes a job read its encoder as `parent_spec`, the job that it continues, if that one was pinned without the encoder's
+/// own pooling and prompts.
+pub fn inherit_pooling(spec: &mut JobSpec, parent_spec: &JobSpec) -> Option<String> {
+    let mut unpinned_parent = parent_spec.clone();
+    unpinned_parent.unpin_version_15();
+    if spec.model.tunes_language_model() || unpinned_parent != *parent_spec {
+        return None;
+    }
+    let loss = spec.unpin_version_15()?;
+    Some(format!("note: like the job that it continues, this job {loss}"))
+}
+
 /// Fills in the tree settings that the job file omits, with the values of `parent_spec`, the job that is continued.
 pub fn inherit(spec: &mut JobSpec, parent_spec: &JobSpec) -> Option<String> {
     let before = spec.clone();

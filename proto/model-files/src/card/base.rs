@@ -1,6 +1,7 @@
 //! The model card's entries for the base model and for the prompt that the adapters expect.
 
 use serde::{Deserialize, Serialize};
+use tributary_job::family::Pooling;
 use tributary_job::spec::{ChatRole, ModelSpec, TextSpec};
 use tributary_job::{Job, Version};
 use tributary_render::Text;
@@ -20,6 +21,9 @@ pub struct Base {
     pub prompt: Option<String>,
     /// The terminator appended to each answer or text, if the job sets one.
     pub end: Option<String>,
+    /// How an encoder's outputs become the head's input, if the job follows the base model's own files in this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pooling: Option<String>,
 }
 
 impl Base {
@@ -43,11 +47,12 @@ impl Base {
             licence,
             prompt: text.and_then(prompt),
             end: text.and_then(|text| text.end.clone()),
+            pooling: pooling(&job.spec().model),
         })
     }
 
     /// The rows of the card's section on the model.
-    pub(super) fn facts(&self) -> [(&'static str, Text); 4] {
+    pub(super) fn facts(&self) -> [(&'static str, Text); 5] {
         let commit =
             self.revision.as_ref().map(|commit| format!(", commit {commit}")).unwrap_or_default();
         // Quote the text as a JSON string, so that its line feeds are visible.
@@ -63,13 +68,31 @@ impl Base {
             ("licence of the base", Text::from(self.licence.as_deref().unwrap_or("not stated"))),
             ("prompt", quoted(&self.prompt)),
             ("texts end with", quoted(&self.end)),
+            ("pooling", Text::from(self.pooling.clone().unwrap_or_default())),
         ]
     }
+}
+
+fn pooling(model: &ModelSpec) -> Option<String> {
+    let pooled = match model.pooling() {
+        Pooling::Mean if !model.normalises_embeddings() => return None,
+        Pooling::Mean => "the mean over all tokens",
+        Pooling::First => "the first token",
+    };
+    let scaled = model.head_input_norm().map(|norm| format!(", scaled to the L2 norm {norm}"));
+    Some(format!("{pooled}{}", scaled.unwrap_or_default()))
 }
 
 /// Returns the job's prompt template. For a job on conversations, returns the formatted text that precedes the answer
 /// to a single user message.
 fn prompt(text: &TextSpec) -> Option<String> {
+    if text.prefix.is_some() || text.pair_prefix.is_some() {
+        let texts = [(&text.prefix, Some(&text.column)), (&text.pair_prefix, text.pair.as_ref())];
+        let texts = texts.into_iter().filter_map(|(prefix, column)| {
+            Some(format!("{}{{{}}}", prefix.as_deref().unwrap_or_default(), column?))
+        });
+        return Some(texts.collect::<Vec<_>>().join(" and "));
+    }
     let Some(format) = &text.conversation else { return text.prompt.clone() };
     let parts = format.parts(&[(ChatRole::User, "{user}"), (ChatRole::Assistant, "")], "")?;
     Some(parts.iter().map(|part| part.text).collect())

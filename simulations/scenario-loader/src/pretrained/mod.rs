@@ -6,6 +6,7 @@
 
 mod adapters;
 mod chat;
+mod embedding;
 mod encoder;
 mod end_token;
 mod network;
@@ -31,6 +32,8 @@ use tributary_job::family::transformers::Task;
 use tributary_job::spec::recipe::BaseSize;
 
 use self::adapters::AdapterDefaults;
+use self::embedding::Embedding;
+use self::end_token::StopTokens;
 use self::tokenization::Reader;
 use tributary_federation::conditions::base_release::BaseRelease;
 use tributary_federation::error::{SimulationError, read_text};
@@ -201,6 +204,13 @@ fn complete(
         choose_optimiser(job);
         return Ok(description);
     }
+    let is_decoder = task.map_or(encoder::kind(&config).is_none(), |task| !task.has_head());
+    let embedding = if is_decoder || is_pinned {
+        Embedding::default()
+    } else {
+        Embedding::read(&model.folder, name, section)?
+    };
+    embedding.complete_model(section)?;
     // An encoder may have fewer usable positions than its embedding table.
     let positions = base.as_ref().map(transformers::max_context);
     let positions =
@@ -215,12 +225,22 @@ fn complete(
     let default_context =
         if text.contains_key("messages") { CONVERSATION_CONTEXT } else { DEFAULT_CONTEXT };
     let context = i64::from(default_context).min(positions.unwrap_or(i64::MAX));
-    text.entry("context").or_insert(context.into());
+    // The two texts of a pair share the context.
+    let limit =
+        embedding.max_tokens.map(|tokens| tokens.saturating_mul(1 + i64::from(has_text_pairs)));
+    let context = text.entry("context").or_insert(context.min(limit.unwrap_or(i64::MAX)).into());
+    if let Some(limit) = limit.filter(|limit| context.as_integer() > Some(*limit)) {
+        on_note(&format!(
+            "data.text.context is {context}, but the encoder was published for {limit} tokens at most"
+        ));
+    }
+    embedding.complete_text(text, on_note)?;
     if task == Some(Task::Seq2seq) && text.get("chat").is_some_and(Value::is_str) {
         // In an encoder-decoder model the prompt goes to the encoder and the answer to the decoder, so no chat
         // template has to separate them.
         text.remove("chat");
     }
+    let sets_end = text.contains_key("end");
     let is_chat = chat::apply(text, &model.folder)?;
     // A base model has an alphabet if its tokens are single characters, such as amino acids.
     if base.as_ref().is_some_and(|base| base.alphabet.is_some()) {
@@ -232,9 +252,18 @@ fn complete(
     let has_tokenizer = text.contains_key("tokenizer") || text.contains_key("tokeniser");
     if !has_tokenizer || is_pinned {
         let vocabulary = Vocabulary::from_file(&path).map_err(|error| error.to_string())?;
-        let is_decoder = task.map_or(encoder::kind(&config).is_none(), |task| !task.has_head());
-        let end = end_token::non_default_end_token(&model.folder, &config, &vocabulary)?;
-        match end.filter(|_| is_decoder && !text.contains_key("end")) {
+        let stop_tokens = StopTokens::read(&model.folder, &config, &vocabulary)?;
+        let marker = text.get("end").and_then(Value::as_str).filter(|_| is_chat && !sets_end);
+        if let Some((marker, end)) =
+            marker.zip(marker.and_then(|text| stop_tokens.replacement_for(text)))
+        {
+            on_note(&format!(
+                "the base model does not stop at its chat template's {marker:?}, so answers end with {end} \
+                 (data.text.end)"
+            ));
+            text.insert("end".into(), end.into());
+        }
+        match stop_tokens.non_default_end().filter(|_| is_decoder && !text.contains_key("end")) {
             // Do not add the end token to a pinned job, but warn instead, because the job must be simulated exactly as
             // it would be submitted.
             Some(end) if has_tokenizer => on_note(&format!(

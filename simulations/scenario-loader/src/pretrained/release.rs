@@ -48,6 +48,14 @@ pub(super) fn resolve(job: &mut Table, folder: &Path) -> Result<Option<BaseRelea
         return Err(format!("{shown} is not the model of the job in from_job: remove from_job"));
     }
     job.insert("model".into(), model.into());
+    let text = job.get_mut("data").and_then(|data| data.get_mut("text")?.as_table_mut());
+    if let Some((text, earlier)) = text.zip(description.data.text.as_ref()) {
+        for (key, prefix) in [("prefix", &earlier.prefix), ("pair_prefix", &earlier.pair_prefix)] {
+            if let Some(prefix) = prefix {
+                text.entry(key).or_insert(prefix.as_str().into());
+            }
+        }
+    }
     Ok(Some(release))
 }
 

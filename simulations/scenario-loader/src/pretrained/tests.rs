@@ -255,6 +255,44 @@ fn end_token_of_texts_defaults_to_the_base_models_eos_token() {
 }
 
 #[test]
+fn answers_end_with_the_templates_marker_only_if_the_base_stops_there() {
+    let folder = folder_with_base_model(&gpt2());
+    let base = folder.path().join("base");
+    let vocabulary = Vocabulary::from_file(&base.join(TOKENIZER)).unwrap();
+    let template = "{% for m in messages %}{{ m.role }}:{{ m.content }}#{% endfor %}";
+    std::fs::write(base.join("chat_template.jinja"), template).unwrap();
+    let end = |stops: &[&str], setting: &str| {
+        let ids: Vec<_> = stops.iter().map(|name| vocabulary.id(name).unwrap()).collect();
+        let generation = serde_json::json!({ "eos_token_id": ids }).to_string();
+        std::fs::write(base.join("generation_config.json"), generation).unwrap();
+        let job = JOB.replace("[model]", &format!("chat = true\n{setting}\n[model]"));
+        let job = JobSpec::from_toml(&pin(folder.path(), &job).unwrap()).unwrap();
+        assert_eq!(job.model.companions().len(), 2);
+        job.data.text.unwrap().end.unwrap()
+    };
+    assert_eq!([end(&["$", "#"], ""), end(&["$"], ""), end(&["$"], "end = '#'")], ["#", "$", "#"]);
+}
+
+#[test]
+fn a_newly_pinned_encoder_can_run_at_older_nodes_without_its_pooling() {
+    use tributary_job::Version;
+    let bert = serde_json::json!({ "model_type": "bert", "hidden_size": 16, "num_attention_heads": 2, "num_hidden_layers": 2,
+        "intermediate_size": 32, "vocab_size": 300, "max_position_embeddings": 64 });
+    let folder = folder_with_base_model(&bert);
+    let base = folder.path().join("base");
+    std::fs::create_dir(base.join("1_Pooling")).unwrap();
+    std::fs::write(base.join("1_Pooling/config.json"), r#"{"pooling_mode": "cls"}"#).unwrap();
+    std::fs::write(base.join("sentence_bert_config.json"), r#"{"max_seq_length": 24}"#).unwrap();
+    let labelled = JOB.replace("prompt = \"{kind}:\"\nanswer", "prefix = 'a: '\ncolumn")
+        + "[data.label]\ncolumn = \"kind\"\npositive = \"a\"\n";
+    let mut job = JobSpec::from_toml(&pin(folder.path(), &labelled).unwrap()).unwrap();
+    assert!(!job.model.pooling().is_mean() && job.data.text.as_ref().unwrap().context == 24);
+    assert_eq!(Version::minimum_for(&job), Version::FIFTEEN);
+    assert!(job.unpin_version_15().unwrap().contains("pooling"));
+    assert!(Version::minimum_for(&job) < Version::FIFTEEN);
+}
+
+#[test]
 fn defaults_train_for_one_epoch_on_a_large_corpus() {
     let private = JOB.replace("mode = \"none\"", "mode = \"record\"\nepsilon = 8.0\ndelta = 1e-7");
     for (job, records) in [(JOB, 40_000), (JOB, 400_000), (&private, 1_000_000)] {

@@ -45,8 +45,9 @@ pub struct Download {
 /// Returns a note for the steward if a file of the job's pretrained model is not installed at this node.
 pub(crate) fn missing_model_note(context: &CommandContext, job: &Job) -> Option<String> {
     let base = BaseModel::from_job(job.spec())?;
-    let missing = base.missing(&assets_folder(context));
-    if missing.iter().all(|file| base.can_train_without(file)) {
+    let mut missing = base.missing(&assets_folder(context));
+    missing.retain(|file| !base.can_train_without(file));
+    if missing.is_empty() {
         return None;
     }
     let remedy = if context.policy.fetch_bases && base.revision.is_some() {

@@ -34,7 +34,7 @@ fn model(folder: &Path) -> Encoder {
         masking: None,
         pairs: false,
         embedding_norm: None,
-        pooling: tributary_job::family::Pooling::Mean,
+        pooling: Pooling::Mean,
         normalise: false,
         microbatch: 4,
     };
@@ -163,8 +163,14 @@ fn gradients_match_finite_differences() {
     let folder = tempfile::tempdir().unwrap();
     let (mut model, assets) = (model(folder.path()), Assets::new(folder.path()));
     model.lora.iter_mut().for_each(|lora| lora.targets = LoraTarget::ALL.to_vec());
-    let mut trainer = text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
-    let parameters: Vec<f32> = parameters(&model).iter().map(|value| 0.3 * value).collect();
+    assert_gradients_match_finite_differences(&model, &assets);
+    (model.pooling, model.normalise) = (Pooling::First, true);
+    assert_gradients_match_finite_differences(&model, &assets);
+}
+
+fn assert_gradients_match_finite_differences(model: &Encoder, assets: &Assets) {
+    let mut trainer = text_trainer(model, CONTEXT, 1, assets, NonZeroUsize::MIN).unwrap();
+    let parameters: Vec<f32> = parameters(model).iter().map(|value| 0.3 * value).collect();
     let rows = Rows::new(&[5.0, 4.0, 2.0, 1.0, PADDING], CONTEXT).unwrap();
     let gradient = trainer.gradient_sum(&parameters, &Batch::new(rows, &[1.0]).unwrap()).unwrap();
     for tensor in model.layout(CONTEXT, 1).tensors() {

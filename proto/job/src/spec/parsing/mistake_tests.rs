@@ -21,6 +21,9 @@ fn unknown_key_or_variant_suggests_the_nearest_match() {
     let text = JOB.replace("\"mlp\"", "\"mlpp\"");
     let family = "model.family: unknown variant `mlpp`, did you mean `mlp`?";
     assert_eq!(mistakes(&text), [family]);
+    let misplaced = "training.passes: unknown field `passes` in this section: it is a top-level key, so move it above \
+                     the first section";
+    assert_eq!(mistakes(&JOB.replace("rounds = 10", "rounds = 10\npasses = 2")), [misplaced]);
     let without_near_match = mistakes(&JOB.replace("rounds = 10", "rounds = 10\ncolour = 1"));
     assert!(
         without_near_match[0].contains("unknown field `colour`, the valid names are `"),
