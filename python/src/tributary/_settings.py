@@ -42,6 +42,12 @@ def for_tuning(rank: int | None, passes: float | str | None) -> dict[str, Any]:
     return _given({"model.lora.rank": rank, "passes": passes})
 
 
+def check_rank(draft: Mapping[str, Any], settings: Mapping[str, Any]) -> None:
+    """Refuses a rank that would have no effect. ``draft`` is the event of the command that has drafted the job."""
+    if draft.get("is_classifier") and "model.lora.rank" in settings and "model.lora.layers" not in settings:
+        raise TypeError('a frozen encoder has no adapters: remove rank, or add settings={"model.lora.layers": 1}')
+
+
 def for_seed(seed: Any) -> dict[str, int]:
     """The settings for a seed, or for a numpy generator that draws one. ``None`` keeps the default seed."""
     if seed is None:

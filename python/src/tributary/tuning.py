@@ -153,15 +153,12 @@ def tune(
     }
     rows = None if isinstance(texts, (str, os.PathLike)) else list(to_rows(texts))
     table, output = texts_file(texts if rows is None else rows, folder / GIVEN), Output()
-    try:
-        drafted = _training.draft(table, folder / GIVEN, epsilon, options, changes, output)
-    finally:
-        is_classifier = output.last("draft").get("is_classifier")
-        if is_classifier and rank is not None and "model.lora.layers" not in changes:
-            raise TypeError('a frozen encoder has no adapters: remove rank, or add settings={"model.lora.layers": 1}') from None
+    drafted = _training.draft(table, folder / GIVEN, epsilon, options, changes, output)
+    if rank is not None:
+        _settings.check_rank(output.last("draft"), changes)
     decisions = _training.show_decisions(drafted)
     run = run_draft(folder, {"no_comparisons": True, **more}, progress, tune)
-    return _classifier(run, rows or [], decisions) if is_classifier else Tuned(run)
+    return _classifier(run, rows or [], decisions) if output.last("draft")["is_classifier"] else Tuned(run)
 
 
 def _classifier(run: Run, rows: Sequence[Mapping[str, Any]], decisions: tuple[dict[str, Any], ...]) -> Fitted:

@@ -214,6 +214,9 @@ pub(super) async fn draft(
         tributary_process::prompt::choose(&question.text, &question.choices)
     });
     let (text, notes) = draft.map_err(anyhow::Error::msg)?;
+    let is_classifier = request.options.tuning.base.is_some()
+        && tributary_drafting::is_classifier(&request.options);
+    tributary_process::events::emit("draft", serde_json::json!({ "is_classifier": is_classifier }));
     let text = settings.apply(&text)?;
     notes.iter().for_each(|note| eprintln!("{note}"));
     let could_evaluate = request.evaluation.is_none() && request.options.duration.is_none();

@@ -173,7 +173,7 @@ class LocalFederation(Federation):
         # The folder gets a copy of the records, and a model that is as confidential as those records.
         job.folder.mkdir(mode=0o700)
         try:
-            self._draft(table, job.folder, {**options, **_settings.as_options({"name": name, "dataset": name, **settings})})
+            self._draft(table, job.folder, options, {"name": name, "dataset": name, **settings})
             if plan:
                 return self._training_plan(
                     table, (job.folder / "job.toml").read_text(encoding="utf-8")
@@ -186,12 +186,13 @@ class LocalFederation(Federation):
             if not (job.folder / RECORD).exists():
                 shutil.rmtree(job.folder, ignore_errors=True)
 
-    def _draft(self, table: str, folder: Path, options: Mapping[str, Any]) -> None:
+    def _draft(self, table: str, folder: Path, options: Mapping[str, Any], settings: Mapping[str, Any]) -> None:
         """Writes a job and a scenario that keeps each row at its agency, and prints what ``tributary new`` decided."""
         options = dict(options)
         choice = {name: options.pop(name, None) for name in ("agencies", "without")}
         site = self._tables(table, pool=folder / TABLE, **choice)["site"]
-        _command.run("new", {**options, "site": site, "out": folder}, [folder / TABLE])
+        drafted = _command.run("new", {**options, **_settings.as_options(settings), "site": site, "out": folder}, [folder / TABLE])
+        _settings.check_rank(drafted.last("draft"), settings)
         _training.show_decisions([each for each in _training.read_decisions(folder) if self.progress or each["warning"]])
 
     def _all_jobs(self) -> list[LocalJob]:

@@ -170,7 +170,9 @@ class RemoteFederation(Federation):
         # Real agencies draw their own noise, so a seed decides only the model's initial values.
         seed = _settings.for_seed(options.pop("seed", None)).get("seed")
         settings = settings if seed is None else {"training.seed": seed, **settings}
-        text = self._run("job new", {**options, **_settings.as_options(settings)}, [table]).text
+        drafted = self._run("job new", {**options, **_settings.as_options(settings)}, [table])
+        _settings.check_rank(drafted.last("draft"), settings)
+        text = drafted.text
         if plan:
             return self._training_plan(table, text)
         submission["project"] = options.get("project")
