@@ -14,5 +14,5 @@ pub(crate) mod project;
 pub(crate) mod query;
 pub(crate) mod study;
 mod study_options;
-mod submit;
+pub(crate) mod submit;
 mod waiting;
