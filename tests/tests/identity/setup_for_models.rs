@@ -3,6 +3,7 @@
 
 use std::fs;
 
+use tributary_tests::SHORT_TIMEOUT;
 use tributary_tests::call::expect_words;
 
 use super::setup::SetupFixture;
