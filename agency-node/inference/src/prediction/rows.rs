@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use tributary_data::source::{Table as _, column_key};
+use tributary_data::records::Records;
+use tributary_data::source::{Row, Table as _, column_key};
 use tributary_data::{Assets, DataError, Dataset, DatePartsTable};
 use tributary_job::spec::{DataSpec, LabelSpec};
 
@@ -69,7 +70,7 @@ pub(super) fn load(
         LabelledTable::new(table, &spec, exposure.filter(column_exists), retained_columns);
     let read = read_dataset(source, &mut table, &spec, assets);
     let mut warnings = Vec::new();
-    let observed = table.into_observations();
+    let mut observed = table.into_observations();
     if let Some(InvalidDate { line, column }) = &observed.invalid_date
         && model_data.date_part(column).is_some()
     {
@@ -112,6 +113,30 @@ pub(super) fn load(
             path.display()
         )));
     }
+    if let Some(folder) = records.filter(|_| path.is_dir() && !observed.unscored.is_empty()) {
+        identify_unscored_files(folder, &id_names, &mut observed).map_err(explain)?;
+    }
     id_names.extend(are_records.then(|| LINE.to_owned()));
     Ok(Rows { data, observations: observed, id_names, warnings, are_records })
+}
+
+/// Fills in the identifiers of a folder's unusable files, whose rows have no cells. A file is not opened if only its name
+/// and label are selected.
+fn identify_unscored_files(
+    folder: &Records,
+    id_names: &[String],
+    observed: &mut TableObservations,
+) -> Result<(), DataError> {
+    let (mut table, mut row) = (folder.open_mapped()?, Row::default());
+    table.select(id_names)?;
+    while table.next(&mut row)? {
+        let found = observed.unscored.binary_search_by_key(&row.line(), |unscored| unscored.line);
+        let Some(unscored) = found.ok().and_then(|at| observed.unscored.get(at)) else { continue };
+        // Each row's identifiers end with its line.
+        let cells = observed.ids.iter_mut().skip(unscored.index * (id_names.len() + 1));
+        for (at, cell) in cells.take(id_names.len()).enumerate() {
+            *cell = row.cell(at).text(&mut Vec::new()).to_owned();
+        }
+    }
+    Ok(())
 }

@@ -480,8 +480,8 @@ fn a_mapping_translates_the_table_and_every_row_is_accounted_for() {
     }
 }
 
-#[test]
-fn a_text_model_answers_nan_for_a_row_without_text() {
+/// A classifier of the column `note`, whose inputs are its first eight bytes.
+fn text_model() -> ModelDescription {
     let encoder = r#"{"family": "encoder", "kind": "bert", "layers": 1, "width": 8, "heads": 2, "hidden": 8,
         "vocabulary": 256, "positions": 8}"#;
     let text = r#"{"column": "note", "context": 8, "tokenizer": {"kind": "bytes"}}"#;
@@ -489,7 +489,36 @@ fn a_text_model_answers_nan_for_a_row_without_text() {
     data.text = Some(serde_json::from_str(text).unwrap());
     let (model, normalisation) =
         (serde_json::from_str(encoder).unwrap(), Normalisation::identity(0));
-    let model = ModelDescription { data, model, normalisation, ..example_model() };
+    ModelDescription { data, model, normalisation, ..example_model() }
+}
+
+#[test]
+fn every_file_of_a_folder_is_named_even_if_it_cannot_be_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let (folder, mapping) = (dir.path().join("notes"), dir.path().join("mapping.toml"));
+    std::fs::create_dir_all(folder.join("ill")).unwrap();
+    for (name, text) in [("a.txt", "aaaaaaaa"), ("b.txt", "%PDF-1.7"), ("c.txt", "cccccccc")] {
+        std::fs::write(folder.join("ill").join(name), text).unwrap();
+    }
+    std::fs::write(&mapping, "columns.note.from = 'text'").unwrap();
+    let mut options = prepare(dir.path(), &text_model(), b"");
+    (options.table, options.tables.mapping, options.request.inputs) = (folder, Some(mapping), true);
+    let warnings = predict(&options, TrainerKind::Reference).unwrap();
+    assert!(warnings[0].contains("\"ill/b.txt\": is a PDF file"), "{warnings:?}");
+    let csv = std::fs::read_to_string(&options.request.out).unwrap();
+    let starts = [
+        "file,label,line,token0",
+        "ill/a.txt,ill,1,97",
+        "ill/b.txt,ill,2,NaN",
+        "ill/c.txt,ill,3,99",
+    ];
+    assert_eq!(csv.lines().count(), starts.len(), "{csv}");
+    assert!(csv.lines().zip(starts).all(|(line, start)| line.starts_with(start)), "{csv}");
+}
+
+#[test]
+fn a_text_model_answers_nan_for_a_row_without_text() {
+    let model = text_model();
     let (written, warnings) =
         predict_table(&model, ("a.csv", "note\naaaaaaaa\n\nbbbbbbbb\n"), ("inputs.csv", true))
             .unwrap();

@@ -147,6 +147,8 @@ pub(super) async fn export_merged(
     // Write the audit event before the files, so that every export is recorded.
     let outcome = format!("{}, merged into its base", model.description());
     context::audit_command(storage, "model export", &outcome).await?;
+    // The card of an adapted model describes the agency's texts.
+    tributary_files::create_folder(out)?;
     warn(&block_in_place(|| bundle::export(model.file(), form, out))?);
     println!("{}: the model of {job}, merged into {base}", out.display());
     Ok(())
