@@ -86,22 +86,34 @@ impl JobSpec {
     /// # Errors
     /// If the job cannot be planned for the remaining agencies.
     pub fn continue_without(&mut self, agencies: &[String]) -> Result<(), StartError> {
+        let tolerated = tolerated_colluders(self).unwrap_or(0);
         self.agencies.retain(|agency| !agencies.contains(agency));
-        let (count, section) = (self.agencies.len(), &mut self.secure_aggregation);
+        let (count, mut section) = (self.agencies.len(), self.secure_aggregation.clone());
         section.min_survivors = section.min_survivors.min(count.try_into().unwrap_or(u16::MAX));
         let usual = SecureAggregationSpec::for_agencies(count).dropout_fraction;
         let mut problem = String::new();
-        for dropout_fraction in [section.dropout_fraction, usual, 0.0] {
-            self.secure_aggregation.dropout_fraction = dropout_fraction;
-            let declared = vec![PLACEHOLDER_RECORDS; count];
-            problem = match self.validate().map(|()| Plan::expected(self, &declared, true)) {
-                Ok(Ok(_)) => return Ok(()),
-                Ok(Err(error)) => error.to_string(),
-                Err(error) => error.to_string(),
-            };
+        // Tolerating as many colluders as before takes precedence over tolerating dropouts.
+        for colluders in [tolerated, 0] {
+            for dropout_fraction in [section.dropout_fraction, usual, 0.0] {
+                self.secure_aggregation =
+                    SecureAggregationSpec { dropout_fraction, ..section.clone() };
+                self.secure_aggregation.tolerate(colluders, count);
+                match tolerated_colluders(self) {
+                    Ok(found) if found >= colluders => return Ok(()),
+                    Ok(_) => {}
+                    Err(error) => problem = error,
+                }
+            }
         }
         Err(StartError(format!("the rest cannot run at {count} agencies: {problem}")))
     }
+}
+
+/// Returns the number of colluding agencies that a continuing job tolerates, or why the job cannot be planned.
+fn tolerated_colluders(spec: &JobSpec) -> Result<u16, String> {
+    spec.validate().map_err(|error| error.to_string())?;
+    let plan = Plan::expected(spec, &vec![PLACEHOLDER_RECORDS; spec.agencies.len()], true);
+    plan.map(|plan| plan.thresholds.corrupt).map_err(|error| error.to_string())
 }
 
 /// Shortens the measurements among the training rounds to what the job's length allows.
@@ -164,6 +176,14 @@ mod tests {
             let planned = old.spec().training.learning_rate_at(4 + round);
             assert!((rest.learning_rate_at(round) - planned).abs() < 1e-6, "{round}");
         }
+    }
+
+    #[test]
+    fn fewer_agencies_tolerate_as_many_colluders() {
+        let mut spec = job(&JOB.replace("\"e\"]", "\"e\", \"f\"]")).remainder(3).unwrap();
+        assert_eq!(tolerated_colluders(&spec), Ok(2));
+        spec.continue_without(&["f".to_owned()]).unwrap();
+        assert_eq!((spec.agencies.len(), tolerated_colluders(&spec)), (5, Ok(2)));
     }
 
     #[test]
