@@ -70,7 +70,7 @@ impl Download {
 impl Failure {
     /// Wraps a failed check, whose message may quote the aggregator.
     pub(super) fn rejected(error: anyhow::Error) -> Self {
-        Self::Rejected(Text::clipped(&format!("{error:#}")).into_string())
+        Self::Rejected(Text::clipped(format!("{error:#}")).into_string())
     }
 
     fn from_status(status: &Status) -> Self {
