@@ -287,6 +287,8 @@ class Llama(Family):
             self.assertAlmostEqual(before, mean_loss(merged, records), delta=2e-4)
             stages = json.loads((second.run.folder / "model-card.json").read_text())["stages"]["jobs"]
             self.assertEqual([stage["content"] for stage in stages], ["documents", "answers"])
+        again = tributary.simulate(second.job.with_name("scenario.toml"), no_comparisons=True, progress=False)
+        self.assertEqual(again.summary["job_hash"], second.run.summary["job_hash"])
         with self.assertRaisesRegex(tributary.SimulationError, "cannot change model.lora"):
             tributary.tune(PAIRS, first, rank=3, **options)
 

@@ -129,6 +129,7 @@ class RemoteFederation(Federation):
                 message = (
                     str(error)
                     .replace(f"job file {file}: ", "")
+                    .replace(f"job {file}: ", "")
                     .replace(f"{file}: ", "")
                 )
                 raise FederationError(message, error.code) from None

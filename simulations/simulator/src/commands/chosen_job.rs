@@ -16,6 +16,14 @@ pub(super) fn text(path: &Path, written: &JobSpec, chosen: &JobSpec) -> Result<S
         (written.to_toml()?.parse()?, chosen.to_full_toml()?.parse()?);
     let (mut changed, mut removed) = (Vec::new(), Vec::new());
     compare("", (&before, &after), &mut changed, &mut removed);
+    // Reading the file has already chosen the adapters' size, and would choose another one without `passes`.
+    if written.passes.is_some() {
+        for name in ["rank", "alpha"] {
+            if let Some(value) = after.get("model").and_then(|model| model.get("lora")?.get(name)) {
+                changed.push(Setting { key: format!("model.lora.{name}"), value: value.clone() });
+            }
+        }
+    }
     Ok(edit::apply(text.trim_start_matches('\u{feff}'), &changed, &removed)?)
 }
 
