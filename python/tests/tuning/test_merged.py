@@ -76,6 +76,7 @@ FAMILIES = {
         generation=SAMPLING,
     ),
     "llama_2": Traits(["<unk>", "<s>", "</s>"], ["</s>"], INSTRUCTIONS, frame="<s> $A", has_pieces=True, generation=SAMPLING),
+    "space_before_the_answer": Traits(["<unk>", "</s>"], ["</s>"], turns("[ROLE] ", "</s>"), has_pieces=True),
     "gemma": Traits(
         ["<pad>", "<eos>", "<bos>", "<start_of_turn>", "<end_of_turn>"],
         ["<eos>", "<end_of_turn>"],
@@ -149,7 +150,7 @@ class Merged(unittest.TestCase):
     def tune(self, rows):
         out = Path(tempfile.mkdtemp(dir=self.folder))
         options = {"epsilon": None, "context": CONTEXT, "rounds": 30, "learning_rate": 0.005, "progress": False}
-        tuned = tributary.tune(rows * 10, self.folder / "base", out=out, **options)
+        tuned = tributary.tune(rows * (36 // len(rows)), self.folder / "base", out=out, **options)
         merged = tuned.save(out / "merged", merged=True)
         self.tokenizer = transformers.AutoTokenizer.from_pretrained(merged)
         self.model = self.auto_class.from_pretrained(merged)
@@ -184,7 +185,9 @@ class Merged(unittest.TestCase):
             self.assertTrue(self.assert_same_text(tuned, QUESTION, tokens))
         if not is_t5:
             with self.subTest("plain texts"):
-                tuned = self.tune([f"what hit the {part} {bird}" for part, bird in ANSWERS.items()])
+                # Different beginnings keep so small a model from learning positions instead of words.
+                beginnings = ["", "a ", "one hit ", "two owls a "]
+                tuned = self.tune([f"{start}what hit the {part} {bird}" for start in beginnings for part, bird in ANSWERS.items()])
                 self.assertTrue(self.assert_same_text(tuned, QUESTION, self.tokenizer(QUESTION)["input_ids"]))
         if traits.template:
             with self.subTest("conversations"):

@@ -120,8 +120,9 @@ class Tuning(unittest.TestCase):
                 self.assertLess(after, before)
 
                 question = conversation(1)[:-1]
-                options = {"add_generation_prompt": True, "return_tensors": "pt", "return_dict": True}
-                inputs = tokenizer.apply_chat_template(question, **options)
+                # A space at the end of the prompt was learned as part of the answer's first token.
+                prompt = tokenizer.apply_chat_template(question, add_generation_prompt=True, tokenize=False).rstrip(" ")
+                inputs = tokenizer(prompt, add_special_tokens=False, return_tensors="pt")
                 written = loaded.generate(**inputs, max_new_tokens=4, do_sample=False)[0, inputs["input_ids"].shape[1] :]
                 expected = tokenizer.decode(written, skip_special_tokens=True)
                 self.assertEqual(tuned.generate(question, max_new_tokens=4).split(), expected.split())

@@ -193,12 +193,11 @@ impl ConversationEncoder {
         tokenizer: &Tokenizer,
     ) -> Result<Vec<u32>, ConversationError> {
         let given = messages.iter().map(|(role, content)| (*role, content.as_str()));
-        let messages: Vec<_> = given.chain([(ChatRole::Assistant, "")]).collect();
-        let mut parts =
-            self.format.parts(&messages, &self.end_marker).ok_or(ConversationError::Order)?;
-        // Drop the empty assistant message that was appended above, and its end marker.
-        parts.truncate(parts.len().saturating_sub(2));
-        Ok(self.tokenize_parts(&parts, tokenizer).into_iter().map(|(token, _)| token).collect())
+        // As in training, a space before the answer may belong to the answer's first token, so a sample answer is
+        // tokenized too.
+        let with_answer: Vec<_> = given.chain([(ChatRole::Assistant, "a")]).collect();
+        let tokens = self.tokenize(&with_answer, messages.len(), tokenizer)?.into_iter();
+        Ok(tokens.map_while(|(token, is_learned)| (!is_learned).then_some(token)).collect())
     }
 
     fn tokenize(

@@ -16,6 +16,10 @@ use crate::export::ExportError;
 /// The test with which templates such as Llama 3.2's choose between today's date and a fixed one.
 const DATE_TEST: &str = "strftime_now is defined";
 
+/// Writes the variable `rendered`, without the space at the end of a prompt.
+const WITHOUT_LAST_SPACE: &str =
+    "{{ rendered.rstrip(' ') if add_generation_prompt else rendered }}";
+
 /// The part of a job's template that follows its variables.
 const TEMPLATE: &str = "\
 {%- set state = namespace(before='start') -%}
@@ -29,7 +33,9 @@ const TEMPLATE: &str = "\
     {%- if message['role'] == 'assistant' -%}{{- answer_end -}}{%- endif -%}
     {%- set state.before = message['role'] -%}
 {%- endfor -%}
-{%- if add_generation_prompt -%}{{- between[state.before]['assistant'] + before_last_answer -}}{%- endif -%}
+{%- if add_generation_prompt -%}
+    {{- (between[state.before]['assistant'] + before_last_answer).rstrip(' ') -}}
+{%- endif -%}
 ";
 
 /// Returns the template that replaces the base model's, or `None` if that one suits the job.
@@ -49,9 +55,25 @@ pub(super) fn template(text: &TextSpec, base: &Base) -> Result<Option<String>, M
             return Ok(Some(from_format(format, end)));
         }
     }
+    let before_answer = match &text.conversation {
+        Some(format) => format.after_user.assistant.as_deref(),
+        None => text.prompt.as_deref(),
+    };
+    let Some(before_answer) = before_answer else { return Ok(None) };
     // The job was pinned with the fixed date.
-    let is_chat = text.conversation.is_some() || text.has_answers();
-    Ok((is_chat && published.contains(DATE_TEST)).then(|| published.replace(DATE_TEST, "false")))
+    let mut template = published.replace(DATE_TEST, "false");
+    // A space before the answer was learned as part of the answer's first token, so a prompt must not end with it. The
+    // last characters show whether that space is the template's.
+    let ending =
+        &before_answer[before_answer.floor_char_boundary(before_answer.len().saturating_sub(3))..];
+    if ending.ends_with(' ')
+        && published.contains(ending)
+        && published.contains("add_generation_prompt")
+    {
+        let body = template.strip_suffix('\n').unwrap_or(&template);
+        template = format!("{{% set rendered %}}{body}{{% endset %}}{WITHOUT_LAST_SPACE}");
+    }
+    Ok((template != published).then_some(template))
 }
 
 /// Returns the only template in a tokenizer's settings, or the one named "default".
