@@ -30,10 +30,8 @@ fn fixture() -> SetupFixture {
         fs::write(fixture.path().join(format!("scans/{label}/a.png")), hex::decode(SCAN).unwrap())
             .unwrap();
     }
-    fixture.write(
-        "chats.jsonl",
-        r#"{"messages": [{"role": "user", "content": "Why?"}, {"role": "assistant", "content": "So."}]}"#,
-    );
+    let chat = r#"{"messages": [{"role": "user", "content": "Why?"}, {"role": "assistant", "content": "So."}]}"#;
+    fixture.write("chats.jsonl", &format!("{chat}\n").repeat(3));
     let codebooks =
         ["reports", "chats", "scans"].map(|name| format!("--codebook {name}.card.toml"));
     fixture
