@@ -87,7 +87,7 @@ fn write_base_with_sizes(
         masking: None,
         pairs: false,
         embedding_norm: None,
-        pooling: tributary_job::family::Pooling::Mean,
+        pooling: family::Pooling::Mean,
         normalise: false,
         microbatch: 4,
     }
@@ -393,7 +393,7 @@ fn an_encoder_without_a_base_model_trains_all_its_parameters() {
         masking: None,
         pairs: false,
         embedding_norm: None,
-        pooling: tributary_job::family::Pooling::Mean,
+        pooling: family::Pooling::Mean,
         normalise: false,
         microbatch: 4,
     };
@@ -446,7 +446,7 @@ fn rust_and_libtorch_adapter_trainers_agree() {
         let lora = model.lora.as_mut().unwrap();
         (lora.layers, lora.targets) = (layers, targets);
         if has_own_pooling {
-            (model.pooling, model.normalise) = (tributary_job::family::Pooling::First, true);
+            (model.pooling, model.normalise) = (family::Pooling::First, true);
         }
         let assets = Assets::new(folder.path());
         let mut plain_rust = text_trainer(&model, CONTEXT, outputs, &assets, threads).unwrap();

@@ -217,7 +217,7 @@ fn head_only_training_caches_one_pooled_row_per_text() {
     let base = Base::load(model.base.as_ref().unwrap(), &path, &model).unwrap();
     let mut compute_calls = 0;
     // The cache key is the number of frozen blocks and the text's tokens.
-    let cached_row = base.cached_output((2, &[5, 4, 2, 1, 0]), true, || {
+    let cached_row = base.cached_output((2, Some(Pooling::Mean), &[5, 4, 2, 1, 0]), true, || {
         compute_calls += 1;
         Panels::default()
     });
