@@ -86,17 +86,20 @@ fn as_researcher(federation: &Federation, line: &str) -> String {
     call(command.args(line.split(' ')).current_dir(federation.root())).ok()
 }
 
-/// Trains the standard job, with further `[training]` settings, on tables that need a mapping.
-fn agency_with_mapping(training: &str) -> Agency {
+/// Trains the standard job, after `change` has edited it, on tables that need a mapping.
+fn agency_with_mapping(change: impl Fn(&str) -> String) -> Agency {
     let federation = Federation::enrolled(&AGENCIES);
     let mapping = federation.root().join("mapping.toml");
     fs::write(&mapping, MAPPING).unwrap();
     for node in &federation.nodes {
         node.add_dataset("own", &own_table(), &["--mapping", mapping.to_str().unwrap()]);
         node.write_policy(&["own"], 3);
+        node.edit("policy.toml", |text| {
+            text.replace("modes = [\"record\"", "modes = [\"none\", \"record\"")
+        });
     }
     let job = federation.job(3).to_toml().replace("dataset = \"toy\"", "dataset = \"own\"");
-    let agency = Agency::after(federation, &job.replace("seed = 7", training));
+    let agency = Agency::after(federation, &change(&job));
     agency.write("shared.csv", &shared_table());
     agency
 }
@@ -119,7 +122,7 @@ fn with_lines(predictions: &[String]) -> String {
 
 #[test]
 fn an_agency_predicts_through_its_mapping() {
-    let (agency, guide) = (agency_with_mapping("seed = 7"), page("agency/use-a-model.md"));
+    let (agency, guide) = (agency_with_mapping(str::to_owned), page("agency/use-a-model.md"));
     let expected = expected_predictions(&agency);
     agency.write("today.csv", "case;quarters;x2;colour\nnew;1;1;G\ncut;2\nlast;0;0;R\n");
     let outcome = agency.run(&script(guide.split_once(LANGUAGE_MODELS).unwrap().0));
@@ -143,7 +146,15 @@ fn an_agency_predicts_through_its_mapping() {
 
 #[test]
 fn predictions_use_the_agencys_personalised_tensors() {
-    let agency = agency_with_mapping("seed = 7\npersonal = [\"layers.1.bias\"]");
+    let agency = agency_with_mapping(|job| {
+        format!(
+            "{}[training]\nrounds = 3\nlearning_rate = 1.0\nseed = 7\npersonal = ['layers.1.bias']\n\
+             [training.local]\nepochs = 1\nbatch_size = 10\nlearning_rate = 0.1\n\
+             [privacy]\nmode = 'none'\nclip_norm = 1.0\nsampling_rate = 1.0\n[secure_aggregation]{}",
+            job.split_once("[training]").unwrap().0,
+            job.split_once("[secure_aggregation]").unwrap().1
+        )
+    });
     let expected = with_lines(&expected_predictions(&agency));
     assert_eq!(agency.run("tributary node model predict JOB --out -").ok(), expected);
 }
