@@ -115,7 +115,7 @@ impl JobInput {
         if let Err(MakeTrainerError::MissingFile(problem)) = &trainer {
             let short_hash: String = job.hash().to_string().chars().take(12).collect();
             return Err(Deferral::model_missing(if setup.policy.fetch_bases {
-                format!("{problem}, unless the node can download it under the policy's fetch_bases")
+                "the job's pretrained model is not installed yet, so the node downloads it (fetch_bases)".to_owned()
             } else {
                 format!("{problem}, or run `tributary node model fetch {short_hash}`")
             }));
