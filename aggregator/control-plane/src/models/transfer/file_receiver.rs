@@ -251,6 +251,8 @@ fn progress(received: u64, total: Option<u64>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tributary_model_files::card;
+
     use super::*;
 
     fn chunk(path: &str, data: &str, total_bytes: Option<u64>) -> anyhow::Result<FileChunk> {
