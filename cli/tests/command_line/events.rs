@@ -14,12 +14,12 @@ fn run(folder: &Path, line: &str) -> (Option<i32>, String, Vec<Value>) {
     command.args(line.split(' ')).current_dir(folder).env("TRIBUTARY_EVENTS", "json");
     let output = command.output().unwrap();
     let events = String::from_utf8(output.stderr).unwrap();
-    let events = events.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
+    let events = events.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     (output.status.code(), String::from_utf8(output.stdout).unwrap(), events)
 }
 
 fn last<'a>(events: &'a [Value], kind: &str) -> &'a Value {
-    events.iter().rfind(|event| event["event"] == kind).expect(kind)
+    events.iter().rfind(|event| event["event"] == kind).unwrap()
 }
 
 fn folder_with_table() -> tempfile::TempDir {
@@ -37,12 +37,12 @@ fn folder_with_table() -> tempfile::TempDir {
 fn a_run_reports_its_loss_and_its_summary_and_saves_the_job_that_ran() {
     let folder = folder_with_table();
     let read = |name: &str| fs::read_to_string(folder.path().join(name)).unwrap();
-    let new = "new t.csv --target y --out job --set partition.agencies=4 --set model.depth=2 --unset seed";
+    let new = "new t.csv --target y --out job --set partition.agencies=4 --set model.depth=2 --unset data.bounds_from";
     assert_eq!(run(folder.path(), new).0, Some(0));
     assert!(
         read("job/job.toml").contains("depth = 2") && !read("job/job.toml").contains("\nrounds")
     );
-    assert!(!read("job/scenario.toml").contains("seed"));
+    assert!(!read("job/job.toml").contains("bounds_from ="));
 
     let line =
         "run job/scenario.toml --out out --no-comparisons --progress json --save-job job/job.toml";
@@ -51,6 +51,7 @@ fn a_run_reports_its_loss_and_its_summary_and_saves_the_job_that_ran() {
     let summary: Value = serde_json::from_str(&read("out/summary.json")).unwrap();
     assert_eq!(summary["agencies"].as_array().unwrap().len(), 4);
     assert_eq!(last(&events, "end")["loss"], summary["test_log_loss"]);
+    assert!(!read("job/job.toml").contains("a005"));
     let lines = last(&events, "summary")["lines"].as_array().unwrap();
     assert!(lines.len() > 3 && lines.iter().zip(printed.lines()).all(|(a, b)| a == b), "{printed}");
     let is_choice = |event: &Value| event.to_string().contains("chosen by default");

@@ -8,6 +8,11 @@ use toml::{Table, Value};
 use tributary_job::JobSpec;
 use tributary_settings::edit::{self, Setting};
 
+/// The settings that a scenario may already have overridden when its job is read.
+const SCENARIO_KEYS: [&str; 3] = ["agencies", "training.rounds", "model.trees"];
+/// The settings that are chosen when a job is read, and would be chosen differently without `passes`.
+const ADAPTER_KEYS: [&str; 2] = ["model.lora.rank", "model.lora.alpha"];
+
 /// Returns the job file at `path`, which describes `written`, with every setting in which `chosen` differs from it.
 pub(super) fn text(path: &Path, written: &JobSpec, chosen: &JobSpec) -> Result<String> {
     let text =
@@ -16,15 +21,22 @@ pub(super) fn text(path: &Path, written: &JobSpec, chosen: &JobSpec) -> Result<S
         (written.to_toml()?.parse()?, chosen.to_full_toml()?.parse()?);
     let (mut changed, mut removed) = (Vec::new(), Vec::new());
     compare("", (&before, &after), &mut changed, &mut removed);
-    // Reading the file has already chosen the adapters' size, and would choose another one without `passes`.
-    if written.passes.is_some() {
-        for name in ["rank", "alpha"] {
-            if let Some(value) = after.get("model").and_then(|model| model.get("lora")?.get(name)) {
-                changed.push(Setting { key: format!("model.lora.{name}"), value: value.clone() });
-            }
+    let text = text.trim_start_matches('\u{feff}');
+    let file: Table = text.parse()?;
+    let adapter_keys = ADAPTER_KEYS.iter().filter(|_| written.passes.is_some());
+    for key in SCENARIO_KEYS.iter().chain(adapter_keys) {
+        if let Some(value) = find(&after, key).filter(|value| Some(*value) != find(&file, key)) {
+            changed.push(Setting { key: (*key).to_owned(), value: value.clone() });
         }
     }
-    Ok(edit::apply(text.trim_start_matches('\u{feff}'), &changed, &removed)?)
+    Ok(edit::apply(text, &changed, &removed)?)
+}
+
+fn find<'a>(table: &'a Table, key: &str) -> Option<&'a Value> {
+    match key.split_once('.') {
+        Some((section, rest)) => find(table.get(section)?.as_table()?, rest),
+        None => table.get(key),
+    }
 }
 
 /// Collects the settings of `after` that `before` lacks or has with another value, and the keys that only `before` has.
