@@ -177,8 +177,8 @@ pub(crate) async fn all(dir: &DataDir, storage: &Storage) -> anyhow::Result<Vec<
     let stored = rows.into_iter().map(|row| (row.job, row.manifest, row.outcome.is_none()));
     let held = |(hash, manifest, is_running): (String, String, bool)| {
         let parsed = Manifest::from_canonical(&manifest).ok();
-        // A query has a certified state but no model.
-        if parsed.as_ref().is_some_and(|parsed| parsed.spec.is_query()) {
+        // A query or an evaluation has a certified state, but trains no model.
+        if parsed.as_ref().is_some_and(|job| job.spec.is_query() || job.spec.only_evaluates()) {
             return None;
         }
         let identifier = parsed.as_ref().map_or("?", Manifest::identifier).to_owned();

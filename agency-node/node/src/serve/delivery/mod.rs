@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tonic::transport::Channel;
 use tributary_daemon::notifications::Source as _;
 use tributary_dp::SecretRng;
-use tributary_job::{Job, Manifest, Operation};
+use tributary_job::{Job, Manifest};
 use tributary_model_files::provenance::{MODEL, sha256};
 use tributary_secagg::{ResultQc, VerifyingKey};
 use tributary_transport::Backoff;
@@ -107,9 +107,7 @@ impl Collector {
             let entries = self.storage.ledger_entries().await?;
             jobs.extend(entries.iter().filter_map(|entry| {
                 match BudgetEntry::from_body(&entry.body) {
-                    Ok(BudgetEntry::Charged { charge, .. })
-                        if charge.kind == Operation::Training =>
-                    {
+                    Ok(BudgetEntry::Charged { charge, .. }) if charge.kind.is_training() => {
                         Some(charge.job)
                     }
                     _ => None,
@@ -125,7 +123,8 @@ impl Collector {
                 continue;
             }
             let manifest = row.and_then(|row| Manifest::from_canonical(&row.manifest).ok());
-            if !manifest.is_some_and(|manifest| manifest.spec.is_query()) {
+            let spec = manifest.map(|manifest| manifest.spec);
+            if !spec.is_some_and(|spec| spec.is_query() || spec.only_evaluates()) {
                 let backoff = Backoff::new(Duration::from_secs(1), self.max_backoff);
                 self.wanted.insert(job.clone(), (Instant::now(), backoff));
             }

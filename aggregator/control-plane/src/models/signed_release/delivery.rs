@@ -88,7 +88,12 @@ impl Deliveries {
         let slot = self.slots.clone().acquire_owned().await;
         let slot = slot.map_err(|_| Status::unavailable("the aggregator is stopping"))?;
         let files = self.files((&job, &planned_job), agency, certificate, request.state_hash);
-        Ok(stream(files.await.map_err(export_error)?, slot))
+        let files = files.await.map_err(|error| match error.downcast_ref::<OperationError>() {
+            // The job has no lineage, for example because it ended before its first training round.
+            Some(OperationError::Refused(why)) => Status::not_found(why.clone()),
+            _ => export_error(error),
+        })?;
+        Ok(stream(files, slot))
     }
 
     async fn find(&self, hash: &[u8; 32]) -> Result<Option<Job>, StoreError> {
