@@ -193,10 +193,17 @@ impl ConversationEncoder {
         tokenizer: &Tokenizer,
     ) -> Result<Vec<u32>, ConversationError> {
         let given = messages.iter().map(|(role, content)| (*role, content.as_str()));
-        // As in training, a space before the answer may belong to the answer's first token, so a sample answer is
-        // tokenized too.
         let with_answer: Vec<_> = given.chain([(ChatRole::Assistant, "a")]).collect();
-        let tokens = self.tokenize(&with_answer, messages.len(), tokenizer)?.into_iter();
+        let parts = self.format.parts_after_prompt(&with_answer, messages.len(), &self.end_marker);
+        let mut parts = parts.ok_or(ConversationError::Order)?;
+        // As in training, a space before the answer may belong to the answer's first token. The sample answer and its
+        // end marker are tokenized only to find that out.
+        let prompt_len = parts.len().saturating_sub(2);
+        let last_text = parts.iter().take(prompt_len).rfind(|part| !part.text.is_empty());
+        if !last_text.is_some_and(|part| part.text.ends_with(' ')) {
+            parts.truncate(prompt_len);
+        }
+        let tokens = self.tokenize_parts(&parts, tokenizer).into_iter();
         Ok(tokens.map_while(|(token, is_learned)| (!is_learned).then_some(token)).collect())
     }
 
