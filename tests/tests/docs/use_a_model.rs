@@ -142,6 +142,15 @@ fn an_agency_predicts_through_its_mapping() {
     assert_eq!(file.permissions().mode() & 0o777, 0o600);
     agency.run("tributary node model predict JOB shared.csv --out -").refused(&["quarters"]);
     agency.run("tributary node model export JOB --merged").refused(&["language model"]);
+    agency.run("tributary node model predict JOB --labels --out labels.csv").ok();
+    let file = fs::metadata(agency.federation.root().join("labels.csv")).unwrap();
+    assert_eq!(file.permissions().mode() & 0o777, 0o600);
+
+    agency.run("tributary node dataset withdraw own --reason ended --yes").ok();
+    for command in ["predict JOB --out -", "adapt JOB --out adapted"] {
+        agency.run(&format!("tributary node model {command}")).refused(&["own has been withdrawn"]);
+    }
+    agency.run("tributary node model predict JOB today.csv --out -").ok();
 }
 
 #[test]

@@ -76,6 +76,8 @@ fn three_agencies_set_up_two_datasets_at_once_and_add_a_third() {
         .refused(&["give --epsilon-limit", "--epsilon-limit 14 --min-survivors 3"]);
     let options = "--path reports --path chats.jsonl --preset models --epsilon-limit 14 --min-survivors 3 \
                    --declared-records 10000 --roster-folder confirmed";
+    fixture.run(&first_setup("a", options)).refused(&["together with --roster-agencies"]);
+    let options = &format!("{options} --roster-agencies a,b,c");
     // A confirmation of another roster does not count.
     fixture.run("mkdir confirmed").ok();
     fixture.write("confirmed/c.roster", &format!("3:{}", ["0000"; 16].join("-")));
@@ -90,10 +92,19 @@ fn three_agencies_set_up_two_datasets_at_once_and_add_a_third() {
     );
     first.wait_for_log("next: tributary node serve", SHORT_TIMEOUT);
     second.wait_for_log("is pinned", SHORT_TIMEOUT);
+    // The confirmation of an agency that the operator does not expect does not count.
+    fixture
+        .run(&first_setup("b", &options.replace("a,b,c", "a,b")))
+        .refused(&["--roster-agencies does not name: c"]);
     disable_trainers(&fixture, "a");
 
     let add =
         format!("tributary node setup --data-dir a {OPTIONS} --dataset scans --epsilon-limit 10");
+    // The codebook alone changes no policy.
+    let policy = fixture.read("a/policy.toml");
+    fixture.run(&format!("{add} --path scans")).refused(&["--preset models"]);
+    assert_eq!(fixture.read("a/policy.toml"), policy);
+    let add = format!("{add} --preset models");
     fixture
         .run(&format!("{add} --path reports"))
         .refused(&["folder of texts", "was not registered"]);

@@ -150,6 +150,7 @@ pub struct Engine {
     /// The same cards in parsed form, because a job's permission is checked against its card at most protocol steps.
     parsed_cards: BTreeMap<String, CardLookup>,
     recent_samplers: job::samplers::RecentSamplers,
+    sample_seeds: job::sample_seeds::SampleSeeds,
     /// Datasets that no new job may use. Their sources remain available while a running job needs them.
     retired: BTreeSet<String>,
     /// Datasets that no job may use any more.
@@ -423,6 +424,7 @@ impl Engine {
             cards: BTreeMap::new(),
             parsed_cards: BTreeMap::new(),
             recent_samplers: Default::default(),
+            sample_seeds: Default::default(),
             retired: BTreeSet::new(),
             withdrawals: Vec::new(),
             offer_limiter: admission::rate_limit::OfferLimiter::default(),
@@ -668,7 +670,7 @@ impl Engine {
             ServerMessage::RoundStart(start) => {
                 job.start_round(&self.setup, &self.ledger, start, out);
             }
-            message => job.handle_round_message(now, &self.setup, &mut self.ledger, message, out),
+            message => { let (ledger, seeds) = (&mut self.ledger, &mut self.sample_seeds); job.handle_round_message(now, &self.setup, ledger, seeds, message, out); }
         }
     }
 

@@ -102,7 +102,7 @@ pub fn run(
         let csv = read_table(host, table, (&model.model, &model.data), |source| {
             true_labels::read(table, source, &model.data)
         })?;
-        let written = output::create(out, false).and_then(|mut file| file.write_all(&csv));
+        let written = output::create(out, true).and_then(|mut file| file.write_all(&csv));
         return written.map(|()| Vec::new()).map_err(InferenceError::io(out));
     }
     let (assets, spec) = (host.find_assets(&model)?, input_spec(&model));

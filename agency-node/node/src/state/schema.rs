@@ -36,4 +36,5 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (98, "counted", include_str!("../../migrations/0098_counted.sql")),
     (120, "follow", include_str!("../../migrations/0120_follow.sql")),
     (240, "desk", include_str!("../../migrations/0240_desk.sql")),
+    (241, "steward grants", include_str!("../../migrations/0241_steward_grants.sql")),
 ];

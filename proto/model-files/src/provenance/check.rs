@@ -28,6 +28,9 @@ pub struct ReleaseReport {
     /// Whether the documents have the version that this build writes. Documents of other versions are not compared word
     /// for word.
     pub same_documents_version: bool,
+    /// Files in a release of another version that this build cannot compare with the model. Only their signature is
+    /// checked.
+    pub unverified_files: Vec<String>,
     /// The stated release time, in RFC 3339 format.
     pub released_at: Option<String>,
     /// Whether the totals of the card's stages were recomputed, for which the lineage must name all their agencies.
@@ -89,17 +92,22 @@ pub fn check(files: &BTreeMap<String, Vec<u8>>, verify: Verify<'_>) -> ReleaseRe
             }
         }
     }
-    if same_documents_version {
-        release.check_other_files();
-    }
+    let unverified_files = release.check_other_files(same_documents_version);
     let released_at = stated(in_toto::TIME_POINTER).map(str::to_owned);
     ReleaseReport {
         lineage,
         same_documents_version,
+        unverified_files,
         released_at,
         has_recomputed_totals,
         findings: release.findings,
     }
+}
+
+/// Returns whether a file is the model or one of the documents that every release has.
+#[must_use]
+pub fn is_standard_file(name: &str) -> bool {
+    FILES.contains(&name) || [MODEL, PRIVACY_STATEMENT, card::JSON, card::MARKDOWN].contains(&name)
 }
 
 /// Regenerates the companion files for other libraries from the model's bytes.
@@ -269,27 +277,30 @@ impl ReleaseChecker<'_> {
     }
 
     /// Checks the remaining files, which must be companion files that can be regenerated from the model. Any other file
-    /// is unverifiable and is reported even if it is signed.
-    fn check_other_files(&mut self) {
+    /// is unverifiable and is reported even if it is signed, or is returned if the release has another version.
+    fn check_other_files(&mut self, same_documents_version: bool) -> Vec<String> {
         let files = self.files;
         let regenerated = files
             .get(MODEL)
             .and_then(|model| regenerate_companion_files(model).ok())
             .unwrap_or_default();
         // Skip the standard files, which are checked separately, and files that already have a finding.
-        let documents =
-            FILES.into_iter().chain([MODEL, PRIVACY_STATEMENT, card::JSON, card::MARKDOWN]);
-        let documents: Vec<&str> =
-            documents.chain(self.findings.iter().map(|finding| &*finding.file)).collect();
-        let others = files.iter().filter(|(name, _)| !documents.contains(&name.as_str()));
+        let has_finding = |name: &str| self.findings.iter().any(|finding| finding.file == name);
+        let others = files.iter().filter(|(name, _)| !is_standard_file(name) && !has_finding(name));
+        // Companion files had other contents in version 1, which has no privacy statement.
+        let may_differ = !same_documents_version && !files.contains_key(PRIVACY_STATEMENT);
+        let mut unverified = Vec::new();
         for (name, content) in others.collect::<Vec<_>>() {
             match regenerated.iter().find(|(file, _)| file == name) {
-                Some((_, expected)) => {
-                    self.require(content == expected, name, format!("does not match {MODEL}"));
+                Some((_, expected)) if content == expected => {}
+                Some(_) if !may_differ => self.report(name, format!("does not match {MODEL}")),
+                None if same_documents_version => {
+                    self.report(name, "not part of a release: its content cannot be verified");
                 }
-                None => self.report(name, "not part of a release: its content cannot be verified"),
+                _ => unverified.push(name.clone()),
             }
         }
+        unverified
     }
 
     fn compare(&mut self, file: &str, stated: &Value, expected: &Value) {

@@ -27,7 +27,7 @@ use crate::card::ModelCard;
 use crate::export::ExportError;
 
 pub use anonymise::MergedDatasets;
-pub use check::{Finding, ReleaseReport, check};
+pub use check::{Finding, ReleaseReport, check, is_standard_file};
 pub use lineage::{DatasetUse, FORMAT, Lineage};
 pub use release_key::check_release_key;
 pub use verify::verify_release;
@@ -54,7 +54,7 @@ pub const SIGNATURE: &str = "model.sig";
 /// Returns the version of a release's generated documents, including the Markdown card and the companion files for other
 /// libraries. Increase it whenever the same card, lineage and model would give different documents. Verification does not
 /// compare documents of other versions word for word with regenerated ones; they only have to name the same model, job
-/// and datasets.
+/// and datasets. Companion files are compared in every version from 3 on, so one with new contents needs a new name.
 ///
 /// Version 3 only adds the privacy statement, which 0.4.0 would report as a foreign file in version 2.
 fn documents_version(files: &BTreeMap<String, Vec<u8>>) -> &'static str {

@@ -71,6 +71,10 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
             were checked, but their other contents were NOT. Verify them with the software version that wrote them";
         verdict.record_check("format", text.to_owned());
     }
+    if !checked.unverified_files.is_empty() {
+        let text = format!("NOT compared with the model: {:?}", checked.unverified_files);
+        verdict.record_check("unverified", text);
+    }
     // Free the model, which may take gigabytes, before replaying the evidence.
     files.remove(MODEL);
     let stated =

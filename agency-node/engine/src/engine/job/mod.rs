@@ -8,6 +8,7 @@ mod held_out;
 mod noise_pool;
 mod noisy_vector;
 mod round;
+pub(super) mod sample_seeds;
 pub(super) mod samplers;
 mod source;
 pub(super) mod start;

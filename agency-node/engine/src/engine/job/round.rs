@@ -14,6 +14,7 @@ use super::ActiveJob;
 use super::cached_vector::CachedVector;
 use super::client_state::ClientState;
 use super::noisy_vector::NoisyVector;
+use super::sample_seeds::SampleSeeds;
 use crate::audit::Event;
 use crate::budget_ledger::{BudgetError, BudgetLedger, ChargeEntry};
 use crate::contribution::{self, AttemptContext, MaskableVector};
@@ -280,6 +281,7 @@ impl ActiveJob {
         now: &Now,
         setup: &EngineSetup,
         ledger: &mut BudgetLedger,
+        seeds: &mut SampleSeeds,
         message: ServerMessage,
         out: &mut Vec<Output>,
     ) {
@@ -290,7 +292,7 @@ impl ActiveJob {
         }
         let outputs = running.protocol.handle(message).map_err(AttemptFailure::from);
         let result =
-            outputs.and_then(|outputs| self.process_outputs(now, setup, ledger, outputs, out));
+            outputs.and_then(|outputs| self.process_outputs(now, setup, ledger, seeds, outputs, out));
         if let Err(AttemptFailure(code, text)) = result {
             self.report_failure(code, &text, out);
         }
@@ -303,6 +305,7 @@ impl ActiveJob {
         now: &Now,
         setup: &EngineSetup,
         ledger: &mut BudgetLedger,
+        seeds: &mut SampleSeeds,
         outputs: Vec<NodeOutput>,
         out: &mut Vec<Output>,
     ) -> Result<(), AttemptFailure> {
@@ -324,15 +327,15 @@ impl ActiveJob {
                 NodeOutput::Stopped(fault) => return Err(fault.into()),
                 NodeOutput::VectorNeeded => {
                     let lanes = if self.plan().resends_vectors() {
-                        self.compute_or_resend(setup, out)?
+                        self.compute_or_resend(setup, seeds, out)?
                     } else {
-                        self.compute_contribution(setup, out)?
+                        self.compute_contribution(setup, seeds, out)?
                     };
                     let Some(running) = &mut self.running else { continue };
                     running.protocol.provide_vector(lanes)?
                 }
                 NodeOutput::ChargeNeeded { payload_hash } => {
-                    self.charge(now, setup, ledger, payload_hash, out)?
+                    self.charge(now, setup, ledger, seeds, payload_hash, out)?
                 }
                 NodeOutput::Opened { sum, survivors, .. } => self.apply_sum(sum, survivors)?,
                 NodeOutput::Certified(result_certificate) => {
@@ -345,7 +348,7 @@ impl ActiveJob {
                     return Ok(());
                 }
             };
-            self.process_outputs(now, setup, ledger, next_outputs, out)?;
+            self.process_outputs(now, setup, ledger, seeds, next_outputs, out)?;
         }
         Ok(())
     }
@@ -354,6 +357,7 @@ impl ActiveJob {
     fn compute_or_resend(
         &mut self,
         setup: &EngineSetup,
+        seeds: &mut SampleSeeds,
         out: &mut Vec<Output>,
     ) -> Result<Lanes, AttemptFailure> {
         let seed = exact::round_seed(&setup.identity, &self.job.hash(), &self.state_hash());
@@ -364,7 +368,7 @@ impl ActiveJob {
             running.vector_digest = charged.digest(&seed);
             return Ok(lanes);
         }
-        let lanes = self.compute_contribution(setup, out)?;
+        let lanes = self.compute_contribution(setup, seeds, out)?;
         if let Some(running) = &mut self.running {
             let vector = NoisyVector::new(running.round, &running.operation, &lanes);
             running.vector_digest = vector.digest(&seed);
@@ -377,6 +381,7 @@ impl ActiveJob {
     fn compute_contribution(
         &mut self,
         setup: &EngineSetup,
+        seeds: &mut SampleSeeds,
         out: &mut Vec<Output>,
     ) -> Result<Lanes, AttemptFailure> {
         let Some(running) = &self.running else { return Ok(Lanes::from(Vec::<u32>::new())) };
@@ -394,7 +399,7 @@ impl ActiveJob {
         // In a repeatable round without noise, `round_seed` makes the vector deterministic.
         let mut rng = match round_seed {
             Some(seed) => exact::randomness(seed),
-            None => (setup.randomness)().map_err(training_failed)?,
+            None => seeds.generator(&self.job.hash(), setup).map_err(training_failed)?,
         };
         let Some(running) = &mut self.running else { return Ok(Lanes::from(Vec::<u32>::new())) };
         if let Some(cached) =
@@ -523,6 +528,7 @@ impl ActiveJob {
         now: &Now,
         setup: &EngineSetup,
         ledger: &mut BudgetLedger,
+        seeds: &mut SampleSeeds,
         payload: Digest,
         out: &mut Vec<Output>,
     ) -> Result<Vec<NodeOutput>, AttemptFailure> {
@@ -569,6 +575,10 @@ impl ActiveJob {
             AttemptFailure(code, e.to_string())
         })?;
         running.charged = true;
+        // An empty round is free and uses no sample.
+        if running.attempt_kind != AttemptKind::Empty {
+            seeds.spend(&self.job.hash());
+        }
         if let (Some(client_state), Some(value)) =
             (&mut self.client_state, running.client_state.take())
         {

@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 
+use rand_core::RngCore as _;
 use tributary_job::AttemptKind::{self, Empty, Tolerant, WholeCohort};
 use tributary_secagg::{
     EpochFacts, Lanes, NodeIndex, NodeMessage, NodeSet, RoundView, ServerOutput, ServerRound,
@@ -136,4 +137,37 @@ fn extra_attempts_replace_unpaid_ones_but_add_no_charge_beyond_max_attempts() {
     assert!(run_attempt(&mut federation, &epoch_facts, (u16::MAX, Tolerant), None).1.is_none());
     assert_eq!(federation.reports, [0, 1, 2, 3, 4].map(|i| (i, ReportCode::AttemptSpent)));
     assert_eq!(charge_counts(&federation), [usize::from(limit); 5]);
+}
+
+#[test]
+fn a_sample_is_kept_until_it_is_charged() {
+    let (mut federation, epoch_facts) = federation_with("reserve_spare_attempts = true\n");
+    let job = federation.job.hash();
+    let seed = |federation: &Federation, i: usize| federation.engines[i].sample_seeds.uncharged(&job);
+    let first_draw = |federation: &mut Federation| {
+        let engine = &mut federation.engines[4];
+        engine.sample_seeds.generator(&job, &engine.setup).unwrap().next_u64()
+    };
+    run_attempt(&mut federation, &epoch_facts, (0, Tolerant), Some(4));
+    let unpaid = seed(&federation, 4);
+    assert!(unpaid.is_some() && seed(&federation, 0).is_none());
+    let draw = first_draw(&mut federation);
+
+    let epoch_facts = federation.agree_keys(2);
+    run_attempt(&mut federation, &epoch_facts, (1, Tolerant), Some(4));
+    assert_eq!((seed(&federation, 4), first_draw(&mut federation)), (unpaid, draw));
+
+    run_attempt(&mut federation, &epoch_facts, (2, Tolerant), None);
+    assert_eq!((charge_counts(&federation)[4], seed(&federation, 4)), (1, None));
+    assert_ne!(first_draw(&mut federation), draw);
+}
+
+#[test]
+fn an_empty_round_gives_no_new_sample() {
+    let (mut federation, epoch_facts) = new_federation();
+    let job = federation.job.hash();
+    run_attempt(&mut federation, &epoch_facts, (0, WholeCohort), Some(4));
+    let unpaid = federation.engines[4].sample_seeds.uncharged(&job);
+    assert!(run_attempt(&mut federation, &epoch_facts, (1, Empty), None).1.is_some());
+    assert!(unpaid.is_some() && federation.engines[4].sample_seeds.uncharged(&job) == unpaid);
 }

@@ -65,7 +65,8 @@ fn bases_section(brief: &StudyBrief) -> Option<Section> {
     let section = if !study.bases.is_empty() {
         section
             .paragraph(study.bases.join(", "))
-            .paragraph("A job with any other pretrained model needs your separate approval.")
+            .paragraph("A job that names any other pretrained model needs your separate approval. The study fixes only the \
+                 name: under it, a job can use any revision, or the files of any other model that this node holds.")
     } else if uses_models && brief.allows_bases {
         section.paragraph("any that the policy allows, because the study names none")
     } else {

@@ -10,6 +10,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use tempfile::NamedTempFile;
 use tributary_process::describe_account;
 
+use crate::commands::support::context::CommandContext;
 use crate::datasets::records::Kind;
 use crate::state::storage::DatasetRow;
 
@@ -46,6 +47,30 @@ impl Table {
             Self::Piped(file) => file.path(),
         }
     }
+}
+
+/// Refuses to read the files of a withdrawn dataset, as the table that the user has `given`, as the default table of
+/// `dataset`, or among the `others`.
+pub(super) async fn check_not_withdrawn(
+    context: &CommandContext,
+    (given, dataset): (Option<&Path>, &DatasetRow),
+    others: &[&Path],
+) -> anyhow::Result<()> {
+    let withdrawn = context.storage.withdrawn().await?;
+    let resolve = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    for row in context.datasets.iter().filter(|row| withdrawn.contains_key(&row.name)) {
+        let registered = resolve(Path::new(&row.path));
+        let mut paths = given.into_iter().chain(others.iter().copied()).map(resolve);
+        let is_read = (given.is_none() && row.name == dataset.name)
+            || paths.any(|path| path.starts_with(&registered) || registered.starts_with(&path));
+        ensure!(
+            !is_read,
+            "{} has been withdrawn, so {} is not read any more: name other data",
+            row.name,
+            row.path
+        );
+    }
+    Ok(())
 }
 
 /// Checks that a file or folder can be opened. `remedy` is the advice if this user lacks the permission.

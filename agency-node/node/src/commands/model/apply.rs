@@ -82,6 +82,7 @@ impl Predict {
         let model =
             ChosenModel::find(&dir, &context.storage, self.model.as_str(), Wait::default()).await?;
         let dataset = self.dataset.find(&context, &model)?;
+        access::check_not_withdrawn(&context, (self.table.as_deref(), dataset), &[]).await?;
         let table = access::Table::open(self.table.as_deref(), dataset)?;
         let is_file = request.out.as_os_str() != STANDARD_OUTPUT;
         if is_file {
@@ -115,8 +116,10 @@ impl Adapt {
         let model =
             ChosenModel::find(&dir, &context.storage, self.model.as_str(), Wait::default()).await?;
         let dataset = self.dataset.find(&context, &model)?;
+        let others: Vec<&Path> = request.validation.iter().chain(&request.test).map(PathBuf::as_path).collect();
+        access::check_not_withdrawn(&context, (self.table.as_deref(), dataset), &others).await?;
         let table = access::Table::open(self.table.as_deref(), dataset)?;
-        for path in request.validation.iter().chain(&request.test) {
+        for path in others {
             access::check_readable(path, "let that user read it")?;
         }
         access::check_writable_folder(&request.out)?;

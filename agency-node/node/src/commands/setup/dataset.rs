@@ -22,7 +22,6 @@ use crate::commands::dataset::fit::{self, Agreement, Comparison, Confirmation};
 use crate::commands::dataset::identifiers;
 use crate::commands::dataset::unit;
 use crate::commands::peers::roster::CheckedRoster;
-use crate::commands::policy::preset::Preset;
 use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
 
@@ -92,12 +91,12 @@ impl Steps {
         let described_person = own.person.as_deref().or(target.person.as_deref());
         let choice = self.choose_unit(dir, table, described_person, &mut agreement).await?;
         if self.terminal.is_none() && table.registered.is_none() {
-            // A further dataset of a node that was set up for models needs no second choice of the preset.
-            if self.proposal.is_for_models()
-                && dir.policy(&dir.config()?).is_ok_and(|policy| policy.fetch_bases)
-            {
-                self.answers.preset.get_or_insert(Preset::Models);
-            }
+            // The codebook comes from the central team, so it must not choose the preset that changes a policy.
+            let is_model_node = dir.policy(&dir.config()?).is_ok_and(|policy| policy.fetch_bases);
+            ensure!(
+                self.answers.preset.is_some() || !is_model_node || !self.proposal.is_for_models(),
+                "to add {name} to the policy, give --preset models. The policy and the datasets were not changed"
+            );
             self.proposal.check_script(name, &self.answers, choice.unit)?;
         }
         let card = self.prepare_card(dir, table, &descriptions, &agreement, &choice)?;

@@ -121,10 +121,13 @@ pub(super) struct Answers {
     /// draft is written into the data directory.
     #[arg(long, value_name = "CARD.toml")]
     pub(super) card: Option<PathBuf>,
-    /// Write the roster's fingerprint into this folder, wait until all agencies have written the same, and then pin the
-    /// roster. Only the agencies may be able to write to the folder, and never the central team.
+    /// Write the roster's fingerprint into this folder, wait until all agencies of --roster-agencies have written the
+    /// same, and then pin the roster. Only its own agency may be able to write each file, and never the central team.
     #[arg(long, value_name = "FOLDER")]
     pub(super) roster_folder: Option<PathBuf>,
+    /// The names of all agencies that you expect on the roster, separated by commas. Required with --roster-folder.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub(super) roster_agencies: Vec<String>,
     /// Pin (store as trusted) the roster with this fingerprint. First confirm the fingerprint with each agency on the
     /// roster.
     #[arg(long, value_name = "FINGERPRINT")]
@@ -153,6 +156,7 @@ impl Answers {
             fetch_bases: self.fetch_bases.or(file.fetch_bases),
             widen_policy: self.widen_policy || file.widen_policy,
             roster_folder: merge_path(self.roster_folder, file.roster_folder),
+            roster_agencies: if self.roster_agencies.is_empty() { file.roster_agencies } else { self.roster_agencies },
             mapping: merge_path(self.mapping, file.mapping),
             codebook: merge_path(self.codebook, file.codebook),
             no_codebook: self.no_codebook || file.no_codebook,
@@ -219,6 +223,10 @@ impl Answers {
         ensure!(
             self.roster.is_none() || self.roster_folder.is_none(),
             "give --roster or --roster-folder, not both"
+        );
+        ensure!(
+            self.roster_folder.is_none() == self.roster_agencies.is_empty(),
+            "give --roster-folder together with --roster-agencies, which names all agencies that you expect on the roster"
         );
         ensure!(
             self.steward_public.is_none() || self.steward_key.is_none(),

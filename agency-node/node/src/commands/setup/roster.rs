@@ -31,7 +31,7 @@ impl Steps {
         given: Option<RosterFingerprint>,
     ) -> anyhow::Result<()> {
         if let Some(folder) = &self.answers.roster_folder {
-            return pin_when_confirmed(dir, folder).await;
+            return pin_when_confirmed(dir, folder, &self.answers.roster_agencies).await;
         }
         loop {
             let context = CommandContext::load_quietly(dir).await?;
@@ -70,9 +70,10 @@ impl Steps {
     }
 }
 
-/// Writes the fingerprint that this node sees into the folder, and pins the roster when every agency on it has written the
-/// same. An agency that the aggregator has invented writes nothing, so such a roster is never pinned.
-async fn pin_when_confirmed(dir: &DataDir, folder: &Path) -> anyhow::Result<()> {
+/// Writes the fingerprint that this node sees into the folder, and pins the roster when it has exactly the `expected`
+/// agencies and each has written the same. A colluding agency could write the files of agencies that the aggregator has
+/// invented, so the names must come from the operator.
+async fn pin_when_confirmed(dir: &DataDir, folder: &Path, expected: &[String]) -> anyhow::Result<()> {
     let (config, start, mut shown) = (dir.config()?, Instant::now(), String::new());
     let file_of = |agency: &str| folder.join(format!("{agency}.roster"));
     tributary_files::create_folder(folder)?;
@@ -83,24 +84,34 @@ async fn pin_when_confirmed(dir: &DataDir, folder: &Path) -> anyhow::Result<()> 
             let text = tributary_files::read_text(&file_of(agency)).unwrap_or_default();
             text.trim().parse::<RosterFingerprint>().is_ok_and(|theirs| theirs == fingerprint)
         };
-        let invited = roster.invited();
-        let awaited = if invited.is_empty() {
+        let context = CommandContext::load_quietly(dir).await?;
+        let members: Vec<String> =
+            roster.lines(&context.consent.peers).into_iter().map(|line| line.agency).collect();
+        let mut strangers = members.clone();
+        strangers.retain(|agency| *agency != config.agency && !expected.contains(agency));
+        ensure!(
+            strangers.is_empty(),
+            "nothing was pinned, because the roster has agencies that --roster-agencies does not name: {}. Add only those \
+             that you know to take part, and report the others",
+            strangers.join(", ")
+        );
+        let mut absent = expected.to_vec();
+        absent.retain(|agency| !members.contains(agency));
+        let awaited = if absent.is_empty() {
             if !has_confirmed(&config.agency) {
                 let file = file_of(&config.agency);
                 tributary_files::replace(&file, format!("{fingerprint}\n").as_bytes(), Some(0o644))
                     .with_context(|| format!("writing {}", file.display()))?;
             }
-            let context = CommandContext::load_quietly(dir).await?;
-            let members = roster.lines(&context.consent.peers).into_iter().map(|line| line.agency);
             let (confirmed, missing): (Vec<_>, Vec<_>) =
-                members.partition(|agency| has_confirmed(agency));
+                members.into_iter().partition(|agency| has_confirmed(agency));
             if missing.is_empty() {
                 println!("{} have confirmed the same roster", confirmed.join(", "));
                 return roster.pin(&context, fingerprint).await;
             }
             format!("{} to confirm this node's roster in {}", missing.join(", "), folder.display())
         } else {
-            format!("{} to enrol", invited.join(", "))
+            format!("{} to enrol", absent.join(", "))
         };
         ensure!(
             start.elapsed() < MAX_WAIT,

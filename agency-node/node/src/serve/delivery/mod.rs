@@ -180,13 +180,13 @@ impl Collector {
 
     async fn collect(&self, hash: &str) -> Result<(), Failure> {
         let request = self.request(hash).await?;
-        let download = Download::fetch(self.channel.clone(), request).await?;
+        let mut download = Download::fetch(self.channel.clone(), request).await?;
         let stored = self.storage.model(hash).await.map_err(anyhow::Error::from)?;
         let (releases, aggregator) = (self.releases.clone(), self.aggregator);
         // Hashing and writing a large model takes seconds.
         let verify_and_stage = move || {
             let receipt =
-                verify(&download, stored.as_ref(), aggregator).map_err(Failure::rejected)?;
+                verify(&mut download, stored.as_ref(), aggregator).map_err(Failure::rejected)?;
             let Download { job, files, .. } = &download;
             let event = Event::ModelReceived {
                 job: job.hash().to_string(),
@@ -220,14 +220,17 @@ impl Collector {
     }
 }
 
-/// Verifies a download, given what this node has stored of the job.
+/// Verifies a download, given what this node has stored of the job, and removes the files that cannot be verified.
 fn verify(
-    download: &Download,
+    download: &mut Download,
     stored: Option<&StoredJob>,
     aggregator: VerifyingKey,
 ) -> anyhow::Result<Receipt> {
     let Download { job, certificate, state, files } = download;
-    verify::check_signed(files, job, aggregator)?;
+    for name in verify::check_signed(files, job, aggregator)? {
+        tracing::warn!("the release's file {name:?} is left out, because this version cannot verify it");
+        files.remove(&name);
+    }
     let own_state = stored.and_then(|stored| stored.state.as_ref()).map(|(state, _)| state);
     let rounds_here = own_state.and_then(|state| job.plan().read_state(state).ok());
     let rounds_here = rounds_here.map_or(0, |state| state.completed);

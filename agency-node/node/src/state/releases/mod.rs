@@ -1,8 +1,8 @@
 //! The signed releases that this agency holds, as files in its data directory.
 //!
 //! Each job has a folder `releases/HASH` with its manifest and the state of its delivery. The subfolder `release`
-//! appears in one step, after it has been verified, and contains exactly the signed files. Backups omit all of this,
-//! because a node collects again what it lacks.
+//! appears in one step, after it has been verified, and contains the signed files that this software can verify.
+//! Backups omit all of this, because a node collects again what it lacks.
 
 pub mod verify;
 

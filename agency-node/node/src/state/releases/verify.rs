@@ -12,21 +12,25 @@ use tributary_secagg::VerifyingKey;
 
 use super::{Files, Receipt};
 
-/// Checks that the files are a whole release of `job`, signed by a key that `aggregator` has certified.
+/// Checks that the files are a whole release of `job`, signed by a key that `aggregator` has certified. Returns the
+/// files of a newer aggregator that this software cannot verify. They must not be stored, and so may be absent.
 ///
 /// # Errors
 /// With the first defect.
-pub fn check_signed(files: &Files, job: &Job, aggregator: VerifyingKey) -> anyhow::Result<()> {
+pub fn check_signed(files: &Files, job: &Job, aggregator: VerifyingKey) -> anyhow::Result<Vec<String>> {
     provenance::check_release_key(files, None, Some(aggregator)).map_err(anyhow::Error::msg)?;
     let report = provenance::check(files, &provenance::verify_release);
-    if let Some(finding) = report.findings.first() {
+    let is_left_out = |name: &str| {
+        !report.same_documents_version && !files.contains_key(name) && !provenance::is_standard_file(name)
+    };
+    if let Some(finding) = report.findings.iter().find(|finding| !is_left_out(&finding.file)) {
         bail!("{finding}");
     }
     ensure!(files.contains_key(PRIVACY_STATEMENT), "{PRIVACY_STATEMENT}: missing");
     let is_of_job =
         report.lineage.is_some_and(|lineage| lineage.job_hash == job.hash().to_string());
     ensure!(is_of_job, "it belongs to another job");
-    Ok(())
+    Ok(report.unverified_files)
 }
 
 /// Checks that a release's model is the one in the certified `state`, and may be released. `rounds_here` is the number

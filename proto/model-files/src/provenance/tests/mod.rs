@@ -328,3 +328,20 @@ fn card_format_selects_the_wording_of_a_release() {
     files.insert(card::MARKDOWN.to_owned(), inputs[card::MARKDOWN].clone());
     assert!(findings(&files).contains(&"model-card.md: does not match model-card.json".into()));
 }
+
+#[test]
+fn another_version_does_not_make_an_unknown_file_verified() {
+    let (golden, key) = (golden(), FreshSigner::new());
+    let mut files = release(&golden, &key);
+    let lineage: Lineage = read(&files, LINEAGE);
+    let statement = in_toto::statement(&lineage, &sha256(&files[MODEL]), RELEASED_AT, "99");
+    let envelope = in_toto::Envelope::seal(&statement, &key).unwrap();
+    files.insert(IN_TOTO.to_owned(), serde_json::to_vec(&envelope).unwrap());
+    files.insert(PRIVACY_STATEMENT.to_owned(), b"{}".to_vec());
+    files.insert("load.py".to_owned(), b"print()".to_vec());
+    files.remove(SIGNATURE);
+    let signature = signature::sign("flights", &files, &key).unwrap().to_string();
+    files.insert(SIGNATURE.to_owned(), signature.into_bytes());
+    assert_eq!(findings(&files), [""; 0]);
+    assert_eq!(check(&files, &verify).unverified_files, ["load.py"]);
+}
