@@ -670,7 +670,10 @@ impl Engine {
             ServerMessage::RoundStart(start) => {
                 job.start_round(&self.setup, &self.ledger, start, out);
             }
-            message => { let (ledger, seeds) = (&mut self.ledger, &mut self.sample_seeds); job.handle_round_message(now, &self.setup, ledger, seeds, message, out); }
+            message => {
+                let (ledger, seeds) = (&mut self.ledger, &mut self.sample_seeds);
+                job.handle_round_message(now, &self.setup, ledger, seeds, message, out);
+            }
         }
     }
 

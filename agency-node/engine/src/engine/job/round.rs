@@ -291,8 +291,8 @@ impl ActiveJob {
             return;
         }
         let outputs = running.protocol.handle(message).map_err(AttemptFailure::from);
-        let result =
-            outputs.and_then(|outputs| self.process_outputs(now, setup, ledger, seeds, outputs, out));
+        let result = outputs
+            .and_then(|outputs| self.process_outputs(now, setup, ledger, seeds, outputs, out));
         if let Err(AttemptFailure(code, text)) = result {
             self.report_failure(code, &text, out);
         }

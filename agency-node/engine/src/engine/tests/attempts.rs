@@ -143,7 +143,8 @@ fn extra_attempts_replace_unpaid_ones_but_add_no_charge_beyond_max_attempts() {
 fn a_sample_is_kept_until_it_is_charged() {
     let (mut federation, epoch_facts) = federation_with("reserve_spare_attempts = true\n");
     let job = federation.job.hash();
-    let seed = |federation: &Federation, i: usize| federation.engines[i].sample_seeds.uncharged(&job);
+    let seed =
+        |federation: &Federation, i: usize| federation.engines[i].sample_seeds.uncharged(&job);
     let first_draw = |federation: &mut Federation| {
         let engine = &mut federation.engines[4];
         engine.sample_seeds.generator(&job, &engine.setup).unwrap().next_u64()

@@ -116,7 +116,8 @@ impl Adapt {
         let model =
             ChosenModel::find(&dir, &context.storage, self.model.as_str(), Wait::default()).await?;
         let dataset = self.dataset.find(&context, &model)?;
-        let others: Vec<&Path> = request.validation.iter().chain(&request.test).map(PathBuf::as_path).collect();
+        let others: Vec<&Path> =
+            request.validation.iter().chain(&request.test).map(PathBuf::as_path).collect();
         access::check_not_withdrawn(&context, (self.table.as_deref(), dataset), &others).await?;
         let table = access::Table::open(self.table.as_deref(), dataset)?;
         for path in others {

@@ -156,7 +156,11 @@ impl Answers {
             fetch_bases: self.fetch_bases.or(file.fetch_bases),
             widen_policy: self.widen_policy || file.widen_policy,
             roster_folder: merge_path(self.roster_folder, file.roster_folder),
-            roster_agencies: if self.roster_agencies.is_empty() { file.roster_agencies } else { self.roster_agencies },
+            roster_agencies: if self.roster_agencies.is_empty() {
+                file.roster_agencies
+            } else {
+                self.roster_agencies
+            },
             mapping: merge_path(self.mapping, file.mapping),
             codebook: merge_path(self.codebook, file.codebook),
             no_codebook: self.no_codebook || file.no_codebook,

@@ -73,7 +73,11 @@ impl Steps {
 /// Writes the fingerprint that this node sees into the folder, and pins the roster when it has exactly the `expected`
 /// agencies and each has written the same. A colluding agency could write the files of agencies that the aggregator has
 /// invented, so the names must come from the operator.
-async fn pin_when_confirmed(dir: &DataDir, folder: &Path, expected: &[String]) -> anyhow::Result<()> {
+async fn pin_when_confirmed(
+    dir: &DataDir,
+    folder: &Path,
+    expected: &[String],
+) -> anyhow::Result<()> {
     let (config, start, mut shown) = (dir.config()?, Instant::now(), String::new());
     let file_of = |agency: &str| folder.join(format!("{agency}.roster"));
     tributary_files::create_folder(folder)?;

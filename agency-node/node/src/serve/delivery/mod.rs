@@ -228,7 +228,9 @@ fn verify(
 ) -> anyhow::Result<Receipt> {
     let Download { job, certificate, state, files } = download;
     for name in verify::check_signed(files, job, aggregator)? {
-        tracing::warn!("the release's file {name:?} is left out, because this version cannot verify it");
+        tracing::warn!(
+            "the release's file {name:?} is left out, because this version cannot verify it"
+        );
         files.remove(&name);
     }
     let own_state = stored.and_then(|stored| stored.state.as_ref()).map(|(state, _)| state);

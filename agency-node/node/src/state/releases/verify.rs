@@ -17,11 +17,17 @@ use super::{Files, Receipt};
 ///
 /// # Errors
 /// With the first defect.
-pub fn check_signed(files: &Files, job: &Job, aggregator: VerifyingKey) -> anyhow::Result<Vec<String>> {
+pub fn check_signed(
+    files: &Files,
+    job: &Job,
+    aggregator: VerifyingKey,
+) -> anyhow::Result<Vec<String>> {
     provenance::check_release_key(files, None, Some(aggregator)).map_err(anyhow::Error::msg)?;
     let report = provenance::check(files, &provenance::verify_release);
     let is_left_out = |name: &str| {
-        !report.same_documents_version && !files.contains_key(name) && !provenance::is_standard_file(name)
+        !report.same_documents_version
+            && !files.contains_key(name)
+            && !provenance::is_standard_file(name)
     };
     if let Some(finding) = report.findings.iter().find(|finding| !is_left_out(&finding.file)) {
         bail!("{finding}");
