@@ -40,6 +40,8 @@ pub(super) struct Member {
     pub(super) suspended_attempts: u8,
     /// The number of this agency's protocol violations in this job.
     pub(super) strikes: u8,
+    /// Whether the agency's software would report an extra attempt as a fault of the aggregator.
+    pub(super) lacks_extra_attempts: bool,
 }
 
 impl Coordinator {
@@ -359,7 +361,7 @@ impl Coordinator {
         effects: &mut Vec<Effect>,
     ) {
         let running = (self.state.completed, self.next_attempt.saturating_sub(1));
-        let (is_lasting, name) = (self.is_lasting(code), self.name(node));
+        let (is_lasting, name) = (Self::is_lasting(code), self.name(node));
         let Stage::Running(attempt) = &mut self.stage else { return };
         let is_participating = attempt.cohort.contains(node) && !attempt.dropped.contains(node);
         if round_and_attempt != running || !is_participating {
@@ -460,7 +462,8 @@ impl Coordinator {
                 let node = NodeIndex(i as u16);
                 let is_available =
                     m.connected && m.accepted && (include_suspended || m.suspended_attempts == 0);
-                (is_available && self.check_eligible(node).is_ok()).then_some(node)
+                let is_eligible = !self.needs_upgrade(m) && self.check_eligible(node).is_ok();
+                (is_available && is_eligible).then_some(node)
             });
             let set = NodeSet::from_nodes(roster.size(), eligible);
             // With a sparse masking graph, even a connected node may have too few connected peers.

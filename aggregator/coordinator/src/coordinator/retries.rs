@@ -4,11 +4,12 @@
 //! reason that waiting does not remove. A round whose other attempts keep failing holds the job, and is tried again at
 //! growing intervals. Nodes enforce the limit on charged attempts themselves.
 
-use tributary_job::AttemptKind;
 use tributary_job::spec::MAX_ATTEMPTS;
-use tributary_secagg::Abort;
+use tributary_job::{AttemptKind, Version};
+use tributary_secagg::{Abort, NodeIndex};
 use tributary_wire::session::ReportCode;
 
+use super::members::Member;
 use super::{Attempt, Coordinator, Stage};
 use crate::event::{DurableUpdate, Effect, Now};
 use crate::record::{AbortEntry, KIND_ABORT};
@@ -38,6 +39,31 @@ pub(super) struct Retries {
 }
 
 impl Coordinator {
+    /// Records the newest manifest version that a connecting node supports. Extra attempts came with version 15.
+    pub fn set_node_version(&mut self, node: NodeIndex, manifest_version: u32) {
+        if let Some(member) = self.members.get_mut(usize::from(node.0)) {
+            member.lacks_extra_attempts = manifest_version < Version::FIFTEEN.number();
+        }
+    }
+
+    /// Whether the next attempt is an extra one, which this agency's software cannot join.
+    pub(super) fn needs_upgrade(&self, member: &Member) -> bool {
+        member.lacks_extra_attempts && self.keeps_failing() && !self.has_spent_attempts()
+    }
+
+    /// Appends to `text` the agencies that cannot join the next attempt until they upgrade, if there are any.
+    pub(super) fn with_needed_upgrades(&self, text: String) -> String {
+        let older = self.members_where(|member| self.needs_upgrade(member));
+        if older.is_empty() {
+            return text;
+        }
+        format!(
+            "{text}; {}, and another attempt needs release 0.6.0 at {}",
+            self.describe_failures(),
+            older.join(", ")
+        )
+    }
+
     /// Whether the round has had all the attempts that it may have.
     pub(super) fn has_spent_attempts(&self) -> bool {
         let counted = self.next_attempt.saturating_sub(self.retries.uncounted);
@@ -76,18 +102,17 @@ impl Coordinator {
     }
 
     /// Whether a node that gives up the running attempt with this code would also give up the later ones.
-    pub(super) fn is_lasting(&self, code: ReportCode) -> bool {
-        match code {
+    pub(super) fn is_lasting(code: ReportCode) -> bool {
+        matches!(
+            code,
             ReportCode::BudgetSpent
-            | ReportCode::NoEpochState
-            | ReportCode::NonFinite
-            | ReportCode::StateMismatch
-            | ReportCode::AttemptSpent
-            | ReportCode::DatasetChanged => true,
-            // A node of release 0.5.0 or earlier rejects an extra attempt in this way, until it is upgraded.
-            ReportCode::ProtocolFault => self.next_attempt <= self.job.plan().max_attempts,
-            _ => false,
-        }
+                | ReportCode::NoEpochState
+                | ReportCode::NonFinite
+                | ReportCode::StateMismatch
+                | ReportCode::AttemptSpent
+                | ReportCode::DatasetChanged
+                | ReportCode::ProtocolFault
+        )
     }
 
     pub(super) fn on_aborted(&mut self, now: Now, abort: &Abort, effects: &mut Vec<Effect>) {

@@ -139,7 +139,7 @@ impl Coordinator {
                 "waiting for a free slot at busy agencies".to_owned()
             }
             PauseReason::TooFewAgencies { .. } => {
-                self.with_deferrals("too few agencies are available")
+                self.with_needed_upgrades(self.with_deferrals("too few agencies are available"))
             }
             PauseReason::Held => "on hold until `tributary job resume`".to_owned(),
             PauseReason::NextAttempt if self.is_backing_off() => {

@@ -198,6 +198,7 @@ impl Runner {
         let (Some(link), Some(node)) = (self.links.get(agency), self.index_of(agency)) else {
             return Ok(());
         };
+        self.coordinator.set_node_version(node, link.hello.manifest_version);
         let resume = if self.is_query() {
             self.bridge.resume_query(&link.hello, self.coordinator.epoch())
         } else {
