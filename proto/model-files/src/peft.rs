@@ -80,7 +80,7 @@ fn config(export: &AdapterExport<'_>, modules: &BTreeSet<&str>) -> Value {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use std::fs;
     use std::path::{Path, PathBuf};
 
@@ -95,7 +95,7 @@ mod tests {
     use crate::export::{read_with_description, write_model};
     use crate::hugging_face::{self, write_config};
 
-    fn adapters(targets: &[LoraTarget], layers: Option<u32>) -> ModelDescription {
+    pub(crate) fn adapters(targets: &[LoraTarget], layers: Option<u32>) -> ModelDescription {
         let text = TextSpec {
             column: "t".into(),
             context: 8,
@@ -140,7 +140,7 @@ mod tests {
     }
 
     /// Writes a model file and its companion files; returns the configuration's path.
-    fn write_files(path: &Path, description: &ModelDescription) -> Option<PathBuf> {
+    pub(crate) fn write_files(path: &Path, description: &ModelDescription) -> Option<PathBuf> {
         let (layout, metadata) = (description.layout(), description.to_metadata().unwrap());
         write_model(path, &layout, &layout.initial_parameters(1), &metadata).unwrap();
         write_config(path, &description.model, &description.data).unwrap()

@@ -20,10 +20,11 @@ use aws_lc_rs::signature::{
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use tributary_job::family::LoraTarget;
 use tributary_secagg::Identity;
 
 use super::*;
-use crate::card;
+use crate::{card, peft};
 
 /// Timestamp of the stored release.
 const RELEASED_AT: &str = "2026-12-21T10:00:00Z";
@@ -330,7 +331,7 @@ fn card_format_selects_the_wording_of_a_release() {
 }
 
 #[test]
-fn another_version_does_not_make_an_unknown_file_verified() {
+fn another_version_verifies_no_unknown_file_and_excuses_no_companion_file() {
     let (golden, key) = (golden(), FreshSigner::new());
     let mut files = release(&golden, &key);
     let lineage: Lineage = read(&files, LINEAGE);
@@ -344,4 +345,19 @@ fn another_version_does_not_make_an_unknown_file_verified() {
     files.insert(SIGNATURE.to_owned(), signature.into_bytes());
     assert_eq!(findings(&files), [""; 0]);
     assert_eq!(check(&files, &verify).unverified_files, ["load.py"]);
+
+    let folder = tempfile::tempdir().unwrap();
+    let description = peft::tests::adapters(&[LoraTarget::Query], Some(2));
+    peft::tests::write_files(&folder.path().join(MODEL), &description).unwrap();
+    for name in [MODEL, peft::TENSORS] {
+        files.insert(name.to_owned(), std::fs::read(folder.path().join(name)).unwrap());
+    }
+    let mismatch = format!("{}: does not match {MODEL}", peft::TENSORS);
+    for is_forged in [false, true] {
+        files.get_mut(peft::TENSORS).unwrap().extend(is_forged.then_some(0_u8));
+        files.remove(SIGNATURE);
+        let signature = signature::sign("flights", &files, &key).unwrap().to_string();
+        files.insert(SIGNATURE.to_owned(), signature.into_bytes());
+        assert_eq!(findings(&files).contains(&mismatch), is_forged);
+    }
 }
