@@ -18,7 +18,7 @@ fi
 
 cp -a "$debian" root
 mkdir root/test
-cp "$here/walk.sh" "$here/guest.sh" "$packages"/*.deb root/test
+cp "$here/pages.sh" "$here/walk.sh" "$here/guest.sh" "$packages"/*.deb root/test
 echo "127.0.0.1 localhost guest aggregator.example.gov" > root/etc/hosts
 echo guest > root/etc/hostname
 chroot root useradd --groups sudo,systemd-journal --shell /bin/bash admin

@@ -5,51 +5,16 @@
 #   as ROLE COMMAND...  runs a command with the programs of that role's package
 #   $root, $host        the folder that stands for /, and the aggregator's host name
 
-set -euo pipefail
-shopt -s inherit_errexit
+source "$(dirname "${BASH_SOURCE[0]}")/pages.sh"
 others="va doe hhs usda"
 roster_in_guides=5:da17-fbba-59fb-e8eb-c9f5-805a-4008-f1c0-4330-4c0e-bf2a-23ee-25dd-f0a7-7a1e-f476
 node_dir=$root/var/lib/tributary-node
 aggregator_dir=$root/var/lib/tributary-aggregator
 
-fail() { echo "FAILED: $*" >&2; exit 1; }
-
-# Repeats a command until it succeeds. A person who types it leaves a service the time to start and connect.
-eventually() {
-  local deadline=$((SECONDS + 120)) output
-  until output=$("$@" 2>&1); do
-    [ $SECONDS -lt $deadline ] || fail "$*: $output"
-    sleep 0.5
-  done
-  echo "$output"
-}
-
-# prints TEXT COMMAND...: succeeds if the command prints the text, whatever its exit status.
-prints() {
-  local output; output=$("${@:2}" 2>&1) || true
-  echo "$output"
-  [[ $output == *"$1"* ]]
-}
-
-# fence ROLE FILE HEADING NUMBER: prints a block of code. NUMBER counts the sh and toml blocks below the heading.
-fence() {
-  page "$1" "$2" | awk -v heading="$3" -v number="$4" '
-    /^```/ { inside = !inside; wanted = inside && /^```(sh|toml)$/ && section == heading && ++seen == number; next }
-    !inside && /^#+ / { section = substr($0, index($0, " ") + 1) }
-    wanted { print; found = 1 }
-    END { exit !found }' || fail "$2 has no block $4 below \"$3\""
-}
-
 # follow ROLE FILE HEADING NUMBER [OLD NEW]...: runs a block, with values in place of the guide's examples.
 follow() {
-  local role=$1 commands; commands=$(fence "${@:1:4}")
+  local role=$1 commands; commands=$(block "$@")
   echo "== $2: $3"
-  shift 4
-  for ((; $#; )); do
-    [[ $commands == *"$1"* ]] || fail "the block lacks \"$1\""
-    commands=${commands//"$1"/"$2"}
-    shift 2
-  done
   commands=$(sed -E 's/^tributary [a-z]+ (status|doctor)$/eventually &/' <<< "$commands")
   as "$role" bash -euo pipefail -c "$(declare -f eventually prints fail); $commands"
 }
