@@ -9,6 +9,7 @@ pub(crate) mod monitoring;
 mod packages;
 mod proxy;
 mod release;
+mod shared_model;
 mod slurm;
 mod systemd;
 mod unit_settings;

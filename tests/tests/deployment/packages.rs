@@ -135,28 +135,35 @@ pub(super) fn run_demo(bin: &Path, folder: &Path) -> PathBuf {
     out
 }
 
+/// Builds the Debian packages in `folder`, and returns the folders into which it unpacks them, the node's first.
+pub(super) fn unpack_debian_packages(folder: &Path) -> [PathBuf; 2] {
+    package("--deb", folder);
+    let debs = built_packages(folder, "deb");
+    assert_eq!(debs.len(), PACKAGES.len(), "{debs:?}");
+    PACKAGES.map(|(package, ..)| {
+        let root = folder.join(package);
+        let is_package = |deb: &&PathBuf| deb.to_string_lossy().contains(package);
+        let deb = debs.iter().find(is_package).unwrap();
+        run("dpkg-deb", &["-x".as_ref(), deb.as_ref(), root.as_ref()]).ok();
+        root
+    })
+}
+
 #[test]
 fn debian_packages_follow_the_guides_and_keep_state_on_removal() {
     if !has_tool("dpkg-deb", &["--version"]) {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
-    package("--deb", folder.path());
-    let debs = built_packages(folder.path(), "deb");
-    assert_eq!(debs.len(), PACKAGES.len(), "{debs:?}");
-    let roots = PACKAGES.map(|(package, _, programs)| {
-        let root = folder.path().join(package);
-        let is_package = |deb: &&PathBuf| deb.to_string_lossy().contains(package);
-        let deb = debs.iter().find(is_package).unwrap();
-        run("dpkg-deb", &["-x".as_ref(), deb.as_ref(), root.as_ref()]).ok();
+    let roots = unpack_debian_packages(folder.path());
+    for ((package, _, programs), root) in PACKAGES.into_iter().zip(&roots) {
         for program in programs {
             assert!(root.join(format!("usr/share/man/man1/{program}.1.gz")).is_file(), "{program}");
             let completions = root.join("usr/share/bash-completion/completions").join(program);
             assert!(fs::read_to_string(completions).unwrap().contains("complete -F"), "{program}");
         }
         assert!(root.join("usr/share/doc").join(package).join("examples").is_dir(), "{package}");
-        root
-    });
+    }
     // The source paths in an executable's panic messages show which crates it contains.
     let has_aggregator_code = roots.each_ref().map(|root| {
         let mut grep = Command::new("grep");
@@ -174,7 +181,7 @@ fn debian_packages_follow_the_guides_and_keep_state_on_removal() {
 
     // Only root can change file ownership as dpkg does.
     if is_root() {
-        assert_state_is_kept(&debs, &folder.path().join("system"));
+        assert_state_is_kept(&built_packages(folder.path(), "deb"), &folder.path().join("system"));
     } else {
         println!("skipped in part: installing and removing packages requires root");
     }

@@ -186,7 +186,12 @@ pub(super) fn show(
         return print_json(&brief);
     }
     let RequestStatus { state, why, .. } = offered.state(context);
-    println!("{}: {}", brief.asks.title, brief.asks.purpose);
+    let (title, purpose) = (&brief.asks.title, &brief.asks.purpose);
+    if title == purpose {
+        println!("{title}");
+    } else {
+        println!("{title}: {purpose}");
+    }
     print!("\n{}", format_sections(&briefs::study_sections(&brief)));
     let warnings = offered.warnings(context);
     print!("\n{}", briefs::status_section(state, &why, &offered.first_seen, &warnings));

@@ -1,0 +1,74 @@
+//! Follows the guide to a shared model with the unpacked Debian packages, through `tests/guides/shared_model.sh`.
+
+#![allow(clippy::unwrap_used)]
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::Value;
+use tempfile::TempDir;
+use tributary_federation::trainers::trainer_is_built;
+use tributary_tests::call::{call_within, expect_words};
+
+use super::packages::{has_tool, unpack_debian_packages};
+
+const TIMEOUT: Duration = Duration::from_secs(1800);
+
+const AGENCIES: [&str; 3] = ["north", "south", "west"];
+
+/// Follows the guide, checks its length and each agency's merged model, and returns the folder of all parties. Returns
+/// `None` if the test is skipped.
+fn follow_guide(options: &[&str]) -> Option<TempDir> {
+    let has_tools = has_tool("dpkg-deb", &["--version"]) && has_tool("python3", &["--version"]);
+    if !(has_tools && trainer_is_built()) {
+        return None;
+    }
+    let (packages, parties) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut script = Command::new(tributary_tests::root().join("tests/guides/shared_model.sh"));
+    script.args(unpack_debian_packages(packages.path())).args(options).current_dir(parties.path());
+    let stdout = call_within(&mut script, TIMEOUT).ok();
+    // The guide states both numbers. The commands must never exceed 25.
+    expect_words("the counts", &stdout, &["COMMANDS: 20\n", "APPROVALS: 6\n"]);
+
+    for agency in AGENCIES {
+        let merged = parties.path().join(agency).join("merged");
+        let read = |name: &str| fs::read_to_string(merged.join(name)).unwrap();
+        let card: Value = serde_json::from_str(&read("model-card.json")).unwrap();
+        let stages = card["stages"]["jobs"].as_array().unwrap();
+        let contents: Vec<&Value> = stages.iter().map(|stage| &stage["content"]).collect();
+        assert_eq!(contents, ["documents", "conversations"], "{agency}");
+
+        let statement: Value = serde_json::from_str(&read("privacy-statement.json")).unwrap();
+        assert_eq!(statement["about"]["job_hash"], stages[1]["job_hash"], "{agency}");
+        let sum: f64 =
+            stages.iter().map(|stage| stage["guarantee"]["epsilon"].as_f64().unwrap()).sum();
+        let total = statement["model"]["epsilon"].as_f64().unwrap();
+        assert!((total - sum).abs() < 1e-6 && total <= 16.0, "{agency}: {total}, {sum}");
+        let stated = statement["model"]["all_stages"].as_str().unwrap();
+        let licence = card["model"]["base"]["licence"].as_str().unwrap();
+        expect_words("the card", &read("model-card.md"), &[stated, licence]);
+    }
+    Some(parties)
+}
+
+#[test]
+fn three_agencies_get_a_merged_model_from_twenty_commands() {
+    follow_guide(&[]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn transformers_runs_the_merged_model_of_a_published_base() {
+    let Some(python) = std::env::var_os("TRIBUTARY_HF_PYTHON") else {
+        println!("skipped: `cargo xtask check-hf` runs this");
+        return;
+    };
+    let Some(parties) = follow_guide(&["published"]) else {
+        return;
+    };
+    let mut generate = Command::new(python);
+    generate.arg(tributary_tests::root().join("tests/guides/generate.py"));
+    generate.arg(parties.path().join("west/merged")).arg("What is the capital of France?");
+    expect_words("the answer", &call_within(&mut generate, TIMEOUT).ok(), &["Paris"]);
+}
