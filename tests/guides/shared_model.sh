@@ -86,10 +86,6 @@ for agency in $agencies; do
     [ "$(grep -c "approved the study .* on $dataset," "$agency.approvals")" = 1 ] || fail "$agency: approvals of $dataset"
   done
 done
-if [ $base != $base_in_guide ]; then
-  cmp hub/$base/resolve/*/LICENSE north/merged/LICENSE
-  ! cmp -s hub/$base/resolve/*/model.safetensors north/merged/model.safetensors || fail "the model is its base"
-fi
 
 # An assignment is the only line of a trace that is no command.
 grep -hEv '^\++ [a-z]+=[^ ]*$' ./*.trace > commands

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -52,9 +53,28 @@ fn follow_guide(options: &[&str]) -> Option<TempDir> {
     Some(parties)
 }
 
+/// Returns the bytes of a tensor of the model in `folder`.
+fn read_tensor(folder: &Path, name: &str) -> Vec<u8> {
+    let file = fs::read(folder.join("model.safetensors")).unwrap();
+    let (length, rest) = file.split_first_chunk().unwrap();
+    let (header, data) = rest.split_at(u64::from_le_bytes(*length).try_into().unwrap());
+    let header: Value = serde_json::from_slice(header).unwrap();
+    let [start, end]: [usize; 2] =
+        serde_json::from_value(header[name]["data_offsets"].clone()).unwrap();
+    data[start..end].to_vec()
+}
+
 #[test]
 fn three_agencies_get_a_merged_model_from_twenty_commands() {
-    follow_guide(&[]);
+    let Some(parties) = follow_guide(&[]) else {
+        return;
+    };
+    let base = parties.path().join("hub/example/tiny/resolve").join("a".repeat(40));
+    let merged = parties.path().join("north/merged");
+    assert_eq!(fs::read(merged.join("LICENSE")).unwrap(), fs::read(base.join("LICENSE")).unwrap());
+    let is_unchanged = |name| read_tensor(&merged, name) == read_tensor(&base, name);
+    assert!(is_unchanged("model.embed_tokens.weight"));
+    assert!(!is_unchanged("model.layers.0.self_attn.v_proj.weight"));
 }
 
 #[test]
