@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -47,6 +48,8 @@ struct Listing {
 /// A client of the model hub.
 pub struct Client {
     http: Http,
+    /// The bytes of files that this client has received.
+    received: AtomicU64,
 }
 
 impl std::fmt::Debug for Client {
@@ -74,7 +77,7 @@ impl Client {
     }
 
     pub(crate) fn with_settings(settings: Settings) -> Result<Self, HubError> {
-        Http::new(settings).map(|http| Self { http })
+        Http::new(settings).map(|http| Self { http, received: AtomicU64::new(0) })
     }
 
     fn endpoint(&self) -> &str {
@@ -276,6 +279,7 @@ impl Client {
                 out.clear().map_err(file_error).map_err(Failure::Permanent)?;
             }
             while let Some(chunk) = body.next_chunk()? {
+                self.count_received(chunk.len() as u64).map_err(Failure::Permanent)?;
                 let before = out.length();
                 out.append(&chunk).map_err(file_error).map_err(Failure::Permanent)?;
                 max_received.set(max_received.get().max(out.length()));
@@ -292,6 +296,14 @@ impl Client {
             }
         })?;
         out.finish().map_err(file_error)
+    }
+
+    fn count_received(&self, bytes: u64) -> Result<(), HubError> {
+        let total = self.received.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
+        match self.http.settings.max_download_mib {
+            Some(limit) if total.div_ceil(1 << 20) > limit => Err(HubError::TooLarge(limit)),
+            _ => Ok(()),
+        }
     }
 
     fn file_url(&self, (name, revision, file): (&str, &str, &str)) -> String {

@@ -20,6 +20,7 @@ pub use cache::cached_file;
 pub use client::Client;
 pub use incomplete::{ExpectedFile, copy_verified};
 pub use role::{is_encoder, refuse_timm};
+pub use settings::MAX_DOWNLOAD_VARIABLE;
 pub use tributary_files::base_model::{
     CHAT_TEMPLATE, CONFIG, GENERATION_CONFIG, MODULES, PREPROCESSOR_CONFIG, PROMPTS_CONFIG,
     SENTENCE_CONFIG, TOKENIZER, TOKENIZER_CONFIG, VOCABULARY, WEIGHTS, list_companions,
@@ -67,6 +68,11 @@ pub enum HubError {
         /// The URL that would have been requested.
         url: String,
     },
+    /// The downloads exceed the configured limit, in MiB.
+    #[error(
+        "the model is larger than the limit of {0} MiB that {MAX_DOWNLOAD_VARIABLE} sets for downloads"
+    )]
+    TooLarge(u64),
     /// The hub returned an error or is unreachable.
     #[error("{url}: {problem}")]
     Http {

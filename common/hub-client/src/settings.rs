@@ -7,6 +7,9 @@ const DEFAULT_ENDPOINT: &str = "https://huggingface.co";
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The environment variable that limits the MiB that one client downloads.
+pub const MAX_DOWNLOAD_VARIABLE: &str = "TRIBUTARY_MAX_DOWNLOAD_MIB";
+
 /// Connection settings for the Hugging Face model hub.
 #[derive(Clone)]
 pub(crate) struct Settings {
@@ -20,6 +23,8 @@ pub(crate) struct Settings {
     pub timeout: Duration,
     /// The pause before the first retry; it doubles with each further one.
     pub first_pause: Duration,
+    /// The limit on all files that the client downloads, in MiB.
+    pub max_download_mib: Option<u64>,
 }
 
 impl Settings {
@@ -46,6 +51,9 @@ impl Settings {
                 .any(|name| variable(name).is_some_and(is_true)),
             timeout: seconds.map_or(DEFAULT_TIMEOUT, |n| Duration::from_secs(n.max(1).into())),
             first_pause: Duration::from_secs(1),
+            // A value that is not a number allows nothing, so that a typing error cannot lift the limit.
+            max_download_mib: variable(MAX_DOWNLOAD_VARIABLE)
+                .map(|text| text.trim().parse().unwrap_or(0)),
         }
     }
 }

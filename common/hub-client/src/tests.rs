@@ -70,6 +70,7 @@ impl Hub {
             is_offline: false,
             timeout: Duration::from_secs(30),
             first_pause: Duration::from_millis(1),
+            max_download_mib: None,
         }
     }
 
@@ -148,6 +149,15 @@ fn a_download_resumes_after_cuts_and_rate_limits() {
     let model = hub.download().unwrap();
     assert_eq!((weights_of(&model).as_str(), model.licence.as_deref()), (CONTENT, Some("mit")));
     assert!(hub.requests(WEIGHTS).last().unwrap().contains("range: bytes=7-"));
+}
+
+#[test]
+fn a_download_stops_at_the_configured_limit() {
+    let hub = Hub::start([]);
+    let with_limit =
+        |mib| hub.download_with(Settings { max_download_mib: Some(mib), ..hub.settings() }, None);
+    assert!(matches!(with_limit(0), Err(HubError::TooLarge(0))));
+    assert_eq!(weights_of(&with_limit(1).unwrap()), CONTENT);
 }
 
 #[test]

@@ -11,10 +11,13 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
 use tokio::sync::Mutex;
-use tributary_hub_client::{HubError, is_model_name};
+use tributary_hub_client::{HubError, MAX_DOWNLOAD_VARIABLE, is_model_name};
 
 /// How long a page waits for a model, which is less than the server's limit for a response.
 const MAX_WAIT: Duration = Duration::from_secs(45);
+
+/// The size of the largest model that a user can make the aggregator download, unless its operator sets another.
+const MAX_DOWNLOAD_MIB: &str = "4096";
 
 /// Pins one job at a time.
 #[derive(Debug)]
@@ -52,7 +55,8 @@ impl Pinner {
                 let kept = latest.take().filter(|(latest_name, _)| *latest_name == name);
                 let folder = kept.map_or_else(tempfile::tempdir, |(_, folder)| Ok(folder))?;
                 let pinned = run_pin(&job_file, folder.path());
-                *latest = Some((name, folder));
+                // Repeating a failed download must not add to its files.
+                *latest = pinned.is_ok().then_some((name, folder));
                 pinned
             });
             work.await?
@@ -88,10 +92,12 @@ fn run_pin(job_file: &str, cache: &Path) -> anyhow::Result<String> {
     let job = folder.path().join("job.toml");
     std::fs::write(&job, job_file).context("cannot write the job file")?;
     let program = std::env::current_exe()?.with_file_name("tributary");
+    let limit = std::env::var_os(MAX_DOWNLOAD_VARIABLE).unwrap_or_else(|| MAX_DOWNLOAD_MIB.into());
     let output = Command::new(program)
         .args(["model", "pin", "job.toml", "--out", "job.toml"])
         .current_dir(folder.path())
         .env("XDG_CACHE_HOME", cache)
+        .env(MAX_DOWNLOAD_VARIABLE, limit)
         .stdin(Stdio::null())
         .output()
         .context(
