@@ -37,7 +37,6 @@ const PYTHON: [&str; 2] = ["python/src", "agency-node/convert/src"];
 /// Phrases that may be searched for, each with the reason why rewording a message cannot change it.
 const ALLOWED: &[(&str, &str)] = &[
     ("error: ", "the label of a line on standard error, which scripts read too"),
-    ("warning: ", "the label of a line on standard error, which scripts read too"),
     ("note: ", "the label of a line on standard error, which scripts read too"),
     (" (uid ", "part of an operator's name in signed records"),
     ("epsilon ", "a model's total in stored statements, whose wording is fixed"),

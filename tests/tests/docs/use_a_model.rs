@@ -58,7 +58,7 @@ impl Agency {
         std::os::unix::fs::symlink(binaries::path(Program::AgencyNode), programs.join("tributary"))
             .unwrap();
         let mut agency = Self { federation, job };
-        agency.run("tributary node model export JOB --wait --out release").ok();
+        agency.run("tributary node model export JOB --wait --out release/").ok();
         agency.federation.aggregator.kill();
         agency
     }

@@ -26,7 +26,7 @@ fn text(path: &Path) -> &str {
 
 /// Exports a job's signed release at a node, once it has arrived, and returns its folder.
 fn export_release(node: &Node, job: &str) -> PathBuf {
-    let out = node.dir().with_file_name(format!("{}-{job}", node.agency()));
+    let out = node.dir().with_file_name(format!("{}-{job}/", node.agency()));
     node.call(&["model", "export", job, "--out", text(&out), "--timeout", "30s"]).ok();
     out
 }
@@ -167,7 +167,7 @@ fn failed_gate_holds_until_it_is_waived() {
     let listed = await_delivery(node, "delayed");
     assert_eq!(listed["folder"], Value::Null);
     let (folder, file) =
-        (federation.root().join("early"), federation.root().join("early.safetensors"));
+        (federation.root().join("early/"), federation.root().join("early.safetensors"));
     for out in [&folder, &file] {
         node.call(&["model", "export", &job, "--out", text(out)]).refused(&["fairness gate"]);
         assert!(!out.exists());
@@ -189,7 +189,7 @@ fn cancelled_job_is_delivered_as_unfinished_and_only_to_its_agencies() {
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     let listed = await_delivery(&federation.nodes[0], "received");
     assert_eq!(listed["identifier"], job.as_str());
-    let out = federation.root().join("stopped");
+    let out = federation.root().join("stopped/");
     let said = federation.nodes[0].call(&["model", "export", &job, "--out", text(&out)]).ok();
     assert!(said.contains("unfinished job") && said.contains("of 401"), "{said}");
 
@@ -228,7 +228,7 @@ fn tampered_release_is_rejected() {
         verify::check_signed(&read_files(&stored).unwrap(), &planned, other_key).unwrap_err();
     assert!(error.to_string().contains("not signed by the aggregator"), "{error}");
     fs::write(stored.join("model-card.md"), "# A perfect model").unwrap();
-    let out = federation.root().join("out");
+    let out = federation.root().join("out/");
     federation.nodes[0]
         .call(&["model", "export", &job, "--out", text(&out)])
         .refused(&["model-card.md: changed since it was signed", "collects it again"]);

@@ -30,8 +30,8 @@ pub struct Export {
     dir: DataDirArg,
     #[command(flatten)]
     job: JobArgument,
-    /// A file, for the model with its card and privacy statement beside it. Or a folder, which is a name without an
-    /// extension, for the whole signed release.
+    /// A file, for the model with its card and privacy statement beside it. Or a folder, which exists or ends
+    /// in `/`, for the whole signed release.
     #[arg(long, default_value = "model.safetensors", default_value_if("merged", "true", "merged"))]
     out: PathBuf,
     /// Merge a tuned language model into its base, in an empty or new folder [default: merged] that transformers loads
@@ -54,7 +54,8 @@ impl Export {
         if self.merged {
             return apply::export_merged(&dir, &storage, (self.job.as_str(), self.wait), out).await;
         }
-        let is_folder = out.is_dir() || (out.extension().is_none() && !out.exists());
+        // Earlier releases write a file under any other name, with or without an extension.
+        let is_folder = out.is_dir() || out.as_os_str().as_encoded_bytes().ends_with(b"/");
         if self.working_state {
             ensure!(!is_folder, "a working state is one file: give --out FILE.safetensors");
             return export_state(&dir, &storage, self.job.as_str(), out, true).await;
@@ -120,7 +121,7 @@ async fn export_model(
     let (release, mut files) = held.open_release(dir)?;
     let personalised = release.personalise(dir, storage, &files).await;
     let personalised = personalised
-        .context("`--out FOLDER` writes the release, which has the shared parameters only")?;
+        .context("`--out FOLDER/` writes the release, which has the shared parameters only")?;
     let model = personalised.or_else(|| files.remove(MODEL)).unwrap_or_default();
     write_model(storage, &release.job, &model, out).await?;
     for (name, content) in files.iter().filter(|(name, _)| DOCUMENTS.contains(&name.as_str())) {
