@@ -14,6 +14,9 @@ use crate::cache::RecordCache;
 use crate::checkpoint;
 use crate::reference::panels::{LANES, Panels};
 
+/// The number of frozen blocks, the pooling of their output if it is pooled, and the tokens of a text.
+type CacheKey = (usize, Option<Pooling>, Vec<u32>);
+
 /// The linear layers of a block, in the order in which they are read from a checkpoint.
 pub(super) const LINEAR_LAYERS: [LoraTarget; 6] = [
     LoraTarget::Query,
@@ -53,7 +56,7 @@ pub(super) struct Base {
     pub(super) vocabulary_size: usize,
     /// Cached outputs of the frozen blocks below the first adapter, keyed by the number of those blocks and the text's
     /// tokens.
-    pub(super) cache: RecordCache<(usize, Option<Pooling>, Vec<u32>), Arc<Panels<f32>>>,
+    pub(super) cache: RecordCache<CacheKey, Arc<Panels<f32>>>,
 }
 
 impl Linear {
