@@ -54,7 +54,7 @@ for party in $agencies ada; do mv "central/$party.invitation" "$party"; done
 eventually grep -q "aggregator serves" central.log
 
 for agency in $agencies; do
-  commands=$(guide "Set up each node" 1 north "$agency" /mnt/agencies/roster "$work/roster")
+  commands=$(guide "Set up each node" 1 north.invitation "$agency.invitation" @north "@$agency" /mnt/agencies/roster "$work/roster")
   in_background as "$agency" "$commands" > "$agency.log" 2>&1
 done
 all_cards_arrived() { [ "$(grep -c "the dataset has a new card" central.log)" -ge 6 ]; }
