@@ -10,7 +10,9 @@ pub mod generate;
 mod host;
 pub mod prediction;
 mod source;
+mod unfinished;
 
 pub use error::InferenceError;
 pub use host::{Host, ReadSource};
 pub use source::{Source, records_with_detected_format};
+pub use unfinished::unfinished_warning;

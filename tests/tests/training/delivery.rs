@@ -192,6 +192,11 @@ fn cancelled_job_is_delivered_as_unfinished_and_only_to_its_agencies() {
     let out = federation.root().join("stopped/");
     let said = federation.nodes[0].call(&["model", "export", &job, "--out", text(&out)]).ok();
     assert!(said.contains("unfinished job") && said.contains("of 401"), "{said}");
+    for model in [job.as_str(), text(&out)] {
+        let predict = ["model", "predict", model, "--dataset", "toy", "--out", "-"];
+        let outcome = federation.nodes[0].call(&predict);
+        assert!(outcome.stderr.contains("from an unfinished job"), "{}", outcome.stderr);
+    }
 
     tributary_transport::install_provider();
     let request = |node: &Node, hash: &str| {

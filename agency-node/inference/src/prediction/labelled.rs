@@ -6,13 +6,19 @@ use std::collections::HashMap;
 
 use tributary_data::source::{Cell, Defect, Number, Row, Table};
 use tributary_data::{DataError, DatePartsTable};
-use tributary_job::spec::DataSpec;
+use tributary_job::spec::{DataSpec, FeatureSpec};
 
 /// Name of the placeholder label column. The surrounding spaces ensure that no feature has the same name.
 pub(super) const LABEL: &str = " label ";
 
 /// A label that every row gets.
 pub(super) const PLACEHOLDER_LABEL: &str = "1";
+
+/// Maximum number of distinct texts that are counted in a column of categories.
+const MAX_COUNTED_TEXTS: usize = 10_000;
+
+/// The number of cells with each text.
+pub(super) type TextCounts = HashMap<Vec<u8>, u64>;
 
 /// The data to retain for each row, besides the model's inputs.
 #[derive(Debug, Clone, Copy)]
@@ -34,6 +40,8 @@ pub(super) struct TableObservations {
     pub(super) ids: Vec<Vec<u8>>,
     /// The count and range of the numbers in each of the model's columns.
     pub(super) ranges: Vec<NumberRange>,
+    /// The texts in each column of categories.
+    pub(super) categories: HashMap<String, TextCounts>,
     /// The model's columns as numbers, row by row. A cell that is not a number gives NaN.
     pub(super) numbers: Vec<f64>,
     /// The number of rows in which all of the model's columns are empty, and the line of the first such row.
@@ -111,8 +119,13 @@ impl<'a> LabelledTable<'a> {
         exposure: Option<&'a str>,
         extras: RetainedColumns<'a>,
     ) -> Self {
-        let (reads_text, row, observed) =
-            (spec.text.is_some(), Row::default(), TableObservations::default());
+        let (reads_text, row) = (spec.text.is_some(), Row::default());
+        let categories = spec.features.iter().filter_map(|feature| match feature {
+            FeatureSpec::Category { column, .. } => Some((column.clone(), TextCounts::new())),
+            _ => None,
+        });
+        let observed =
+            TableObservations { categories: categories.collect(), ..TableObservations::default() };
         let vectors = spec.features.iter().filter(|feature| feature.is_vector());
         Self {
             table,
@@ -179,6 +192,16 @@ impl<'a> LabelledTable<'a> {
         }
         if self.vector_lengths.is_empty() && (0..width).all(|at| row.cell(at) == Cell::Missing) {
             observed.empty.get_or_insert((0, row.line())).0 += 1;
+        }
+        let mut scratch = Vec::new();
+        for (at, column) in self.columns.iter().enumerate().take(width) {
+            let Some(counts) = observed.categories.get_mut(column) else { continue };
+            let text = row.cell(at).text(&mut scratch);
+            if let Some(cells) = counts.get_mut(text) {
+                *cells += 1;
+            } else if !text.is_empty() && counts.len() < MAX_COUNTED_TEXTS {
+                counts.insert(text.to_vec(), 1);
+            }
         }
         for (at, range) in observed.ranges.iter_mut().enumerate() {
             let number =

@@ -1,12 +1,16 @@
 //! Warnings about inputs that make predictions unreliable: absent columns, numbers out of range and unknown categories,
 //! and about rows without a prediction.
 
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
 use tributary_data::dataset::CategoryCoverage;
 use tributary_data::source::{Defect, Notes};
 use tributary_data::{DataError, Dataset, Skipped};
 use tributary_job::spec::{DataSpec, FeatureSpec};
+use tributary_value::matching::{ValueIndex, unaccented};
 
-use super::labelled::{NumberRange, RowProblem, TableObservations, UnscoredRow};
+use super::labelled::{NumberRange, RowProblem, TableObservations, TextCounts, UnscoredRow};
 use crate::error::InferenceError;
 use crate::source::Source;
 
@@ -16,6 +20,14 @@ const MAX_DESCRIBED_ROWS: usize = 5;
 /// Fraction of out-of-bounds values at which a column is reported. It is above 0 because a few new rows always exceed
 /// the range of the training data.
 const NOTABLE_SHARE_OUTSIDE: f64 = 0.01;
+
+/// An unknown category is frequent if it has at least this fraction of a column's values, and [`MIN_FREQUENT_CELLS`]
+/// cells. Rarer ones are expected, because a model's list omits rare values.
+const FREQUENT_SHARE: f64 = 0.05;
+const MIN_FREQUENT_CELLS: u64 = 10;
+
+/// Maximum number of unknown categories that a warning names.
+const MAX_NAMED_VALUES: usize = 5;
 
 /// Returns one-line warnings about the columns that the model reads.
 pub(super) fn input_warnings(
@@ -44,9 +56,12 @@ pub(super) fn input_warnings(
         let columns: Vec<_> = feature.columns().zip(ranges.by_ref()).collect();
         match feature {
             FeatureSpec::Vector { .. } => {}
-            FeatureSpec::Category { column, .. } => {
+            FeatureSpec::Category { column, values } => {
+                let Some(&coverage) = coverages.next() else { continue };
+                let texts = observed.categories.get(column);
                 warnings.extend(
-                    coverages.next().and_then(|coverage| category_warning(column, *coverage)),
+                    category_warning(column, coverage)
+                        .or_else(|| notable_values_warning(column, values, texts?, coverage)),
                 );
             }
             FeatureSpec::Numeric { min, max, .. } | FeatureSpec::Block { min, max, .. } => {
@@ -179,6 +194,39 @@ fn category_warning(
             listed + unlisted
         )),
     }
+}
+
+/// Names the unknown categories that are frequent, or that differ from one of the model's `values` only in case, accents
+/// or spaces.
+fn notable_values_warning(
+    column: &str,
+    values: &[String],
+    texts: &TextCounts,
+    CategoryCoverage { listed, unlisted }: CategoryCoverage,
+) -> Option<String> {
+    let index = ValueIndex::new((0..).zip(values.iter().map(String::as_str)));
+    let plain = |text: &str| unaccented(text).replace(' ', "");
+    let by_plain: HashMap<_, _> = values.iter().map(|value| (plain(value), value)).collect();
+    let mut unknown: Vec<_> = texts.iter().map(|(text, cells)| (text.as_slice(), *cells)).collect();
+    unknown.retain(|&(text, cells)| cells <= unlisted && index.find(text).is_none());
+    unknown.sort_unstable_by_key(|&(text, cells)| (Reverse(cells), text));
+    let total = listed + unlisted;
+    let describe = |(text, cells): (&[u8], u64)| {
+        let text = String::from_utf8_lossy(text);
+        let is_frequent =
+            cells >= MIN_FREQUENT_CELLS && cells as f64 >= FREQUENT_SHARE * total as f64;
+        match by_plain.get(&plain(&text)) {
+            Some(value) => Some(format!("{text:?} ({cells}) resembles {value:?}")),
+            None => is_frequent.then(|| format!("{text:?} ({cells})")),
+        }
+    };
+    let named: Vec<_> = unknown.into_iter().filter_map(describe).take(MAX_NAMED_VALUES).collect();
+    (!named.is_empty()).then(|| {
+        format!(
+            "column {column:?}: {unlisted} of {total} values are unknown to the model and count as missing: {}",
+            named.join(", ")
+        )
+    })
 }
 
 /// Warns if many values are out of bounds, or if any value exceeds a bound by more than `max - min`. `outside` is the

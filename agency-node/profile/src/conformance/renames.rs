@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_data::DataError;
 use tributary_data::records::Records;
-use tributary_data::source::{Row, column_key};
+use tributary_data::source::{Cell, Row, column_key};
+use tributary_job::catalogue::purpose::CONVERSATIONS;
 use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_value::matching::{exact_number, parse_bool};
 
@@ -138,15 +139,22 @@ pub fn propose_renames(
     Ok(Renames { sources, from_records, candidates })
 }
 
-/// Returns the table's own column names. Without a header, these are the keys of the texts in the first rows.
+/// Returns the table's own column names. Without a header, these are the keys of the texts and conversations in the
+/// first rows.
 fn source_names(records: &Records) -> Result<Vec<String>, DataError> {
     let mut table = records.open()?;
     let mut names = table.names().unwrap_or_default();
     if names.is_empty() {
-        let mut keys = BTreeSet::new();
+        let mut keys = BTreeSet::<String>::new();
         for _ in 0..EXAMINED_ROWS {
             if table.next_texts(&mut |key, _| _ = keys.insert(key.to_owned()))?.is_none() {
                 break;
+            }
+        }
+        for name in CONVERSATIONS {
+            let is_new = !keys.iter().any(|key| key.eq_ignore_ascii_case(name));
+            if is_new && has_cells(records, name).unwrap_or(false) {
+                keys.insert(name.to_owned());
             }
         }
         names.extend(keys);
@@ -154,8 +162,29 @@ fn source_names(records: &Records) -> Result<Vec<String>, DataError> {
     Ok(names.iter().take(MAX_CANDIDATES).map(|name| name.trim().to_owned()).collect())
 }
 
-/// Whether two names differ only in punctuation, filler words or the column's unit, or one is the other's initials.
+/// Whether one of the first rows has a value in the column `name`.
+fn has_cells(records: &Records, name: &str) -> Result<bool, DataError> {
+    let (mut table, mut row) = (records.open()?, Row::default());
+    table.select(&[name.to_owned()])?;
+    for _ in 0..EXAMINED_ROWS {
+        if !table.next(&mut row)? {
+            break;
+        }
+        if row.defect().is_none() && row.cell(0) != Cell::Missing {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether two names differ only in punctuation, filler words or the column's unit, or one is the other's initials, or
+/// both are conventional names of conversations.
 fn is_same_name(one: &str, other: &str, card: &ColumnCard) -> bool {
+    let is_conversation =
+        |name: &str| CONVERSATIONS.iter().any(|known| known.eq_ignore_ascii_case(name));
+    if (card.messages || !card.has_type()) && is_conversation(one) && is_conversation(other) {
+        return true;
+    }
     let unit = Words::new(card.number.as_ref().map_or("", |number| &number.unit));
     let [one, other] = [one, other].map(|name| Words::new(&split_camel_case(name)));
     let without_fillers = |name: &Words| {

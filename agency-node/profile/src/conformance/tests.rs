@@ -226,3 +226,14 @@ fn identifiers_that_differ_only_in_spelling_are_counted_and_never_quoted() {
     let rare = PersonCounts { identifiers: 1000, variants: 1, placeholder_rows: 0 };
     assert!(!rare.find_variants("patient").unwrap().is_serious);
 }
+
+#[test]
+fn conversations_are_found_under_another_conventional_name() {
+    let codebook = Codebook::from_toml("columns.messages.messages = true").unwrap();
+    let row = r#"{"conversations":[{"from":"human","value":"Hi"},{"from":"gpt","value":"Hello"}]}"#;
+    let sources = with_table("t.jsonl", &format!("{row}\n{row}\n"), "", |records| {
+        let absent = compare(records, &codebook).unwrap().absent;
+        propose_renames(records, &codebook, &absent, &[]).unwrap().sources
+    });
+    assert_eq!(Vec::from_iter(sources), [("messages".to_owned(), "conversations".to_owned())]);
+}

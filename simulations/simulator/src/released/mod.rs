@@ -15,7 +15,7 @@ use tributary_federation::error::SimulationError;
 use tributary_federation::tables::user_tables::TableFormat;
 use tributary_federation::trainers::{self, TrainerKind};
 use tributary_inference::generate::GeneratedTexts;
-use tributary_inference::{adapt, generate, prediction};
+use tributary_inference::{adapt, generate, prediction, unfinished_warning};
 use tributary_model_files::adapted::AdaptedCard;
 use tributary_results::finish::MODEL;
 
@@ -92,7 +92,10 @@ pub fn predict(
     tables.check()?;
     let model = &model_file(model);
     let host = Workstation { model, assets: assets.as_deref(), trainer, tables, rows: Rows::All };
-    prediction::run(&host, model, table, request).map_err(to_simulation_error)
+    let mut warnings =
+        prediction::run(&host, model, table, request).map_err(to_simulation_error)?;
+    warnings.extend(tables.card_warning(table));
+    Ok(warnings)
 }
 
 /// Generates the texts.
@@ -101,7 +104,7 @@ pub fn generate(
     trainer: TrainerKind,
 ) -> Result<GeneratedTexts, SimulationError> {
     let (model, assets) = (&model_file(&options.model), options.assets.as_deref());
-    let tables = &TableOptions { mapping: None, format: TableFormat::default() };
+    let tables = &TableOptions { mapping: None, card: None, format: TableFormat::default() };
     let host = Workstation { model, assets, trainer, tables, rows: Rows::Records };
     generate::run(&host, model, &options.request).map_err(to_simulation_error)
 }
@@ -120,7 +123,11 @@ pub fn adapt(
         .map_err(to_simulation_error)
 }
 
-/// Returns the model file for a path that names it or its folder.
+/// Returns the model file for a path that names it or its folder. Warns if the model is unfinished.
 fn model_file(path: &Path) -> PathBuf {
-    if path.is_dir() { path.join(MODEL) } else { path.to_owned() }
+    let file = if path.is_dir() { path.join(MODEL) } else { path.to_owned() };
+    if let Some(warning) = unfinished_warning(&file) {
+        eprintln!("warning: {warning}");
+    }
+    file
 }

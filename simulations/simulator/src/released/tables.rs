@@ -13,6 +13,7 @@ use tributary_federation::tables::user_tables::{
     NumberColumns, TableFile, TableFormat, has_pictures, with_options,
 };
 use tributary_inference::{InferenceError, ReadSource, Source, records_with_detected_format};
+use tributary_job::catalogue::Codebook;
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_results::summary::{self, Summary};
 
@@ -25,6 +26,10 @@ pub struct TableOptions {
     /// then read as a node reads it for a job, and each prediction has the line number of its row.
     #[arg(long, value_name = "FILE")]
     pub mapping: Option<PathBuf>,
+    /// The dataset's card, whose codes and missing-value markers apply with the mapping. `tributary node dataset card
+    /// NAME --show` prints it [default: the card beside the table].
+    #[arg(long, value_name = "FILE", requires = "mapping")]
+    pub card: Option<PathBuf>,
     /// Format settings that cannot be detected from the table.
     #[command(flatten)]
     pub format: TableFormat,
@@ -51,6 +56,17 @@ impl TableOptions {
         self.format.check().map_err(to_option)
     }
 
+    /// Returns a warning if the table at `path` is read through a mapping, but without the card that a node applies.
+    pub(super) fn card_warning(&self, path: &Path) -> Option<String> {
+        let lacks_card =
+            self.mapping.is_some() && self.card.is_none() && matches!(find_card(path), Ok(None));
+        lacks_card.then(|| {
+            "no card was applied: if the dataset's card has codes or missing-value markers, these predictions differ \
+             from the node's. Save the output of `tributary node dataset card NAME --show`, and name that file in --card"
+                .to_owned()
+        })
+    }
+
     /// Passes the table at `path` to `read`, for the model in `model_folder`.
     pub(super) fn read(
         &self,
@@ -60,7 +76,7 @@ impl TableOptions {
         read: &mut ReadSource<'_>,
     ) -> Result<(), InferenceError> {
         if let Some(mapping) = &self.mapping {
-            return read(&mapped_records(path, mapping)?);
+            return read(&mapped_records(path, mapping, self.card.as_deref())?);
         }
         let of_run = format_of_run(model_folder, path).with_picture_of(model);
         let numbers = NumberColumns::from_spec(spec);
@@ -125,8 +141,13 @@ impl Source for DetectedFile {
     }
 }
 
-/// Returns a table's records under the mapping in the file `mapping`, and under the card beside the table.
-fn mapped_records(path: &Path, mapping: &Path) -> Result<Records, InferenceError> {
+/// Returns a table's records under the mapping in the file `mapping`, and under `card` or else the card beside the
+/// table.
+fn mapped_records(
+    path: &Path,
+    mapping: &Path,
+    card: Option<&Path>,
+) -> Result<Records, InferenceError> {
     let kind = if has_pictures(path) {
         records::Source::Format(Format::Images)
     } else if path.is_dir() && parquet_parts(path).is_empty() {
@@ -135,7 +156,16 @@ fn mapped_records(path: &Path, mapping: &Path) -> Result<Records, InferenceError
         records::Source::File
     };
     let mapping = read_text(mapping).map_err(to_inference_error)?;
-    let card = find_card(path).map_err(|error| InferenceError::Data(error.to_string()))?;
-    let rules = card.map(|card| CardRules::new(&card.codebook)).unwrap_or_default();
+    let codebook = if let Some(card) = card {
+        let codebook = Codebook::from_toml(&read_text(card).map_err(to_inference_error)?);
+        Some(
+            codebook
+                .map_err(|error| InferenceError::Data(format!("{}: {error}", card.display())))?,
+        )
+    } else {
+        let found = find_card(path).map_err(|error| InferenceError::Data(error.to_string()))?;
+        found.map(|card| card.codebook)
+    };
+    let rules = codebook.as_ref().map(CardRules::new).unwrap_or_default();
     records_with_detected_format(path, &kind, (&mapping, &rules))
 }

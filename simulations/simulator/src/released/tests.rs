@@ -93,7 +93,7 @@ fn predict_options(folder: &Path, table: PathBuf, out: PathBuf) -> PredictOption
         model: folder.to_owned(),
         request: prediction::Request { out, id: None, inputs: false, xgboost: None, labels: false },
         assets: None,
-        tables: TableOptions { mapping: None, format: TableFormat::default() },
+        tables: TableOptions { mapping: None, card: None, format: TableFormat::default() },
     }
 }
 
@@ -553,4 +553,53 @@ fn parts_of_a_date_are_derived_from_its_column() {
         ambiguous.contains("line 2: column \"seen\"") && ambiguous.contains("YYYY-MM-DD"),
         "{ambiguous}"
     );
+}
+
+#[test]
+fn a_misspelt_or_frequent_unknown_category_is_reported_but_a_rare_one_is_not() {
+    let notes = |town: &str, rows: usize| {
+        let (known, other) = ("30,Bern,0,4\n".repeat(60), format!("30,{town},0,4\n").repeat(rows));
+        let table = format!("age,town,p0,p1\n{known}{other}");
+        predict_table(&example_model(), ("a.csv", &table), ("inputs.csv", true)).unwrap().1.concat()
+    };
+    assert!(notes("Róme", 1).contains("\"Róme\" (1) resembles \"Rome\""));
+    assert!(notes("Oslo", 20).contains("\"Oslo\" (20)"));
+    assert_eq!(notes("Oslo", 2), "");
+}
+
+#[test]
+fn a_named_card_applies_with_the_mapping_and_its_absence_is_reported() {
+    let folder = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| {
+        std::fs::write(folder.path().join(name), text).unwrap();
+        folder.path().join(name)
+    };
+    let inputs = |age: &str, card: Option<PathBuf>| {
+        let table = format!("who,age,town,p0,p1\nada,{age},Rome,0,4\nbob,30,Bern,1,2\n");
+        let mut options = prepare(folder.path(), &example_model(), table.as_bytes());
+        options.request.inputs = true;
+        options.tables.mapping = Some(write("mapping.toml", ""));
+        options.tables.card = card;
+        let notes = predict(&options, TrainerKind::Reference).unwrap().concat();
+        let written = std::fs::read_to_string(&options.request.out).unwrap();
+        (written, notes.contains("no card was applied"))
+    };
+    let card =
+        write("own.toml", "[columns.age]\nnumber = { min = 0, max = 100 }\nmissing = ['0']\n");
+    let (missing, _) = inputs("", None);
+    let (without_card, is_reported) = inputs("0", None);
+    assert!(is_reported && without_card != missing);
+    assert_eq!(inputs("0", Some(card)), (missing, false));
+}
+
+#[test]
+fn a_working_state_is_recognised_as_unfinished() {
+    let (folder, model) = (tempfile::tempdir().unwrap(), example_model());
+    let (file, layout) = (folder.path().join(MODEL), model.layout());
+    let mut metadata = model.to_metadata().unwrap();
+    write_model(&file, &layout, &layout.initial_parameters(1), &metadata).unwrap();
+    assert_eq!(unfinished_warning(&file), None);
+    metadata.insert("tributary.working_state".into(), "the working state".into());
+    write_model(&file, &layout, &layout.initial_parameters(1), &metadata).unwrap();
+    assert_eq!(unfinished_warning(&file).unwrap(), "this model is the working state");
 }

@@ -219,7 +219,7 @@ fn unseparated_header(path: &Path, kind: Kind, mapping: &str) -> Option<String> 
 }
 
 /// Prints the names of the unusable files in a dataset's folder, each with its problem.
-fn print_unusable_files(files: &[(String, &'static str)]) {
+pub(super) fn print_unusable_files(files: &[(String, &'static str)]) {
     if files.is_empty() {
         return;
     }

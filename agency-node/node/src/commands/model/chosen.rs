@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use tempfile::NamedTempFile;
 use tributary_arguments::Wait;
+use tributary_inference::unfinished_warning;
 use tributary_model_files::provenance::MODEL;
 
 use super::{access, held};
@@ -37,8 +38,22 @@ pub(super) struct ChosenModel {
 }
 
 impl ChosenModel {
-    /// Finds the model of the job that `argument` names or, if there is no such job, the model at that path.
+    /// Finds the model of the job that `argument` names or, if there is no such job, the model at that path. Warns if it
+    /// is unfinished.
     pub(super) async fn find(
+        dir: &DataDir,
+        storage: &Storage,
+        argument: &str,
+        wait: Wait,
+    ) -> anyhow::Result<Self> {
+        let model = Self::locate(dir, storage, argument, wait).await?;
+        if let Some(warning) = unfinished_warning(&model.file) {
+            eprintln!("warning: {warning}");
+        }
+        Ok(model)
+    }
+
+    async fn locate(
         dir: &DataDir,
         storage: &Storage,
         argument: &str,

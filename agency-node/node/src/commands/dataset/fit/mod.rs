@@ -106,6 +106,9 @@ pub(super) async fn check_card(
             println!("{}: unlisted values: {listed}", column.name);
         }
     }
+    if records.path().is_dir() {
+        format_detection::print_unusable_files(&records.survey()?.bad_files);
+    }
     ensure!(!is_serious, "{name} does not fit its card");
     println!("{name} fits its card: {} rows", conformance.rows);
     Ok(())
