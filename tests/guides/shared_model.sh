@@ -29,15 +29,16 @@ as() {
     "$BASH" -euxo pipefail -c "$2" 9>> "$1.trace" < /dev/null
 }
 
-# Few rounds keep the jobs short. The published base gets so few records that its evaluation needs all of them.
+# Few rounds keep the jobs short. Nodes pad their work to the declared records and to a text's most windows, so these are
+# few too. The published base gets so few records that its evaluation needs all of them.
 if [ "${3:-}" = published ]; then
   base=$base_in_guide
-  python3 "$here/model_inputs.py" 20
-  training="--context 64 --set training.rounds=2 --set privacy.sampling_rate=0.3" evaluation="--epsilon 3 --holdout 1"
+  records=12 training="--set privacy.sampling_rate=0.25 --unset evaluation" evaluation="--epsilon 3 --holdout 1"
+  python3 "$here/model_inputs.py" $records
 else
   base=example/tiny
-  python3 "$here/model_inputs.py" 600 $base
-  training="--context 64 --set training.rounds=2 --set privacy.sampling_rate=0.1" evaluation="--epsilon 1"
+  records=600 training="--set privacy.sampling_rate=0.1" evaluation="--epsilon 1"
+  python3 "$here/model_inputs.py" $records $base
   hub_port=$(free_port)
   in_background python3 -m http.server --bind 127.0.0.1 --directory hub "$hub_port" > hub.log 2>&1
   export HF_ENDPOINT=http://127.0.0.1:$hub_port NO_PROXY=127.0.0.1,localhost
@@ -54,7 +55,8 @@ for party in $agencies ada; do mv "central/$party.invitation" "$party"; done
 eventually grep -q "aggregator serves" central.log
 
 for agency in $agencies; do
-  commands=$(guide "Set up each node" 1 north.invitation "$agency.invitation" @north "@$agency" /mnt/agencies/roster "$work/roster")
+  commands=$(guide "Set up each node" 1 north.invitation "$agency.invitation" /mnt/agencies/roster "$work/roster" \
+    --preset "--declared-records $records --preset")
   in_background as "$agency" "$commands" > "$agency.log" 2>&1
 done
 all_cards_arrived() { [ "$(grep -c "the dataset has a new card" central.log)" -ge 6 ]; }
@@ -69,7 +71,9 @@ for agency in $agencies; do
 done
 wait $request
 
-commands=$(guide "Train and evaluate" 1 $base_in_guide $base --submit "$training --submit" "--epsilon 1" "$evaluation")
+commands=$(guide "Train and evaluate" 1 $base_in_guide $base "--epsilon 1" "$evaluation" \
+  "new reports" "new reports --set data.max_windows_per_text=1" \
+  --submit "--context 64 --set training.rounds=2 $training --submit")
 as ada "$commands" | tee evaluation
 job=$(sed -n 's/^+ second=//p' ada.trace)
 for model in $base "$job"; do grep -Eq "^ *$model .*[0-9]\.[0-9]" evaluation || fail "$model has no result"; done
