@@ -55,8 +55,8 @@ for party in $agencies ada; do mv "central/$party.invitation" "$party"; done
 eventually grep -q "aggregator serves" central.log
 
 for agency in $agencies; do
-  commands=$(guide "Set up each node" 1 north.invitation "$agency.invitation" /mnt/agencies/roster "$work/roster" \
-    --preset "--declared-records $records --preset")
+  commands=$(guide "Set up each node" 1 north.invitation "$agency.invitation" @north "@$agency" \
+    /mnt/agencies/roster "$work/roster" --preset "--declared-records $records --preset")
   in_background as "$agency" "$commands" > "$agency.log" 2>&1
 done
 all_cards_arrived() { [ "$(grep -c "the dataset has a new card" central.log)" -ge 6 ]; }
