@@ -248,6 +248,8 @@ pub(super) mod tests {
     ) -> (Vec<String>, crate::Skipped) {
         let spec = DataSpec {
             text: Some(TextSpec {
+                prefix: None,
+                pair_prefix: None,
                 column: "answer".into(),
                 context,
                 tokenizer: TokenizerSpec::Bytes,

@@ -289,7 +289,7 @@ struct TestMembershipService {
 
 #[tonic::async_trait]
 impl Membership for TestMembershipService {
-    type CollectReleaseStream = ReceiverStream<Result<tributary_wire::v1::FileChunk, Status>>;
+    type CollectReleaseStream = ReceiverStream<Result<FileChunk, Status>>;
 
     async fn collect_release(
         &self,
