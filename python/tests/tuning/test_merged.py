@@ -149,7 +149,7 @@ def messages(*exchanges):
 class Merged(unittest.TestCase):
     def tune(self, rows):
         out = Path(tempfile.mkdtemp(dir=self.folder))
-        options = {"epsilon": None, "context": CONTEXT, "rounds": 30, "learning_rate": 0.005, "progress": False}
+        options = {"epsilon": None, "context": CONTEXT, "rounds": 80, "learning_rate": 0.005, "seed": 1, "progress": False}
         tuned = tributary.tune(rows * (36 // len(rows)), self.folder / "base", out=out, **options)
         merged = tuned.save(out / "merged", merged=True)
         self.tokenizer = transformers.AutoTokenizer.from_pretrained(merged)
