@@ -183,6 +183,15 @@ pub async fn arrange_job(
             format!("job {id} is a query or an analysis, which cannot be held once it has started");
         return Err(OperationError::Refused(problem));
     }
+    if arrangement == JobAction::Release
+        && job.state == JobState::Training
+        && !store.queue().await?.iter().any(|queued| queued.id == id && queued.held)
+    {
+        let problem = format!(
+            "no user has put job {id} on hold, so there is nothing to resume: `tributary job status {id}` shows what it waits for"
+        );
+        return Err(OperationError::Refused(problem));
+    }
     let is_applied = match arrangement {
         JobAction::Hold => store.hold(id, true).await?,
         JobAction::Release => store.hold(id, false).await?,
@@ -262,6 +271,10 @@ mod tests {
         arrange_as_operator("b", JobAction::Release).await.unwrap();
         arrange_as_operator("c", JobAction::First).await.unwrap();
         assert_eq!(jobs_ahead("b").await, ["a", "c"]);
+        let error = arrange_as_operator("a", JobAction::Release).await.unwrap_err().to_string();
+        assert!(error.contains("nothing to resume"), "{error}");
+        arrange_as_operator("a", JobAction::Hold).await.unwrap();
+        arrange_as_operator("a", JobAction::Release).await.unwrap();
         arrange_as_operator("a", JobAction::Hold).await.unwrap();
         assert!(status(&View::unrestricted(&store), "a").await.unwrap().held);
         let error = arrange_as_operator("a", JobAction::First).await.unwrap_err().to_string();
