@@ -219,7 +219,7 @@ class Walk:
         operator.follow("View model")
         operator.reads("This model cannot be exported")
         operator.follow("View job")
-        operator.press("Cancel this job")
+        operator.follow("Cancel this job")
         operator.press("Cancel the job")
         operator.waits_for("The job has ended: cancelled")
 

@@ -131,7 +131,7 @@ def trains_from_a_file(scene: Scene) -> None:
     ada.press("Submit to 5 agencies")
     # The job sets `name_agencies`, so neither an approved study nor automatic approval covers it.
     ada.waits_for("The job waits for a data steward at ")
-    ada.press("Cancel this job")
+    ada.follow("Cancel this job")
     ada.press("Cancel the job")
     ada.waits_for("cancelled")
     assert "What the job is waiting for" not in ada.said()
