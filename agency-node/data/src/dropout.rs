@@ -10,7 +10,7 @@ use rand_core::{RngCore, SeedableRng};
 
 use crate::language::masking::Salt;
 
-/// The seed of all dropout masks for one record.
+/// The seed of all dropout masks and random numbers for one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Dropout([u64; 4]);
 
@@ -38,17 +38,29 @@ impl Dropout {
     /// Returns an endless sequence of multipliers for the inputs of the network's operation at index `step`: 0 with
     /// probability `rate`, and otherwise `1 / (1 - rate)`.
     pub fn factors(self, step: u32, rate: f64) -> impl Iterator<Item = f32> {
+        let mut rng = self.stream(step);
+        let drop_threshold = (rate * (1u64 << 32) as f64) as u64;
+        let keep_scale = (1.0 / (1.0 - rate)) as f32;
+        let factor =
+            move || if u64::from(rng.next_u32()) < drop_threshold { 0.0 } else { keep_scale };
+        std::iter::repeat_with(factor)
+    }
+
+    /// Returns an endless sequence of numbers, uniform in `[0, 1)`, for the network's operation at index `step`.
+    pub fn uniform(self, step: u32) -> impl Iterator<Item = f32> {
+        let mut rng = self.stream(step);
+        // An f32 holds 24 bits exactly.
+        std::iter::repeat_with(move || (rng.next_u32() >> 8) as f32 / (1u32 << 24) as f32)
+    }
+
+    fn stream(self, step: u32) -> ChaCha20Rng {
         let mut seed = [0; 32];
         for (bytes, word) in seed.as_chunks_mut::<8>().0.iter_mut().zip(self.0) {
             *bytes = word.to_le_bytes();
         }
         let mut rng = ChaCha20Rng::from_seed(seed);
         rng.set_stream(u64::from(step));
-        let drop_threshold = (rate * (1u64 << 32) as f64) as u64;
-        let keep_scale = (1.0 / (1.0 - rate)) as f32;
-        let factor =
-            move || if u64::from(rng.next_u32()) < drop_threshold { 0.0 } else { keep_scale };
-        std::iter::repeat_with(factor)
+        rng
     }
 }
 

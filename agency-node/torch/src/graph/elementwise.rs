@@ -16,8 +16,8 @@ pub(super) fn map(x: &Tensor, step: &Map) -> Result<Tensor, PerSampleError> {
 
 /// Whether a function rounds at most once, so that its result is bit-identical with any instruction set.
 fn is_exact(f: Function) -> bool {
-    use Function::{Abs, Clamp, Hardtanh, LeakyRelu, Neg, Not, Relu};
-    matches!(f, Abs | Clamp | Hardtanh | LeakyRelu | Neg | Not | Relu)
+    use Function::{Abs, Clamp, Detach, Floor, Hardtanh, Isnan, LeakyRelu, Neg, Not, Relu};
+    matches!(f, Abs | Clamp | Detach | Floor | Hardtanh | Isnan | LeakyRelu | Neg | Not | Relu)
 }
 
 fn apply_function(x: &Tensor, f: Function, arguments: &[f64]) -> Result<Tensor, TchError> {
@@ -58,6 +58,9 @@ fn apply_function(x: &Tensor, f: Function, arguments: &[f64]) -> Result<Tensor, 
             _ => x.f_clamp_min(first_argument.unwrap_or(f64::NEG_INFINITY)),
         },
         Function::Not => x.f_eq(0.0)?.f_to_kind(x.kind()),
+        Function::Isnan => x.f_isnan()?.f_to_kind(x.kind()),
+        Function::Floor => x.f_floor(),
+        Function::Detach => x.f_detach(),
         Function::Pow => x.f_pow_tensor_scalar(first_argument.unwrap_or(1.0)),
     }
 }

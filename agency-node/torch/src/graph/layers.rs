@@ -3,7 +3,7 @@
 //! Operations with parameters go through the tape, which records the forward pass to compute per-record gradients.
 
 use tch::Tensor;
-use tributary_job::family::graph::{Attention, Cell, Norm, NormOver};
+use tributary_job::family::graph::{Attention, Cell, Norm, NormOver, Recurrent};
 
 use super::elementwise::apply_padded;
 use super::shape_ops::{align_rank, expand};
@@ -98,15 +98,15 @@ pub(super) fn attention(
     Ok(attended.f_reshape(size)?)
 }
 
-/// Maps `[B, n, time steps, features]`, for `B` records with `n` sequences each, to the hidden states of all time
+/// Maps `[B, n, time steps, features]`, for `B` records with `n` sequences each, to the hidden or cell states of all time
 /// steps. The tape sums the recurrent weights' gradients over the time steps.
 pub(super) fn recurrent(
     tape: &mut Tape<'_>,
     x: &Tensor,
-    cell: Cell,
-    backwards: bool,
+    step: &Recurrent,
     gates: &Gates,
 ) -> Result<Tensor, PerSampleError> {
+    let (cell, backwards) = (step.kind, step.backwards);
     let inputs = tape.linear(x, gates.input.0, gates.input.1)?.f_unbind(2)?;
     let width = tape.parameters().value(gates.state.0)?.size().last().copied().unwrap_or(1);
     let size: Vec<i64> = x.size().into_iter().take(2).chain([width]).collect();
@@ -122,7 +122,7 @@ pub(super) fn recurrent(
             Cell::Gru => (gru(input, &hidden, &state)?, cell_state),
             Cell::Rnn => (tanh(&input.f_add(&hidden)?)?, cell_state),
         };
-        states.push(state.shallow_clone());
+        states.push(if step.cell_state { &cell_state } else { &state }.shallow_clone());
     }
     if backwards {
         states.reverse();

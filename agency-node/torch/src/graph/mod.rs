@@ -29,7 +29,7 @@ use crate::inputs::{IGNORED, Inputs, quasi_random};
 use crate::unit_sums::{BatchingSpec, TrainerCore};
 use crate::unit_trainer::{Family, UnitTrainer};
 use crate::{NAME, backend_error};
-use network::Interpreter;
+use network::{Interpreter, Mode};
 use rows::RowReader;
 
 /// Trains custom networks.
@@ -46,7 +46,9 @@ pub struct GraphFamily {
     target_width: Option<usize>,
     /// The time intervals of a survival network.
     intervals: Option<Intervals>,
-    has_dropout: bool,
+    /// The index of the value that is the network's own loss.
+    loss: Option<usize>,
+    needs_seeds: bool,
     /// Whether each record gets its own backward pass; see `gradient_strategy.rs`.
     separate_passes: bool,
 }
@@ -85,7 +87,7 @@ impl GraphTrainer {
         });
         let logits = intervals.as_ref().map_or(outputs, Intervals::count);
         let (found, expected) = (network.outputs(), target_width.unwrap_or(logits));
-        if found != expected as i64 {
+        if model.loss.is_none() && found != expected as i64 {
             return Err(model_error(format!(
                 "the network has {found} outputs, but the data need {expected}"
             )));
@@ -95,7 +97,8 @@ impl GraphTrainer {
             outputs,
             target_width,
             intervals,
-            has_dropout: network.has_dropout(),
+            loss: model.loss.as_ref().map(|loss| loss.value as usize),
+            needs_seeds: network.needs_seeds(),
             separate_passes: gradient_strategy::needs_separate_passes(model),
         };
         let batching = BatchingSpec {
@@ -111,9 +114,9 @@ impl GraphTrainer {
 }
 
 impl GraphFamily {
-    /// Converts rows and labels to inputs with targets. `salt` seeds the dropout masks.
+    /// Converts rows and labels to inputs with targets. `salt` seeds the dropout masks and random numbers.
     fn inputs_with_targets(&self, rows: Rows<'_>, labels: &[f32], salt: &Salt) -> Inputs {
-        let salt = self.has_dropout.then_some(salt);
+        let salt = self.needs_seeds.then_some(salt);
         if let Some(intervals) = &self.intervals {
             let is_invalid_by_row =
                 labels.iter().map(|label| intervals.follow_up(*label).is_none()).collect();
@@ -124,7 +127,7 @@ impl GraphFamily {
                 .with_floats(exposures, interval_count)
                 .with_floats(events, interval_count);
         }
-        if self.target_width.is_some() {
+        if self.target_width.is_some() || self.loss.is_some() {
             // Labels are unused, but a non-finite one still invalidates its row.
             let is_invalid_by_row = labels.iter().map(|label| !label.is_finite()).collect();
             return self.reader.read(rows, is_invalid_by_row, salt);
@@ -136,15 +139,21 @@ impl GraphFamily {
         self.reader.read(rows, is_invalid_by_row, salt).with_labels(labels.collect())
     }
 
+    /// Converts rows to inputs for an evaluation or a prediction, whose random numbers depend on the row alone.
+    fn evaluation_inputs(&self, rows: Rows<'_>) -> Inputs {
+        let salt = self.needs_seeds.then(Salt::fixed);
+        self.reader.read(rows, vec![false; rows.len()], salt.as_ref())
+    }
+
     /// Returns the network's output for each row, or `None` for an invalid row.
     fn row_outputs(
         &self,
         core: &TrainerCore<Interpreter>,
         rows: Rows<'_>,
     ) -> Result<Vec<Option<Vec<f32>>>, TrainerError> {
-        let inputs = self.reader.read(rows, vec![false; rows.len()], None);
+        let inputs = self.evaluation_inputs(rows);
         let row_results = core.infer_rows(&inputs, |network, tape, inputs| {
-            let output = network.forward(tape, inputs, Vec::new())?;
+            let output = network.forward(tape, inputs, Mode::Evaluation)?;
             let output = match (&self.intervals, self.outputs) {
                 (Some(_), _) => output,
                 (None, 1) => output.f_sigmoid()?,
@@ -169,11 +178,11 @@ impl Family for GraphFamily {
     }
 
     fn inputs_use_parameters(&self) -> bool {
-        self.has_dropout
+        self.needs_seeds
     }
 
     fn inputs(&self, batch: &Batch<'_>, parameters: &[f32]) -> Inputs {
-        let salt = if self.has_dropout { Salt::from_parameters(parameters) } else { Salt::fixed() };
+        let salt = if self.needs_seeds { Salt::from_parameters(parameters) } else { Salt::fixed() };
         let inputs = self.inputs_with_targets(batch.rows(), batch.labels(), &salt);
         match (batch.units(), self.separate_passes) {
             (None, true) => inputs.with_separate_passes(),
@@ -201,7 +210,7 @@ impl Family for GraphFamily {
         core: &TrainerCore<Interpreter>,
         rows: Rows<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
-        if self.target_width.is_some() {
+        if self.target_width.is_some() || self.loss.is_some() {
             return Err(TrainerError::Unsupported { trainer: NAME, what: "predict a label" });
         }
         let row_results = self.row_outputs(core, rows)?.into_iter();
@@ -221,29 +230,37 @@ impl Family for GraphFamily {
         core: &TrainerCore<Interpreter>,
         rows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
-        let Some(target_width) = self.target_width else {
+        let tokens = self.window_tokens() as u64;
+        if tokens == 0 {
             let what = "compute regression errors";
             return Err(TrainerError::Unsupported { trainer: NAME, what });
-        };
-        let inputs = self.reader.read(rows, vec![false; rows.len()], None);
-        let squared_errors = core.infer_rows(&inputs, |network, tape, inputs| {
-            let residuals = network.residuals(tape, network.split(inputs), Vec::new())?;
+        }
+        let (inputs, loss) = (self.evaluation_inputs(rows), self.loss);
+        let losses = core.infer_rows(&inputs, |network, tape, inputs| {
+            if let Some(loss) = loss {
+                let values = network.evaluate(tape, inputs, Mode::Evaluation, &[loss], None)?;
+                let values = crate::tensors::to_f32(&tch::Tensor::f_cat(&values, 1)?)?;
+                return Ok(values.into_iter().map(f64::from).sum::<f64>());
+            }
+            let residuals = network.residuals(tape, inputs, Mode::Evaluation)?;
             let residuals = crate::tensors::to_f32(&residuals)?;
             Ok(residuals.into_iter().map(|residual| f64::from(residual).powi(2)).sum::<f64>())
         })?;
-        let squared_errors = squared_errors.into_iter().enumerate();
-        let losses = squared_errors.map(|(row, squared_errors)| TokenLosses {
-            // Regression reuses the language models' loss type: `nats` is the sum of squared errors, and `tokens` the
-            // number of targets.
-            nats: if inputs.is_bad(row) { f64::NAN } else { squared_errors },
-            tokens: target_width as u64,
-            correct: 0,
+        let losses = losses.into_iter().zip(rows.values().chunks_exact(rows.width())).enumerate();
+        let losses = losses.map(|(row, (loss, values))| {
+            // This reuses the language models' loss type. `nats` is the network's own loss, which counts as one token, or
+            // the sum of the squared errors of `tokens` targets.
+            let nats = if inputs.is_bad(row) { f64::NAN } else { loss };
+            if self.reader.has_no_target(values) && !inputs.is_bad(row) {
+                return TokenLosses::default();
+            }
+            TokenLosses { nats, tokens, correct: 0 }
         });
         Ok(losses.collect())
     }
 
     fn window_tokens(&self) -> usize {
-        self.target_width.unwrap_or(0)
+        self.target_width.unwrap_or(usize::from(self.loss.is_some()))
     }
 
     fn event_losses(

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use tch::{Tensor, no_grad};
 use tributary_data::dropout::Dropout;
-use tributary_job::family::graph::{Combine, Fill, Filling, Graph, Recurrent, Step, Target, Value};
+use tributary_job::family::graph::{Combine, Fill, Filling, Graph, Recurrent, Step, Value};
 
 use super::{elementwise, layers, regression, shape_ops, spatial, survival};
 use crate::frozen_cache::FrozenCache;
@@ -19,15 +19,20 @@ use crate::private::{Init, Network, ParameterId, Parameters, PerSampleError, Tap
 /// A researcher's custom network.
 #[derive(Debug)]
 pub struct Interpreter {
+    graph: Graph,
     input_count: usize,
-    steps: Vec<Step>,
     /// The declared shape of every value for a single record, including its own leading dimension of size 1, but not
     /// the batch dimension `B`.
     shapes: Vec<Vec<i64>>,
     tensors: BTreeMap<String, ParameterId>,
-    /// The source of the targets, if this is a regression network or autoencoder.
-    target: Option<Target>,
     frozen: FrozenValues,
+}
+
+/// The purpose of a forward pass. Only training applies dropout; random steps are always active.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Training,
+    Evaluation,
 }
 
 /// The values that depend only on the record and on frozen tensors.
@@ -47,8 +52,9 @@ struct Pass<'a, 'b, 'p> {
     tape: &'b mut Tape<'p>,
     rows: i64,
     values: Vec<Tensor>,
-    /// Each record's dropout generator; empty if dropout is off.
-    dropout: Vec<Dropout>,
+    /// Each record's seed; empty if the network draws no random numbers.
+    seeds: Vec<Dropout>,
+    mode: Mode,
 }
 
 impl Interpreter {
@@ -76,10 +82,9 @@ impl Interpreter {
             format!("{} {:?} {:?}", graph.hash(), parameters.device(), parameters.matmul_kind());
         Ok(Self {
             input_count: graph.inputs.len(),
-            steps: graph.steps.clone(),
+            graph: graph.clone(),
             shapes: shapes.into_iter().map(sizes).collect(),
             tensors,
-            target: graph.target,
             frozen: FrozenValues {
                 cached: graph.cached_values(&frozen_flags),
                 is_frozen: frozen_flags,
@@ -88,26 +93,61 @@ impl Interpreter {
         })
     }
 
-    /// Whether the network has a dropout step.
-    pub(super) fn has_dropout(&self) -> bool {
-        self.steps.iter().any(|step| matches!(step, Step::Dropout(_)))
+    /// Whether the network has a dropout or random step, and so needs a seed for each record.
+    pub(super) fn needs_seeds(&self) -> bool {
+        self.graph.steps.iter().any(|step| matches!(step, Step::Dropout(_) | Step::Random(_)))
     }
 
     /// Number of outputs per record.
     pub(super) fn outputs(&self) -> i64 {
-        self.shapes.last().map_or(0, |shape| shape.iter().product())
+        self.shapes.get(self.graph.prediction_value()).map_or(0, |shape| shape.iter().product())
     }
 
-    /// Returns the outputs `[B, outputs]`. `features` holds one tensor `[B, ..]` per input.
+    /// Returns the predictions `[B, outputs]`.
     ///
     /// # Errors
-    /// Inputs whose number or shapes do not match the network, or a failure of libtorch.
+    /// As [`Self::evaluate`].
     pub(super) fn forward(
         &self,
         tape: &mut Tape<'_>,
-        features: &[Tensor],
-        dropout: Vec<Dropout>,
+        inputs: &[Tensor],
+        mode: Mode,
     ) -> Result<Tensor, PerSampleError> {
+        self.evaluate_one(tape, inputs, mode, self.graph.prediction_value())
+    }
+
+    fn evaluate_one(
+        &self,
+        tape: &mut Tape<'_>,
+        inputs: &[Tensor],
+        mode: Mode,
+        wanted: usize,
+    ) -> Result<Tensor, PerSampleError> {
+        let value = self.evaluate(tape, inputs, mode, &[wanted], None)?.pop();
+        value.ok_or_else(|| PerSampleError::Network("the network has no steps".into()))
+    }
+
+    /// Returns the `wanted` values as `[B, elements]`, and runs only the steps that they need. `inputs` is as for
+    /// [`Network::losses`]. `replaced` gives one step's output `[B, elements]` in place of the computed one.
+    ///
+    /// # Errors
+    /// Inputs whose number or shapes do not match the network, or a failure of libtorch.
+    pub(super) fn evaluate(
+        &self,
+        tape: &mut Tape<'_>,
+        inputs: &[Tensor],
+        mode: Mode,
+        wanted: &[usize],
+        replaced: Option<(usize, &Tensor)>,
+    ) -> Result<Vec<Tensor>, PerSampleError> {
+        let [features, seeds, _] = self.split(inputs);
+        let seeds = match seeds {
+            [seeds] => {
+                let words = Vec::<i64>::try_from(&seeds.f_flatten(0, -1)?)?;
+                words.as_chunks::<4>().0.iter().copied().map(Dropout::from_words).collect()
+            }
+            _ => Vec::new(),
+        };
         let rows = features.first().and_then(|input| input.size().first().copied());
         let Some(rows) = rows.filter(|_| features.len() == self.input_count) else {
             let message = format!(
@@ -123,29 +163,34 @@ impl Interpreter {
             tape,
             rows,
             values: Vec::with_capacity(self.shapes.len()),
-            dropout,
+            seeds,
+            mode,
         };
         for input in features {
             let value = input.f_to_kind(kind)?.f_reshape(pass.next_value_shape()?)?;
             pass.values.push(value);
         }
         let mut cached = self.frozen_values(pass.tape.parameters(), &pass.values)?.into_iter();
-        for (value_index, step) in (self.input_count..).zip(&self.steps) {
+        let needed = self.graph.needed_for(wanted);
+        for (value_index, step) in (self.input_count..).zip(&self.graph.steps) {
             let value = match self.frozen.is_frozen.get(value_index) {
                 // No non-frozen step reads this value, so a placeholder suffices.
                 Some(true) if !self.frozen.cached.contains(&value_index) => Tensor::new(),
                 Some(true) => cached
                     .next()
                     .ok_or_else(|| PerSampleError::Network("a cached value is missing".into()))?,
+                _ if needed.get(value_index) != Some(&true) => Tensor::new(),
                 _ => pass.run_checked(step)?,
+            };
+            let value = match replaced {
+                Some((index, given)) if index == value_index => {
+                    given.f_to_kind(kind)?.f_reshape(pass.next_value_shape()?)?
+                }
+                _ => value,
             };
             pass.values.push(value);
         }
-        let output = pass
-            .values
-            .pop()
-            .ok_or_else(|| PerSampleError::Network("the network has no steps".into()))?;
-        Ok(output.f_flatten(1, -1)?)
+        wanted.iter().map(|value| Ok(pass.value(*value as Value)?.f_reshape([rows, -1])?)).collect()
     }
 
     /// Returns the frozen values of a batch in the order of [`FrozenValues::cached`]. Each record is computed
@@ -187,10 +232,16 @@ impl Interpreter {
         values: Vec<Tensor>,
     ) -> Result<Vec<Tensor>, PerSampleError> {
         let mut tape = Tape::plain(parameters);
-        let mut pass =
-            Pass { network: self, tape: &mut tape, rows: 1, values, dropout: Vec::new() };
+        let mut pass = Pass {
+            network: self,
+            tape: &mut tape,
+            rows: 1,
+            values,
+            seeds: Vec::new(),
+            mode: Mode::Evaluation,
+        };
         let last = self.frozen.cached.last().copied().unwrap_or(0);
-        for (value_index, step) in (self.input_count..=last).zip(&self.steps) {
+        for (value_index, step) in (self.input_count..=last).zip(&self.graph.steps) {
             let is_frozen = self.frozen.is_frozen.get(value_index) == Some(&true);
             let value = if is_frozen { pass.run_checked(step)? } else { Tensor::new() };
             pass.values.push(value);
@@ -207,26 +258,28 @@ impl Interpreter {
         found.ok_or_else(|| PerSampleError::Network(format!("there is no tensor {name:?}")))
     }
 
-    /// Splits `inputs` into the network's inputs and the remaining tensors.
-    pub(super) fn split<'a>(&self, inputs: &'a [Tensor]) -> (&'a [Tensor], &'a [Tensor]) {
-        inputs.split_at(self.input_count.min(inputs.len()))
+    /// Splits `inputs` into the network's inputs, the seeds and the remaining tensors.
+    fn split<'a>(&self, inputs: &'a [Tensor]) -> [&'a [Tensor]; 3] {
+        let (features, rest) = inputs.split_at(self.input_count.min(inputs.len()));
+        let (seeds, targets) = rest.split_at(usize::from(self.needs_seeds()).min(rest.len()));
+        [features, seeds, targets]
     }
 
-    /// Returns a regression network's residuals `[B, targets per row]`. The output is compared with the inputs
-    /// `features` for an autoencoder, and with `targets` otherwise.
+    /// Returns the residuals `[B, targets per row]` of a network with `model.target`.
     ///
     /// # Errors
-    /// As [`Self::forward`].
+    /// As [`Self::evaluate`].
     pub(super) fn residuals(
         &self,
         tape: &mut Tape<'_>,
-        (features, targets): (&[Tensor], &[Tensor]),
-        dropout: Vec<Dropout>,
+        inputs: &[Tensor],
+        mode: Mode,
     ) -> Result<Tensor, PerSampleError> {
-        let Some(target) = self.target else {
+        let Some(target) = self.graph.target else {
             return Err(PerSampleError::Network("the network has no regression target".into()));
         };
-        let output = self.forward(tape, features, dropout)?;
+        let [features, _, targets] = self.split(inputs);
+        let output = self.forward(tape, inputs, mode)?;
         let expected =
             regression::target_values(target, features, targets)?.f_to_kind(output.kind())?;
         Ok(output.f_sub(&expected)?)
@@ -238,23 +291,19 @@ impl Network for Interpreter {
         (!self.frozen.cached.is_empty()).then_some(&self.frozen.cache)
     }
 
-    /// `inputs` holds one tensor `[B, ..]` per network input, then dropout seeds `[B, 4]` if the network has dropout,
-    /// then the targets. The targets are labels `[B]` (i64, -100 for ignored rows), exposures and event indicators
-    /// (`[B, intervals]` each), or regression targets `[B, targets per row]`.
+    /// `inputs` holds one tensor `[B, ..]` per network input, then seeds `[B, 4]` if the network needs them. A network
+    /// without its own loss then has its targets: labels `[B]` (i64, -100 for ignored rows), exposures and event
+    /// indicators (`[B, intervals]` each), or regression targets `[B, targets per row]`.
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
-        let (features, rest) = self.split(inputs);
-        let (seeds, targets) = rest.split_at(usize::from(self.has_dropout()).min(rest.len()));
-        let dropout = match seeds {
-            [seeds] => {
-                let words = Vec::<i64>::try_from(&seeds.f_flatten(0, -1)?)?;
-                words.as_chunks::<4>().0.iter().copied().map(Dropout::from_words).collect()
-            }
-            _ => Vec::new(),
-        };
-        if self.target.is_some() {
-            return regression::losses(&self.residuals(tape, (features, targets), dropout)?);
+        if let Some(loss) = &self.graph.loss {
+            let losses = self.evaluate_one(tape, inputs, Mode::Training, loss.value as usize)?;
+            return Ok(losses.f_squeeze_dim(1)?);
         }
-        let output = self.forward(tape, features, dropout)?;
+        if self.graph.target.is_some() {
+            return regression::losses(&self.residuals(tape, inputs, Mode::Training)?);
+        }
+        let [_, _, targets] = self.split(inputs);
+        let output = self.forward(tape, inputs, Mode::Training)?;
         match targets {
             [labels] => label_loss(&output, labels),
             [exposures, events] => survival::losses(&output, exposures, events),
@@ -386,6 +435,11 @@ impl Pass<'_, '_, '_> {
                 spatial::resize(&self.value(step.x)?, step, &self.next_value_shape()?)
             }
             Step::Pad(step) => shape_ops::pad(&self.value(step.x)?, step),
+            Step::Random(_) => self.draw(Dropout::uniform),
+            Step::Gather(step) => {
+                shape_ops::gather(&self.value(step.x)?, step.dim, &self.value(step.index)?)
+            }
+            Step::Argsort(step) => shape_ops::argsort(&self.value(step.x)?, step.dim),
         }
     }
 
@@ -418,19 +472,29 @@ impl Pass<'_, '_, '_> {
             state: (self.tensor(&step.state_weight)?, self.optional_tensor(&step.state_bias)?),
         };
         let x = self.value(step.x)?;
-        layers::recurrent(self.tape, &x, step.kind, step.backwards, &gates)
+        layers::recurrent(self.tape, &x, step, &gates)
     }
 
     /// Applies each record's dropout mask for the network step that is being executed.
     fn apply_dropout(&self, x: &Tensor, rate: f64) -> Result<Tensor, PerSampleError> {
-        if self.dropout.is_empty() {
+        if self.mode == Mode::Evaluation {
             return Ok(x.shallow_clone());
         }
-        let (value_index, values_per_row) =
-            (self.values.len() as u32, x.numel() / self.dropout.len());
-        let factors =
-            self.dropout.iter().flat_map(|row| row.factors(value_index, rate).take(values_per_row));
-        let factors = Tensor::f_from_slice(&factors.collect::<Vec<f32>>())?.f_to_kind(x.kind())?;
-        Ok(x.f_mul(&factors.f_reshape(x.size())?.f_to(x.device())?)?)
+        Ok(x.f_mul(&self.draw(|seed, step| seed.factors(step, rate))?)?)
+    }
+
+    /// Returns a tensor in the shape of the next value. Each record's part comes from `numbers`, which receives that
+    /// record's seed and the value's index.
+    fn draw<I: Iterator<Item = f32>>(
+        &self,
+        numbers: impl Fn(Dropout, u32) -> I,
+    ) -> Result<Tensor, PerSampleError> {
+        let (size, value_index) = (self.next_value_shape()?, self.values.len() as u32);
+        let per_row = size.iter().skip(1).product::<i64>() as usize;
+        let drawn = self.seeds.iter().flat_map(|seed| numbers(*seed, value_index).take(per_row));
+        let parameters = self.tape.parameters();
+        let drawn =
+            Tensor::f_from_slice(&drawn.collect::<Vec<f32>>())?.f_to_kind(parameters.kind())?;
+        Ok(drawn.f_reshape(size)?.f_to(parameters.device())?)
     }
 }

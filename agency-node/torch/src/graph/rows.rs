@@ -1,7 +1,8 @@
 //! Converts a table's rows to the inputs of a custom network.
 //!
 //! A row is *bad* if it has a non-finite value or an embedding index that is out of range. The whole row is replaced by
-//! zeros, so that libtorch never receives the invalid value, and the row's privacy unit contributes exact zeros.
+//! zeros, so that libtorch never receives the invalid value, and the row's privacy unit contributes exact zeros. A network
+//! with its own loss receives NaN, which marks a missing element.
 
 use tributary_data::PADDING;
 use tributary_data::dropout::Dropout;
@@ -18,6 +19,8 @@ pub(super) struct RowReader {
     widths: Vec<usize>,
     /// Number of trailing values that are targets and not inputs.
     target_width: usize,
+    /// Position of the first value that the network learns to predict.
+    first_target: usize,
     /// The type of each value of a row.
     value_kinds: Vec<ValueKind>,
 }
@@ -27,6 +30,8 @@ pub(super) struct RowReader {
 enum ValueKind {
     /// A real number.
     Real,
+    /// A real number, or NaN if it is missing.
+    Optional,
     /// A token index below the given vocabulary size.
     Token(u32),
     /// An index into an embedding table of the given size. The row stores `index / (size - 1)`, which lies in `[0, 1]`.
@@ -42,6 +47,7 @@ impl RowReader {
         let widths: Vec<usize> = graph.inputs.iter().map(value_count).collect();
         let kinds = graph.inputs.iter().zip(&widths).flat_map(|(input, width)| {
             let kind = match input.kind {
+                InputKind::Number if graph.loss.is_some() => ValueKind::Optional,
                 InputKind::Number => ValueKind::Real,
                 InputKind::Token => ValueKind::Token(vocabulary_size),
                 InputKind::Index => ValueKind::Index(input.count.unwrap_or(0)),
@@ -54,7 +60,18 @@ impl RowReader {
             Some(Target::Inputs) | None => 0,
         };
         kinds.extend(std::iter::repeat_n(ValueKind::Real, target_width));
-        Self { value_kinds: kinds, widths, target_width }
+        let input_len = graph.input_len().filter(|_| graph.has_separate_targets());
+        Self {
+            value_kinds: kinds,
+            widths,
+            target_width,
+            first_target: input_len.unwrap_or(0) as usize,
+        }
+    }
+
+    /// Whether all of a row's targets are missing, so that its loss says nothing about the model.
+    pub(super) fn has_no_target(&self, row: &[f32]) -> bool {
+        row.iter().skip(self.first_target).all(|value| value.is_nan())
     }
 
     /// Number of target values per row.
@@ -116,6 +133,7 @@ impl ValueKind {
     fn read(self, value: f32) -> Option<f32> {
         let (index, table_size) = match self {
             Self::Real => return value.is_finite().then_some(value),
+            Self::Optional => return (!value.is_infinite()).then_some(value),
             // Pad with 0, as PyTorch's `pad_sequence` does.
             Self::Token(table_size) => (if value == PADDING { 0.0 } else { value }, table_size),
             Self::Index(table_size) => {
@@ -135,6 +153,8 @@ impl ValueKind {
         let row = |table_size: u32| (fraction * f64::from(table_size)).floor();
         match self {
             Self::Real => (fraction * 2.0 - 1.0) as f32,
+            // The values may be classes, counts or positions, so only 0 and 1 are valid for every loss.
+            Self::Optional => fraction.round() as f32,
             Self::Token(table_size) => row(table_size) as f32,
             Self::Index(table_size) => {
                 (row(table_size) / f64::from(table_size.saturating_sub(1).max(1))) as f32

@@ -48,6 +48,21 @@ pub(super) fn cat(values: &[Tensor], dim: u32) -> Result<Tensor, PerSampleError>
     Ok(Tensor::f_cat(values, tensor_dim(dim))?)
 }
 
+/// Selects elements within each record. An invalid index gives NaN, in the result and in its gradient. It never reaches
+/// libtorch, which would fail for the whole microbatch.
+pub(super) fn gather(x: &Tensor, dim: u32, index: &Tensor) -> Result<Tensor, PerSampleError> {
+    let (dim, index) = (tensor_dim(dim), index.f_detach()?);
+    let size = x.size().get(dim as usize).copied().unwrap_or(1);
+    let positions =
+        index.f_nan_to_num(0.0, 0.0, 0.0)?.f_clamp(0.0, (size - 1) as f64)?.f_floor()?;
+    let factors = index.f_ones_like()?.f_masked_fill(&positions.f_ne_tensor(&index)?, f64::NAN)?;
+    Ok(x.f_gather(dim, &positions.f_to_kind(Kind::Int64)?, false)?.f_mul(&factors)?)
+}
+
+pub(super) fn argsort(x: &Tensor, dim: u32) -> Result<Tensor, PerSampleError> {
+    Ok(x.f_detach()?.f_argsort_stable(true, tensor_dim(dim), false)?.f_to_kind(x.kind())?)
+}
+
 pub(super) fn pad(x: &Tensor, step: &Pad) -> Result<Tensor, PerSampleError> {
     let padding: Vec<i64> = step.by.iter().copied().map(i64::from).collect();
     Ok(x.f_pad(padding, "constant", step.number)?)

@@ -331,6 +331,13 @@ impl JobSpec {
         let rounds = self.training.rounds.max(self.only_evaluates().into());
         let section = TrainingSpec { rounds, ..self.training.clone() };
         let training = errors.check(training.and_then(|()| section.validate()));
+        let decays_trees =
+            self.training.weight_decay != 0.0 && self.model.family().forest().is_some();
+        errors.require(
+            !decays_trees,
+            "training.weight_decay",
+            "does not apply to trees: remove it",
+        );
         let is_privacy_valid = errors.check(self.privacy.validate());
         let is_local_training_valid =
             training && is_privacy_valid && errors.check(self.validate_local());

@@ -6,7 +6,6 @@ use std::ops::Range;
 use super::{DataSpec, FeatureSpec, JobSpec, ModelSpec, SpecError};
 use crate::data::NO_LABEL;
 use crate::family::Graph;
-use crate::family::graph::Target;
 
 /// A feature, or a part of a block (a feature that spans numbered columns, such as `s0` to `s7`), that a model either
 /// reads or predicts.
@@ -58,16 +57,20 @@ impl JobSpec {
         self.data.used_by(&self.model)
     }
 
-    /// Returns, for each feature, whether any of its values is a target. With `Target::Features`, the network reads the
-    /// first `input_len` encoded values and the remaining values are targets. With `Target::Inputs` (an autoencoder),
-    /// all values are targets.
+    /// Returns, for each feature, whether any of its values is a target. A network with separate targets reads the
+    /// first `input_len` encoded values, and the remaining values are targets. For a self-supervised network, such as an
+    /// autoencoder, all values are targets.
     #[must_use]
     pub fn target_feature_mask(&self) -> Vec<bool> {
         let network = self.model.family().custom_network();
-        let first_target = network.and_then(|network| match network.target? {
-            Target::Inputs => Some(0),
-            Target::Features => usize::try_from(network.input_len()?).ok(),
-        });
+        let first_target =
+            network.filter(|_| self.model.family().targets_are_features()).and_then(|network| {
+                if network.has_separate_targets() {
+                    usize::try_from(network.input_len()?).ok()
+                } else {
+                    Some(0)
+                }
+            });
         let mut end = 0usize;
         let is_predicted = |feature: &FeatureSpec| {
             end = end.saturating_add(feature.width());
@@ -96,7 +99,7 @@ impl DataSpec {
     #[must_use]
     pub fn used_by(&self, model: &ModelSpec) -> Vec<FeatureUse<'_>> {
         let network = model.family().custom_network();
-        let network = network.filter(|network| network.target == Some(Target::Features));
+        let network = network.filter(|network| network.has_separate_targets());
         let input_count = network
             .and_then(Graph::input_len)
             .and_then(|input_count| usize::try_from(input_count).ok());
@@ -122,6 +125,7 @@ impl DataSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::family::graph::Target;
     use crate::family::graph::tests::forecast;
     use crate::spec::PrivacyMode;
 

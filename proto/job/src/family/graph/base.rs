@@ -83,7 +83,7 @@ impl Graph {
         for step in &self.steps {
             let is_frozen_operand =
                 |value: u32| frozen_mask.get(value as usize).copied().unwrap_or(false);
-            let is_frozen = !matches!(step, Step::Dropout(_))
+            let is_frozen = !matches!(step, Step::Dropout(_) | Step::Random(_))
                 && step.values().into_iter().all(is_frozen_operand)
                 && step.tensors().into_iter().all(|name| frozen.contains(name));
             frozen_mask.push(is_frozen);
@@ -104,14 +104,13 @@ impl Graph {
     /// is the result of `frozen_values`.
     pub fn cached_values(&self, frozen_mask: &[bool]) -> Vec<usize> {
         let is_frozen = |value: usize| frozen_mask.get(value).copied().unwrap_or(false);
-        let last = (self.inputs.len() + self.steps.len()).saturating_sub(1);
         let mut cached: Vec<usize> = Vec::new();
         for (index, step) in (self.inputs.len()..).zip(&self.steps) {
             if !is_frozen(index) {
                 cached.extend(step.values().into_iter().map(|value| value as usize));
             }
         }
-        cached.extend([last]);
+        cached.extend(self.output_values());
         // Inputs are available without caching.
         cached.retain(|value| *value >= self.inputs.len() && is_frozen(*value));
         cached.sort_unstable();

@@ -20,7 +20,7 @@ enum StepDescription {
 
 impl Graph {
     /// Returns the hex SHA-256 of the network's input declarations, steps, and tensor names, shapes and initialisation.
-    /// The hash also covers the target and the base model, and is independent of a job's data and seed.
+    /// The hash also covers the target, the loss and the base model, and is independent of a job's data and seed.
     ///
     /// Initialisation is included because, without noise, maliciously chosen weights can leak single records (Fowl et
     /// al. 2022). The target is included because the same network can leak records when trained as an autoencoder.
@@ -41,6 +41,9 @@ impl Graph {
         });
         if let Some(target) = self.target {
             network["target"] = json!(target);
+        }
+        if let Some(loss) = &self.loss {
+            network["loss"] = json!(loss);
         }
         if let Some(base) = &self.base {
             network["base"] = json!({ "sha256": base.file.sha256, "frozen": base.frozen });
@@ -90,6 +93,10 @@ impl Graph {
             Some(Target::Features) => {
                 "; it learns to predict numbers, and can repeat those of records that it was trained on"
             }
+            // The loss can make any column a target, whatever the inputs declare.
+            None if self.loss.is_some() => {
+                "; it has its own loss, and can repeat any values of records that it was trained on"
+            }
             None => "",
         };
         let base_clause = self.base.as_ref().map_or(String::new(), |base| {
@@ -120,9 +127,14 @@ fn describe_step(step: &Step) -> StepDescription {
         Step::Map(Map { f, .. }) => StepDescription::Function(function_name(f)),
         Step::Combine(Combine { f, .. }) => StepDescription::Function(function_name(f)),
         Step::Reduce(Reduce { f, .. }) => StepDescription::Function(function_name(f)),
-        Step::Softmax(_) | Step::Dropout(_) | Step::Fill(_) | Step::Resize(_) | Step::Pad(_) => {
-            StepDescription::Function(step.name().to_owned())
-        }
+        Step::Random(_)
+        | Step::Gather(_)
+        | Step::Argsort(_)
+        | Step::Softmax(_)
+        | Step::Dropout(_)
+        | Step::Fill(_)
+        | Step::Resize(_)
+        | Step::Pad(_) => StepDescription::Function(step.name().to_owned()),
         Step::Reshape(_) | Step::Cat(_) | Step::Permute(_) | Step::Slice(_) | Step::Expand(_) => {
             StepDescription::Omitted
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::Graph;
 use super::shapes::element_count;
-use super::step::{Attention, Conv, Linear, Matmul, Pool, Recurrent, Step, Value};
+use super::step::{Argsort, Attention, Conv, Linear, Matmul, Pool, Recurrent, Step, Value};
 use crate::validation::{ErrorCollector, SpecError, require};
 use tributary_ledger::canonical_json;
 
@@ -29,12 +29,15 @@ const MAX_CONSTANTS: usize = 65_536;
 /// Approximate tensor operations per time step of a recurrent layer.
 const OPERATIONS_PER_TIME_STEP: u64 = 16;
 
+/// Approximate cost of one random number, in multiply-adds.
+const MULTIPLY_ADDS_PER_RANDOM_NUMBER: u64 = 64;
+
 /// The memory and compute cost of one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordCost {
     /// Elements of all activations and of the intermediates kept for the gradient.
     pub activations: u64,
-    /// Multiply-adds of the forward pass, plus the elements read by pooling windows.
+    /// Multiply-adds of the forward pass, plus the elements read by pooling windows and the comparisons of sorting.
     pub multiply_adds: u64,
     /// Sequential tensor operations. Each has a fixed overhead, regardless of the number of records.
     pub operations: u64,
@@ -160,6 +163,13 @@ impl CostEstimator<'_> {
                 operations = sequences.get(1)?.checked_mul(OPERATIONS_PER_TIME_STEP)?;
                 (size.checked_mul(kind.gates())?, time_steps.checked_mul(weights_per_time_step)?)
             }
+            // The 64-bit positions take the space of two elements each, and the check of their range that of another two.
+            Step::Gather(_) => (size.checked_mul(4)?, 0),
+            Step::Argsort(Argsort { dim, .. }) => {
+                let comparisons = output.get(*dim as usize)?.checked_ilog2()? + 1;
+                (size.checked_mul(3)?, size.checked_mul(comparisons.into())?)
+            }
+            Step::Random(_) => (0, size.checked_mul(MULTIPLY_ADDS_PER_RANDOM_NUMBER)?),
             _ => (0, 0),
         };
         Some(RecordCost {

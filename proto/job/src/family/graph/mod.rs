@@ -6,6 +6,7 @@ mod base;
 mod data;
 mod identity;
 mod limits;
+mod loss;
 mod parts;
 mod shapes;
 mod step;
@@ -25,6 +26,7 @@ use crate::validation::{SpecError, require};
 
 pub use base::{FrozenTensor, GraphBase};
 pub use limits::RecordCost;
+pub use loss::{Loss, LossMetric, MAX_METRICS};
 pub use step::*;
 pub use target::Target;
 
@@ -42,8 +44,8 @@ const BYTES_PER_ACTIVATION: u64 = 16;
 pub struct Graph {
     /// The network's inputs, which consume a record's feature values in order.
     pub inputs: Vec<GraphInput>,
-    /// The computation for one record. The last step produces the network's output, which must have the shape
-    /// `[1, outputs]` or, if `target` is set, as many elements as the target.
+    /// The computation for one record. Without `loss`, the last step produces the network's output, which must have the
+    /// shape `[1, outputs]` or, if `target` is set, as many elements as the target.
     pub steps: Vec<Step>,
     /// The trainable tensors, in the order in which the released model file lists them.
     pub tensors: Vec<GraphTensor>,
@@ -57,6 +59,9 @@ pub struct Graph {
     /// The target of a regression or autoencoder, used instead of a label. The loss is the mean squared error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<Target>,
+    /// The network's own loss, used instead of a label, `target` or `intervals`. Needs manifest version 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<Loss>,
     /// Records per microbatch. It bounds a node's memory use regardless of the batch size.
     #[serde(default = "number::<MICROBATCH>", skip_serializing_if = "is_number::<MICROBATCH>")]
     pub microbatch: u32,
@@ -76,6 +81,12 @@ pub struct GraphInput {
     /// selects the last row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u32>,
+    /// With `model.loss`: the column that the input reads, which must be the feature at its position.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub column: Option<String>,
+    /// With `model.loss`: whether the input is a target, which only the loss and the metrics read. Targets come last.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub target: bool,
 }
 
 /// The type of an input's values.
@@ -145,11 +156,11 @@ impl Family for Graph {
                 "cannot be combined with `intervals`, which applies to time-to-event targets";
             require(self.target.is_none(), "model.target", problem)?;
         }
-        self.shapes().map(drop)
+        self.check_loss(&self.shapes()?)
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
-        self.check_data(data)
+        if self.loss.is_some() { self.check_columns(data) } else { self.check_data(data) }
     }
 
     fn intervals(&self) -> &[f64] {
@@ -157,7 +168,7 @@ impl Family for Graph {
     }
 
     fn targets_are_features(&self) -> bool {
-        self.target.is_some()
+        self.target.is_some() || self.loss.is_some()
     }
 
     fn custom_network(&self) -> Option<&Graph> {
@@ -187,7 +198,8 @@ impl Family for Graph {
 
     /// Returns the last step, if it is a linear layer whose tensors are trained from scratch and used nowhere else.
     fn output_layer(&self, data: &DataSpec) -> Option<OutputLayer> {
-        let (Step::Linear(last), earlier) = self.steps.split_last()? else { return None };
+        let last_step = self.steps.split_last().filter(|_| self.loss.is_none());
+        let (Step::Linear(last), earlier) = last_step? else { return None };
         let layout = self.layout(data.input_width(), data.output_width());
         let tensor = |name: &str| {
             let index = self.tensors.iter().position(|t| t.name == name && t.base.is_none())?;

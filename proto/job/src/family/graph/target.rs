@@ -20,9 +20,9 @@ pub enum Target {
 }
 
 impl Graph {
-    /// Returns the number of feature values that the inputs consume; `None` on overflow.
+    /// Returns the number of feature values that the inputs consume, without any targets; `None` on overflow.
     pub fn input_len(&self) -> Option<u64> {
-        let mut inputs = self.inputs.iter();
+        let mut inputs = self.inputs.iter().filter(|input| !input.target);
         inputs.try_fold(0u64, |total, input| total.checked_add(size(&input.shape)?))
     }
 

@@ -3,9 +3,9 @@
 
 use super::Graph;
 use super::step::{
-    Attention, Cat, Cell, Combine, Conv, Dropout, Embedding, Expand, Fill, Interpolation, Linear,
-    Map, Matmul, Norm, Pad, Parameter, Permute, Pool, Recurrent, Reduce, Reshape, Resize, Slice,
-    Softmax, Step, Value,
+    Argsort, Attention, Cat, Cell, Combine, Conv, Dropout, Embedding, Expand, Fill, Function,
+    Gather, Interpolation, Linear, Map, Matmul, Norm, Pad, Parameter, Permute, Pool, Recurrent,
+    Reduce, Reshape, Resize, Slice, Softmax, Step, Value,
 };
 
 impl Step {
@@ -35,6 +35,9 @@ impl Step {
             Self::Fill(_) => "fill",
             Self::Resize(_) => "resize",
             Self::Pad(_) => "pad",
+            Self::Random(_) => "random",
+            Self::Gather(_) => "gather",
+            Self::Argsort(_) => "argsort",
         }
     }
 
@@ -56,7 +59,9 @@ impl Step {
             | Self::Dropout(Dropout { x, .. })
             | Self::Recurrent(Recurrent { x, .. })
             | Self::Resize(Resize { x, .. })
+            | Self::Argsort(Argsort { x, .. })
             | Self::Pad(Pad { x, .. }) => vec![*x],
+            Self::Gather(Gather { x, index, .. }) => vec![*x, *index],
             Self::Combine(Combine { x, y, .. }) => [*x].into_iter().chain(*y).collect(),
             Self::Cat(Cat { x, .. }) => x.clone(),
             Self::Attention(Attention { q, k, v, mask, .. }) => {
@@ -64,7 +69,7 @@ impl Step {
             }
             Self::Matmul(Matmul { x, y }) => vec![*x, *y],
             Self::Fill(Fill { x, mask, y, .. }) => [*x, *mask].into_iter().chain(*y).collect(),
-            Self::Constant(_) | Self::Parameter(_) => Vec::new(),
+            Self::Constant(_) | Self::Parameter(_) | Self::Random(_) => Vec::new(),
         }
     }
 
@@ -100,6 +105,18 @@ impl Graph {
         let is_bicubic =
             |step: &Step| matches!(step, Step::Resize(step) if step.f == Interpolation::Cubic);
         self.steps.iter().any(is_bicubic)
+    }
+
+    /// Whether the network uses a step, function or option that manifest version 15 introduced.
+    pub(crate) fn uses_steps_of_version_15(&self) -> bool {
+        self.steps.iter().any(|step| match step {
+            Step::Random(_) | Step::Gather(_) | Step::Argsort(_) => true,
+            Step::Map(Map { f, .. }) => {
+                matches!(f, Function::Isnan | Function::Floor | Function::Detach)
+            }
+            Step::Recurrent(step) => step.cell_state,
+            _ => false,
+        })
     }
 }
 

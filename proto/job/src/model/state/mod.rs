@@ -234,6 +234,10 @@ impl ModelState {
         batch: f64,
     ) {
         let rate = training.learning_rate_at(training_round);
+        if training.weight_decay != 0.0 {
+            let kept = 1.0 - rate * training.weight_decay;
+            self.parameters.iter_mut().for_each(|parameter| *parameter *= kept);
+        }
         let divisor = scale * batch;
         let gradients = sums.map(|v| (v / divisor) as f32);
         let parameters_and_momentum = self.parameters.iter_mut().zip(&mut self.momentum);
@@ -427,6 +431,7 @@ mod tests {
             rounds: 2,
             learning_rate: 0.5,
             final_learning_rate: None,
+            weight_decay: 0.0,
             momentum: 0.5,
             optimiser: OptimiserKind::Sgd,
             seed: 0,
@@ -458,6 +463,7 @@ mod tests {
             rounds: 2,
             learning_rate: 0.5,
             final_learning_rate: None,
+            weight_decay: 0.0,
             momentum: 0.0,
             optimiser: OptimiserKind::Sgd,
             seed: 0,
@@ -490,6 +496,7 @@ mod tests {
             rounds: 3,
             learning_rate: 0.1,
             final_learning_rate: None,
+            weight_decay: 0.0,
             momentum: 0.9,
             optimiser: OptimiserKind::Adam,
             seed: 0,

@@ -54,6 +54,11 @@ pub struct TrainingSpec {
     pub final_learning_rate: Option<f32>,
     /// Heavy-ball momentum in `[0, 1)`. With Adam, this is the decay rate of the first moment (beta1).
     pub momentum: f32,
+    /// Decoupled weight decay (Loshchilov and Hutter 2019): each training round first multiplies all parameters by
+    /// `1 - learning_rate * weight_decay`. A fine-tuned tensor decays towards its base. It has no privacy cost, and does
+    /// not apply to trees. Needs manifest version 15.
+    #[serde(skip_serializing_if = "is_default")]
+    pub weight_decay: f32,
     /// The server's optimiser; `sgd` by default.
     #[serde(alias = "optimizer", skip_serializing_if = "is_default")]
     pub optimiser: OptimiserKind,
@@ -170,6 +175,11 @@ impl TrainingSpec {
         errors.require(is_final_rate_valid, "training.final_learning_rate", text);
         let momentum = (0.0..1.0).contains(&self.momentum);
         errors.require(momentum, "training.momentum", "must be in [0, 1)");
+        let largest_rate = self.learning_rate.max(self.final_learning_rate.unwrap_or(0.0));
+        let is_decay_valid = self.weight_decay == 0.0
+            || (self.weight_decay > 0.0 && self.weight_decay * largest_rate < 1.0);
+        let text = "must be at least 0, and below 1 divided by the learning rate";
+        errors.require(is_decay_valid, "training.weight_decay", text);
         if let Some(rule) = &self.server {
             errors.check(rule.validate().map_err(|error| error.within("training.server")));
             let text = "is replaced by training.server.beta1: remove training.momentum";

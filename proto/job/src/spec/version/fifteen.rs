@@ -18,6 +18,31 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot limit the windows of a text that a round uses",
     },
     Feature {
+        is_used_by: |spec| {
+            spec.model.family().custom_network().is_some_and(|network| network.loss.is_some())
+        },
+        field: "model.loss",
+        name: "a network's own loss",
+        outdated_message: "the installed version cannot train a network with its own loss",
+    },
+    Feature {
+        is_used_by: |spec| {
+            spec.model
+                .family()
+                .custom_network()
+                .is_some_and(|network| network.uses_steps_of_version_15())
+        },
+        field: "model.steps",
+        name: "random numbers, indexing, sorting, rounding and other new steps",
+        outdated_message: "the installed version does not know all of the network's steps",
+    },
+    Feature {
+        is_used_by: |spec| spec.training.weight_decay != 0.0,
+        field: "training.weight_decay",
+        name: "weight decay",
+        outdated_message: "the installed version cannot apply weight decay; leave out weight_decay to continue without an update",
+    },
+    Feature {
         is_used_by: |spec| spec.from_round.is_some(),
         field: "from_round",
         name: "the cost of an earlier job's completed rounds",

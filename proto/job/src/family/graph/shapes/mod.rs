@@ -66,19 +66,20 @@ impl Graph {
     /// Checks that every step contributes to the output and that every tensor is used. Otherwise agencies would compute
     /// and send values that are not part of the model.
     fn check_uses(&self) -> Result<(), SpecError> {
+        let outputs = self.output_values();
+        let needed = self.needed_for(&outputs);
+        if let Some(value) = outputs.iter().find(|value| **value >= needed.len()) {
+            return Err(SpecError::new("model.loss", format!("there is no value {value}")));
+        }
         let first = self.inputs.len();
-        let last = (first + self.steps.len()).saturating_sub(1);
-        let mut needed = BTreeSet::from([last]);
-        for (number, step) in self.steps.iter().enumerate().rev() {
-            let number = first + number;
-            if !needed.contains(&number) {
-                let name = step.name();
-                let problem = format!(
-                    "step {number} ({name}): the network's output does not depend on this step: remove the step"
-                );
-                return Err(SpecError::new("model.steps", problem));
-            }
-            needed.extend(step.values().into_iter().map(|value| value as usize));
+        let mut steps = self.steps.iter().enumerate().map(|(number, step)| (first + number, step));
+        if let Some((number, step)) = steps.rfind(|(number, _)| needed.get(*number) != Some(&true))
+        {
+            let name = step.name();
+            let problem = format!(
+                "step {number} ({name}): the network's output does not depend on this step: remove the step"
+            );
+            return Err(SpecError::new("model.steps", problem));
         }
         let used: BTreeSet<&str> = self.steps.iter().flat_map(Step::tensors).collect();
         let frozen = self.base.iter().flat_map(|base| &base.frozen).map(|tensor| &tensor.name);
@@ -169,6 +170,9 @@ impl<'a> Scope<'a> {
             Step::Fill(step) => reshaping::fill(step, self),
             Step::Resize(step) => windows::resize(step, self),
             Step::Pad(step) => windows::pad(step, self),
+            Step::Random(step) => checked_shape(&step.shape),
+            Step::Gather(step) => reshaping::gather(step, self),
+            Step::Argsort(step) => reshaping::argsort(step, self),
         }
     }
 

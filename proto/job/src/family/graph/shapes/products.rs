@@ -1,6 +1,6 @@
 //! Shape rules for matrix products, embeddings, attention, recurrent layers and normalisation.
 
-use super::super::step::{Attention, Embedding, Linear, Matmul, Norm, NormOver, Recurrent};
+use super::super::step::{Attention, Cell, Embedding, Linear, Matmul, Norm, NormOver, Recurrent};
 use super::reshaping::{broadcast, check_finite};
 use super::{Scope, ShapeResult, concat_shapes};
 
@@ -137,6 +137,9 @@ pub(super) fn recurrent(step: &Recurrent, scope: &Scope<'_>) -> ShapeResult {
     let [n, time_steps, in_features] = x else {
         return Err(format!("the input has shape {x:?}, expected [n, time_steps, in]"));
     };
+    if step.cell_state && step.kind != Cell::Lstm {
+        return Err("only an LSTM has a cell state: remove `cell_state`".to_owned());
+    }
     let (state, gates) = (scope.tensor(&step.state_weight)?, step.kind.gates());
     let (rows, width) = match state {
         [rows, width] if width.checked_mul(gates) == Some(*rows) => (rows, width),

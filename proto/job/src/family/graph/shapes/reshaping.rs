@@ -1,8 +1,8 @@
 //! Computes and validates the output shapes of the element-wise and reshaping steps (operations) of a custom network.
 
 use super::super::step::{
-    Cat, Combine, Constant, Dropout, Expand, Fill, Filling, Function, Map, Permute, Reduce,
-    Reshape, Slice, Softmax,
+    Argsort, Cat, Combine, Constant, Dropout, Expand, Fill, Filling, Function, Gather, Map,
+    Permute, Reduce, Reshape, Slice, Softmax,
 };
 use super::{Scope, ShapeResult, checked_shape, element_count};
 
@@ -36,6 +36,36 @@ pub(super) fn softmax(step: &Softmax, scope: &Scope<'_>) -> ShapeResult {
     let shape = scope.shape(step.x)?;
     dimension_size(shape, step.dim)?;
     Ok(shape.to_vec())
+}
+
+pub(super) fn gather(step: &Gather, scope: &Scope<'_>) -> ShapeResult {
+    let (x, index) = (scope.shape(step.x)?, scope.shape(step.index)?);
+    check_positions(x, step.dim)?;
+    let mut sizes = x.iter().zip(index).enumerate();
+    if x.len() != index.len() || sizes.any(|(dim, (a, b))| a != b && dim != step.dim as usize) {
+        return Err(format!(
+            "{x:?} and {index:?} may differ only in the size of dimension {}",
+            step.dim
+        ));
+    }
+    Ok(index.to_vec())
+}
+
+pub(super) fn argsort(step: &Argsort, scope: &Scope<'_>) -> ShapeResult {
+    let shape = scope.shape(step.x)?;
+    check_positions(shape, step.dim)?;
+    Ok(shape.to_vec())
+}
+
+/// Checks that f32 represents every position along a dimension exactly.
+fn check_positions(shape: &[u64], dim: u32) -> Result<(), String> {
+    const MAX_POSITIONS: u64 = 1 << f32::MANTISSA_DIGITS;
+    if dimension_size(shape, dim)? > MAX_POSITIONS {
+        return Err(format!(
+            "dimension {dim} of {shape:?} has more than {MAX_POSITIONS} positions"
+        ));
+    }
+    Ok(())
 }
 
 pub(super) fn combine(step: &Combine, scope: &Scope<'_>) -> ShapeResult {

@@ -54,6 +54,12 @@ pub enum Function {
     Pow,
     /// Logical negation: 1 for an input of 0, and 0 otherwise.
     Not,
+    /// 1 for a missing element (NaN), and 0 otherwise. Needs manifest version 15.
+    Isnan,
+    /// Rounds down. Needs manifest version 15.
+    Floor,
+    /// The same value, through which no gradient flows. Needs manifest version 15.
+    Detach,
 }
 
 /// An element-wise operation on two values, or a value and a scalar, with PyTorch's broadcasting.
@@ -108,6 +114,15 @@ pub struct Dropout {
     pub x: Value,
     /// The dropout probability.
     pub share: f64,
+}
+
+/// Random numbers, uniform in `[0, 1)`, in training and in evaluation. They are derived from the record and, in training,
+/// the model's parameters. Needs manifest version 15.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Random {
+    /// The output shape.
+    pub shape: Vec<u32>,
 }
 
 /// A masked fill: replaces the elements of `x` where the mask is not 0.

@@ -51,4 +51,7 @@ pub enum Step {
     Fill(Fill),
     Resize(Resize),
     Pad(Pad),
+    Random(Random),
+    Gather(Gather),
+    Argsort(Argsort),
 }

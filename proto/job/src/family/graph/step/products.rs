@@ -113,6 +113,9 @@ pub struct Recurrent {
     /// Whether the sequence is processed in reverse.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backwards: bool,
+    /// For an LSTM: whether the output is the cell state instead of the hidden state. Needs manifest version 15.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cell_state: bool,
 }
 
 /// Cells of recurrent layers.

@@ -118,3 +118,27 @@ pub struct Parameter {
     /// The tensor's name.
     pub weight: String,
 }
+
+/// Selects elements along one dimension, as `torch.gather` does. An index that is not a position in that dimension gives
+/// NaN, so the record is skipped. Needs manifest version 15.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Gather {
+    /// The input value.
+    pub x: Value,
+    /// The dimension.
+    pub dim: u32,
+    /// The positions, in the shape of the output. It equals the shape of `x` in all other dimensions.
+    pub index: Value,
+}
+
+/// The positions that sort a value along one dimension, ascending. Equal elements keep their order. Needs manifest
+/// version 15.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Argsort {
+    /// The input value.
+    pub x: Value,
+    /// The dimension.
+    pub dim: u32,
+}

@@ -1,0 +1,203 @@
+//! A custom network's own loss and metrics, which its steps compute for one record.
+//!
+//! They are ordinary values of the graph. A record's gradient is clipped whatever the loss is, so the privacy guarantee
+//! does not depend on the loss.
+
+use std::collections::BTreeSet;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::shapes::element_count;
+use super::{Graph, InputKind, Step, Value, size};
+use crate::data::DataSpec;
+use crate::validation::{SpecError, check_line, require};
+
+/// Maximum number of metrics. They share the signal of an evaluation round, so each one makes the others less precise.
+pub const MAX_METRICS: usize = 8;
+
+/// Maximum characters in a metric's name.
+const MAX_NAME_CHARS: usize = 64;
+
+/// Maximum magnitude of a bound, which keeps the distance between two bounds finite in f32.
+const MAX_BOUND: f64 = 1e30;
+
+/// The values that are a network's prediction, loss and metrics. Values are numbered from 0: first the inputs, then the
+/// steps' outputs.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Loss {
+    /// The record's loss, a value with one element.
+    pub value: Value,
+    /// The model's output, which must not depend on a target.
+    pub prediction: Value,
+    /// Lower bound of a record's loss. Evaluation rounds clamp the loss to its bounds; training does not.
+    pub min: f64,
+    /// Upper bound of a record's loss. The noise of an evaluation is proportional to `max - min`.
+    pub max: f64,
+    /// Up to 8 further measures of quality, whose means over the held-out records an evaluation reports.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub metrics: Vec<LossMetric>,
+}
+
+/// A measure of quality for one record.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LossMetric {
+    /// The name in reports and on the model card.
+    pub name: String,
+    /// The record's metric, a value with one element.
+    pub value: Value,
+    /// Lower bound, to which smaller values are clamped.
+    pub min: f64,
+    /// Upper bound, to which larger values are clamped.
+    pub max: f64,
+}
+
+impl Loss {
+    /// Returns the indices of the loss and then of each metric.
+    pub fn scores(&self) -> Vec<usize> {
+        let metrics = self.metrics.iter().map(|metric| metric.value);
+        [self.value].into_iter().chain(metrics).map(|value| value as usize).collect()
+    }
+
+    /// Returns the bounds of the loss and then of each metric.
+    pub fn bounds(&self) -> Vec<(f64, f64)> {
+        let metrics = self.metrics.iter().map(|metric| (metric.min, metric.max));
+        [(self.min, self.max)].into_iter().chain(metrics).collect()
+    }
+
+    fn check(&self) -> Result<(), SpecError> {
+        let problem =
+            format!("there are {} metrics; the maximum is {MAX_METRICS}", self.metrics.len());
+        require(self.metrics.len() <= MAX_METRICS, "model.loss.metrics", problem)?;
+        let mut names = BTreeSet::new();
+        for LossMetric { name, .. } in &self.metrics {
+            check_line("model.loss.metrics.name", name, MAX_NAME_CHARS)?;
+            let problem =
+                format!("{name:?} is empty or is listed twice: give each metric its own name");
+            require(!name.is_empty() && names.insert(name), "model.loss.metrics", problem)?;
+        }
+        for (min, max) in self.bounds() {
+            let problem = format!(
+                "the bounds {min} and {max} are invalid: `min` must be below `max`, and both within ±{MAX_BOUND:e}"
+            );
+            require(-MAX_BOUND <= min && min < max && max <= MAX_BOUND, "model.loss", problem)?;
+        }
+        Ok(())
+    }
+}
+
+impl Graph {
+    /// Returns the index of the value that is the model's output.
+    pub fn prediction_value(&self) -> usize {
+        let last = (self.inputs.len() + self.steps.len()).saturating_sub(1);
+        self.loss.as_ref().map_or(last, |loss| loss.prediction as usize)
+    }
+
+    /// Returns the indices of all values that a trainer reads: the prediction, and any loss and metrics.
+    pub(super) fn output_values(&self) -> Vec<usize> {
+        let scores = self.loss.iter().flat_map(Loss::scores);
+        [self.prediction_value()].into_iter().chain(scores).collect()
+    }
+
+    /// Returns, for each value, whether it is one of `outputs` or is needed to compute them.
+    pub fn needed_for(&self, outputs: &[usize]) -> Vec<bool> {
+        let mut needed: BTreeSet<usize> = outputs.iter().copied().collect();
+        for (number, step) in self.steps.iter().enumerate().rev() {
+            if needed.contains(&(self.inputs.len() + number)) {
+                needed.extend(step.values().into_iter().map(|value| value as usize));
+            }
+        }
+        (0..self.inputs.len() + self.steps.len()).map(|value| needed.contains(&value)).collect()
+    }
+
+    /// Whether some features are targets that the prediction does not read.
+    pub fn has_separate_targets(&self) -> bool {
+        self.target == Some(super::Target::Features) || self.inputs.iter().any(|input| input.target)
+    }
+
+    /// Checks the loss and the targets against the shapes of all values.
+    pub(super) fn check_loss(&self, shapes: &[Vec<u64>]) -> Result<(), SpecError> {
+        let Some(loss) = &self.loss else {
+            let is_plain = self.inputs.iter().all(|input| !input.target && input.column.is_none());
+            return require(is_plain, "model.inputs", "`column` and `target` need `model.loss`");
+        };
+        loss.check()?;
+        let problem = "replaces `model.target` and `model.intervals`: leave those out";
+        require(self.target.is_none() && self.intervals.is_empty(), "model.loss", problem)?;
+        let are_numbers = self.inputs.iter().all(|input| input.kind == InputKind::Number);
+        require(
+            are_numbers,
+            "model.inputs",
+            "with `model.loss`, all inputs are of the kind \"number\"",
+        )?;
+        let is_ordered = self.inputs.is_sorted_by_key(|input| input.target)
+            && self.inputs.first().is_some_and(|input| !input.target);
+        require(is_ordered, "model.inputs", "list at least one input, and then the targets")?;
+        for value in loss.scores() {
+            let has_one_element =
+                shapes.get(value).and_then(|shape| element_count(shape)) == Some(1);
+            let problem =
+                format!("value {value} must have one element, the record's loss or metric");
+            require(has_one_element, "model.loss", problem)?;
+        }
+        let needed = self.needed_for(&[self.prediction_value()]);
+        let reads_target =
+            self.inputs.iter().zip(needed).any(|(input, needed)| input.target && needed);
+        require(
+            !reads_target,
+            "model.loss.prediction",
+            "depends on a target, which only the loss and the metrics may read",
+        )?;
+        let needed = self.needed_for(&[loss.value as usize]).into_iter().skip(self.inputs.len());
+        let steps = self.steps.iter().zip(needed).filter(|(_, needed)| *needed);
+        let used: BTreeSet<&str> = steps.flat_map(|(step, _)| Step::tensors(step)).collect();
+        match self.tensors.iter().find(|tensor| !used.contains(tensor.name.as_str())) {
+            Some(tensor) => {
+                let problem = format!(
+                    "the loss does not depend on {:?}, so it cannot be trained",
+                    tensor.name
+                );
+                Err(SpecError::new("model.tensors", problem))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that the inputs of a network with its own loss consume all features, and that each input with a `column`
+    /// reads exactly that column.
+    pub(super) fn check_columns(&self, data: &DataSpec) -> Result<(), SpecError> {
+        let problem = "needs a table without `data.label` and `data.text`: list the targets among `data.features`";
+        require(data.targets_are_features(), "model.loss", problem)?;
+        let mut end = 0u64;
+        let mut features = Vec::with_capacity(data.features.len());
+        for feature in &data.features {
+            features.push((end, feature));
+            end = end.saturating_add(feature.width() as u64);
+        }
+        let mut start = 0u64;
+        for (number, input) in self.inputs.iter().enumerate() {
+            let width = size(&input.shape).unwrap_or(u64::MAX);
+            if let Some(column) = &input.column {
+                check_line("model.inputs.column", column, 256)?;
+                let feature =
+                    features.iter().find(|(at, _)| *at == start).map(|(_, feature)| feature);
+                let fits = feature.is_some_and(|feature| {
+                    feature.name() == column && feature.width() as u64 == width
+                });
+                let problem = format!(
+                    "input {number} reads the column {column:?} with the shape {:?}: list a feature of that name and \
+                     shape at this position of `data.features`",
+                    input.shape.get(1..).unwrap_or_default()
+                );
+                require(fits, "model.inputs", problem)?;
+            }
+            start = start.saturating_add(width);
+        }
+        let problem = format!(
+            "the inputs and targets take {start} values per record, but the data has {end}"
+        );
+        require(start == end, "model.inputs", problem)
+    }
+}
