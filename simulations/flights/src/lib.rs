@@ -18,6 +18,7 @@ pub mod pip;
 pub mod prepare;
 pub mod python;
 mod tables;
+pub mod weather;
 mod write;
 
 pub use cache::Cache;

@@ -415,6 +415,8 @@ pub enum Demo {
     /// A shared language model writes reports of bird strikes, and one airline adapts it. This takes up to ten minutes,
     /// and needs the Python package with its extra `demo`.
     Language,
+    /// Only writes data: NOAA's hourly weather at three airports, as arrays for training your own network.
+    Weather,
 }
 
 /// Arguments of `demo`.
@@ -423,8 +425,8 @@ pub struct DemoArgs {
     /// The demo to run.
     #[arg(value_enum, default_value_t = Demo::Flights)]
     pub demo: Demo,
-    /// Results folder, which must be new, empty, or from an earlier demo [default: tributary-demo, or
-    /// tributary-demo-language].
+    /// Results folder, which must be new, empty, or from an earlier demo [default: tributary-demo,
+    /// tributary-demo-language, or weather].
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
     /// Number of training rounds. Fewer rounds take less time but give a worse model [default: 200 for the flights].

@@ -36,8 +36,10 @@ const CRASHING_AGENCY: &str = "vx";
 
 /// Runs the demo.
 pub fn run(args: &DemoArgs) -> Result<()> {
-    if args.demo == Demo::Language {
-        return super::language_demo::run(args);
+    match args.demo {
+        Demo::Language => return super::language_demo::run(args),
+        Demo::Weather => return write_weather(args),
+        Demo::Flights => {}
     }
     let out = &args.out.clone().unwrap_or_else(|| "tributary-demo".into());
     let rounds = args.rounds.unwrap_or(200);
@@ -83,6 +85,24 @@ pub fn run(args: &DemoArgs) -> Result<()> {
     let report = report.canonicalize().unwrap_or(report);
     println!("\nThe report is in {}", report.display());
     if args.open { show(&report, &data, out) } else { Ok(()) }
+}
+
+/// Writes the arrays of `tributary demo weather`.
+fn write_weather(args: &DemoArgs) -> Result<()> {
+    if args.open || args.no_comparisons || args.rounds.is_some() {
+        bail!("the weather demo trains nothing: leave out --open, --no-comparisons and --rounds");
+    }
+    let out = args.out.clone().unwrap_or_else(|| "weather".into());
+    let card = fs::read_to_string(out.join("test.card.toml")).unwrap_or_default();
+    if card != tributary_flights::weather::CARD
+        && fs::read_dir(&out).is_ok_and(|mut entries| entries.next().is_some())
+    {
+        bail!("{} is not empty and is not from an earlier demo: name another --out", out.display());
+    }
+    for (name, records) in tributary_flights::weather::prepare(&Cache::locate()?, &out)? {
+        println!("{}: {records} periods of six hours", out.join(name).display());
+    }
+    Ok(())
 }
 
 /// Opens the report, and leaves a federation running until the user presses Ctrl-C.
