@@ -16,7 +16,7 @@ use super::cache_fill::CacheFill;
 use super::{DatasetSource, EngineSetup, TrainerHandle, exact};
 use crate::engine::admission::deferral::{Deferral, schema_mismatch};
 use crate::engine::error::MakeTrainerError;
-use crate::policy::Refusal;
+use crate::policy::{Refusal, job_of_base};
 
 /// Maximum number of reads of a dataset that changes while it is read. An atomically replaced file is complete at the
 /// second read.
@@ -114,7 +114,11 @@ impl JobInput {
         let trainer = trainer.unwrap_or_else(|| TrainerHandle::for_job(setup, spec)).wait();
         if let Err(MakeTrainerError::MissingFile(problem)) = &trainer {
             let short_hash: String = job.hash().to_string().chars().take(12).collect();
-            return Err(Deferral::model_missing(if setup.policy.fetch_bases {
+            return Err(Deferral::model_missing(if let Some(earlier) = job_of_base(spec) {
+                format!(
+                    "the job builds on the model of job {earlier:.12}, which the node copies from that job's release"
+                )
+            } else if setup.policy.fetch_bases {
                 "the job's pretrained model is not installed yet, so the node downloads it (fetch_bases)".to_owned()
             } else {
                 format!("{problem}, or run `tributary node model fetch {short_hash}`")

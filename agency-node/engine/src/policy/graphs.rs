@@ -10,6 +10,19 @@ use tributary_wire::session::RefusalCode;
 use super::PolicyError;
 use super::{Policy, Refusal};
 
+/// Returns the hash of the job whose released model is the base of a custom network. A node takes such a base from its own
+/// copy of that release, so it needs no permission to download.
+pub fn job_of_base(spec: &JobSpec) -> Option<&str> {
+    let base = spec.model.family().custom_network()?.base.as_ref()?;
+    let hash = spec.base_stages.last()?.job_hash.as_str();
+    // Without a commit, no download is possible. The hash becomes part of a path.
+    (base.revision.is_none() && is_hash(hash)).then_some(hash)
+}
+
+fn is_hash(text: &str) -> bool {
+    text.len() == 64 && text.bytes().all(|c| c.is_ascii_digit() || (b'a'..=b'f').contains(&c))
+}
+
 impl Policy {
     /// Returns whether the policy allows custom networks.
     pub fn allows_networks(&self) -> bool {
@@ -54,8 +67,6 @@ impl Policy {
     /// # Errors
     /// Returns the first entry that is not a hash.
     pub(super) fn check_graphs(&self) -> Result<(), PolicyError> {
-        let is_hex_digit = |c: u8| c.is_ascii_digit() || (b'a'..=b'f').contains(&c);
-        let is_hash = |text: &str| text.len() == 64 && text.bytes().all(is_hex_digit);
         match self.graphs.iter().flatten().find(|listed| !is_hash(listed)) {
             Some(invalid) => Err(PolicyError::GraphHash(invalid.clone())),
             None => Ok(()),

@@ -29,6 +29,7 @@ use tributary_wire::session::{RefusalCode, RefusalDetail};
 pub use approval::{Approval, Automatic};
 pub use checks::PolicyCheck;
 pub use error::{HoursError, PolicyError};
+pub use graphs::job_of_base;
 pub use hours::Hours;
 
 /// The settings of `policy.toml`, which determine the jobs that this node accepts.

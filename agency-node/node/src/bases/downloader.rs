@@ -36,6 +36,8 @@ pub struct Downloader {
 struct Download {
     job: String,
     name: String,
+    /// What allows the download, for the audit log.
+    by: &'static str,
     /// Cleared to stop the thread before its next file.
     is_wanted: Arc<AtomicBool>,
     /// Returns the number of installed files.
@@ -106,14 +108,19 @@ impl Downloader {
         match thread {
             Ok(thread) => {
                 let (job, name) = (job.to_owned(), base.name.clone());
-                self.running = Some(Download { job, name, is_wanted, thread });
+                let by = if base.release.is_some() {
+                    "the job's approval"
+                } else {
+                    "the policy's fetch_bases"
+                };
+                self.running = Some(Download { job, name, by, is_wanted, thread });
             }
             Err(error) => tracing::warn!("cannot start a thread to fetch {}: {error}", base.name),
         }
     }
 
     fn finish(&mut self, download: Download, now: Instant) -> Option<Event> {
-        let Download { job, name, thread, .. } = download;
+        let Download { job, name, by, thread, .. } = download;
         let result = thread.join().unwrap_or_else(|_| Err(anyhow::anyhow!("its thread panicked")));
         let previous = self.attempts.get(&job);
         let pause = previous.map_or(FIRST_PAUSE, |last| (last.pause * 2).min(MAX_PAUSE));
@@ -136,7 +143,7 @@ impl Downloader {
             }
         };
         self.attempts.insert(job, Attempt { problem, pause, retry_at: now + pause });
-        let (command, by) = ("model fetch".to_owned(), "the policy's fetch_bases".to_owned());
+        let (command, by) = ("model fetch".to_owned(), by.to_owned());
         outcome.map(|outcome| Event::Operator { command, outcome, by })
     }
 }

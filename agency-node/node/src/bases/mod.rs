@@ -23,6 +23,8 @@ use tributary_job::family::{Encoder, Graph};
 use tributary_job::spec::{ModelSpec, TokenizerSpec};
 
 pub use self::downloader::Downloader;
+use crate::policy::job_of_base;
+use crate::state::releases::ReleaseStore;
 
 /// Maximum size of a tokenizer file. Typical ones have a few MB.
 const MAX_TOKENIZER_BYTES: u64 = 256 << 20;
@@ -39,6 +41,8 @@ pub struct BaseModel {
     pub revision: Option<String>,
     /// The licence's identifier.
     pub licence: Option<String>,
+    /// The folder of this agency's copy of the model, if that is the release of an earlier job.
+    pub release: Option<PathBuf>,
     files: Vec<PublicFile>,
     /// The files that a job lists although its training does not read them, such as the licence.
     companions: Vec<PublicFile>,
@@ -49,13 +53,13 @@ pub struct BaseModel {
 pub enum Source<'a> {
     /// A folder with the model's files.
     Folder(&'a Path),
-    /// The Hugging Face cache, or else the hub to which this function connects.
+    /// The agency's own release, the Hugging Face cache, or else the hub to which this function connects.
     Hub(&'a dyn Fn() -> Result<Client, HubError>),
 }
 
 impl BaseModel {
     /// Returns the job's base, or `None` if it has none or identifies it only by hash.
-    pub fn from_job(job: &JobSpec) -> Option<Self> {
+    pub fn from_job(job: &JobSpec, releases: &ReleaseStore) -> Option<Self> {
         let (name, revision, licence, mut files) = match &job.model {
             ModelSpec::Encoder(Encoder { base: Some(sha256), origin: Some(origin), .. }) => {
                 let (name, sha256) = (WEIGHTS.to_owned(), sha256.clone());
@@ -81,6 +85,7 @@ impl BaseModel {
             name: name.clone(),
             revision: revision.clone(),
             licence: licence.clone(),
+            release: job_of_base(job).and_then(|hash| releases.release(hash)),
             files,
             companions: job.model.companions().to_vec(),
         })
@@ -101,6 +106,7 @@ impl BaseModel {
             name: name.to_owned(),
             revision: None,
             licence: None,
+            release: None,
             files,
             companions: Vec::new(),
         })
@@ -138,9 +144,11 @@ impl BaseModel {
         tributary_files::create_folder(&incoming)?;
         let name = file.asset_name();
         let (received, installed) = (incoming.join(&name), assets.join(&name));
-        match source {
-            Source::Folder(folder) => copy(&folder.join(&file.name), file, &received)?,
-            Source::Hub(connect) => self.download(file, connect, &received, on_progress)?,
+        match (source, self.release.as_deref()) {
+            (Source::Folder(folder), _) | (_, Some(folder)) => {
+                copy(&folder.join(&file.name), file, &received)?
+            }
+            (Source::Hub(connect), None) => self.download(file, connect, &received, on_progress)?,
         }
         std::fs::rename(&received, &installed).with_context(|| installed.display().to_string())?;
         // The removal fails, as intended, while the folder holds a download that can be resumed.

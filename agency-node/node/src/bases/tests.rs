@@ -62,6 +62,7 @@ fn base() -> BaseModel {
         name: "made-up/tiny".into(),
         revision: Some("a".repeat(40)),
         licence: None,
+        release: None,
         files,
         companions: Vec::new(),
     }

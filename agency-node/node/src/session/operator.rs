@@ -132,9 +132,11 @@ impl OperatorState {
 
     /// Starts the downloads that the engine allows. Returns the audit event of one that has ended.
     pub(super) fn fetch_bases(&mut self, engine: &Engine) -> Option<Event> {
-        let jobs = engine.jobs_to_fetch_for();
+        let (jobs, releases) = (engine.jobs_to_fetch_for(), self.data_dir.as_ref()?.releases());
         let wanted: Vec<_> = jobs
-            .filter_map(|job| Some((job.hash().to_string(), BaseModel::from_job(job.spec())?)))
+            .filter_map(|job| {
+                Some((job.hash().to_string(), BaseModel::from_job(job.spec(), &releases)?))
+            })
             .collect();
         self.downloader.as_mut()?.poll(&wanted, engine.max_assets_bytes(), Instant::now())
     }

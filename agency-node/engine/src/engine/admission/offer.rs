@@ -74,16 +74,18 @@ impl Engine {
     }
 
     /// Returns the jobs whose pretrained models the node may download now: those that have passed every check, including
-    /// their approval, and failed to load. There are none unless the policy sets `fetch_bases`.
+    /// their approval, and failed to load. Without the policy's `fetch_bases`, these are only the jobs that build on a release.
     pub fn jobs_to_fetch_for(&self) -> impl Iterator<Item = &Job> {
-        let is_allowed = self.setup.policy.fetch_bases && self.missing_policy().is_none();
+        let is_allowed = |job: &&Job| {
+            (self.setup.policy.fetch_bases || crate::policy::job_of_base(job.spec()).is_some())
+                && self.missing_policy().is_none()
+        };
         let lacks_model = |offer: &&PendingOffer| match &offer.deferral {
             Some(deferral) => deferral.detail == Some(RefusalDetail::ModelMissing),
             // The node is looking for the model again.
             None => offer.retry.is_some(),
         };
-        let offers = self.waiting.iter().filter(move |_| is_allowed);
-        offers.filter(lacks_model).map(|offer| &offer.offered.job)
+        self.waiting.iter().filter(lacks_model).map(|offer| &offer.offered.job).filter(is_allowed)
     }
 
     /// Returns the size in bytes beyond which downloads must not grow the folder of pretrained models.

@@ -10,6 +10,7 @@ use tributary_job::Job;
 use crate::bases::{BaseModel, INCOMING, Source, total_bytes};
 use crate::commands::DataDirArg;
 use crate::commands::support::context::{self, CommandContext, MIN_HASH_PREFIX};
+use crate::state::releases::ReleaseStore;
 
 // The options of `model fetch`.
 #[derive(Debug, clap::Args)]
@@ -42,9 +43,14 @@ pub struct Download {
     out: PathBuf,
 }
 
+/// Returns the pretrained model that a job names.
+pub(crate) fn base_of(context: &CommandContext, job: &Job) -> Option<BaseModel> {
+    BaseModel::from_job(job.spec(), &ReleaseStore::in_dir(context.storage.dir()))
+}
+
 /// Returns a note for the steward if a file of the job's pretrained model is not installed at this node.
 pub(crate) fn missing_model_note(context: &CommandContext, job: &Job) -> Option<String> {
-    let base = BaseModel::from_job(job.spec())?;
+    let base = base_of(context, job).filter(|base| base.release.is_none())?;
     let mut missing = base.missing(&assets_folder(context));
     missing.retain(|file| !base.can_train_without(file));
     if missing.is_empty() {
@@ -72,7 +78,7 @@ impl Fetch {
             (Some(job), from) if self.job_option.is_some() || looks_like_job(job) => {
                 ensure!(self.revision.is_none(), "a job names its commit: remove --revision");
                 let job = context.parse_job(&context.request(job).await?)?;
-                let base = BaseModel::from_job(job.spec()).with_context(|| {
+                let base = base_of(&context, &job).with_context(|| {
                     format!(
                         "{} names no pretrained model; files that a job identifies only by hash must be copied into \
                          `assets` by hand",

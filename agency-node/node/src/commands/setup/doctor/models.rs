@@ -7,8 +7,7 @@ use tributary_training::TrainerKind;
 use tributary_training::trainers::Machine;
 
 use super::{NodeDiagnostics, Scope, edit_command};
-use crate::bases::BaseModel;
-use crate::commands::model::base::missing_model_note;
+use crate::commands::model::base::{base_of, missing_model_note};
 use crate::commands::policy::models::{JOB_EPSILON, allows_pretrained};
 use crate::commands::support::context::CommandContext;
 use crate::consent::Verdict;
@@ -163,8 +162,7 @@ impl NodeDiagnostics<'_> {
                 let message = format!("{} is approved, but {missing}", job.spec().name);
                 let fix = self.command(&format!("model fetch {hash}"));
                 // The daemon can download only a model that the job pins to a commit at the hub.
-                let is_on_hub =
-                    BaseModel::from_job(job.spec()).is_some_and(|base| base.revision.is_some());
+                let is_on_hub = base_of(context, &job).is_some_and(|base| base.revision.is_some());
                 let finding = if context.policy.fetch_bases && is_on_hub {
                     report.note("base-model", message).with_fix(self.command("status"))
                 } else {
