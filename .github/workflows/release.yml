@@ -27,8 +27,6 @@ jobs:
       - name: Check that the tag names the workspace's version
         if: github.ref_type == 'tag'
         run: test "v$(cargo xtask --version | awk '{print $NF}')" = "$GITHUB_REF_NAME"
-      # With libtorch the packages include the trainer program.
-      - run: cargo xtask setup --libtorch-only
       # The command installs a compiler for glibc 2.28 with micromamba, and starts each program on that glibc.
       - uses: mamba-org/setup-micromamba@v2
       - run: cargo xtask package --libc portable

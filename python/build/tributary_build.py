@@ -1,8 +1,11 @@
 """Build backend of the Python package (PEP 517): maturin's, with further programs.
 
 maturin packs one program, `tributary`. A wheel cannot hold links, so its other names are copies of a small program that
-starts it, laid where maturin's option `data` finds them. `tributary-trainer` comes along where libtorch is: `LIBTORCH`, or
-`.cache/libtorch` of a checkout after `cargo xtask setup`. It finds the user's own libtorch when it runs.
+starts it, laid where maturin's option `data` finds them.
+
+A build backend is not told about extras, so every wheel has `tributary-trainer`. That program is compiled against
+`LIBTORCH`, or else against a libtorch that the build downloads into the user's cache. The wheel contains no libtorch: the
+trainer uses that of the installed `torch`. `TRIBUTARY_NO_TRAINER=1` omits the program and the download.
 
 `TRIBUTARY_PROFILE` names another profile of cargo than `release`.
 """
@@ -11,6 +14,7 @@ from __future__ import annotations
 
 import json
 import os
+import platform
 import shutil
 import subprocess
 import sys
@@ -78,14 +82,35 @@ def build_wheel(
     if not os.access(wrapper, os.X_OK):
         # A source distribution stores no file as executable, and cargo starts the compiler through this one.
         wrapper.chmod(0o755)
+    has_trainer = provide_libtorch()
     keep_programs_in_place()
     SCRIPTS.mkdir(parents=True, exist_ok=True)
     # Another build of the same checkout must not change the programs while they are packed.
     with open(SCRIPTS.parent.with_suffix(".lock"), "w", encoding="utf-8") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        lay_scripts(profile)
+        lay_scripts(profile, has_trainer)
         name: str = maturin.build_wheel(wheel_directory, config_settings, metadata_directory)
     return name
+
+
+def provide_libtorch() -> bool:
+    """Downloads libtorch unless it is there, and returns whether the trainer is to be built."""
+    if os.environ.get("TRIBUTARY_NO_TRAINER"):
+        return False
+    if Path(os.environ.get("LIBTORCH") or ROOT / ".cache" / "libtorch", "lib").is_dir():
+        return True
+    if platform.machine() != "x86_64" and not os.environ.get("LIBTORCH"):
+        print(f"building the package without {TRAINER}, which needs LIBTORCH on this processor", file=sys.stderr)
+        return False
+    command = ["cargo", "run", "--locked", "--package", "xtask", "--", "setup", "--libtorch-only"]
+    # The set-up starts `python3 -m pip`, and only this interpreter is certain to have pip.
+    path = os.pathsep.join([str(Path(sys.executable).parent), os.environ.get("PATH", os.defpath)])
+    if subprocess.run(command, cwd=ROOT, env={**os.environ, "PATH": path}, check=False).returncode != 0:
+        raise SystemExit(
+            f"{TRAINER} cannot be compiled without libtorch. Correct the error above or, if you do not need the extra "
+            "`torch`, set TRIBUTARY_NO_TRAINER=1"
+        )
+    return True
 
 
 def keep_programs_in_place() -> None:
@@ -101,14 +126,11 @@ def keep_programs_in_place() -> None:
     os.environ["CARGO_TARGET_DIR"] = str(Path(target, "wheel"))
 
 
-def lay_scripts(profile: str) -> None:
+def lay_scripts(profile: str, has_trainer: bool) -> None:
     """Builds the programs, and lays what is beside `tributary` where maturin looks."""
     targets = ["--package", "simulate", "--bin", "tributary", "--bin", ALIAS]
-    libtorch = Path(os.environ.get("LIBTORCH") or ROOT / ".cache" / "libtorch")
-    if (libtorch / "lib").is_dir():
+    if has_trainer:
         targets += ["--package", "tributary-torch", "--bin", TRAINER]
-    else:
-        print(f"building the package without {TRAINER}: libtorch was not found", file=sys.stderr)
     # With `tributary`, which maturin then finds compiled.
     command = ["cargo", "build", "--locked", "--profile", profile, *targets]
     command.append("--message-format=json-render-diagnostics")

@@ -24,6 +24,8 @@ NAME = "simulate"
 #: Names another program, for those who develop it.
 VARIABLE = "TRIBUTARY_SIMULATE"
 PACKAGE = "tributary-federated"
+#: The version against which the trainer is compiled.
+TORCH_VERSION = "2.13"
 #: Makes the program write JSON events instead of messages.
 EVENTS = "TRIBUTARY_EVENTS"
 #: The exit code for a command line that is wrong.
@@ -117,7 +119,16 @@ def start(command: str, options: Mapping[str, Any], arguments: Sequence[Any], **
     """Starts a command that writes events. Values follow ``=`` and arguments ``--``, so none parses as an option."""
     words = [word for name, value in options.items() for word in _option(name, value)]
     line = [str(find()), "tributary", *command.split(), *words, "--", *map(str, arguments)]
-    return subprocess.Popen(line, stdin=subprocess.DEVNULL, env={**os.environ, EVENTS: "json"}, **process)
+    return subprocess.Popen(line, stdin=subprocess.DEVNULL, env={**_libtorch(), **os.environ, EVENTS: "json"}, **process)
+
+
+def _libtorch() -> dict[str, str]:
+    """The variable that names the libtorch of this interpreter's ``torch``, which may lie outside the package's environment."""
+    try:
+        torch = metadata.distribution("torch")
+    except metadata.PackageNotFoundError:
+        return {}
+    return {"LIBTORCH": str(torch.locate_file("torch"))} if torch.version.startswith(f"{TORCH_VERSION}.") else {}
 
 
 def watch(

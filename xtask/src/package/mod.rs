@@ -17,6 +17,7 @@ use tributary_flights::files;
 
 use self::portable::{GLIBC, Toolchain};
 use crate::demo::Profile;
+use crate::setup;
 use crate::support::repo::Repo;
 use crate::support::ui;
 
@@ -56,6 +57,10 @@ pub fn run(repo: &Repo, args: &PackageArgs) -> Result<()> {
     let (wheel, deb) = (args.wheel || !(args.deb || args.fips), args.deb || !args.wheel);
     let out = repo.root().join(&args.out);
     files::make_folder(&out)?;
+    // Packages for distribution always have the trainer, on the processors for which libtorch can be downloaded.
+    if args.profile == Profile::Release && cfg!(target_arch = "x86_64") {
+        setup::run(repo, &setup::Plan { libtorch: true, data: false })?;
+    }
     ui::heading("Programs");
     let toolchain = choose_toolchain(repo, args)?;
     let programs = programs::Programs::build(repo, args.profile, args.fips, toolchain.as_ref())?;

@@ -27,6 +27,9 @@ pub fn make(
     pip.args(["-m", "pip", "wheel", "--no-deps", "--no-input", "--disable-pip-version-check"]);
     pip.arg("--wheel-dir").arg(&work).arg(repo.root()).current_dir(repo.root());
     pip.env("TRIBUTARY_PROFILE", profile.name()).env_remove("LIBTORCH");
+    if !repo.libtorch_link().join("lib").is_dir() {
+        pip.env("TRIBUTARY_NO_TRAINER", "1");
+    }
     // Development wheels skip compression. Other wheels are tagged with the oldest libc version that they support, as
     // PyPI requires; maturin checks the tag against the program's symbols.
     let arguments = match (toolchain, profile) {

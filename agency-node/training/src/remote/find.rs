@@ -19,8 +19,11 @@ const CPU_LIBRARY: &str = "libtorch_cpu.so";
 /// The libtorch library for CUDA devices.
 const CUDA_LIBRARY: &str = "libtorch_cuda.so";
 
-const INSTALL_ADVICE: &str = "install PyTorch 2.13 in tributary-trainer's Python environment (`pip install \
-    \"tributary-federated[torch]\"`) or set LIBTORCH to an unpacked libtorch 2.13";
+/// The Python environment from which a node that was installed from a package takes libtorch.
+const SYSTEM_ENVIRONMENT: &str = "/opt/tributary";
+
+const INSTALL_ADVICE: &str = "run `pip install \"torch==2.13.*\"` in tributary-trainer's Python environment or, with a \
+    Debian package, in a new one at /opt/tributary; or set LIBTORCH to an unpacked libtorch 2.13";
 
 /// A folder with libtorch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,9 +43,9 @@ pub(super) fn program(configured: Option<&Path>) -> Result<PathBuf, String> {
     let executable = current_executable()?;
     find_sibling(&executable, PROGRAM).ok_or_else(|| {
         format!(
-            "this model needs {PROGRAM}, which was not found in the same directory as {}. In a clone, `cargo xtask \
-             setup --libtorch-only` downloads libtorch, and then `pip install .` or `cargo build --release -p \
-             tributary-torch` builds the program",
+            "this model needs {PROGRAM}, which was not found in the same directory as {}. Install the Python \
+             package again without TRIBUTARY_NO_TRAINER or, in a clone, run `cargo xtask setup --libtorch-only` and \
+             `cargo build --release -p tributary-torch`",
             executable.display()
         )
     })
@@ -88,19 +91,27 @@ fn find_sibling(executable: &Path, name: &str) -> Option<PathBuf> {
 }
 
 impl Libtorch {
-    /// Searches `LIBTORCH`, `../lib/tributary` relative to the program, and the program's Python environment, in that
-    /// order. Returns `None` if libtorch is in none of them, which leaves the search to the dynamic linker.
+    /// Searches `LIBTORCH`, `../lib/tributary` relative to the program, the program's Python environment, and the one in
+    /// `/opt/tributary`, in that order. Returns `None` if libtorch is in none of them, which leaves the search to the
+    /// dynamic linker.
     pub(super) fn locate(program: &Path) -> Option<Self> {
-        Self::search(std::env::var_os("LIBTORCH"), program, crate::compute::has_gpu_driver())
+        let (variable, system) = (std::env::var_os("LIBTORCH"), Path::new(SYSTEM_ENVIRONMENT));
+        Self::search(variable, program, system, crate::compute::has_gpu_driver())
     }
 
-    fn search(variable: Option<OsString>, program: &Path, has_gpu: bool) -> Option<Self> {
+    fn search(
+        variable: Option<OsString>,
+        program: &Path,
+        system: &Path,
+        has_gpu: bool,
+    ) -> Option<Self> {
         let configured = variable.filter(|v| !v.is_empty()).map(PathBuf::from);
         let configured = configured.into_iter().flat_map(|folder| [folder.join("lib"), folder]);
-        let lib = program.parent().and_then(Path::parent).map(|prefix| prefix.join("lib"));
-        let bundled = lib.iter().map(|lib| lib.join("tributary"));
-        let python = lib.iter().flat_map(|lib| std::fs::read_dir(lib).into_iter().flatten());
-        let python = python.flatten().filter(|entry| {
+        let prefix = program.parent().and_then(Path::parent);
+        let bundled = prefix.map(|prefix| prefix.join("lib/tributary"));
+        let python = prefix.into_iter().chain([system]);
+        let python = python.filter_map(|prefix| std::fs::read_dir(prefix.join("lib")).ok());
+        let python = python.flatten().flatten().filter(|entry| {
             entry.file_name().to_str().is_some_and(|name| name.starts_with("python3"))
         });
         let python = python.map(|entry| entry.path().join("site-packages/torch/lib"));
@@ -139,9 +150,12 @@ mod tests {
         };
         let program = dir.path().join("venv/bin").join(PROGRAM);
         let found = |variable: Option<&Path>, has_gpu| {
-            Libtorch::search(variable.map(|path| path.as_os_str().to_owned()), &program, has_gpu)
+            let variable = variable.map(|path| path.as_os_str().to_owned());
+            Libtorch::search(variable, &program, &dir.path().join("opt"), has_gpu)
         };
         assert_eq!(found(None, true), None);
+        let system = create_folder("opt/lib/python3.12/site-packages/torch/lib", &[CPU_LIBRARY]);
+        assert_eq!(found(None, true).unwrap().folder, system);
         let python = create_folder(
             "venv/lib/python3.11/site-packages/torch/lib",
             &[CPU_LIBRARY, CUDA_LIBRARY],
