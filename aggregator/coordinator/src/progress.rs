@@ -60,6 +60,12 @@ pub struct Progress {
     pub deferrals: Option<Vec<AgencyRefusal>>,
     /// Survivors of the last certified round.
     pub survivors_last: Vec<String>,
+    /// The mean duration of the recent rounds; see [`Pace`](crate::Pace).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub round_millis: Option<u64>,
+    /// The agency for which the recent rounds have mostly waited, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slowest: Option<String>,
 }
 
 impl Progress {

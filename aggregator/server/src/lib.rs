@@ -8,6 +8,7 @@ pub mod cluster;
 #[cfg(test)]
 mod fixtures;
 pub mod hub;
+mod job_board;
 mod log_targets;
 mod machine_memory;
 mod membership;

@@ -14,6 +14,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Unit;
+use tributary_daemon::job_gauges::JobGauges;
 use tributary_daemon::metrics::{MetricSet, duration_histogram, gauge_value};
 use tributary_daemon::monitoring::MonitoringSource;
 use tributary_daemon::notifications::FollowMetrics;
@@ -73,6 +74,8 @@ pub struct Metrics {
     peak_resident: Gauge,
     /// Metrics of the `[[follow]]` notification targets.
     pub follow: FollowMetrics,
+    /// The summaries of the started training jobs.
+    pub status: JobGauges,
 }
 
 impl Default for Metrics {
@@ -137,6 +140,7 @@ impl Metrics {
                 "Peak resident memory of this process",
             ),
             follow: FollowMetrics::new(&mut set),
+            status: JobGauges::new(&mut set),
             set,
         };
         // Export the counters at 0, because Prometheus sees no increase in a series that first appears with the

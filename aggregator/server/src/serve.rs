@@ -69,7 +69,11 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         Box::new(move |name, not_after| gauges.set_certificate_expiry(name, not_after));
     let (trust, trust_watcher) = Trust::start(&dir, &config, &store, report_expiry).await?;
     let (to_hub, from_sessions) = mpsc::channel(HUB_QUEUE);
+    let (board_sender, board) = tokio::sync::watch::channel(Vec::new());
+    let job_board =
+        tokio::spawn(crate::job_board::run(store.clone(), metrics.clone(), board_sender));
     let membership = MembershipService {
+        board,
         store: store.clone(),
         trust: trust.clone(),
         identity: identity.clone(),
@@ -189,6 +193,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     trust_watcher.abort();
     membership_check.abort();
     notices.abort();
+    job_board.abort();
     portal_task.iter().for_each(|task| task.abort());
     let stop_logged = match &outcome {
         Ok(()) => service_actor.log_event(&store, AuditEvent::ServiceStopped).await,

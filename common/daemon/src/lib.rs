@@ -1,7 +1,7 @@
 //! Infrastructure shared by the node and the aggregator: the data directory with its lock and keys, logging, metrics,
 //! web pages, backups, buckets, and the SQLite state database.
 //!
-//! This crate is independent of jobs, rounds, budgets and peers. `tributary-transport` carries the protocol messages.
+//! This crate is independent of how jobs run, of budgets and of peers. `tributary-transport` carries the protocol messages.
 
 pub mod audit_check;
 pub mod bucket;
@@ -12,6 +12,7 @@ pub mod doctor;
 pub mod fips;
 pub mod https;
 pub mod installed;
+pub mod job_gauges;
 pub mod keys;
 pub mod logs;
 pub mod machine;

@@ -39,6 +39,8 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
         &[Agency, Person(Operator), Person(Researcher), Person(Auditor)],
     ),
     ("/tributary.v1.Membership/ShowRoster", &[Agency]),
+    // The service reports only the agency's own jobs.
+    ("/tributary.v1.Membership/ShowProgress", &[Agency]),
     // The service also checks that the agency took part in the job.
     ("/tributary.v1.Membership/CollectRelease", &[Agency]),
     ("/tributary.v1.Control/SubmitJob", &[Person(Operator), Person(Researcher)]),

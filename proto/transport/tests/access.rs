@@ -79,8 +79,8 @@ async fn access_table_is_enforced_for_every_method_and_caller() {
             }
         }
     }
-    // 26 methods times 5 kinds of caller. Update the totals when a permission is added to `ACCESS` or removed.
-    assert_eq!((permitted, refused), (59, 71));
+    // 27 methods times 5 kinds of caller. Update the totals when a permission is added to `ACCESS` or removed.
+    assert_eq!((permitted, refused), (60, 75));
 }
 
 #[tokio::test]

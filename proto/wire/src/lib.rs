@@ -18,6 +18,7 @@ pub mod reasons;
 pub mod renewal;
 pub mod roster;
 pub mod session;
+pub mod summary;
 pub mod text;
 mod zero_copy;
 

@@ -27,6 +27,12 @@ impl Event {
             Self::JobPaused { job, why, .. } => {
                 format!("job {} was paused: {why}", short_hash(job))
             }
+            Self::JobHeld { job, since, why } => {
+                format!(
+                    "job {} has been held for all agencies since {since}: {why}",
+                    short_hash(job)
+                )
+            }
             Self::JobResumed { job, grounds, .. } => {
                 format!("job {} resumed: {grounds}", short_hash(job))
             }

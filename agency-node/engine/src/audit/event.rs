@@ -77,6 +77,15 @@ pub enum Event {
         /// Explanation for the operator.
         why: String,
     },
+    /// The aggregator has held a job because a time limit passed, and somebody at this agency must act.
+    JobHeld {
+        /// The job's hash, hex.
+        job: String,
+        /// When the hold began, according to the aggregator.
+        since: String,
+        /// What the job waits for, and who must act.
+        why: String,
+    },
     /// A paused job resumed, or a job continues with a different dataset version, dataset card or approval.
     JobResumed {
         /// The job's hash, hex.

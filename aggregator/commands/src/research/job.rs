@@ -180,7 +180,7 @@ impl JobCommand {
                 let mut client = target.open().await?;
                 let waited = waiting::for_job(&mut client, &job, wait).await;
                 let status = client.status(&job).await?;
-                output::print_item(output, &status, &[status.section()]).and(waited)
+                output::print_item(output, &status.with_summary(), &[status.section()]).and(waited)
             }
             Self::Cancel(JobArg { job }) => {
                 target.open().await?.cancel(&job).await?;

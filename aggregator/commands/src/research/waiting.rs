@@ -108,7 +108,7 @@ async fn poll<T>(
 }
 
 fn job_progress(status: &JobStatus) -> anyhow::Result<Progress> {
-    let JobStatus { id, reason, round, rounds, step, .. } = status;
+    let JobStatus { id, reason, .. } = status;
     Ok(match status.state {
         JobState::Done => Progress::Done,
         JobState::Failed => match &status.recovery {
@@ -117,11 +117,8 @@ fn job_progress(status: &JobStatus) -> anyhow::Result<Progress> {
         },
         JobState::Waiting if reason.is_empty() => Progress::Pending(format!("job {id} is queued")),
         JobState::Waiting => Progress::Pending(format!("job {id} is queued: {reason}")),
-        JobState::Training if status.is_held() => {
-            Progress::Pending(format!("job {id} is held at round {round} of {rounds}: {step}"))
-        }
         JobState::Training => {
-            Progress::Pending(format!("job {id} is at round {round} of {rounds}: {step}"))
+            Progress::Pending(format!("job {id} is at {}", status.summary().describe()))
         }
     })
 }

@@ -14,5 +14,6 @@ pub mod resource_estimate;
 mod rewording_tests;
 pub mod status;
 mod stored;
+mod summary;
 
 pub use stored::{DamagedJob, StoredJob};

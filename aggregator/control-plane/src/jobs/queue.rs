@@ -115,6 +115,25 @@ pub async fn statuses(view: &View) -> Result<Vec<JobStatus>, OperationError> {
     Ok(jobs.iter().filter_map(status).collect())
 }
 
+/// Returns the status and the agencies of every visible training job that has started and not ended.
+///
+/// # Errors
+/// From the store.
+pub async fn started_training(view: &View) -> Result<Vec<(JobStatus, Vec<String>)>, StoreError> {
+    let mut jobs = Vec::new();
+    for queued in view.store().queue().await? {
+        if queued.state == JobState::Training {
+            jobs.extend(view.job(&queued.id).await?.filter(|job| !job.is_known_query()));
+        }
+    }
+    if jobs.is_empty() {
+        return Ok(Vec::new());
+    }
+    let positions = QueuePositions::load(view).await?;
+    let agencies = |job: &StoredJob| job.spec().map(|spec| spec.agencies.clone());
+    Ok(jobs.iter().map(|job| (positions.status(job), agencies(job).unwrap_or_default())).collect())
+}
+
 /// Returns the status of one job.
 ///
 /// # Errors

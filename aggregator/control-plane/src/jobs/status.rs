@@ -103,6 +103,12 @@ pub struct JobStatus {
     /// `waiting_for` state what it awaits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_since: Option<String>,
+    /// The mean duration of the recent rounds. `None` until the process that runs the job has seen a round.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub round_millis: Option<u64>,
+    /// The agency for which the recent rounds have mostly waited, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slowest: Option<String>,
     /// Whether the job is retired, which hides it from lists by default.
     #[serde(default)]
     pub retired: bool,
@@ -186,6 +192,8 @@ impl JobStatus {
             before: Vec::new(),
             held: false,
             held_since: held_since.map(format_utc),
+            round_millis: progress.round_millis,
+            slowest: progress.slowest,
             retired: false,
             archived_at: ArchiveSummary::from_job(job)
                 .ok()
@@ -348,18 +356,6 @@ impl JobStatus {
         self.held || self.held_since.is_some()
     }
 
-    /// Describes what a job that a time limit has held is waiting for. Returns `None` for any other job.
-    pub fn describe_hold(&self) -> Option<String> {
-        let since = self.held_since.as_ref().filter(|_| !self.held)?;
-        let awaited = match self.waiting_for.join(", ") {
-            names if names.is_empty() => "enough agencies".to_owned(),
-            names => names,
-        };
-        Some(format!(
-            "since {since}; the job keeps its approvals, and continues by itself once {awaited} can take part"
-        ))
-    }
-
     /// Returns the job's state as one word for display.
     pub fn state_word(&self) -> String {
         if self.is_cancelled() { "cancelled".to_owned() } else { self.state.to_string() }
@@ -399,22 +395,23 @@ impl JobStatus {
             ("submitted by", self.describe_submission()),
             ("continues", self.from_job.clone().unwrap_or_default()),
             ("reason", self.reason.clone()),
-            ("held", self.describe_hold().unwrap_or_default()),
+        ];
+        facts.extend(self.summary().facts());
+        facts.extend([
             ("jobs ahead", self.before.join(", ")),
             ("archived", self.archived_at.clone().unwrap_or_default()),
             ("lost objects", self.describe_lost_objects()),
-        ];
+        ]);
         if let Some(recovery) = &self.recovery {
             facts.push(("model", recovery.describe_model(&self.id)));
             facts.push(("remainder", recovery.describe_remainder(&self.id)));
         }
         if self.state == JobState::Training {
-            facts.extend([
-                ("step", format!("{}, attempt {}", self.step, self.attempt)),
-                ("waiting for", self.waiting_for.join(", ")),
-                ("not connected", self.missing.join(", ")),
-                ("no reply from", self.asked.join(", ")),
-            ]);
+            let mut step = format!("{}, attempt {}", self.step, self.attempt);
+            if self.pause_reason.is_none() && !self.waiting_for.is_empty() {
+                step += &format!("; no reply yet from {}", self.waiting_for.join(", "));
+            }
+            facts.extend([("step", step), ("not connected", self.missing.join(", "))]);
         }
         let sits_out = self.sits_out.iter();
         facts.extend(sits_out.map(|(agency, why)| ("inactive", format!("{agency}: {why}"))));

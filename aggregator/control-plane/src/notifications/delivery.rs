@@ -11,7 +11,7 @@ use tributary_store::notifications::Notification;
 use tributary_value::calendar::{SECONDS_PER_DAY, format_utc};
 
 use super::inbox::{CODE_SECONDS, code_hash, mail_status};
-use super::{has_access, visible_notifications};
+use super::{CONTACT_PREFIX, has_access, visible_notifications};
 use crate::config::Config;
 use crate::unix_now;
 
@@ -29,6 +29,10 @@ const GIVE_UP_SECONDS: i64 = 3 * SECONDS_PER_DAY;
 /// Number of random bytes in a confirmation code. Guessing is infeasible, so failed confirmation attempts need no rate
 /// limit.
 const CODE_BYTES: usize = 10;
+
+/// Ends a message to a dataset's contact.
+const CONTACT_FOOTER: &str =
+    "You receive this message because your agency's dataset card names this address.\n";
 
 /// Sends the mail that is due.
 pub(super) struct Delivery<'a> {
@@ -91,22 +95,24 @@ impl<'a> Delivery<'a> {
     }
 
     async fn send_notifications(&mut self, member: &str) -> anyhow::Result<()> {
-        let due = self
-            .store
-            .notifications(member)
-            .await?
-            .into_iter()
-            .filter(|notification| notification.mail_due);
-        let due: Vec<String> = due.map(|notification| notification.id).collect();
-        let mut to_mail = visible_notifications(self.store, member).await?;
+        let mut due = self.store.notifications(member).await?;
+        due.retain(|notification| notification.mail_due);
+        let (address, mut to_mail, footer) = match member.strip_prefix(CONTACT_PREFIX) {
+            Some(address) => (Some(address.to_owned()), due.clone(), CONTACT_FOOTER.to_owned()),
+            None => {
+                let is_mail_available = true;
+                let status = mail_status(self.store, is_mail_available, member).await?;
+                let is_wanted =
+                    status.wants_mail && has_access(self.store, self.config, member).await?;
+                let visible = visible_notifications(self.store, member).await?;
+                (status.address.filter(|_| is_wanted), visible, self.footer())
+            }
+        };
+        let due: Vec<String> = due.into_iter().map(|notification| notification.id).collect();
         to_mail.retain(|notification| {
             due.contains(&notification.id) && unix_now() - notification.at < GIVE_UP_SECONDS
         });
-        let is_mail_available = true;
-        let status = mail_status(self.store, is_mail_available, member).await?;
-        if let Some(address) = status.address.filter(|_| status.wants_mail && !to_mail.is_empty())
-            && has_access(self.store, self.config, member).await?
-        {
+        if let Some(address) = address.filter(|_| !to_mail.is_empty()) {
             let paragraph = |Notification { id, at, kind, text, .. }| Paragraph {
                 id,
                 at: format_utc(at),
@@ -114,7 +120,7 @@ impl<'a> Delivery<'a> {
                 text,
             };
             let paragraphs = to_mail.into_iter().rev().map(paragraph).collect();
-            let send_result = self.send(member, &address, paragraphs, self.footer()).await?;
+            let send_result = self.send(member, &address, paragraphs, footer).await?;
             if matches!(send_result, Err(MailError::Temporary(_))) {
                 return Ok(());
             }

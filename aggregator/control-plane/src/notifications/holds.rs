@@ -1,13 +1,17 @@
-//! Tells a job's submitter, once for each stoppage, that a time limit has held the job.
+//! Tells a job's submitter, and the contacts of the agencies that must act, that a time limit has held the job. Each is
+//! told once for each stoppage.
 
 use std::collections::BTreeSet;
 
 use tributary_coordinator::Progress;
+use tributary_store::Store;
 use tributary_store::notifications::Notification;
-use tributary_store::{Store, StoreError};
+use tributary_wire::summary::{JobSummary, Wait};
 
-use super::{has_access, recipient};
+use super::{CONTACT_PREFIX, has_access, recipient};
+use crate::catalogue;
 use crate::config::Config;
+use crate::error::OperationError;
 use crate::jobs::status::JobStatus;
 use crate::unix_now;
 use crate::view::View;
@@ -18,7 +22,7 @@ pub(super) async fn collect(
     store: &Store,
     config: &Config,
     handled: &mut BTreeSet<String>,
-) -> Result<(), StoreError> {
+) -> Result<(), OperationError> {
     let mut current = BTreeSet::new();
     for job in store.unheld_jobs().await? {
         let progress: Progress = serde_json::from_str(&job.progress).unwrap_or_default();
@@ -34,26 +38,50 @@ pub(super) async fn collect(
     Ok(())
 }
 
-async fn notify(store: &Store, config: &Config, job: &str, id: &str) -> Result<(), StoreError> {
-    let Some(stored) = View::unrestricted(store).job(job).await? else { return Ok(()) };
+async fn notify(store: &Store, config: &Config, job: &str, id: &str) -> Result<(), OperationError> {
+    let view = View::unrestricted(store);
+    let Some(stored) = view.job(job).await? else { return Ok(()) };
     let (status, submitter) = (JobStatus::from_job(&stored), &stored.submitter);
-    let Some(hold) = status.describe_hold() else { return Ok(()) };
-    if !has_access(store, config, submitter).await? {
+    let summary = status.summary();
+    if summary.held_since.is_none() {
         return Ok(());
     }
-    // An agency's reason may name a job of another project.
-    let why = View::for_submitter(store, submitter).job_visibility().await?.redact(&status.step);
-    let notification = Notification {
+    let to_submitter = Notification {
         id: id.to_owned(),
         member: recipient(submitter).to_owned(),
         at: unix_now(),
         kind: "job-held".to_owned(),
         subject: job.to_owned(),
         project: store.project_of(job).await?.unwrap_or_default(),
-        text: format!("Your job {job} is held {hold}: {why}"),
-        dataset: status.dataset,
+        text: format!("Your job {job} is held at {}", summary.describe()),
+        dataset: status.dataset.clone(),
         mail_due: config.mail.is_some(),
         ..Notification::default()
     };
-    store.notify_once(submitter, &notification).await
+    if has_access(store, config, submitter).await? {
+        store.notify_once(submitter, &to_submitter).await?;
+    }
+    if config.mail.is_none() {
+        return Ok(());
+    }
+    for entry in catalogue::dataset_entries(&view, &status.dataset).await? {
+        let agency = entry.agency();
+        let Some(wait) = summary.waits.iter().find(|wait| wait.needs(agency)) else { continue };
+        let Some(card) = &entry.card else { continue };
+        // A contact need not belong to the job's project, so it learns only the hash and its own agency's part.
+        let waits = vec![Wait { cause: wait.cause, agencies: vec![agency.to_owned()] }];
+        let own_part = JobSummary { waits, ..summary.clone() }.describe();
+        let to_contact = Notification {
+            id: format!("{id}-{agency}"),
+            member: format!("{CONTACT_PREFIX}{}", card.contact.email),
+            text: format!(
+                "Job {} on {} is held at {own_part}",
+                status.short_hash(),
+                status.dataset
+            ),
+            ..to_submitter.clone()
+        };
+        store.notify_once(submitter, &to_contact).await?;
+    }
+    Ok(())
 }

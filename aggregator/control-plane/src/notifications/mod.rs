@@ -28,13 +28,17 @@ use crate::view::{LOCAL, View};
 /// Interval between polls of the store.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Precedes the address of a dataset's contact where a notification names its recipient. No member's name has a colon.
+const CONTACT_PREFIX: &str = "contact:";
+
 /// Background task that creates notifications and mails them, until it is dropped. All of its state is in the store.
 pub async fn run(store: &Store, config: &Config, mailer: Option<Mailer>) -> Infallible {
     let collecting = async {
         let (mut has_failed, mut handled_holds) = (false, BTreeSet::new());
         loop {
             let ends = collector::collect(store, config).await;
-            let result = ends.and(holds::collect(store, config, &mut handled_holds).await);
+            let holds = holds::collect(store, config, &mut handled_holds).await;
+            let result = ends.map_err(anyhow::Error::from).and(holds.map_err(anyhow::Error::from));
             log_first_failure_and_sleep(result, &mut has_failed).await;
         }
     };

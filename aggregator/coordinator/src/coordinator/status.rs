@@ -65,6 +65,8 @@ impl Coordinator {
             sits_out: self.non_participants(),
             deferrals: Some(if waits_for_agencies { self.deferrals() } else { Vec::new() }),
             survivors_last: self.survivors_last.clone(),
+            round_millis: None,
+            slowest: None,
         }
     }
 

@@ -12,9 +12,6 @@ use tributary_store::Store;
 
 use super::job_log_cache::{JobLogCache, VerifiedLog};
 
-/// The number of recent rounds over which the round duration is averaged.
-const RECENT_ROUNDS: usize = 20;
-
 /// The metrics on a job's page.
 #[derive(Debug, Default)]
 pub struct JobMetrics {
@@ -34,8 +31,6 @@ pub struct JobMetrics {
     pub rows: Option<String>,
     /// The number of sums to which each agency has contributed.
     pub rounds_by_agency: BTreeMap<String, u32>,
-    /// The mean duration of the recent rounds, in milliseconds.
-    pub mean_round_millis: Option<u64>,
 }
 
 impl JobMetrics {
@@ -79,7 +74,6 @@ impl JobMetrics {
                 *rounds_by_agency.entry(agency).or_default() += 1;
             }
             let empty_rounds = reader.log().remark_on_empty_rounds(plan);
-            let recent_millis = rounds.iter().rev().take(RECENT_ROUNDS).map(|one| one.entry.millis);
             Self {
                 spent: spent.clone(),
                 remarks: sums.iter().filter_map(remarks).flatten().chain(empty_rounds).collect(),
@@ -87,9 +81,6 @@ impl JobMetrics {
                     .into_iter()
                     .map(|(name, n)| (name.to_owned(), n))
                     .collect(),
-                mean_round_millis: recent_millis
-                    .fold(0, u64::saturating_add)
-                    .checked_div(rounds.len().min(RECENT_ROUNDS) as u64),
                 ..Self::default()
             }
         };
@@ -211,7 +202,7 @@ pub(crate) mod tests {
         let (queued, started) = (metrics("waits").await, metrics("runs").await);
         assert!(queued.spent.is_empty() && queued.reserved.unwrap().epsilon <= 2.0);
         let (spent, reserved) = (&started.spent, started.reserved.unwrap().epsilon);
-        assert_eq!((spent.len(), started.mean_round_millis), (2, Some(0)));
+        assert_eq!(spent.len(), 2);
         assert!(0.0 < spent[0] && spent[0] < spent[1] && spent[1] < reserved, "{spent:?}");
     }
 }

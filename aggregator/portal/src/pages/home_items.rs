@@ -61,7 +61,7 @@ impl Item {
             JobState::Failed => ("failed", "jobs"),
             JobState::Waiting if job.held => ("on hold", "jobs"),
             JobState::Waiting => ("waiting", "jobs"),
-            JobState::Training if job.stalled => ("stalled", "jobs"),
+            JobState::Training if job.stalled || job.summary().stands_still => ("stalled", "jobs"),
             JobState::Training if !job.deferrals.is_empty() => ("waiting", "jobs"),
             JobState::Training => ("running", "jobs"),
         };
@@ -102,10 +102,9 @@ fn delay_reason(job: &JobStatus) -> Option<String> {
     if job.stalled {
         return Some(job.step.clone());
     }
-    if let Some(why) = job.deferrals.first().map(|earliest| &earliest.reason) {
-        let same_reason = job.deferrals.iter().filter(|other| other.reason == *why);
-        let same_reason = same_reason.map(|other| other.agency.as_str());
-        return Some(format!("{} at {}", progress::describe_deferral(why), names(same_reason)?));
+    let waits = job.summary().waits;
+    if let Some(wait) = waits.iter().find(|wait| !wait.agencies.is_empty()) {
+        return Some(format!("waiting for {}", wait.describe()));
     }
     let absent = names(job.missing.iter().chain(job.sits_out.keys()).map(String::as_str))?;
     Some(format!("without {absent}"))
@@ -148,7 +147,8 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
                 Item::plain((Tone::Failure, badge_label), disconnected, remedy)
             }));
         }
-        let stalled = overview.running.jobs.iter().filter(|job| job.stalled);
+        let stalled =
+            overview.running.jobs.iter().filter(|job| job.stalled || job.summary().stands_still);
         items.extend(
             stalled.map(|job| Item { kind: (Tone::Failure, "stalled"), ..Item::job(job, None) }),
         );

@@ -1,10 +1,12 @@
-//! Enrolment, certificate renewal and the delivery of releases. Every certificate is stored before it is returned.
+//! Enrolment, certificate renewal, and an agency's requests for the progress and the releases of its jobs. Every
+//! certificate is stored before it is returned.
 
 mod replies;
 
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::identity::roster;
@@ -25,11 +27,12 @@ use tributary_wire::delivery::CollectRelease;
 use tributary_wire::enrolment::{Enrol, Enrolled};
 use tributary_wire::renewal::{Renew, Renewed};
 use tributary_wire::v1::{
-    CollectReleaseRequest, EnrolReply, EnrolRequest, RenewReply, RenewRequest, RosterReply,
-    RosterRequest,
+    CollectReleaseRequest, EnrolReply, EnrolRequest, ProgressReply, ProgressRequest, RenewReply,
+    RenewRequest, RosterReply, RosterRequest,
 };
 
 use self::replies::{EnrolmentRequest, IssuedCertificate, RecentReplies};
+use crate::job_board::Board;
 use crate::service::check_version;
 
 /// The issuer name stored for a foreign certificate, which is one issued by an agency's own certificate authority.
@@ -44,6 +47,7 @@ pub struct MembershipService {
     /// Recently issued certificates, so that a repeated enrolment request gets the same certificate.
     pub(crate) replies: Arc<RecentReplies>,
     pub(crate) deliveries: Arc<Deliveries>,
+    pub(crate) board: watch::Receiver<Board>,
 }
 
 #[tonic::async_trait]
@@ -179,6 +183,17 @@ impl Membership for MembershipService {
         let parsed = CollectRelease::try_from(request.into_inner())
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
         Ok(Response::new(self.deliveries.deliver(&agency, parsed).await?))
+    }
+
+    async fn show_progress(
+        &self,
+        request: Request<ProgressRequest>,
+    ) -> Result<Response<ProgressReply>, Status> {
+        let (agency, board) = (require_agency(&request)?.to_string(), self.board.borrow());
+        let own_jobs = board.iter().filter(|(_, agencies)| agencies.contains(&agency));
+        let json = own_jobs.map(|(job, _)| serde_json::to_string(job)).collect::<Result<_, _>>();
+        let json = json.map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Response::new(ProgressReply { json }))
     }
 
     async fn show_roster(

@@ -63,7 +63,9 @@ impl Runner {
     /// Makes a step (one update of the job's state by its coordinator) durable. If the coordinator attached a
     /// checkpoint of the job log, which it does for steps that cannot be undone, also sends that checkpoint to all
     /// connected agencies.
-    async fn persist(&mut self, update: DurableUpdate) -> anyhow::Result<()> {
+    async fn persist(&mut self, mut update: DurableUpdate) -> anyhow::Result<()> {
+        update.progress =
+            update.progress.map(|now| self.pace.measure(self.started_at.elapsed(), now));
         let checkpoint = update.checkpoint.as_ref().and_then(|head| self.bridge.checkpoint(head));
         let aborted = update.entries.iter().any(|entry| entry.kind == KIND_ABORT);
         let (certified, finished) = (update.certified.is_some(), update.finished.clone());
@@ -141,7 +143,8 @@ impl Runner {
             return Ok(());
         }
         self.progress_stored_at = Instant::now();
-        let text = serde_json::to_string(&self.coordinator.progress())?;
+        let progress = self.pace.measure(self.started_at.elapsed(), self.coordinator.progress());
+        let text = serde_json::to_string(&progress)?;
         if self.stored_progress != text {
             self.stored_progress.clone_from(&text);
             self.commit(Commit { progress: Some(text), ..Commit::default() }).await?;

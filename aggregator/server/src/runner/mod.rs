@@ -20,7 +20,7 @@ use std::time::Instant;
 use tokio::sync::{mpsc, watch};
 use tributary_control_plane::jobs::reasons;
 use tributary_coordinator::bridge::Bridge;
-use tributary_coordinator::{Coordinator, Event};
+use tributary_coordinator::{Coordinator, Event, Pace};
 use tributary_secagg::NodeIndex;
 use tributary_store::{JobState, StoreError};
 use tributary_wire::session::FromNode;
@@ -46,6 +46,7 @@ struct Runner {
     stage: &'static str,
     stage_started_at: Instant,
     round_started_at: Instant,
+    pace: Pace,
     /// The progress that was last written for `tributary aggregator status`, and when.
     stored_progress: String,
     progress_stored_at: Instant,
@@ -107,6 +108,7 @@ impl Runner {
             stage,
             stage_started_at: now,
             round_started_at: now,
+            pace: Pace::default(),
             stored_progress: String::new(),
             progress_stored_at: now,
             is_over: false,

@@ -298,6 +298,13 @@ impl Membership for TestMembershipService {
         stub_reply()
     }
 
+    async fn show_progress(
+        &self,
+        _: Request<tributary_wire::v1::ProgressRequest>,
+    ) -> StubResult<tributary_wire::v1::ProgressReply> {
+        stub_reply()
+    }
+
     async fn show_roster(
         &self,
         _: Request<tributary_wire::v1::RosterRequest>,

@@ -31,7 +31,7 @@ macro_rules! code {
 code!(
     RefusalDetail,
     JobRefusalDetail,
-    [DatasetUnreadable, ProjectRequired, AlreadyEnded, ModelMissing]
+    [DatasetUnreadable, ProjectRequired, AlreadyEnded, ModelMissing, PolicyInvalid, PolicyChanged]
 );
 code!(
     RefusalCode,

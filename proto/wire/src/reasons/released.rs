@@ -39,6 +39,8 @@ pub const fn detail_text(detail: RefusalDetail) -> &'static str {
         RefusalDetail::ProjectRequired => "a job without a project",
         RefusalDetail::AlreadyEnded => "this job has ended here before",
         RefusalDetail::ModelMissing => "the pretrained model has not been fetched yet",
+        RefusalDetail::PolicyInvalid => "the node's policy file is missing or invalid",
+        RefusalDetail::PolicyChanged => "the node's current policy does not allow the job",
     }
 }
 

@@ -114,6 +114,11 @@ codes! {
         /// With [`RefusalCode::NotApproved`]: the job waits until the node's operator has fetched the job's pretrained
         /// model or tokenizer.
         ModelMissing = "model-missing",
+        /// With [`RefusalCode::NotApproved`]: the job waits because the node's policy file is missing or invalid.
+        PolicyInvalid = "policy-invalid",
+        /// With [`RefusalCode::NotApproved`]: the node has accepted the job, which waits because the current policy does
+        /// not allow it.
+        PolicyChanged = "policy-changed",
     }
 }
 
@@ -143,14 +148,22 @@ impl RefusalDetail {
             }
             Self::ProjectRequired => matches!(code, RefusalCode::PolicyOperation),
             Self::AlreadyEnded => matches!(code, RefusalCode::Unsupported),
-            Self::ModelMissing => matches!(code, RefusalCode::NotApproved),
+            Self::ModelMissing | Self::PolicyInvalid | Self::PolicyChanged => {
+                matches!(code, RefusalCode::NotApproved)
+            }
         }
     }
 
     /// Returns whether this detail replaces its code as the cause. The code then only determines whether the job waits,
     /// and displaying it would wrongly blame the schema or a data steward.
     pub const fn replaces_code(self) -> bool {
-        matches!(self, Self::DatasetUnreadable | Self::ModelMissing)
+        matches!(
+            self,
+            Self::DatasetUnreadable
+                | Self::ModelMissing
+                | Self::PolicyInvalid
+                | Self::PolicyChanged
+        )
     }
 }
 

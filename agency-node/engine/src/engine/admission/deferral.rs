@@ -58,8 +58,7 @@ impl From<Refusal> for Deferral {
 /// Formats the message for the operator.
 impl fmt::Display for Deferral {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Omit the code if the detail is an unreadable dataset or a missing model. The code would then wrongly blame a
-        // missing approval or a schema mismatch.
+        // Omit a code that would wrongly blame a missing approval or a schema mismatch.
         if !self.detail.is_some_and(RefusalDetail::replaces_code) {
             write!(f, "{}: ", self.code)?;
         }
@@ -68,18 +67,20 @@ impl fmt::Display for Deferral {
 }
 
 impl Deferral {
-    /// Defers a job whose dataset is unreadable. The code `NotApproved` makes the aggregator wait, and the detail shows
+    /// Defers a job for the cause in `detail`. The code `NotApproved` makes the aggregator wait, and the detail shows
     /// that no data steward has to act.
+    pub(crate) fn with_detail(detail: RefusalDetail, local: String) -> Self {
+        Self { local, ..Refusal::with_detail(RefusalCode::NotApproved, detail).into() }
+    }
+
+    /// Defers a job whose dataset is unreadable.
     pub(crate) fn unreadable(local: String) -> Self {
-        let public =
-            Refusal::with_detail(RefusalCode::NotApproved, RefusalDetail::DatasetUnreadable);
-        Self { local, ..public.into() }
+        Self::with_detail(RefusalDetail::DatasetUnreadable, local)
     }
 
     /// Defers a job until the operator has fetched a public file that the job needs, such as a base model.
     pub(crate) fn model_missing(local: String) -> Self {
-        let public = Refusal::with_detail(RefusalCode::NotApproved, RefusalDetail::ModelMissing);
-        Self { local, ..public.into() }
+        Self::with_detail(RefusalDetail::ModelMissing, local)
     }
 
     /// Returns whether the reason is that the dataset itself cannot currently be read, whichever job uses it.

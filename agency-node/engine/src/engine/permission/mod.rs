@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tributary_job::Job;
 use tributary_secagg::ServerMessage;
 use tributary_secagg::messages::Kind;
-use tributary_wire::session::{RefusalCode, ReportCode, ToNode};
+use tributary_wire::session::{RefusalCode, RefusalDetail, ReportCode, ToNode};
 
 use super::job::ActiveJob;
 use super::{DatasetSource, Engine, Now, Output, StateChange, reply};
@@ -67,7 +67,7 @@ impl Engine {
     pub(super) fn missing_policy(&self) -> Option<Deferral> {
         let problem = self.setup.policy.approval.suspended.as_ref()?;
         let local = format!("this node runs no jobs until it has a valid policy again: {problem}");
-        Some(Deferral { local, ..Refusal::new(RefusalCode::NotApproved, "").into() })
+        Some(Deferral::with_detail(RefusalDetail::PolicyInvalid, local))
     }
 
     /// Abandons the running attempts because this node cannot write its state, so that other parties do not wait for
@@ -154,18 +154,18 @@ impl Engine {
         if let Some(objection) = &job.obstacles.policy_violation {
             // The policy may be relaxed again, so the job waits as it would for an approval.
             let local = format!("the policy of this node refuses the job now: {objection}");
-            return Err(Deferral { local, ..Refusal::new(RefusalCode::NotApproved, "").into() });
+            return Err(Deferral::with_detail(RefusalDetail::PolicyChanged, local));
         }
         let check_pins =
             |trust| pins::check_roster(trust, &self.consent, &self.setup.agency, job.manifest());
         check_pins(self.setup.policy.roster).map_err(|problem| {
             // A key that differs from the pinned key ends the job. An agency that has no pinned key only pauses the
             // job, because its key can still be pinned.
-            let code = match check_pins(RosterTrust::Aggregator) {
-                Err(_) => RefusalCode::PolicyRoster,
-                Ok(_) => RefusalCode::NotApproved,
-            };
-            Deferral { local: problem.to_string(), ..Refusal::new(code, "").into() }
+            let local = problem.to_string();
+            match check_pins(RosterTrust::Aggregator) {
+                Err(_) => Deferral { local, ..Refusal::new(RefusalCode::PolicyRoster, "").into() },
+                Ok(_) => Deferral::with_detail(RefusalDetail::PolicyChanged, local),
+            }
         })?;
         let (loaded_version, cost) = (Some(&*job.dataset_version), job.cost.as_ref());
         let check = ApprovalCheck { job: &job.job, epsilon: job.epsilon, cost, loaded_version };

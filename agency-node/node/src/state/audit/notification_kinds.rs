@@ -7,7 +7,7 @@ use tributary_wire::reasons::released;
 use tributary_wire::session::JobOutcome;
 
 /// The kinds of notification that a node sends. Settings use these names, so they are fixed. `waits` is a job or study
-/// that awaits a data steward's approval, or a paused job; `ended` is a successfully completed job; `model` is a signed
+/// that awaits a data steward's approval, or a paused or held job; `ended` is a successfully completed job; `model` is a signed
 /// release that has arrived or was rejected; and `record-gap` is a gap in the audit log.
 pub const KINDS: [&str; 12] = [
     "waits",
@@ -35,9 +35,10 @@ pub fn classify(entry: &Entry) -> EventSummary {
 fn kind(event: &Event) -> Option<&'static str> {
     Some(match event {
         Event::StudyOffered { excluded_by_terms: true, .. } => return None,
-        Event::RequestOpened { .. } | Event::StudyOffered { .. } | Event::JobPaused { .. } => {
-            "waits"
-        }
+        Event::RequestOpened { .. }
+        | Event::StudyOffered { .. }
+        | Event::JobPaused { .. }
+        | Event::JobHeld { .. } => "waits",
         Event::JobRefused { .. } => "refused",
         Event::JobEnded { outcome, .. } => match released::parse_outcome(outcome) {
             Some(JobOutcome::Completed) => "ended",

@@ -9,8 +9,10 @@ use tributary_control_plane::config::Config;
 use tributary_control_plane::data_dir::{DataDir, running};
 use tributary_control_plane::identity::sign_in::SignIn;
 use tributary_control_plane::identity::trust;
+use tributary_control_plane::jobs::queue;
 use tributary_control_plane::notices::certificates::{self, Expiry, Holder};
 use tributary_control_plane::unix_now;
+use tributary_control_plane::view::View;
 use tributary_daemon::data_dir::restore_marker::{RestoreMarker, restore_command};
 use tributary_daemon::doctor::{DoctorOptions, Report};
 use tributary_process::shell::quoted;
@@ -169,8 +171,27 @@ impl DoctorContext<'_> {
             );
             report.problem("clock", message, "sudo timedatectl set-ntp true");
         }
+        if is_service_running {
+            self.check_jobs(report, &store).await?;
+        }
         self.check_expiries(report, &store).await?;
         self.check_members(report, &store, is_service_running).await
+    }
+
+    /// Reports the training jobs that stand still or that a user has put on hold.
+    async fn check_jobs(&self, report: &mut Report, store: &Store) -> anyhow::Result<()> {
+        for (job, _) in queue::started_training(&View::unrestricted(store)).await? {
+            let (id, summary) = (&job.id, job.summary());
+            if summary.stands_still {
+                let message = format!("job {id} stands still at {}", summary.describe());
+                let fix = self.command(&format!("job status {id}"));
+                report.problem("job", message, fix).with_subject(id);
+            } else if job.held {
+                let fix = self.command(&format!("job resume {id}"));
+                report.note("job", format!("job {id} is on hold")).with_fix(fix).with_subject(id);
+            }
+        }
+        Ok(())
     }
 
     async fn check_expiries(&self, report: &mut Report, store: &Store) -> anyhow::Result<()> {

@@ -79,7 +79,7 @@ pub async fn page(
         warnings,
         awaits_evaluation,
     };
-    let progress = progress::section(&status, known, is_query);
+    let progress = progress::section(&status, is_query);
     // The page's title already names the job.
     let facts = status.section().with_subject(&status.describe_state());
     let main = html! {

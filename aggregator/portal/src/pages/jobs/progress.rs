@@ -5,8 +5,7 @@ use tributary_control_plane::jobs::status::JobStatus;
 use tributary_render::operators::plain_message;
 use tributary_render::{Column, Step, Tone, badge, nowrap, progress, steps, table};
 use tributary_store::JobState;
-use tributary_wire::reasons::RefusalReason;
-use tributary_wire::session::RefusalCode;
+use tributary_wire::summary::{JobSummary, Wait};
 
 use crate::content::job_metrics::JobMetrics;
 
@@ -17,21 +16,12 @@ const MAX_EXPANDED_AGENCIES: usize = 20;
 pub fn tone(job: &JobStatus) -> Tone {
     match job.state {
         JobState::Waiting => Tone::Waiting,
-        JobState::Training if job.stalled => Tone::Failure,
+        JobState::Training if job.stalled || job.summary().stands_still => Tone::Failure,
         JobState::Training if job.is_held() || !job.deferrals.is_empty() => Tone::Waiting,
         JobState::Training => Tone::Busy,
         JobState::Done => Tone::Success,
         JobState::Failed if job.is_cancelled() => Tone::Plain,
         JobState::Failed => Tone::Failure,
-    }
-}
-
-/// Describes why an agency defers a job.
-pub fn describe_deferral(why: &RefusalReason) -> String {
-    match why.cause() {
-        Some(RefusalCode::NotApproved) => "waiting for a data steward".to_owned(),
-        Some(RefusalCode::OutsideHours) => "outside the agency's operating hours".to_owned(),
-        _ => format!("deferred ({})", plain_message(&why.to_string())),
     }
 }
 
@@ -47,7 +37,7 @@ pub fn compact_status(job: &JobStatus) -> Markup {
 }
 
 /// Renders a job's stages, rounds and estimated remaining time.
-pub fn section(job: &JobStatus, metrics: Option<&JobMetrics>, is_query: bool) -> Markup {
+pub fn section(job: &JobStatus, is_query: bool) -> Markup {
     // A job that finished successfully before its last planned round is shown as 100 % complete.
     let (done, total_rounds) =
         (job.round, if job.state == JobState::Done { job.round } else { job.rounds });
@@ -73,40 +63,15 @@ pub fn section(job: &JobStatus, metrics: Option<&JobMetrics>, is_query: bool) ->
     };
     let stages: Vec<(&str, Step)> = names.into_iter().zip((0..).map(step)).collect();
     let mut label = format!("{done} of {total_rounds} rounds are certified");
-    // No estimate is possible while the job is stalled, or while an agency is disconnected or defers the job.
-    let is_progressing = job.state == JobState::Training
-        && !job.stalled
-        && !job.is_held()
-        && job.missing.is_empty()
-        && job.deferrals.is_empty();
-    let round_millis = metrics
-        .and_then(|metrics| metrics.mean_round_millis)
-        .filter(|round_millis| is_progressing && *round_millis > 0);
-    if let Some(round_millis) = round_millis {
-        let remaining_seconds =
-            round_millis.saturating_mul(u64::from(total_rounds.saturating_sub(done))) / 1000;
-        label += &format!(
-            "; the remaining rounds will take {} at the current pace",
-            approximate_duration(remaining_seconds)
-        );
-    }
+    let summary = job.summary();
+    label.extend(summary.describe_remaining().map(|time| format!("; remaining: {time}")));
+    label.extend(summary.slowest.map(|agency| format!("; slowest agency: {agency}")));
     html! {
         section {
             h2 { "Progress" }
             (steps("Steps of the job", &stages))
             @if total_rounds > 1 { (progress(&label, f64::from(done), f64::from(total_rounds))) }
         }
-    }
-}
-
-/// Formats a duration approximately.
-fn approximate_duration(seconds: u64) -> String {
-    match seconds {
-        0..60 => "less than a minute".to_owned(),
-        60..90 => "about a minute".to_owned(),
-        90..5400 => format!("about {} minutes", (seconds + 30) / 60),
-        5400..172_800 => format!("about {} hours", (seconds + 1800) / 3600),
-        _ => format!("about {} days", seconds / 86_400),
     }
 }
 
@@ -127,8 +92,9 @@ pub fn agencies(names: &[String], job: &JobStatus, metrics: Option<&JobMetrics>)
 
 /// Renders a job's agencies, starting with those that may need attention.
 pub fn agency_table(names: &[String], job: &JobStatus, metrics: Option<&JobMetrics>) -> Markup {
+    let summary = job.summary();
     let mut all: Vec<(&String, Option<(Tone, String)>)> =
-        names.iter().map(|name| (name, agency_status(name, job))).collect();
+        names.iter().map(|name| (name, agency_status(name, job, &summary))).collect();
     all.sort_by_key(|(_, status)| !matches!(status, Some((Tone::Waiting | Tone::Failure, _))));
     let rounds = metrics.map_or(0, |metrics| metrics.spent.len()).max(job.round as usize);
     let row = |(name, status): &(&String, Option<(Tone, String)>)| {
@@ -152,13 +118,14 @@ pub fn agency_table(names: &[String], job: &JobStatus, metrics: Option<&JobMetri
     table("Agencies of the job", &columns, &all.iter().map(row).collect::<Vec<_>>())
 }
 
-fn agency_status(name: &String, job: &JobStatus) -> Option<(Tone, String)> {
+fn agency_status(name: &String, job: &JobStatus, summary: &JobSummary) -> Option<(Tone, String)> {
+    let wait = summary.waits.iter().find(|wait| wait.agencies.contains(name));
+    if let Some(wait) = wait.filter(|_| job.deferrals.iter().any(|one| one.agency == *name)) {
+        let own_wait = Wait { cause: wait.cause, agencies: vec![name.clone()] };
+        return Some((Tone::Waiting, format!("waiting for {}", own_wait.describe())));
+    }
     if let Some(why) = job.sits_out.get(name) {
         return Some((Tone::Failure, plain_message(&format!("not participating: {why}"))));
-    }
-    let agency_deferral = job.deferrals.iter().find(|one| one.agency == *name);
-    if let Some(deferral) = agency_deferral.filter(|_| job.state == JobState::Training) {
-        return Some((Tone::Waiting, describe_deferral(&deferral.reason)));
     }
     let lists = [
         (&job.missing, Tone::Failure, "not connected"),
@@ -172,6 +139,9 @@ fn agency_status(name: &String, job: &JobStatus) -> Option<(Tone, String)> {
 
 #[cfg(test)]
 mod tests {
+    use tributary_wire::reasons::{PauseReason, RefusalReason};
+    use tributary_wire::session::RefusalCode;
+
     use super::*;
 
     fn job(state: JobState, round: u32) -> JobStatus {
@@ -182,9 +152,9 @@ mod tests {
 
     #[test]
     fn progress_section_shows_the_current_stage_and_remaining_time() {
-        let metrics = JobMetrics { mean_round_millis: Some(4000), ..JobMetrics::default() };
-        let running = job(JobState::Training, 25);
+        let running = JobStatus { round_millis: Some(4000), ..job(JobState::Training, 25) };
         let asked = vec!["va".to_owned()];
+        let pause_reason = Some(PauseReason::TooFewAgencies { agencies: asked.clone() });
         // Each case is a status, a fragment of its HTML, and whether the remaining time is estimated.
         for (job, part, has_time) in [
             (JobStatus { hash: None, ..job(JobState::Waiting, 0) }, "queue <small>now", false),
@@ -194,18 +164,18 @@ mod tests {
                 true,
             ),
             (running.clone(), "rounds <small>now", true),
+            (running.clone(), "25 of 100 rounds are certified; remaining: about 5 minutes", true),
             (
-                running.clone(),
-                "25 of 100 rounds are certified; the remaining rounds will take about 5 minutes",
-                true,
+                JobStatus { missing: asked, pause_reason, ..running.clone() },
+                "value=\"0.250\"",
+                false,
             ),
-            (JobStatus { missing: asked, ..running.clone() }, "value=\"0.250\"", false),
             (job(JobState::Failed, 25), "rounds <small>ended here", false),
             (job(JobState::Done, 60), "60 of 60 rounds", false),
         ] {
-            let page = section(&job, Some(&metrics), false).into_string();
+            let page = section(&job, false).into_string();
             assert!(
-                page.contains(part) && page.contains("the remaining rounds") == has_time,
+                page.contains(part) && page.contains("remaining:") == has_time,
                 "{part}: {page}"
             );
         }

@@ -6,9 +6,8 @@ use maud::{Markup, html};
 use tributary_control_plane::notices::certificates::{Expiry, Holder};
 use tributary_control_plane::text::join_truncated;
 use tributary_job::version::MANIFEST_VERSION;
-use tributary_render::{Column, Text, Tone, badge, facts, nowrap, table};
+use tributary_render::{Column, Text, Tone, badge, facts, message, nowrap, table};
 use tributary_value::calendar::{SECONDS_PER_DAY, format_utc_date};
-use tributary_wire::reasons::{PauseReason, WaitReason};
 
 use super::members::{MAX_ROWS, omitted};
 use crate::content::operations::{AgencyState, Operations};
@@ -69,22 +68,19 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
         .filter(|certificate| certificate.is_due || certificate.ends <= now);
     let due = join_truncated(due.map(|certificate| certificate.holder.to_string()), MAX_NAMES);
     add(Tone::Waiting, "renewal due", due, "The list of certificates below says what to do.");
-    let blocked = state.open_jobs.iter().filter(|job| {
-        job.stalled
-            || job.pause_reason == Some(PauseReason::Halted)
-            || job.wait_reason == Some(WaitReason::Damaged)
-    });
+    let blocked = state.open_jobs.iter().filter(|job| job.stalled || job.summary().stands_still);
     found.extend(blocked.take(MAX_NAMES).map(|job| {
+        let summary = job.summary().describe();
         let cause = if job.reason.is_empty() { &job.step } else { &job.reason };
-        let text = html! { a href={ "/jobs/" (job.id) } { (job.id) } p.note { (cause) } };
+        let text = html! { a href={ "/jobs/" (job.id) } { (job.id) } p { (message(&summary)) } p.note { (cause) } };
         (Tone::Failure, "job stalled", text)
     }));
     html! {
         section.attention[!found.is_empty()] {
             h2 { "Health" }
             @if found.is_empty() {
-                p { (badge(Tone::Success, "healthy")) " No fault is reported, all agencies are connected, and no \
-                    certificate is due for renewal." }
+                p { (badge(Tone::Success, "healthy")) " No fault is reported, no job stands still, all agencies are \
+                    connected, and no certificate is due for renewal." }
             } @else {
                 ul.items { @for (tone, kind, text) in found { li { (badge(tone, kind)) " " (text) } } }
             }
