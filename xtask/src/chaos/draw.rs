@@ -37,6 +37,13 @@ impl ChaosRng {
         self.next() % end.max(1)
     }
 
+    /// Returns the items in a random order.
+    pub fn shuffled<T>(&mut self, items: impl IntoIterator<Item = T>) -> Vec<T> {
+        let mut keyed: Vec<(u64, T)> = items.into_iter().map(|item| (self.next(), item)).collect();
+        keyed.sort_by_key(|(key, _)| *key);
+        keyed.into_iter().map(|(_, item)| item).collect()
+    }
+
     /// Chooses all processes with probability 0.1, the aggregator with 0.3, and otherwise one node.
     pub fn victim(&mut self, nodes: usize) -> Victim {
         match self.below(10) {

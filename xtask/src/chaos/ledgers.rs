@@ -14,6 +14,9 @@ pub struct Round {
     pub round: u32,
     /// The attempt that succeeded.
     pub attempt: u16,
+    /// The kind of that attempt. The vectors of an `empty` one are zeros, which cost nothing.
+    #[serde(default)]
+    pub attempt_kind: String,
     /// Agencies whose vectors are in the sum.
     pub survivors: Vec<String>,
 }
@@ -40,6 +43,8 @@ pub fn rounds(job_log: &str) -> Result<Vec<Round>> {
 pub struct BudgetLedger {
     /// Job, round and attempt of every charge, in order.
     charges: Vec<(String, u32, u16)>,
+    /// Those of the charges that cost nothing.
+    free: Vec<(String, u32, u16)>,
     /// Job, round and attempt of every upload that was recorded as sent.
     sent: Vec<(String, u32, u16)>,
 }
@@ -62,7 +67,9 @@ impl BudgetLedger {
             let (round, attempt) = number("round")
                 .zip(number("attempt"))
                 .context("a budget ledger entry has no round or attempt")?;
-            list.push((job.to_owned(), u32::try_from(round)?, u16::try_from(attempt)?));
+            let key = (job.to_owned(), u32::try_from(round)?, u16::try_from(attempt)?);
+            list.push(key.clone());
+            ledger.free.extend((fields["empty"] == true).then_some(key));
         }
         Ok(ledger)
     }
@@ -100,7 +107,11 @@ impl BudgetLedger {
             }
         }
         let survived_rounds = rounds.iter().filter(|r| r.survivors.iter().any(|s| s == agency));
-        for r in survived_rounds.filter(|r| !count.contains_key(&(r.round, r.attempt))) {
+        let is_unpaid = |r: &&Round| {
+            let is_free = self.free.contains(&(job.to_owned(), r.round, r.attempt));
+            !count.contains_key(&(r.round, r.attempt)) || (is_free && r.attempt_kind != "empty")
+        };
+        for r in survived_rounds.filter(is_unpaid) {
             let (round, attempt) = (r.round, r.attempt);
             undercharges.push(format!(
                 "{agency}: round {round}, attempt {attempt}: in the sum, not charged"
@@ -127,7 +138,7 @@ mod tests {
     }
 
     fn round(round: u32, attempt: u16) -> Round {
-        Round { round, attempt, survivors: vec!["isle".into()] }
+        Round { round, attempt, attempt_kind: String::new(), survivors: vec!["isle".into()] }
     }
 
     /// Returns the numbers of overcharges and undercharges in a budget ledger with these lines.
@@ -153,6 +164,8 @@ mod tests {
         // as sent.
         let missing_charge: Vec<_> = good.iter().filter(|l| **l != charge(1, 0)).cloned().collect();
         assert_eq!(check(&missing_charge), (0, 2));
+        let free = charge(1, 0).replace("\"round\"", "\"empty\":true,\"round\"");
+        assert_eq!(check(&[missing_charge, vec![free]].concat()), (0, 1));
     }
 
     #[test]

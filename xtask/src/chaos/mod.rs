@@ -3,8 +3,8 @@
 //!
 //! Two jobs run concurrently at the same agencies. At seeded random times, one or all processes get SIGKILL and are
 //! restarted, and a cluster's object store fails. Afterwards the evidence and every budget ledger are audited through
-//! the programs' command-line interfaces, without calling their library code. With `--steps`, the command
-//! runs the events of a federation's life instead (module `life`).
+//! the programs' command-line interfaces, without calling their library code. With `--steps` or `--jobs`, the
+//! command runs the events of a federation's life instead (module `life`).
 
 mod draw;
 mod federation;
@@ -45,6 +45,8 @@ pub struct ChaosArgs {
     /// query and `doctor` are checked after each.
     #[arg(long, value_name = "N", conflicts_with_all = ["kills", "aggregators", "rounds"])]
     pub steps: Option<u32>,
+    #[command(flatten)]
+    pub jobs: life::JobsArgs,
     /// Number of aggregator processes. If N is above 1, they share a PostgreSQL database and an object store (an S3
     /// bucket, or a folder if SeaweedFS is not installed). Two more faults are then injected: outages of the object
     /// store, and takeovers, in which the process that runs a job stays suspended or killed until another process takes
@@ -87,6 +89,10 @@ pub fn run(repo: &Repo, args: &ChaosArgs) -> Result<()> {
     if let Some(steps) = args.steps {
         ui::heading("A federation's life");
         return life::run(&programs, &out, args.seed, steps);
+    }
+    if args.jobs.jobs.is_some() {
+        ui::heading("Maintenance during training jobs");
+        return life::run_jobs(repo.root(), &programs, &out, args.seed, &args.jobs);
     }
     if args.aggregators > 1 {
         crate::setup::apt::install_s3_server(repo.root());

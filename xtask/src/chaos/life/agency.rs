@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use nix::sys::signal::Signal;
 use serde_json::Value;
 use tributary_flights::files;
 use tributary_launcher::{Process, call, edit_config, run};
@@ -22,11 +23,55 @@ const CARD: &str = r#"title = "Hospital stays"
 description = "Made-up stays."
 contact = { name = "Data office", email = "data@agency.example" }
 terms = { permission = "GRU" }
-columns = { age = { number = { min = 0, max = 100 } }, back = { category = { values = ["yes", "no"] } } }
+columns.age.number = { min = 0, max = 100 }
+columns.back.category.values = ["yes", "no"]
 "#;
+
+/// The card's line for the texts that a language model learns.
+const NOTE_COLUMN: &str = "columns.note.about = \"A note.\"\n";
 
 /// The epsilon limits of the agencies' budgets. The smallest lasts for about twenty queries.
 const EPSILON_LIMITS: [f64; 4] = [1.0, 2.0, 4.0, 4.0];
+
+/// The longest wait for anything that must happen. It is generous, because the machine may be busy.
+pub(super) const PATIENCE: Duration = Duration::from_secs(120);
+
+/// The number of rows that an [`Edit`] affects.
+const EDITED_ROWS: usize = 10;
+
+/// What the agencies set up their nodes for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Queries,
+    TableModel,
+    LanguageModel,
+}
+
+/// How a daemon is stopped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stop {
+    Clean,
+    Killed,
+}
+
+/// A change to some rows of a table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Edit {
+    Append,
+    Change,
+    Delete,
+}
+
+impl Stop {
+    /// Stops a daemon, and waits for its end.
+    pub(super) fn end(self, mut process: Process) -> Result<()> {
+        if self == Self::Killed {
+            return process.kill();
+        }
+        process.signal(Signal::SIGTERM)?;
+        process.expect_clean_exit(PATIENCE)
+    }
+}
 
 /// An enrolled agency.
 pub(super) struct Agency {
@@ -37,10 +82,14 @@ pub(super) struct Agency {
     pub(super) ledger: LedgerTotals,
     /// The running daemon.
     pub(super) process: Option<Process>,
+    /// The node's program, which an upgrade replaces.
+    pub(super) program: PathBuf,
+    /// Whether the data steward's approvals also cover later versions of the table.
+    pub(super) approves_any_version: bool,
     name: &'static str,
-    program: PathBuf,
+    purpose: Purpose,
     /// The folder with the table, the stewards' keys, the backup and the ledger's copy, which survive the data directory.
-    home: PathBuf,
+    pub(super) home: PathBuf,
     logs: PathBuf,
     /// The decisions in the latest backup.
     backed_up: Decisions,
@@ -68,6 +117,7 @@ impl Agency {
     pub(super) fn new(
         name: &'static str,
         key: u32,
+        purpose: Purpose,
         program: &Path,
         work: &Path,
         logs: &Path,
@@ -78,30 +128,42 @@ impl Agency {
             contributed: 0.0,
             ledger: LedgerTotals::default(),
             process: None,
-            name,
             program: program.to_owned(),
+            approves_any_version: false,
+            name,
+            purpose,
             home: work.join(format!("{name}-{key}")),
             logs: logs.to_owned(),
             backed_up: Decisions::default(),
         }
     }
 
-    /// Sets up the node with the preset `standard`. Three in four agencies then approve more by policy, so that the
-    /// others exercise their stewards.
-    pub(super) fn set_up(&mut self, invitation: &Path, rng: &mut ChaosRng) -> Result<()> {
+    /// Sets up the node with a preset, and applies `settings` to `node.toml`. Three in four agencies that answer queries
+    /// then approve more by policy, so that the others exercise their stewards.
+    pub(super) fn set_up(
+        &mut self,
+        invitation: &Path,
+        settings: &[(&str, &str)],
+        rng: &mut ChaosRng,
+    ) -> Result<()> {
         files::make_folder(&self.home)?;
-        files::write(&self.home.join("card.toml"), CARD)?;
+        let note = if self.purpose == Purpose::LanguageModel { NOTE_COLUMN } else { "" };
+        files::write(&self.home.join("card.toml"), format!("{CARD}{note}"))?;
         self.refresh_table(rng)?;
-        let limit = EPSILON_LIMITS[rng.below(4) as usize];
+        let (preset, limit) = match self.purpose {
+            Purpose::Queries => ("standard", EPSILON_LIMITS[rng.below(4) as usize]),
+            Purpose::TableModel => ("standard", 4.0),
+            Purpose::LanguageModel => ("models --min-survivors 3 --fetch-bases false", 14.0),
+        };
         let options = format!(
-            "--no-input --no-serve --path table.csv --dataset {DATASET} --card card.toml --preset standard \
+            "--no-input --no-serve --path table.csv --dataset {DATASET} --card card.toml --preset {preset} \
              --declared-records 1000 --epsilon-limit {limit} --ledger-copy copy --steward steward0 \
              --steward-key steward0.key --no-passphrase"
         );
         call(self.command(&format!("setup {options}")).arg(invitation), &self.log("-cli"))?;
         let backoff = [("max_backoff_seconds = 30", "max_backoff_seconds = 1")];
-        edit_config(&self.home.join("node/node.toml"), &backoff)?;
-        if rng.below(4) > 0 {
+        edit_config(&self.home.join("node/node.toml"), &[&backoff[..], settings].concat())?;
+        if self.purpose == Purpose::Queries && rng.below(4) > 0 {
             let by_default = format!("max_rounds = 1\nmax_epsilon_per_year = {:?}", limit / 2.0);
             let generous = format!("max_rounds = 64\nmax_epsilon_per_year = {limit:?}");
             edit_config(&self.home.join("node/policy.toml"), &[(&by_default, &generous)])?;
@@ -132,15 +194,29 @@ impl Agency {
         let lengths: Vec<u64> =
             [300, 600, 900].into_iter().filter(|n| *n != self.state.rows).collect();
         self.state.rows = lengths[rng.below(lengths.len() as u64) as usize];
-        let row = |_| format!("{},{}\n", 20 + rng.below(70), ["yes", "no"][rng.below(2) as usize]);
-        let rows: String = (0..self.state.rows).map(row).collect();
-        files::write(&self.home.join("export.csv"), format!("age,back\n{rows}"))?;
-        files::rename(&self.home.join("export.csv"), &self.home.join("table.csv"))
+        let rows: Vec<String> = (0..self.state.rows).map(|_| self.draw_row(rng)).collect();
+        self.replace_table(&rows)
+    }
+
+    /// Replaces the table by one that differs in a few rows.
+    pub(super) fn edit_table(&mut self, edit: Edit, rng: &mut ChaosRng) -> Result<()> {
+        let table = files::read_text(&self.home.join("table.csv"))?;
+        let mut rows: Vec<String> = table.lines().skip(1).map(str::to_owned).collect();
+        let start = rng.below((rows.len() - EDITED_ROWS) as u64) as usize;
+        let new_rows = (0..EDITED_ROWS).map(|_| self.draw_row(rng));
+        match edit {
+            Edit::Append => rows.extend(new_rows),
+            Edit::Change => drop(rows.splice(start..start + EDITED_ROWS, new_rows)),
+            Edit::Delete => drop(rows.drain(start..start + EDITED_ROWS)),
+        }
+        self.state.rows = rows.len() as u64;
+        self.replace_table(&rows)
     }
 
     /// Starts the daemon.
     pub(super) fn start(&mut self) -> Result<()> {
-        let mut serve = self.command("serve --trainer reference");
+        let trainer = if self.purpose == Purpose::LanguageModel { "auto" } else { "reference" };
+        let mut serve = self.command(&format!("serve --trainer {trainer}"));
         self.process = Some(Process::spawn(self.name, &mut serve, &self.log(""))?);
         self.state.machine = Machine::Running;
         Ok(())
@@ -148,9 +224,14 @@ impl Agency {
 
     /// Kills the daemon, if it runs.
     pub(super) fn kill(&mut self) -> Result<()> {
+        self.stop(Stop::Killed)
+    }
+
+    /// Stops the daemon, if it runs.
+    pub(super) fn stop(&mut self, stop: Stop) -> Result<()> {
         let Some(process) = self.process.take() else { return Ok(()) };
         self.state.machine = Machine::Killed;
-        process.kill()
+        stop.end(process)
     }
 
     /// Pins the current roster, whose keys have these serial numbers, and removes the pins of replaced keys. With
@@ -193,9 +274,12 @@ impl Agency {
             let waiting = requests.iter().filter(|request| request["state"] == "waits");
             Ok(waiting.filter_map(|request| request["job"].as_str().map(str::to_owned)).collect())
         };
+        let versions = if self.approves_any_version { "--any-version" } else { "" };
         let mut approved = 0;
         for hash in waiting()? {
-            match self.call(&format!("study approve {hash} --key {}.key", self.steward())) {
+            match self
+                .call(&format!("study approve {hash} --key {}.key {versions}", self.steward()))
+            {
                 Ok(_) => approved += 1,
                 Err(error) if waiting()?.contains(&hash) => return Err(error),
                 Err(_) => {}
@@ -252,6 +336,28 @@ impl Agency {
         Ok(Diagnosis { is_ready: output.status.success(), outcome, reviews_below })
     }
 
+    /// Runs a command from words that contain no spaces, and returns its output.
+    pub(super) fn call(&self, words: &str) -> Result<String> {
+        call(&mut self.command(words), &self.log("-cli"))
+    }
+
+    fn draw_row(&self, rng: &mut ChaosRng) -> String {
+        let (age, back) = (20 + rng.below(70), ["yes", "no"][rng.below(2) as usize]);
+        if self.purpose == Purpose::LanguageModel {
+            return format!("{age},{back},bed {}", rng.below(1000));
+        }
+        format!("{age},{back}")
+    }
+
+    fn replace_table(&self, rows: &[String]) -> Result<()> {
+        let note = if self.purpose == Purpose::LanguageModel { ",note" } else { "" };
+        files::write(
+            &self.home.join("export.csv"),
+            format!("age,back{note}\n{}\n", rows.join("\n")),
+        )?;
+        files::rename(&self.home.join("export.csv"), &self.home.join("table.csv"))
+    }
+
     fn steward(&self) -> String {
         format!("steward{}", self.state.decisions.steward)
     }
@@ -262,10 +368,6 @@ impl Agency {
         command.args(words.split_whitespace()).env("TRIBUTARY_NODE_DIR", "node");
         command.current_dir(&self.home);
         command
-    }
-
-    fn call(&self, words: &str) -> Result<String> {
-        call(&mut self.command(words), &self.log("-cli"))
     }
 
     fn log(&self, suffix: &str) -> PathBuf {

@@ -8,8 +8,8 @@ use serde_json::Value;
 use tributary_launcher::{Process, interrupt};
 
 use super::Summary;
-use super::agency::DATASET;
-use super::federation::{Federation, PATIENCE};
+use super::agency::{DATASET, PATIENCE};
+use super::federation::Federation;
 
 /// The default noise multiplier of a query.
 pub(super) const DEFAULT_NOISE: f64 = 20.0;

@@ -10,15 +10,10 @@ use serde_json::{Value, json};
 use tributary_flights::files;
 use tributary_launcher::{Aggregator, Process, call, interrupt};
 
-use super::agency::Agency;
+use super::agency::{Agency, PATIENCE, Purpose, Stop};
 use super::model::{Machine, NAMES, States, Verdict, trusts};
+use super::relay::Relay;
 use crate::chaos::draw::ChaosRng;
-
-/// The longest wait for anything that must happen. It is generous, because the machine may be busy.
-pub(super) const PATIENCE: Duration = Duration::from_secs(120);
-
-/// The number of agencies at the start.
-const FOUNDERS: usize = 6;
 
 /// A running federation.
 pub(super) struct Federation {
@@ -28,10 +23,14 @@ pub(super) struct Federation {
     /// The name of the next agency to join. Names are never reused, because the aggregator refuses a second budget
     /// ledger under a name that it knows.
     pub(super) newcomer: &'static str,
-    aggregator: Aggregator,
+    pub(super) aggregator: Aggregator,
+    /// The link between the nodes and the aggregator.
+    pub(super) relay: Relay,
     service: Option<Process>,
-    programs: PathBuf,
-    work: PathBuf,
+    purpose: Purpose,
+    /// The programs of the researcher and of new agencies.
+    pub(super) programs: PathBuf,
+    pub(super) work: PathBuf,
     pub(super) logs: PathBuf,
     /// The latest serial number of a key or a data steward.
     serial: u32,
@@ -43,11 +42,14 @@ impl Federation {
         programs: &Path,
         work: &Path,
         logs: &Path,
+        purpose: Purpose,
+        founders: usize,
         rng: &mut ChaosRng,
     ) -> Result<Self> {
         [work, logs].into_iter().try_for_each(files::make_folder)?;
         let programs = std::path::absolute(programs)?;
-        let aggregator = Aggregator::init(&programs.join("aggregator"), work, logs)?;
+        let aggregator = Aggregator::init(&install_aggregator(&programs, work)?, work, logs)?;
+        let relay = Relay::start(aggregator.address())?;
         let service = Some(aggregator.serve()?);
         let (agencies, work, logs) = (BTreeMap::new(), work.to_owned(), logs.to_owned());
         let (former, newcomer) = (BTreeMap::new(), NAMES[0]);
@@ -56,7 +58,9 @@ impl Federation {
             former,
             newcomer,
             aggregator,
+            relay,
             service,
+            purpose,
             programs,
             work,
             logs,
@@ -65,7 +69,7 @@ impl Federation {
         let invitation = federation.invite(&["--researcher", "ada"])?;
         let mut connect = federation.researcher(&["connect", "--invitation"]);
         call(connect.arg(invitation), &federation.logs.join("researcher.log"))?;
-        let founders = &NAMES[..FOUNDERS];
+        let founders = &NAMES[..founders];
         founders.iter().try_for_each(|name| federation.enrol(name, rng))?;
         federation.pin(founders, true)?;
         federation.agencies.values_mut().try_for_each(Agency::start)?;
@@ -94,8 +98,9 @@ impl Federation {
     pub(super) fn enrol(&mut self, name: &'static str, rng: &mut ChaosRng) -> Result<()> {
         let (invitation, key) = (self.invite(&[name])?, self.next_serial());
         let program = self.programs.join("agency-node");
-        let mut agency = Agency::new(name, key, &program, &self.work, &self.logs);
-        agency.set_up(&invitation, rng)?;
+        let mut agency = Agency::new(name, key, self.purpose, &program, &self.work, &self.logs);
+        let (direct, relayed) = (self.aggregator.url(), self.relay.url());
+        agency.set_up(&invitation, &[(&direct, &relayed)], rng)?;
         self.agencies.insert(name, agency);
         self.newcomer = format!("{}{key}", NAMES[key as usize % NAMES.len()]).leak();
         Ok(())
@@ -149,9 +154,19 @@ impl Federation {
         })
     }
 
-    /// Kills the aggregator and starts it again.
-    pub(super) fn restart_aggregator(&mut self) -> Result<()> {
-        self.service.take().map_or(Ok(()), Process::kill)?;
+    /// Stops the aggregator and starts it again.
+    pub(super) fn restart_aggregator(&mut self, stop: Stop) -> Result<()> {
+        self.stop_aggregator(stop)?;
+        self.start_aggregator()
+    }
+
+    /// Stops the aggregator, if it runs.
+    pub(super) fn stop_aggregator(&mut self, stop: Stop) -> Result<()> {
+        self.service.take().map_or(Ok(()), |service| stop.end(service))
+    }
+
+    /// Starts the aggregator, and waits for the running nodes.
+    pub(super) fn start_aggregator(&mut self) -> Result<()> {
         self.service = Some(self.aggregator.serve()?);
         // The store lists the sessions of the killed process until the new one has replaced them.
         let running = self.agencies.values().filter(|agency| agency.process.is_some()).count();
@@ -159,6 +174,33 @@ impl Federation {
         service.wait_until("see all nodes again", PATIENCE, |service| {
             service.log().matches("agency connected").count() >= running
         })
+    }
+
+    /// Replaces the aggregator's backup.
+    pub(super) fn back_up_aggregator(&self) -> Result<()> {
+        let new = self.work.join("new.tar");
+        self.aggregator.call(&[
+            "backup",
+            "create",
+            "--with-keys",
+            "--out",
+            &new.to_string_lossy(),
+        ])?;
+        files::rename(&new, &self.work.join("backup.tar"))
+    }
+
+    /// Kills the aggregator, and replaces its data directory by the backup.
+    pub(super) fn restore_aggregator(&mut self) -> Result<()> {
+        self.stop_aggregator(Stop::Killed)?;
+        files::remove_folder(self.aggregator.dir())?;
+        let backup = self.work.join("backup.tar");
+        self.aggregator.call(&["backup", "restore", &backup.to_string_lossy()]).map(drop)
+    }
+
+    /// Checks that no daemon has ended by itself.
+    pub(super) fn expect_running(&mut self) -> Result<()> {
+        let processes = self.agencies.values_mut().filter_map(|agency| agency.process.as_mut());
+        processes.chain(&mut self.service).try_for_each(Process::expect_running)
     }
 
     /// Builds a command of the researcher.
@@ -176,8 +218,7 @@ impl Federation {
     pub(super) fn await_catalogue(&mut self) -> Result<()> {
         let (started, states) = (Instant::now(), self.states());
         loop {
-            let processes = self.agencies.values_mut().filter_map(|agency| agency.process.as_mut());
-            processes.chain(&mut self.service).try_for_each(Process::expect_running)?;
+            self.expect_running()?;
             let mut search = self.researcher(&["catalogue", "search", "--json"]);
             let text = call(&mut search, &self.logs.join("researcher.log"))?;
             let entries: Vec<Value> = serde_json::from_str(&text)?;
@@ -233,4 +274,15 @@ impl Federation {
             .call(&[&["invite", "--out", &*folder.to_string_lossy()], words].concat())?;
         Ok(folder.join(format!("{}.invitation", words.last().unwrap_or(&""))))
     }
+}
+
+/// Points the aggregator's program in `work` at the one in `programs`, and returns its path.
+pub(super) fn install_aggregator(programs: &Path, work: &Path) -> Result<PathBuf> {
+    let folder = work.join("bin");
+    files::remove_folder(&folder)?;
+    files::make_folder(&folder)?;
+    let link = folder.join("aggregator");
+    std::os::unix::fs::symlink(programs.join("aggregator"), &link)
+        .with_context(|| files::failure_context("create", &link))?;
+    Ok(link)
 }

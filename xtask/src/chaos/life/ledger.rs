@@ -1,9 +1,12 @@
 //! Totals an exported budget ledger, for comparison with the sums that the agency is known to have contributed to.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
+
+/// The relative error of a sum of charges.
+pub(super) const ROUNDING: f64 = 1e-9;
 
 /// The totals of a budget ledger with one account. Costs are rho of zero-concentrated differential privacy: a Gaussian
 /// release with the noise multiplier `z` costs `1 / (2 z^2)`, and its Renyi divergence is that times the order.
@@ -49,6 +52,29 @@ impl LedgerTotals {
     }
 }
 
+/// Checks that the charges in a ledger with one job stay within that job's first reservation, and that this was made for
+/// at most `epsilon`. A record is in only one part of a split, so the costlier part counts.
+pub(super) fn check_within_plan(export: &str, epsilon: f64) -> Result<()> {
+    let entries: Vec<Value> = export.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+    let bodies = |kind: &'static str| {
+        entries.iter().filter(move |entry| entry["kind"] == kind).map(|entry| &entry["body"])
+    };
+    let number = |value: &Value| value.as_f64().context("a ledger entry lacks a number");
+    let grant = &bodies("budget-granted").next().context("nothing was reserved")?["grant"];
+    let stated = number(&grant["stated"]["epsilon"])?;
+    ensure!(stated <= epsilon, "epsilon {stated} was reserved for a job of {epsilon}");
+    let mut parts: BTreeMap<Option<&str>, f64> = BTreeMap::new();
+    for body in bodies("budget-charged") {
+        let line = &grant["lines"][body["charge"]["kind"].as_str().unwrap_or_default()];
+        *parts.entry(line["part"].as_str()).or_default() += number(&body["rdp"])?;
+    }
+    let of_all_records = parts.remove(&None).unwrap_or_default();
+    let charged = of_all_records + parts.into_values().fold(0.0, f64::max);
+    let planned = number(&grant["rdp"])?;
+    ensure!(charged <= planned * (1.0 + ROUNDING), "{charged} was charged for a plan of {planned}");
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -66,5 +92,26 @@ mod tests {
         let expected = LedgerTotals { charged: release_cost(20.0), limit: 0.25, open_jobs: 1 };
         assert_eq!(LedgerTotals::parse(&export).unwrap(), expected);
         assert!(LedgerTotals::parse(r#"{"kind":"budget-written-off"}"#).is_err());
+    }
+
+    #[test]
+    fn a_charge_beyond_the_plan_is_a_violation() {
+        let grant = r#"{"kind":"budget-granted","body":{"grant":{"rdp":3,"stated":{"epsilon":2},
+            "lines":{"training":{"part":"trained"},"evaluation":{"part":"held-out"}}}}}"#;
+        let export = |kinds: &[&str]| {
+            let charge = |kind| {
+                format!(
+                    r#"{{"kind":"budget-charged","body":{{"rdp":1,"charge":{{"kind":"{kind}"}}}}}}"#
+                )
+            };
+            let lines = std::iter::once(grant.replace('\n', "")).chain(kinds.iter().map(charge));
+            lines.collect::<Vec<_>>().join("\n")
+        };
+        let planned = ["statistics", "training", "training", "evaluation"];
+        assert!(check_within_plan(&export(&planned), 2.0).is_ok());
+        assert!(check_within_plan(&export(&planned), 1.9).is_err());
+        for extra in ["statistics", "training"] {
+            assert!(check_within_plan(&export(&[&planned[..], &[extra]].concat()), 2.0).is_err());
+        }
     }
 }

@@ -3,13 +3,16 @@
 //! Agencies join, pin and replace keys, leave, return, refresh their tables, change stewards, spend their budgets,
 //! crash, lose their disks and restore them. After every step the harness checks the budget ledgers, runs a query, and compares its outcome with
 //! its own model of the federation and with `doctor`. It uses only the programs' command lines.
+//! The module `jobs` keeps a training job running in such a federation.
 
 mod agency;
 mod checks;
 mod client;
 mod federation;
+mod jobs;
 mod ledger;
 mod model;
+mod relay;
 mod steps;
 
 use std::collections::BTreeMap;
@@ -19,8 +22,14 @@ use anyhow::{Context, Result};
 use serde::Serialize;
 use tributary_flights::files;
 
+use self::agency::Purpose;
 use self::federation::Federation;
 use super::draw::ChaosRng;
+
+pub(super) use self::jobs::{JobsArgs, run as run_jobs};
+
+/// The number of agencies at the start.
+const FOUNDERS: usize = 6;
 
 /// The contents of `summary.json`.
 #[derive(Debug, Default, Serialize)]
@@ -50,8 +59,9 @@ struct Summary {
 pub(super) fn run(programs: &Path, out: &Path, seed: u64, steps: u32) -> Result<()> {
     let (work, mut rng) = (out.join("federation"), ChaosRng::new(seed));
     let mut summary = Summary { seed, ..Summary::default() };
-    let result = Federation::found(programs, &work, &out.join("logs"), &mut rng)
-        .and_then(|federation| live(federation, &mut rng, steps, &mut summary));
+    let result =
+        Federation::found(programs, &work, &out.join("logs"), Purpose::Queries, FOUNDERS, &mut rng)
+            .and_then(|federation| live(federation, &mut rng, steps, &mut summary));
     summary.violation = result.as_ref().err().map(|error| format!("{error:#}"));
     files::write(&out.join("summary.json"), serde_json::to_string_pretty(&summary)? + "\n")?;
     result.with_context(|| {

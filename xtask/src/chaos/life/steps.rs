@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use tributary_launcher::{Process, interrupt};
 
 use super::Summary;
-use super::agency::DATASET;
+use super::agency::{DATASET, Stop};
 use super::checks::check_count;
 use super::client::{Client, record_cost};
 use super::federation::Federation;
@@ -178,7 +178,7 @@ impl Step {
             Kind::Kill => federation.agency(name)?.kill(),
             Kind::KillDuringOffer => Ok(()),
             Kind::Start => federation.agency(name)?.start(),
-            Kind::KillAggregator => federation.restart_aggregator(),
+            Kind::KillAggregator => federation.restart_aggregator(Stop::Killed),
             Kind::KillDuringAnalysis | Kind::KillAggregatorDuringAnalysis => {
                 self.interrupt_analysis(federation, rng, summary)
             }
@@ -224,7 +224,7 @@ impl Step {
             agency.kill()?;
             agency.start()?;
         } else if is_interrupted {
-            federation.restart_aggregator()?;
+            federation.restart_aggregator(Stop::Killed)?;
         }
         let Some(result) = client.finish(federation, summary)? else {
             // A node that is killed before all have agreed on keys is awaited only briefly, as nothing is spent yet.

@@ -1,0 +1,49 @@
+//! The checks of a finished job: its evidence verifies, every agency holds the signed release, and no budget ledger is too
+//! low or above the job's plan.
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use tributary_flights::files;
+
+use super::training::{EPSILON, Training, as_researcher, simulate};
+use crate::chaos::ledgers::{self, BudgetLedger, Round};
+use crate::chaos::life::agency::{DATASET, PATIENCE};
+use crate::chaos::life::ledger::{ROUNDING, check_within_plan};
+
+/// The files of a release that must be the same at the aggregator and at every agency.
+const SHARED_FILES: [&str; 2] = ["model.safetensors", "privacy-statement.json"];
+
+/// Runs all checks, and returns the job's certified rounds.
+pub(super) fn check(training: &mut Training) -> Result<Vec<Round>> {
+    let status = training.status()?;
+    ensure!(status.round == status.rounds, "the job has ended early: {}", status.reason);
+    let hash = status.hash.as_deref().context("the job has no hash")?;
+    let (federation, id) = (&mut training.federation, &training.id);
+    let evidence = federation.work.join("evidence");
+    federation.aggregator.export(id, &evidence)?;
+    simulate(federation, "verify --run evidence")?;
+    as_researcher(federation, &format!("model release {id} --out release"))?;
+    simulate(federation, "verify release --evidence evidence")?;
+    let rounds = ledgers::rounds(&files::read_text(&evidence.join("rounds.jsonl"))?)?;
+
+    federation.check_ledgers()?;
+    for (name, agency) in &federation.agencies {
+        agency
+            .call(&format!("model export {id} --out release/ --timeout {}s", PATIENCE.as_secs()))?;
+        for file in SHARED_FILES {
+            let [own, central] = [&agency.home, &federation.work]
+                .map(|home| files::read(&home.join("release").join(file)));
+            ensure!(own? == central?, "{name} holds another {file} than the aggregator");
+        }
+        let export = agency.call("budget export")?;
+        let (overcharges, undercharges) = BudgetLedger::parse(&export)?.check(name, hash, &rounds);
+        let findings = [overcharges, undercharges].concat();
+        ensure!(findings.is_empty(), "wrong charges: {}", findings.join("; "));
+        check_within_plan(&export, EPSILON).with_context(|| format!("the ledger of {name}"))?;
+        let budget: Value = serde_json::from_str(&agency.call("budget show --json")?)?;
+        let (spent, reserved) = (&budget[DATASET]["committed"], training.reserved[name]);
+        let is_within = spent.as_f64().is_some_and(|spent| spent <= reserved * (1.0 + ROUNDING));
+        ensure!(is_within, "{name} has spent epsilon {spent}, but had reserved {reserved}");
+    }
+    Ok(rounds)
+}
