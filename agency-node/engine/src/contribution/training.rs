@@ -124,6 +124,11 @@ fn local_update(
         _ => state.parameters.iter().zip(&trained_parameters).map(change).collect(),
     };
     let (sum, finite) = BoundedSum::from_agency_update(values, clip_norm);
+    let weight = input.job.and_then(|(job, index)| {
+        let records = job.manifest().roster.get(index)?.declared_records;
+        Some(job.spec().training.update_weight(records, operation.max_records))
+    });
+    let sum = sum.scaled(weight.unwrap_or(1.0));
     let client_state =
         client_state.filter(|client_state| finite && client_state.iter().all(|v| v.is_finite()));
     Ok(LocalSum { non_finite: usize::from(!finite), client_state, ..sum.into() })

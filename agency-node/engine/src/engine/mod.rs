@@ -211,6 +211,8 @@ pub enum Output {
     Audit(Event),
     /// A line for the local log. It may contain information that must not leave the agency.
     Note(String),
+    /// This many privacy units of a round had a non-finite gradient and added nothing. Only the agency may learn this.
+    SkippedGradients(usize),
 }
 
 /// A state change that must survive a crash.

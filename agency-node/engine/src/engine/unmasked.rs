@@ -38,6 +38,8 @@ pub struct Agency<'a> {
 pub struct Addend {
     /// The quantised values, as fixed-point integers at the release's scale.
     pub values: Vec<i64>,
+    /// Number of privacy units that had a non-finite gradient and added nothing.
+    pub non_finite: usize,
     /// The agency's client state for the next round, to be adopted only if this contribution is in the sum.
     pub client_state: Option<Vec<f32>>,
 }
@@ -107,6 +109,10 @@ impl UnmaskedJob {
             noise,
             &mut rng,
         )?;
-        Ok(Addend { values: vector.values, client_state: vector.client_state })
+        Ok(Addend {
+            values: vector.values,
+            non_finite: vector.non_finite,
+            client_state: vector.client_state,
+        })
     }
 }

@@ -244,7 +244,7 @@ async fn persist_outputs(outputs: Vec<Output>, storage: &Storage, now: &Now) -> 
             Output::Persist(record) => storage.persist(&record).await?,
             Output::Audit(event) => storage.append_audit(&now.0, &event).await?,
             Output::Note(text) => tracing::info!("{text}"),
-            Output::Send(_) | Output::Upload { .. } => {}
+            Output::Send(_) | Output::Upload { .. } | Output::SkippedGradients(_) => {}
         }
     }
     Ok(())

@@ -77,6 +77,10 @@ fn handle_local_output(gate: &mut Gate, now: &Now, output: Output) {
         }
         Output::Audit(event) => gate.queue_event(now, event),
         Output::Note(text) => tracing::info!("{text}"),
+        Output::SkippedGradients(count) => tracing::warn!(
+            "{count} records or persons had a non-finite gradient in this round, so the model learned nothing from them. \
+             Nobody outside this agency is told"
+        ),
         Output::Send(_) | Output::Upload { .. } => {}
     }
 }

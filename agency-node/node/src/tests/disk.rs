@@ -221,7 +221,7 @@ pub(super) fn send_first_driver(disk: SharedDisk, limits: Limits) -> BoxedDriver
                     let frame = message.encode().into();
                     FromNode::Secagg(tributary_wire::session::Secagg { job, frame })
                 })),
-                Output::Audit(_) | Output::Note(_) => {}
+                Output::Audit(_) | Output::Note(_) | Output::SkippedGradients(_) => {}
             }
         }
         let mut disk = disk.0.lock().unwrap();

@@ -110,7 +110,7 @@ fn every_upload_comes_after_a_durable_charge_of_its_attempt() {
                         }));
                     }
                     Output::Send(frame) => sent.push(frame),
-                    Output::Audit(_) | Output::Note(_) => {}
+                    Output::Audit(_) | Output::Note(_) | Output::SkippedGradients(_) => {}
                 }
             }
             sent
@@ -151,7 +151,7 @@ fn repeated_upload_is_identical_and_charged_once() {
                     );
                 }
                 Output::Send(frame) => sent.push(frame),
-                Output::Audit(_) | Output::Note(_) => {}
+                Output::Audit(_) | Output::Note(_) | Output::SkippedGradients(_) => {}
             }
         }
         // Remove duplicate frames, because the test aggregator accepts each vector only once.

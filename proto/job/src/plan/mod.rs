@@ -107,8 +107,8 @@ pub struct Plan {
     /// Maximum number of training rounds that may be [empty](crate::AttemptKind::Empty) (skipped after a failed
     /// attempt) before the job fails; 0 if budget is reserved for spare attempts instead.
     pub max_empty_rounds: u32,
-    /// The public divisor of a training sum: the expected batch size over all agencies for gradients, or the number of
-    /// agencies for model updates from local training.
+    /// The public divisor of a training sum: the expected batch size over all agencies for gradients, or the agencies'
+    /// total [weight](TrainingSpec::update_weight) for model updates from local training.
     pub batch: f64,
     /// Accounting of the whole job; absent in mode `none`.
     pub privacy: Option<JobPrivacy>,

@@ -81,8 +81,9 @@ impl Plan {
         let training_share = 1.0 - spec.evaluation.map_or(0.0, |e| e.holdout);
         // A fairness repair subsamples the records, and is expected to keep this fraction of them.
         let repair_share = spec.repair.as_ref().map_or(1.0, |repair| repair.share);
+        let max_records = declared.iter().copied().max().unwrap_or(1).max(1);
         let batch = match spec.training.local {
-            Some(_) => f64::from(thresholds.n),
+            Some(_) => declared.iter().map(|n| spec.training.update_weight(*n, max_records)).sum(),
             None => spec.privacy.sampling_rate * total as f64 * training_share * repair_share,
         };
         // Each attempt advances a node's key chains by one step, and a key epoch allows only `MAX_STEPS_AHEAD` steps.
@@ -110,7 +111,7 @@ impl Plan {
             schedule,
             max_attempts,
             reserves_spare_attempts: max_empty_rounds == 0,
-            max_records: declared.iter().copied().max().unwrap_or(1).max(1),
+            max_records,
             is_continuation,
             records: total,
             parameters: layout.total(),

@@ -221,7 +221,22 @@ impl JobSpec {
         }
     }
 
+    /// Whether model updates may have unequal weights. With noise, the sensitivity is that of the largest agency, so
+    /// smaller weights would only weaken the signal. SCAFFOLD and adaptive clipping count each agency once.
+    fn can_weight_updates(&self) -> bool {
+        self.training.local.is_some_and(|local| !local.scaffold)
+            && !self.privacy.mode.is_private()
+            && self.privacy.adaptive_clip.is_none()
+    }
+
     fn validate_local(&self) -> Result<(), SpecError> {
+        if self.training.weighting == Some(training::Weighting::Records)
+            && !self.can_weight_updates()
+        {
+            let problem = "\"records\" needs training.local and mode \"none\", without scaffold or adaptive clipping: \
+                remove this setting";
+            return Err(SpecError::new("training.weighting", problem));
+        }
         training::scaffold::check(&self.training, self.privacy.mode)?;
         match (self.privacy.mode, &self.training.local) {
             (PrivacyMode::Silo, None) => Err(SpecError::new(

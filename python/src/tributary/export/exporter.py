@@ -13,7 +13,7 @@ from torch import Tensor, nn
 
 from . import check
 from .base import Base
-from .initial import initial, is_trained
+from .initial import MAX_LISTED, initial, is_constructed, is_deliberate, is_trained, listed
 from .network import Network
 from .refusals import ExportError
 from .steps import Steps
@@ -143,7 +143,9 @@ def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> lis
     """The trained parameters with what they begin with, in the module's order; some are ``known`` in a base's file."""
     every = list(module.named_parameters(remove_duplicate=False))
     own = [(name, parameter) for name, parameter in module.named_parameters() if parameter.requires_grad]
-    trained = [name for name, parameter in own if name in used and name not in known and is_trained(parameter)]
+    fresh = {name: parameter for name, parameter in own if name in used and name not in known}
+    constructed = {name for name, parameter in fresh.items() if is_constructed(module, name, parameter)}
+    trained = [name for name, parameter in fresh.items() if name not in constructed and is_trained(parameter)]
     if trained:
         count = sum(module.get_parameter(name).numel() for name in trained)
         others = f" and {len(trained) - 1} others" if len(trained) > 1 else ""
@@ -153,6 +155,19 @@ def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> lis
             f"{'' if known else ' which public model they are from'}, or these parameters are trained from scratch",
             stacklevel=4,
         )
+    # Trained values may tell of the records that they were trained on, so a job never lists them.
+    deliberate = [name for name in fresh if name in constructed or (not trained and is_deliberate(module, name, fresh[name]))]
+    kept, room = set(), MAX_LISTED
+    for name in sorted(deliberate, key=lambda name: fresh[name].numel()):
+        room -= fresh[name].numel()
+        if room >= 0:
+            kept.add(name)
+        else:
+            warnings.warn(
+                f"the initial values of {name} are lost and drawn anew, because a job lists at most {MAX_LISTED:,} values: "
+                "save the module as it is, and pass that file as `base`",
+                stacklevel=4,
+            )
     tensors: list[dict[str, Any]] = []
     for name, parameter in own:
         if name not in used:
@@ -163,11 +178,7 @@ def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> lis
             # What is learned is the difference from the file.
             tensors[-1].update(initial={"fill": 0.0}, base=known[name])
             continue
-        with warnings.catch_warnings():
-            if trained:
-                # It has been said of all.
-                warnings.simplefilter("ignore")
-            tensors[-1]["initial"] = initial(module, name, parameter)
+        tensors[-1]["initial"] = listed(parameter) if name in kept else initial(module, name, parameter)
         also = [other for other, same in every if same is parameter and other != name]
         if also:
             tensors[-1]["also"] = also

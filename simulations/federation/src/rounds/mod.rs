@@ -52,6 +52,23 @@ pub struct Outcome {
     pub evidence: Evidence,
     /// Wall-clock milliseconds of each certified round.
     pub round_millis: Vec<f64>,
+    /// Number of non-finite gradients, over all agencies and the rounds that this process computed.
+    pub skipped_gradients: usize,
+}
+
+impl Outcome {
+    /// Returns a warning if gradients were skipped.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        (self.skipped_gradients > 0).then(|| {
+            format!(
+                "{} gradients or model updates were not finite and were skipped, so the model learned nothing from their \
+                 records. Look for a root, logarithm, division or `std` of a value that can be 0, and add a small number to \
+                 that value; or lower the learning rate",
+                self.skipped_gradients
+            )
+        })
+    }
 }
 
 /// Runs the whole job, and calls `observe` for each certified round.

@@ -63,6 +63,8 @@ pub struct VirtualNode {
     /// The number of random generators created so far, from which the next generator's seed is derived.
     rng_counter: Arc<AtomicU64>,
     inbox: VecDeque<ToNode>,
+    /// Number of non-finite gradients so far.
+    pub skipped_gradients: usize,
 }
 
 impl VirtualNode {
@@ -72,6 +74,7 @@ impl VirtualNode {
             node_setup,
             disk: Disk::default(),
             engine: None,
+            skipped_gradients: 0,
             rng_counter: Arc::new(AtomicU64::new(0)),
             inbox: VecDeque::new(),
         }
@@ -171,6 +174,7 @@ impl VirtualNode {
                         }
                     }
                     Output::Audit(_) => {}
+                    Output::SkippedGradients(count) => self.skipped_gradients += count,
                     Output::Note(text) => {
                         tracing::debug!(target: LOG_TARGET, agency = %self.node_setup.agency, "{text}");
                     }

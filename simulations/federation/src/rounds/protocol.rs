@@ -56,7 +56,9 @@ pub fn run(
             on_state(federation.coordinator.job().plan(), &state);
         }
     }
-    Ok(Outcome { evidence: federation.evidence, round_millis: federation.round_millis })
+    let skipped_gradients = federation.nodes.iter().map(|node| node.skipped_gradients).sum();
+    let Federation { evidence, round_millis, .. } = federation;
+    Ok(Outcome { evidence, round_millis, skipped_gradients })
 }
 
 struct Federation {

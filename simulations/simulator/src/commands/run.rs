@@ -69,7 +69,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let spinner = progress_format.steps();
     let folder = RunFolder::open(out)?;
     folder.check()?;
-    let PreparedTables { data, test, declared, sizes, remarks, findings } =
+    let PreparedTables { data, test, declared, sizes, remarks, mut findings } =
         prepare(&scenario, &folder.staging_dir(), &|step| spinner.set_message(step.to_owned()))?;
     spinner.finish_and_clear();
     let chosen = scenario.choose_hyperparameters(&declared).map(|chosen| format!("note: {chosen}"));
@@ -126,6 +126,10 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let outcome =
         rounds::run_resumable(&setup, &mut saved, &mut observe, &mut on_status, &mut on_state)?;
     bar.finish_and_clear();
+    if let Some(warning) = outcome.warning() {
+        eprintln!("warning: {warning}");
+        findings.warnings.push(warning);
+    }
     timings.insert("train".into(), started.elapsed().as_secs_f64() + earlier_seconds);
 
     let evidence = folder.staging_dir().join(EVIDENCE);

@@ -513,11 +513,7 @@ impl ActiveJob {
             });
         }
         if vector.non_finite > 0 {
-            let text = format!(
-                "{} records or persons had a non-finite gradient, which counts as zero",
-                vector.non_finite
-            );
-            out.push(Output::Note(text));
+            out.push(Output::SkippedGradients(vector.non_finite));
         }
         Ok(vector.lanes)
     }

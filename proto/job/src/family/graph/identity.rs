@@ -103,8 +103,12 @@ impl Graph {
             let model = describe_base(&base.name, &base.file.sha256);
             format!("; it begins with the pretrained weights of {model}, which this agency holds")
         });
+        let listed_clause = match self.tensors.iter().map(|t| t.listed_values().len()).sum() {
+            0_usize => String::new(),
+            count => format!("; the researcher has chosen {count} of its initial values"),
+        };
         format!(
-            "a network of the researcher's own: {parts}{base_clause}{target_clause}; graph {}",
+            "a network of the researcher's own: {parts}{listed_clause}{base_clause}{target_clause}; graph {}",
             self.hash()
         )
     }

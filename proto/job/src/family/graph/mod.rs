@@ -122,7 +122,7 @@ pub struct GraphTensor {
 }
 
 /// A tensor's initialisation. Random values are derived from the job's seed.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum GraphInitial {
     /// Uniformly distributed between minus and plus this bound.
@@ -131,6 +131,8 @@ pub enum GraphInitial {
     Normal(f64),
     /// A constant.
     Fill(f64),
+    /// The value of every element, in row-major order. Needs manifest version 15.
+    Values(Vec<f64>),
 }
 
 impl Family for Graph {
@@ -190,8 +192,10 @@ impl Family for Graph {
                 GraphInitial::Uniform(bound) => Initial::UniformWithin(bound),
                 GraphInitial::Normal(deviation) => Initial::Normal(deviation),
                 GraphInitial::Fill(value) => Initial::Constant(value),
+                GraphInitial::Values(_) => Initial::Listed,
             };
             layout.push(tensor.name.clone(), shape, 1, initial);
+            layout.list_last(tensor.listed_values());
         }
         layout
     }
@@ -243,6 +247,15 @@ impl Family for Graph {
 }
 
 impl GraphTensor {
+    /// Returns the initial values if the job lists them, and otherwise nothing.
+    #[must_use]
+    pub fn listed_values(&self) -> &[f64] {
+        match &self.initial {
+            GraphInitial::Values(values) => values,
+            _ => &[],
+        }
+    }
+
     /// Returns the number of elements; `None` on overflow.
     fn parameters(&self) -> Option<u64> {
         size(&self.shape)

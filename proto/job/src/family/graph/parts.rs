@@ -48,6 +48,12 @@ impl Graph {
                 );
                 errors.report("model.tensors", problem);
             }
+            if let GraphInitial::Values(values) = &tensor.initial {
+                let fits = tensor.parameters() == Some(values.len() as u64);
+                let problem =
+                    format!("{:?}: `values` must have one number for each element", tensor.name);
+                errors.require(fits, "model.tensors", &problem);
+            }
             if let Some(from) = &tensor.base {
                 errors.check(check_name(from));
                 let problem = "is missing: a tensor with `base` takes its initial weights from the base model";
@@ -96,6 +102,7 @@ impl GraphTensor {
             GraphInitial::Uniform(bound) => (0.0..=MAX_INITIAL).contains(&bound),
             GraphInitial::Normal(deviation) => (0.0..=MAX_INITIAL).contains(&deviation),
             GraphInitial::Fill(value) => value.abs() <= MAX_INITIAL,
+            GraphInitial::Values(ref values) => values.iter().all(|v| v.abs() <= MAX_INITIAL),
         }
     }
 }

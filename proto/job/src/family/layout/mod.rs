@@ -25,6 +25,8 @@ pub struct TensorSpec {
     pub fan_in: usize,
     /// The initial values.
     pub initial: Initial,
+    /// For [`Initial::Listed`], the values in row-major order.
+    listed: Vec<f32>,
 }
 
 /// Initial values of a tensor.
@@ -38,6 +40,8 @@ pub enum Initial {
     Normal(f64),
     /// A constant.
     Constant(f64),
+    /// Values that the job lists.
+    Listed,
 }
 
 /// All tensors of a model, in order, without gaps.
@@ -68,8 +72,8 @@ impl ParameterLayout {
     pub(crate) fn filtered(&self, wanted: impl Fn(&TensorSpec) -> bool) -> Self {
         let mut layout = Self::empty();
         for tensor in self.tensors.iter().filter(|tensor| wanted(tensor)) {
-            let TensorSpec { name, shape, fan_in, initial, .. } = tensor.clone();
-            layout.push(name, shape, fan_in, initial);
+            layout.tensors.push(TensorSpec { offset: layout.total, ..tensor.clone() });
+            layout.total += tensor.len();
         }
         layout
     }
@@ -82,9 +86,17 @@ impl ParameterLayout {
         fan_in: usize,
         initial: Initial,
     ) {
-        let tensor = TensorSpec { name, shape, offset: self.total, fan_in, initial };
+        let (offset, listed) = (self.total, Vec::new());
+        let tensor = TensorSpec { name, shape, offset, fan_in, initial, listed };
         self.total += tensor.len();
         self.tensors.push(tensor);
+    }
+
+    /// Makes the last tensor start from `values`, one for each of its elements.
+    pub(crate) fn list_last(&mut self, values: &[f64]) {
+        if let Some(tensor) = self.tensors.last_mut() {
+            tensor.listed = values.iter().map(|value| *value as f32).collect();
+        }
     }
 
     /// Adds a linear layer's weight, `[outputs, inputs]`, and its bias.
@@ -121,6 +133,7 @@ impl ParameterLayout {
         for tensor in &self.tensors {
             match tensor.initial {
                 Initial::Constant(value) => out.resize(out.len() + tensor.len(), value as f32),
+                Initial::Listed => out.extend(&tensor.listed),
                 Initial::Uniform => {
                     tensor.draw_uniform(seed, 1.0 / (tensor.fan_in.max(1) as f64).sqrt(), &mut out);
                 }

@@ -4,6 +4,7 @@ use tributary_dp::Unit;
 
 use super::JobSpec;
 use crate::data::{MAX_DOCUMENTS_PER_NODE, MAX_RECORDS_PER_PERSON};
+use crate::spec::training::Weighting;
 use crate::spec::{DataSpec, PLACEHOLDER_RECORDS};
 
 /// The windows that one pass over a small corpus may use by default. The lengths of the texts are not public, so the limit
@@ -83,6 +84,9 @@ impl JobSpec {
 /// Sets the omitted settings.
 pub(super) fn fill(job: &mut JobSpec, declared: &[u64]) {
     job.data.max_windows_per_text = job.resolved_windows_per_text(declared);
+    if job.allows_version_15() && job.can_weight_updates() {
+        job.training.weighting.get_or_insert(Weighting::Records);
+    }
     let inherits_split = job.open.inherits_split.unwrap_or(job.from_job.is_some());
     job.data.secret_split |= job.splits_records() && job.allows_version_15() && !inherits_split;
 }

@@ -353,6 +353,7 @@ impl JobSpec {
             sampling_rate: privacy.sampling_rate,
         };
         self.data.secret_split |= resolved.data.secret_split;
+        self.training.weighting = self.training.weighting.or(training.weighting);
         self.data.max_windows_per_text =
             self.data.max_windows_per_text.or(resolved.data.max_windows_per_text);
         if self.open.any() {

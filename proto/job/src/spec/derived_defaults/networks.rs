@@ -10,7 +10,7 @@
 
 use super::measurements::concentrated_mu;
 use super::{CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE, heads, round_to_two_digits};
-use crate::family::ModelSpec;
+use crate::family::{Graph, ModelSpec};
 use crate::spec::{LabelValues, OptimiserKind, PrivacyMode, PrivacySpec};
 
 /// Noise that each weight may accumulate, as a standard deviation. Measured on tables of 5,000 to 50,000 records.
@@ -134,6 +134,21 @@ const ADAPTER_SGD_RATE: f32 = 0.5;
 /// Learning rate for adaptive optimisers, which scale each gradient themselves.
 const ADAPTIVE_RATE: f32 = 0.02;
 
+/// Adam's largest rate for a custom network, and its rate as a fraction of the size of the initial weights. Adam's steps do
+/// not depend on the scale of the loss, but their noise must stay small beside the weights of wide layers.
+const GRAPH_RATE: (f64, f64) = (0.03, 0.2);
+
+/// The same for a private regression with hidden layers. Its loss is unbounded, so the rates that suit plain SGD on a
+/// linear model can switch off every hidden unit in the first rounds.
+const REGRESSION_RATE: (f64, f64) = (0.1, 0.4);
+
+/// Adam's momentum for that regression, which may have only a few rounds.
+const REGRESSION_MOMENTUM: f32 = 0.7;
+
+/// Clip norm for a network without a label, whose loss can have any scale. It is below most gradient norms, so the noise
+/// is in proportion to the gradients (Bu et al. 2022, "Automatic clipping").
+const SCALE_FREE_CLIP_NORM: f64 = 0.1;
+
 /// Returns the defaults for a job whose agencies declare `records` records in total.
 pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
     let (privacy, training) = (&job.privacy, &job.training);
@@ -149,7 +164,29 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
     if let Some(adapters) = adapters.filter(|_| training.local.is_none()) {
         return adapter_defaults(job, records, adapters);
     }
+    let may_choose_adam = job.allows_version_15() && job.open.optimiser;
     let mut defaults = match &job.model {
+        ModelSpec::Mlp(model)
+            if may_choose_adam
+                && privacy.mode.is_private()
+                && job.data.label.is_number()
+                && !model.hidden.is_empty() =>
+        {
+            let width = model.hidden.iter().copied().max().unwrap_or(1);
+            let rate = adam_rate(REGRESSION_RATE, f64::from(width));
+            DefaultSettings {
+                learning_rate: rate as f32,
+                final_learning_rate: Some(round_to_two_digits(rate * FINAL_RATE_FRACTION) as f32),
+                momentum: REGRESSION_MOMENTUM,
+                optimiser: OptimiserKind::Adam,
+                ..table_defaults(job, records)
+            }
+        }
+        ModelSpec::Graph(model)
+            if may_choose_adam && !(model.trains_head_alone() && job.data.has_label()) =>
+        {
+            graph_defaults(job, model)
+        }
         ModelSpec::Mlp(_) => table_defaults(job, records),
         // Training only the classification head amounts to a regression on frozen features.
         ModelSpec::Encoder(model) if model.trains_head_alone() => table_defaults(job, records),
@@ -170,7 +207,10 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
             DefaultSettings { rounds: 30, learning_rate: 1.0, ..DefaultSettings::PLACEHOLDER };
         return DefaultSettings { clip_norm: defaults.clip_norm, ..step };
     }
-    if training.has_second_moment() && defaults.optimiser == OptimiserKind::Sgd {
+    if !job.open.optimiser
+        && training.has_second_moment()
+        && defaults.optimiser == OptimiserKind::Sgd
+    {
         defaults.learning_rate = ADAPTIVE_RATE;
     }
     defaults
@@ -216,7 +256,11 @@ fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
     let (rate_decays, is_private) = (job.open.optimiser, job.privacy.mode.is_private());
     let initial_rate =
         if rate_decays { 2.0 * mean_rate / (1.0 + FINAL_RATE_FRACTION) } else { mean_rate };
-    let momentum = if rate_decays && !is_private { MOMENTUM } else { training.momentum };
+    let momentum = match (rate_decays, is_private) {
+        (true, false) => MOMENTUM,
+        (true, true) => 0.0,
+        (false, _) => training.momentum,
+    };
     let max_rate = if is_private {
         MAX_RATE.0
     } else {
@@ -235,6 +279,34 @@ fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
         sampling_rate: round_to_two_digits((TARGET_BATCH_SIZE / records).clamp(0.1, 1.0)),
         ..DefaultSettings::PLACEHOLDER
     }
+}
+
+/// Returns the defaults for a custom network.
+fn graph_defaults(job: &JobSpec, model: &Graph) -> DefaultSettings {
+    // The fan-in of a typical weight is the geometric mean over the elements of all matrices and kernels.
+    let (mut weights, mut logarithms) = (0.0, 0.0);
+    for tensor in &model.tensors {
+        if let [rows, columns @ ..] = &tensor.shape[..]
+            && !columns.is_empty()
+        {
+            let fan_in: f64 = columns.iter().copied().map(f64::from).product();
+            weights += f64::from(*rows) * fan_in;
+            logarithms += f64::from(*rows) * fan_in * fan_in.ln();
+        }
+    }
+    let rate = adam_rate(GRAPH_RATE, (logarithms / f64::max(weights, 1.0)).exp());
+    let defaults = family_defaults("graph");
+    DefaultSettings {
+        learning_rate: rate as f32,
+        final_learning_rate: Some(round_to_two_digits(rate / 3.0) as f32),
+        clip_norm: if job.data.has_label() { defaults.clip_norm } else { SCALE_FREE_CLIP_NORM },
+        ..defaults
+    }
+}
+
+/// Returns Adam's rate for layers with `fan_in` inputs, whose initial weights are about `1 / sqrt(fan_in)`.
+fn adam_rate((max, fraction): (f64, f64), fan_in: f64) -> f64 {
+    round_to_two_digits(max.min(fraction / fan_in.sqrt()))
 }
 
 fn adapter_defaults(

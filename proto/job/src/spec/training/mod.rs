@@ -71,6 +71,10 @@ pub struct TrainingSpec {
     /// `silo`, optional in mode `none`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local: Option<LocalSpec>,
+    /// How the agencies' model updates are averaged. `records` needs `local` and mode `none`, without `local.scaffold` or
+    /// adaptive clipping, and is then the default if all agencies support manifest version 15.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub weighting: Option<Weighting>,
     /// Personalised tensors, which each agency trains locally and never sends. Select them by name, by layer
     /// (`"layers.1"`) or with the wildcard `*` (`"*norm*"`). Typical choices are the last layer (FedPer, Arivazhagan et
     /// al. 2019, "Federated learning with personalization layers") and the normalisation layers (FedBN, Li et al. 2021,
@@ -78,6 +82,16 @@ pub struct TrainingSpec {
     /// `seed`, and are excluded from the sums and the released model. Needs `local`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub personal: Vec<String>,
+}
+
+/// The weight of an agency's model update.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Weighting {
+    /// In proportion to the agency's declared records, as in FedAvg (McMahan et al. 2017, Algorithm 1).
+    Records,
+    /// The same for all agencies.
+    Equal,
 }
 
 /// An update rule.
@@ -141,6 +155,16 @@ impl TrainingSpec {
     /// model state after every round.
     pub fn has_second_moment(&self) -> bool {
         self.server.is_some() || self.optimiser == OptimiserKind::Adam
+    }
+
+    /// Returns the weight, at most 1, of the model update of an agency that declares `records`. `max_records` is the
+    /// largest count that any agency declares.
+    #[must_use]
+    pub fn update_weight(&self, records: u64, max_records: u64) -> f64 {
+        match self.weighting {
+            Some(Weighting::Records) => records as f64 / max_records.max(1) as f64,
+            Some(Weighting::Equal) | None => 1.0,
+        }
     }
 
     /// Returns the number of training rounds before the final tail rounds and the calibration rounds.

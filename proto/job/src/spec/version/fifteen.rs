@@ -43,6 +43,21 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot apply weight decay; leave out weight_decay to continue without an update",
     },
     Feature {
+        is_used_by: |spec| spec.training.weighting.is_some(),
+        field: "training.weighting",
+        name: "a weighting of model updates",
+        outdated_message: "the installed version cannot weight a model update by the agency's records",
+    },
+    Feature {
+        is_used_by: |spec| {
+            let network = spec.model.family().custom_network();
+            network.is_some_and(|n| n.tensors.iter().any(|t| !t.listed_values().is_empty()))
+        },
+        field: "model.tensors",
+        name: "listed initial values",
+        outdated_message: "the installed version cannot start a network from listed values",
+    },
+    Feature {
         is_used_by: |spec| spec.from_round.is_some(),
         field: "from_round",
         name: "the cost of an earlier job's completed rounds",

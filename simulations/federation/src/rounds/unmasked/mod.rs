@@ -380,7 +380,8 @@ impl<'a> Federation<'a> {
             }
         }
         self.evidence.record = self.job_log.lines;
-        Ok(Outcome { evidence: self.evidence, round_millis: self.round_millis })
+        let skipped_gradients = self.workers.skipped_gradients();
+        Ok(Outcome { evidence: self.evidence, round_millis: self.round_millis, skipped_gradients })
     }
 }
 

@@ -48,6 +48,7 @@ struct Worker {
     trainer: Box<dyn Trainer>,
     /// Partial sums by group.
     sums: Vec<Vec<i64>>,
+    skipped_gradients: usize,
 }
 
 impl Workers {
@@ -56,8 +57,13 @@ impl Workers {
         let model = (&spec.model, &spec.data);
         let count = trainers::concurrency(&spec.model).get().min(spec.agencies.len());
         let trainers = (0..count).map(|_| trainers::make(setup.trainer, model, &assets));
-        let worker = |trainer| Worker { trainer, sums: Vec::new() };
+        let worker = |trainer| Worker { trainer, sums: Vec::new(), skipped_gradients: 0 };
         trainers.map(|made| made.map(worker)).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Returns the number of non-finite gradients so far.
+    pub fn skipped_gradients(&self) -> usize {
+        self.0.iter().map(|worker| worker.skipped_gradients).sum()
     }
 
     /// Returns each group's sum and the new client states. `on_progress` receives the number of completed tasks.
@@ -137,7 +143,7 @@ impl Worker {
             client_state: agency.client_state.as_deref(),
         };
         let randomness = (rng(task.draws.round), task.draws.noise.map(rng));
-        let Addend { mut values, client_state } = inputs
+        let Addend { mut values, non_finite, client_state } = inputs
             .job
             .compute_addend(
                 inputs.operation,
@@ -147,6 +153,7 @@ impl Worker {
                 randomness,
             )
             .map_err(|error| error.to_string())?;
+        self.skipped_gradients += non_finite;
         let (agency_count, round, clamp) =
             (inputs.agencies.len(), inputs.state.completed, inputs.operation.clamp());
         // Attacks apply only to training rounds.
