@@ -4,6 +4,8 @@
 //! A statement reveals the kind of approval, and whether the data changed between jobs. It contains no hash of records
 //! and no steward's name.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use tributary_ledger::canonical_json;
 use tributary_secagg::{Digest, Identity, NodeIndex, VerifyingKey};
@@ -28,7 +30,8 @@ pub struct SourceStatement {
     /// Hash of the dataset's card, hex; absent if it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub card: Option<String>,
-    /// Opaque version of the data file and mapping. Other parties can only compare it for equality.
+    /// Opaque version of the data file and mapping. Other parties can only compare it for equality. It ends with a
+    /// [`Withheld::marker`] while the agency withholds its records, because older software refuses a further field.
     pub dataset_version: String,
     /// How the job was approved.
     pub approval: ApprovalKind,
@@ -50,6 +53,16 @@ pub enum ApprovalKind {
     Steward,
     /// A data steward has approved the job's study.
     Study,
+}
+
+/// The rounds in which an agency sends only its share of the noise, because its table has changed during the job and a
+/// record could otherwise be charged both as a training record and as a held-out one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Withheld {
+    /// The rounds on held-out records. The agency trains on its new table.
+    FromEvaluations,
+    /// Training rounds too, because the old table has already been evaluated.
+    FromAllRounds,
 }
 
 /// A source statement with its signature and dataset card, as stored and exported.
@@ -98,9 +111,62 @@ impl ApprovalKind {
     }
 }
 
+impl Withheld {
+    const ALL: [Self; 2] = [Self::FromEvaluations, Self::FromAllRounds];
+
+    /// Returns the suffix of a statement's dataset version.
+    #[must_use]
+    pub fn marker(self) -> &'static str {
+        match self {
+            Self::FromEvaluations => "+no-evaluation",
+            Self::FromAllRounds => "+no-records",
+        }
+    }
+
+    /// Names the rounds in a sentence.
+    #[must_use]
+    pub fn rounds(self) -> &'static str {
+        match self {
+            Self::FromEvaluations => "the rounds on held-out records",
+            Self::FromAllRounds => "training rounds and the rounds on held-out records",
+        }
+    }
+
+    /// Returns the warnings for a job that has certified `rounds` rounds and has these source statements, oldest first.
+    /// They name no agency.
+    #[must_use]
+    pub fn warnings(job: &Job, rounds: u32, sources: &[SignedSource]) -> Vec<String> {
+        let in_force = sources.iter().filter(|source| source.from_round < rounds);
+        let statements: Vec<_> = in_force.filter_map(|source| source.verify_in(job).ok()).collect();
+        let warning = |withheld: Self| {
+            let marked =
+                statements.iter().filter(|s| s.dataset_version.ends_with(withheld.marker()));
+            let count = marked.map(|statement| &statement.agency).collect::<BTreeSet<_>>().len();
+            (count > 0).then(|| {
+                format!(
+                    "The table changed during the job at {count} of {} agencies. While it differed, they sent only noise \
+                     in {}, so the job's metrics leave out their records and are less precise. `tributary evaluate` \
+                     measures the model on the current tables.",
+                    job.manifest().roster.len(),
+                    withheld.rounds()
+                )
+            })
+        };
+        Self::ALL.into_iter().filter_map(warning).collect()
+    }
+}
+
 impl SourceStatement {
     /// The format version that this build writes.
     pub const VERSION: u32 = VERSION;
+
+    /// Returns the dataset version without a [`Withheld::marker`].
+    #[must_use]
+    pub fn table_version(&self) -> &str {
+        let version = self.dataset_version.as_str();
+        let unmarked = |withheld: Withheld| version.strip_suffix(withheld.marker());
+        Withheld::ALL.into_iter().find_map(unmarked).unwrap_or(version)
+    }
 
     /// Returns the statement's canonical JSON and the agency's signature over its hash.
     ///

@@ -37,7 +37,7 @@ pub fn build(replayed: &Replay) -> Result<ModelCard, SimulationError> {
 /// # Errors
 /// [`SimulationError::Evidence`] with the first mismatch.
 pub fn check(path: &Path, run: &RunDir, replayed: &Replay) -> Result<ModelCard, SimulationError> {
-    let stated = check_figures(path, replayed)?;
+    let stated = check_figures(path, run, replayed)?;
     if !terms_match(&stated, run, replayed)? {
         let problem = "differs from the evidence on the terms, markings or withdrawals of its data";
         return Err(SimulationError::evidence(path.display().to_string(), problem));
@@ -75,7 +75,11 @@ fn terms_match(
 ///
 /// # Errors
 /// As [`check`].
-pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, SimulationError> {
+pub fn check_figures(
+    path: &Path,
+    run: &RunDir,
+    replayed: &Replay,
+) -> Result<ModelCard, SimulationError> {
     let refuse = |problem: String| SimulationError::evidence(path.display().to_string(), problem);
     let stated = serde_json::from_str::<Value>(&read_text(path)?);
     let stated = stated.map_err(|e| refuse(format!("not a model card: {e}")))?;
@@ -83,7 +87,10 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
     // cannot be recomputed, so take them from the stored card.
     let stated_fairness =
         stated.get("fairness").and_then(|value| serde_json::from_value(value.clone()).ok());
-    let mut derived = build(replayed)?.with_stated_fairness(stated_fairness);
+    let sources = tributary_evidence::sources(run, replayed)?;
+    let mut derived = build(replayed)?
+        .with_sources(&replayed.job, &sources)
+        .with_stated_fairness(stated_fairness);
     // Software that used manifest version 12 or earlier wrote cards without calibration metrics. Cards of jobs with a
     // later manifest version must include them.
     let may_be_older = replayed.job.manifest().version <= Version::TWELVE.number();

@@ -193,6 +193,10 @@ pub struct ChargeEntry {
     /// manifest version 2 on, and in an analysis with noise from version 14 on. Otherwise it is empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub vector: String,
+    /// A keyed digest of the table that the attempt read, or `none` if it read no record. It is empty in releases up to
+    /// 0.5.0, and in jobs that are neither analyses nor charged separately for held-out records.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub table: String,
     /// Whether the attempt is an empty one: its vector is all zeros, so it costs nothing and uses no reserved release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub empty: bool,

@@ -182,6 +182,13 @@ impl BudgetLedger {
         open.map(|reservation| reservation.round_attempts(round).count()).sum()
     }
 
+    /// Returns the kinds of an open job's charged attempts, each with the [`ChargeEntry::table`] that it read.
+    pub fn tables_read(&self, job: &str) -> Vec<(Operation, &str)> {
+        let open = self.accounts.values().filter_map(|account| account.open.get(job));
+        let tables = open.flat_map(|reservation| &reservation.tables);
+        tables.map(|(kind, table)| (*kind, table.as_str())).collect()
+    }
+
     /// Returns whether any account has spent budget, was written off, or has accepted a job without differential
     /// privacy.
     pub fn has_released(&self) -> bool {

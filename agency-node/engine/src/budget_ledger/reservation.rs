@@ -3,7 +3,7 @@
 //! This module uses only the job's grant, which has one *line* per kind of release, with the number of releases and the
 //! cost of one release (`each`). The module is independent of other jobs and of the account's limit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_dp::account::{Spent, round_up};
 use tributary_job::Operation;
@@ -22,6 +22,8 @@ pub struct Reservation {
     pub scope_keys: Vec<String>,
     /// Charged attempts, by round and attempt number.
     pub attempts: BTreeMap<(u32, u16), ChargedAttempt>,
+    /// The kinds of the charged attempts that were not empty, each with its [`ChargeEntry::table`].
+    pub(super) tables: BTreeSet<(Operation, String)>,
     /// Number of charged releases of each kind.
     used: BTreeMap<Operation, u32>,
     /// Renyi divergence charged under an adaptive plan, in which each release has its own cost.
@@ -43,8 +45,8 @@ pub struct ChargedAttempt {
 
 impl Reservation {
     pub(super) fn new(grant: Option<Grant>) -> Self {
-        let (attempts, used) = (BTreeMap::new(), BTreeMap::new());
-        Self { grant, scope_keys: Vec::new(), attempts, used, adaptive_rdp: 0.0 }
+        let (attempts, tables, used) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
+        Self { grant, scope_keys: Vec::new(), attempts, tables, used, adaptive_rdp: 0.0 }
     }
 
     /// Returns whether some releases are restricted to a fixed subset of the privacy units, as in parallel composition.
@@ -163,6 +165,9 @@ impl Reservation {
             }
         }
         self.used.insert(charge.kind, used + u32::from(!is_free));
+        if !charge.empty {
+            self.tables.insert((charge.kind, charge.table.clone()));
+        }
         let (kind, payload, vector) = (charge.kind, charge.payload.clone(), charge.vector.clone());
         self.attempts
             .insert((round, attempt), ChargedAttempt { kind, payload, sent: false, vector });

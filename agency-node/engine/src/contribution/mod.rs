@@ -74,12 +74,20 @@ pub(crate) struct AttemptContext<'a> {
     /// Number of leading table rows that the trainer has cached. If the trainer needs the same time for every row, all
     /// rows count as cached, and this number is at least the number of rows in the table.
     pub(crate) cached_rows: usize,
+    /// Whether the vector is that of a table without privacy units, which holds only noise.
+    pub(crate) withholds_records: bool,
 }
 
 impl<'a> From<(&'a OperationPlan, u32)> for AttemptContext<'a> {
     /// Creates a context whose `job` field is `None`, for rounds that do not compare groups.
     fn from((operation, training_rounds_before): (&'a OperationPlan, u32)) -> Self {
-        Self { operation, training_rounds_before, job: None, cached_rows: usize::MAX }
+        Self {
+            operation,
+            training_rounds_before,
+            job: None,
+            cached_rows: usize::MAX,
+            withholds_records: false,
+        }
     }
 }
 
@@ -183,9 +191,7 @@ pub(crate) fn compute_lanes<'a>(
 /// # Errors
 /// Fails if the plan, state, table and noise are inconsistent, or if the trainer fails.
 pub(crate) fn compute_vector(
-    AttemptContext { operation, training_rounds_before: round, job, cached_rows }: AttemptContext<
-        '_,
-    >,
+    attempt: AttemptContext<'_>,
     data: &Dataset,
     trainer: &mut dyn Trainer,
     state: &ModelState,
@@ -193,6 +199,7 @@ pub(crate) fn compute_vector(
     noise: Option<PreparedNoise>,
     rng: &mut SecretRng,
 ) -> Result<NoisyVector, ContributionError> {
+    let AttemptContext { operation, training_rounds_before: round, job, cached_rows, .. } = attempt;
     if operation.release().is_some() && noise.is_none() {
         return Err(ContributionError::MissingNoise);
     }
@@ -213,6 +220,7 @@ pub(crate) fn compute_vector(
     // the declared count, clamping or lane overflow may cost accuracy but not privacy. Without noise, the number of
     // units in the sum is limited to the largest count that any agency declared, for which the lanes are sized.
     let max_units = match operation.release() {
+        _ if attempt.withholds_records => 0,
         Some(_) => data.max_records(),
         None => operation.max_records.min(data.max_records()),
     };

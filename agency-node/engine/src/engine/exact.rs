@@ -31,6 +31,13 @@ pub(super) fn row_sampling(identity: &Identity, job: &JobHash) -> SecretRng {
     randomness(hash("tributary/row-sampling-seed/v1", &[&identity.sign(&message.0)]).0)
 }
 
+/// Returns the digest by which the budget ledger names a job's table. It is keyed, so that a reader of the ledger cannot
+/// test guesses about the table's contents.
+pub(super) fn table_digest(identity: &Identity, job: &JobHash, fingerprint: &str) -> String {
+    let message = hash("tributary/table/v1", &[&job.0, fingerprint.as_bytes()]);
+    hash("tributary/table-digest/v1", &[&identity.sign(&message.0)]).to_string()
+}
+
 /// Returns a digest of a vector, keyed with the round's secret seed. Without the seed, it reveals nothing about the
 /// vector.
 pub(super) fn vector_digest(seed: &[u8; 32], lanes: &[u8]) -> String {

@@ -278,14 +278,6 @@ pub enum StateChange {
         /// The encoded client state.
         client_state: Secret,
     },
-    /// Pins a job to the table that it has loaded, before the node first uploads a vector that depends on which records
-    /// are held out.
-    HeldOut {
-        /// The job's hash, hex.
-        job: String,
-        /// The table's fingerprint, which reveals nothing to other parties.
-        table: String,
-    },
     /// The aggregator's signature on the head of a job log.
     Checkpoint {
         /// The job's hash, hex.
@@ -375,8 +367,8 @@ pub struct StoredJob {
     pub answered: Option<(u32, u8)>,
     /// The encoded client state, or the latest charged vector of an analysis.
     pub client_state: Option<Vec<u8>>,
-    /// The fingerprint of the table to which the job is pinned. It is set before the node first uploads a vector that
-    /// depends on which records are held out.
+    /// The fingerprint of the job's table, if release 0.5.0 or an earlier one has charged a round that depends on it.
+    /// Later releases name the table in each charge.
     pub held_out: Option<String>,
 }
 
@@ -504,7 +496,7 @@ impl Engine {
     }
 
     /// Applies the budget ledger entries and dataset changes that an `agency-node` command made while the daemon was
-    /// running. Running jobs keep the records that they have loaded, as they do when a dataset's file changes.
+    /// running. A training job reads a changed dataset before its next round, as it does when the file changes.
     ///
     /// # Errors
     /// Fails if the entries do not extend the engine's ledger. The engine must not be used afterwards.

@@ -261,9 +261,6 @@ fn clone_change(change: &StateChange) -> StateChange {
             job: job.clone(),
             client_state: Secret(client_state.0.clone()),
         },
-        StateChange::HeldOut { job, table } => {
-            StateChange::HeldOut { job: job.clone(), table: table.clone() }
-        }
         StateChange::Checkpoint { job, length, head, signature, conflict } => {
             StateChange::Checkpoint {
                 job: job.clone(),

@@ -12,7 +12,7 @@ use tributary_store::Store;
 use tributary_value::terminal::printable;
 use tributary_wire::session::RefusalCode;
 
-/// The explanation and remedy for a changed dataset.
+/// The explanation and remedy for a changed dataset, which ends a training job only at a node of release 0.5.0 or earlier.
 const DATASET_CHANGED_TEXT: &str = "the agency's dataset has changed since the job began, or is a database that was read again, and a job with held-out \
  records cannot continue on different data; a new job reads the current data";
 

@@ -124,6 +124,12 @@ impl Version {
         self >= Self::FIFTEEN
     }
 
+    /// Whether a card warns that agencies withheld their records after their tables changed.
+    #[must_use]
+    pub fn warns_of_withheld_records(self) -> bool {
+        self >= Self::FIFTEEN
+    }
+
     /// Whether a card's warnings allow for declared record counts that were rounded up.
     #[must_use]
     pub fn allows_for_rounded_counts(self) -> bool {

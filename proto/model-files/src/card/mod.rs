@@ -20,6 +20,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use tributary_job::source::{SignedSource, Withheld};
 use tributary_job::EvaluationPoint;
 use tributary_job::account::RowAccount;
 use tributary_job::calibration::MeanCheck;
@@ -320,6 +321,16 @@ impl ModelCard {
     pub fn with_stated_fairness(self, stated: Option<Fairness>) -> Self {
         let fairness = self.fairness.map(|derived| derived.with_stated(stated.unwrap_or_default()));
         Self { fairness, ..self }
+    }
+
+    /// Adds the warnings that follow from the source statements of the card's job, oldest first.
+    #[must_use]
+    pub fn with_sources(mut self, job: &Job, sources: &[SignedSource]) -> Self {
+        if job.plan().main().version.warns_of_withheld_records() {
+            let rounds = self.training.secure_rounds;
+            self.row_warnings.extend(Withheld::warnings(job, rounds, sources));
+        }
+        self
     }
 
     /// Adds the terms, markings and withdrawals of the model's datasets.

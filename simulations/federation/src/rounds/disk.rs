@@ -27,8 +27,6 @@ struct Job {
     /// restarted.
     answered_epoch: Option<(u32, u8)>,
     client_state: Option<Secret>,
-    /// Identifies the loaded table to which the job is pinned, so that the job's held-out records cannot change.
-    held_out: Option<String>,
 }
 
 impl Disk {
@@ -46,7 +44,6 @@ impl Disk {
                     state: None,
                     answered_epoch: None,
                     client_state: None,
-                    held_out: None,
                 };
                 self.job = Some(new);
             }
@@ -79,11 +76,6 @@ impl Disk {
             StateChange::ClientState { job, client_state } => {
                 if let Some(stored) = self.job_mut(&job) {
                     stored.client_state = Some(client_state);
-                }
-            }
-            StateChange::HeldOut { job, table } => {
-                if let Some(stored) = self.job_mut(&job) {
-                    stored.held_out = Some(table);
                 }
             }
             // The simulated aggregator cannot equivocate, so checkpoints are not needed.
@@ -132,7 +124,7 @@ impl Job {
             state: self.state.clone(),
             answered: self.answered_epoch,
             client_state: self.client_state.as_ref().map(|client_state| client_state.0.to_vec()),
-            held_out: self.held_out.clone(),
+            held_out: None,
         }
     }
 }

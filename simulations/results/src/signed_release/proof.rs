@@ -57,7 +57,7 @@ pub fn check(
         if hash == stated.job_hash {
             aggregator = Some(replayed.job.roster().aggregator);
             recomputed_parts = "model, card and lineage".to_owned();
-            check_model_and_card(request.dir, &replayed, verdict)?;
+            check_model_and_card(request.dir, &run, &replayed, verdict)?;
         }
         recompute((job, predecessors), &run, &replayed, verdict)?;
         verdict.record_check("evidence", format!("{shown}: {recomputed_parts} recomputed"));
@@ -76,6 +76,7 @@ pub fn check(
 
 fn check_model_and_card(
     dir: &Path,
+    run: &RunDir,
     replayed: &Replay,
     verdict: &mut Verdict,
 ) -> Result<(), SimulationError> {
@@ -84,7 +85,7 @@ fn check_model_and_card(
         verdict.record_refusal(verify::check_model(&model, replayed))?;
     }
     if card_path.is_file() {
-        verdict.record_refusal(card::check_figures(&card_path, replayed))?;
+        verdict.record_refusal(card::check_figures(&card_path, run, replayed))?;
     }
     let statement_path = dir.join(statement::FILE);
     if statement_path.is_file() {

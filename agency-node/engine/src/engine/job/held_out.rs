@@ -1,108 +1,128 @@
-//! Pins the table that defines a job's holdout split. The table must not change after the first release (noisy sum)
-//! that uses only the training set or only the held-out set.
+//! Keeps a job's privacy cost valid when its table changes.
 //!
-//! By parallel composition, such a job costs the larger of its privacy losses on the two sets, not their sum
-//! (`dp/src/budget/part.rs`). That is valid only while no privacy unit moves between the sets. A privacy unit is
-//! assigned to a set according to its data, so a reloaded table must be identical: the same bytes or database rows,
-//! read in the same way. Otherwise the job ends at this node. This module neither reads nor charges the privacy budget.
+//! By parallel composition, a job with held-out records costs the larger of its privacy losses on the training set and on
+//! the held-out set, not their sum (`dp/src/budget/part.rs`). A privacy unit is assigned to a set according to its data,
+//! so a changed table may move it to the other set. A round on one set therefore reads records only if every earlier
+//! round on the other set has read the same table. Otherwise the node *withholds* its records, and sends only its share
+//! of the noise. Either both sets are then read from one table, or only one set is ever read.
 //!
-//! An analysis is pinned in the same way, because its result combines the sums of several rounds.
+//! An analysis ends if its table changes, because its result combines the sums of several rounds.
+//!
+//! Each charge in the budget ledger names the table that it read, so that these rules also hold after a restore. This
+//! module does not charge the budget.
 
+use tributary_dp::Part;
+use tributary_job::Operation;
+use tributary_job::source::Withheld;
+use tributary_secagg::Identity;
 use tributary_wire::session::RefusalCode;
 
 use super::ActiveJob;
+use crate::budget_ledger::BudgetLedger;
 use crate::engine::admission::deferral::Deferral;
+use crate::engine::exact;
 use crate::engine::input::JobInput;
 use crate::policy::Refusal;
 
-/// The table to which a job is pinned.
+/// The `table` of a charge whose round read no record.
+const NO_TABLE: &str = "none";
+
+/// Identifies the tables of a job whose privacy cost or result depends on which table a round reads.
 #[derive(Debug, Default)]
-pub(in crate::engine) struct HoldoutPin {
-    /// The table's fingerprint. `None` before the first release that depends on the split.
-    table: Option<String>,
-    /// Whether the table has changed since it was pinned.
-    changed: bool,
+pub(in crate::engine) struct TableDigests {
+    /// The loaded table. `None` if it does not matter which table a round reads.
+    loaded: Option<String>,
+    /// The table of the charges that name none, because release 0.5.0 or an earlier one wrote them.
+    unnamed: Option<String>,
 }
 
 impl ActiveJob {
-    /// Pins the loaded table before the first release that depends on the holdout split, or an analysis's first
-    /// release, is charged. Returns the table's fingerprint, or `None` if the table is already pinned or need not be.
-    pub(in crate::engine) fn pin_table(&mut self) -> Option<String> {
-        let kind = self.running.as_ref()?.kind();
-        let planned = self.cost.as_ref().and_then(|cost| cost.releases.get(&kind));
-        let depends_on_split = planned.is_some_and(|planned| !planned.part.is_all());
-        if !(depends_on_split || self.plan().is_analysis) || self.is_table_pinned() {
-            return None;
+    /// Computes the digest of a table that has just been loaded.
+    pub(super) fn identify_table(&mut self, identity: &Identity) {
+        let depends_on_split = self.planned_parts().any(|part| !part.is_all());
+        let version = self.dataset_version.as_bytes();
+        // A database has one version whatever its rows are, so the records themselves are hashed too.
+        let fingerprint = match &self.input {
+            JobInput::Records { data, .. } if depends_on_split => Some(tributary_secagg::hash(
+                "tributary/held-out/v1",
+                &[version, &data.split_keys_hash()],
+            )),
+            JobInput::Rows(_) => {
+                Some(tributary_secagg::hash("tributary/analysis-table/v1", &[version]))
+            }
+            JobInput::Records { .. } | JobInput::Sums(_) => None,
+        };
+        self.tables.loaded = fingerprint.map(|fingerprint| {
+            exact::table_digest(identity, &self.job.hash(), &fingerprint.to_string())
+        });
+    }
+
+    /// Adopts the fingerprint that an earlier release stored beside the job instead of in its charges.
+    pub(super) fn restore_pinned_table(&mut self, identity: &Identity, fingerprint: Option<&str>) {
+        let digest = |fingerprint| exact::table_digest(identity, &self.job.hash(), fingerprint);
+        self.tables.unnamed = fingerprint.map(digest);
+    }
+
+    /// Returns whether a round of this kind must not read any record.
+    pub(super) fn withholds_records(&self, ledger: &BudgetLedger, kind: Operation) -> bool {
+        self.withholds_part(ledger, self.part_of(kind))
+    }
+
+    /// Returns the rounds from which the node withholds its records while this table is loaded.
+    pub(in crate::engine) fn withheld(&self, ledger: &BudgetLedger) -> Option<Withheld> {
+        if self.withholds_part(ledger, Part::Trained) {
+            return Some(Withheld::FromAllRounds);
         }
-        self.held_out.table = self.table_fingerprint();
-        self.held_out.table.clone()
+        self.withholds_part(ledger, Part::HeldOut).then_some(Withheld::FromEvaluations)
     }
 
-    /// Returns whether the job is pinned to its table.
-    pub(in crate::engine) fn is_table_pinned(&self) -> bool {
-        self.held_out.table.is_some()
+    /// Returns the `table` of the charge for a round of this kind.
+    pub(super) fn table_of_charge(&self, ledger: &BudgetLedger, kind: Operation) -> String {
+        if self.withholds_records(ledger, kind) {
+            return NO_TABLE.to_owned();
+        }
+        self.tables.loaded.clone().unwrap_or_default()
     }
 
-    /// Compares the table loaded after a restart with `table`, the fingerprint that was pinned before the restart.
-    pub(in crate::engine) fn compare_table(&mut self, table: Option<String>) {
-        let changed = table.is_some() && self.table_fingerprint() != table;
-        self.held_out = HoldoutPin { table, changed };
-    }
-
-    /// Notes, in memory, that a different version of the job's table was approved. Returns whether the job must end
-    /// instead of loading it.
-    pub(in crate::engine) fn mark_table_changed(&mut self) -> bool {
-        self.held_out.changed = self.is_table_pinned();
-        self.held_out.changed
-    }
-
-    /// Refuses to continue if the pinned table has changed.
-    pub(in crate::engine) fn check_table(&self) -> Result<(), Deferral> {
-        if !self.held_out.changed {
+    /// Refuses to continue an analysis whose table has changed.
+    pub(in crate::engine) fn check_table(&self, ledger: &BudgetLedger) -> Result<(), Deferral> {
+        if !self.plan().is_analysis || self.kinds_on_other_tables(ledger).is_empty() {
             return Ok(());
         }
-        let consequence = if self.plan().is_analysis {
-            "All rounds of an analysis must read the same rows, so the analysis ends"
-        } else {
-            "The job's privacy cost assumes that no record is held out in one round and trained on in another, so the \
-             job cannot continue at this node. The other agencies continue if enough remain"
-        };
         let local = format!(
-            "the dataset {} has changed since the job started. {consequence}; a new job reads the dataset as it is now",
+            "the dataset {} has changed since the job started. All rounds of an analysis must read the same rows, so \
+             the analysis ends; a new job reads the dataset as it is now",
             self.manifest().spec.dataset
         );
         Err(Deferral { local, ..Refusal::new(RefusalCode::DatasetChanged, "").into() })
     }
 
-    /// Extends a deferral's message for the agency's own staff (`local`) with the warning that approving the changed
-    /// table would end the job. `current_version` is the dataset's current version.
-    pub(in crate::engine) fn warn_of_changed_table(
-        &self,
-        deferral: Deferral,
-        current_version: &str,
-    ) -> Deferral {
-        if !self.is_table_pinned() || current_version == self.dataset_version {
-            return deferral;
-        }
-        let local = format!(
-            "{}. This job can only continue with the dataset that it began with: restore that version to make the \
-             approval valid again. If the changed dataset is approved, the job ends at this node",
-            deferral.local
-        );
-        Deferral { local, ..deferral }
+    fn withholds_part(&self, ledger: &BudgetLedger, part: Part) -> bool {
+        let kinds = self.kinds_on_other_tables(ledger);
+        kinds.into_iter().any(|earlier| !part.overlaps(self.part_of(earlier)))
     }
 
-    /// Returns the fingerprint of the loaded table. The dataset version in it is salted, so other parties cannot use
-    /// the fingerprint to test guesses about the table's contents.
-    fn table_fingerprint(&self) -> Option<String> {
-        let version = self.dataset_version.as_bytes();
-        let fingerprint = match &self.input {
-            JobInput::Records { data, .. } => {
-                tributary_secagg::hash("tributary/held-out/v1", &[version, &data.split_keys_hash()])
-            }
-            JobInput::Rows(_) => tributary_secagg::hash("tributary/analysis-table/v1", &[version]),
-            JobInput::Sums(_) => return None,
+    /// Returns the kinds of the charged rounds that have read, or may have read, a table other than the loaded one.
+    fn kinds_on_other_tables(&self, ledger: &BudgetLedger) -> Vec<Operation> {
+        let TableDigests { loaded: Some(loaded), unnamed } = &self.tables else {
+            return Vec::new();
         };
-        Some(fingerprint.to_string())
+        let is_other = |table: &str| match table {
+            NO_TABLE => false,
+            "" => unnamed.as_ref() != Some(loaded),
+            named => named != loaded,
+        };
+        let read = ledger.tables_read(&self.hash_hex());
+        read.into_iter().filter(|(_, table)| is_other(table)).map(|(kind, _)| kind).collect()
+    }
+
+    /// Returns the privacy units for which a round of this kind is charged.
+    fn part_of(&self, kind: Operation) -> Part {
+        let planned = self.cost.as_ref().and_then(|cost| cost.releases.get(&kind));
+        planned.map_or(Part::All, |planned| planned.part)
+    }
+
+    fn planned_parts(&self) -> impl Iterator<Item = Part> {
+        self.cost.iter().flat_map(|cost| cost.releases.values()).map(|planned| planned.part)
     }
 }

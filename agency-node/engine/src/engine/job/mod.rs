@@ -22,7 +22,7 @@ use tributary_wire::session::{RefusalCode, ReportCode};
 use self::checkpoints::CheckpointHistory;
 use self::client_state::ClientState;
 use self::epoch::JobKeys;
-use self::held_out::HoldoutPin;
+use self::held_out::TableDigests;
 use self::noise_pool::NoisePool;
 use self::noisy_vector::NoisyVector;
 use self::round::RunningAttempt;
@@ -61,8 +61,7 @@ pub struct ActiveJob {
     pub(super) cost: Option<JobCost>,
     /// Version of the dataset that was read.
     pub(super) dataset_version: String,
-    /// Identifies the table that defines the holdout split, so that a change of that table is detected.
-    pub(super) held_out: HoldoutPin,
+    tables: TableDigests,
     /// The agency's signed statement of its dataset and approval, as last sent to the aggregator.
     pub(super) source: Option<SignedStatement>,
     /// The planned epsilon. `None` in privacy mode `none`, which adds no noise.
@@ -100,7 +99,7 @@ impl ActiveJob {
             Some(personal) => Some(personal.personalised().initial_parameters(spec.training.seed)),
             None => state.control.as_ref().map(|shared| vec![0.0; shared.len()]),
         };
-        Ok(Self {
+        let mut active = Self {
             keys: JobKeys::default(),
             initial_state: InitialState::from_manifest(job.manifest()),
             certificate: None,
@@ -115,13 +114,15 @@ impl ActiveJob {
             client_state: client_state.map(ClientState::new),
             cost,
             dataset_version,
-            held_out: HoldoutPin::default(),
+            tables: TableDigests::default(),
             source: None,
             epsilon,
             checkpoints: CheckpointHistory::default(),
             obstacles: BlockingConditions::default(),
             rank: None,
-        })
+        };
+        active.identify_table(&setup.identity);
+        Ok(active)
     }
 
     /// Reloads the dataset after a change.
@@ -132,6 +133,7 @@ impl ActiveJob {
     ) -> Result<(), Deferral> {
         let (_, source) = resolve_participation(setup, &self.job)?;
         self.dataset_version = self.input.reload(setup, source, &self.job, hidden_columns)?;
+        self.identify_table(&setup.identity);
         Ok(())
     }
 
@@ -141,7 +143,7 @@ impl ActiveJob {
         // A query's columns were checked against the dataset card when it was accepted, and are checked again before
         // each of its rounds.
         let mut job = Self::prepare(setup, job, None, &[]).map_err(RestoreError::Unavailable)?;
-        job.compare_table(stored.held_out.clone());
+        job.restore_pinned_table(&setup.identity, stored.held_out.as_deref());
         match (&stored.state, &stored.start) {
             (Some((state, certificate)), _) => job.adopt_state(state, certificate)?,
             (None, Some(initial_state)) => job.restore_start(initial_state)?,

@@ -44,6 +44,8 @@ pub(in crate::engine) struct RunningAttempt {
     vector_digest: String,
     /// The new vector of an analysis that resends its vectors, until it is charged.
     uncharged_vector: Option<NoisyVector>,
+    /// Whether the attempt reads no record; see [`ActiveJob::withholds_records`].
+    withholds_records: bool,
     /// Whether the attempt has been charged.
     pub(in crate::engine) charged: bool,
     /// The survivors, once the sum is unmasked.
@@ -197,6 +199,7 @@ impl ActiveJob {
             filled.map_err(training_failed)?;
         }
         self.running = Some(RunningAttempt {
+            withholds_records: self.withholds_records(ledger, operation.operation),
             protocol,
             round,
             attempt,
@@ -450,8 +453,15 @@ impl ActiveJob {
                 let training_rounds_before =
                     self.job.plan().schedule.training_rounds_in(running.round);
                 let job = Some((&self.job, usize::from(self.own_index.0)));
+                let withholds_records = running.withholds_records;
                 let vector = contribution::compute_lanes(
-                    AttemptContext { operation, training_rounds_before, job, cached_rows },
+                    AttemptContext {
+                        operation,
+                        training_rounds_before,
+                        job,
+                        cached_rows,
+                        withholds_records,
+                    },
                     data,
                     trainer.as_mut(),
                     &self.state,
@@ -529,12 +539,11 @@ impl ActiveJob {
         out: &mut Vec<Output>,
     ) -> Result<Vec<NodeOutput>, AttemptFailure> {
         let (job_hash, dataset) = (self.hash_hex(), self.manifest().spec.dataset.clone());
-        // Store the table's fingerprint before the first charge after which the table must not change.
-        if let Some(table) = self.pin_table() {
-            out.push(Output::Persist(StateChange::HeldOut { job: job_hash.clone(), table }));
-        }
+        let Some(kind) = self.running.as_ref().map(RunningAttempt::kind) else {
+            return Ok(Vec::new());
+        };
+        let table = self.table_of_charge(ledger, kind);
         let Some(running) = &mut self.running else { return Ok(Vec::new()) };
-        let kind = running.operation.operation;
         let planned = self.cost.as_ref().and_then(|cost| cost.releases.get(&kind));
         let cost = planned.map(|planned| &planned.curve);
         if running.operation.release().is_some() && cost.is_none() {
@@ -550,6 +559,7 @@ impl ActiveJob {
             ctx: running.protocol.ctx().to_string(),
             payload: payload.to_string(),
             vector: running.vector_digest.clone(),
+            table,
             empty: running.attempt_kind == AttemptKind::Empty,
         };
         // Write a charge entry even in a round without a privacy cost, because the budget ledger also records uploads.

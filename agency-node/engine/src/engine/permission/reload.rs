@@ -1,4 +1,5 @@
-//! Reloads a job's changed dataset once a data steward has approved the new version.
+//! Reloads a job's changed dataset once the job's approval covers the new version. A training job starts no round on
+//! an outdated table, so that a record which the agency has deleted is not used again.
 //!
 //! A file may be replaced during the read, and a network drive or database may be temporarily unavailable. Failed reads
 //! are retried with exponential backoff, because reading blocks the node.
@@ -7,8 +8,9 @@ use time::Duration;
 
 use super::ApprovalCheck;
 use crate::audit::Event;
+use crate::consent::VersionError;
 use crate::engine::admission::deferral::{Deferral, UnreadableVersion};
-use crate::engine::{Engine, Now, Output};
+use crate::engine::{ActiveJob, Engine, Now, Output};
 
 /// The delay after the first failure. Each further failure doubles the delay.
 const FIRST_RETRY_DELAY: Duration = Duration::minutes(1);
@@ -17,8 +19,26 @@ const FIRST_RETRY_DELAY: Duration = Duration::minutes(1);
 const MAX_RETRY_DELAY: Duration = Duration::hours(1);
 
 impl Engine {
-    /// Reloads a dataset that changed during the job, if a steward has approved the new version, so that the job can
-    /// continue.
+    /// Returns a deferral if the dataset of a training job is no longer the loaded one, or cannot be read.
+    pub(super) fn outdated_table(&self, job: &ActiveJob) -> Option<Deferral> {
+        let dataset = &job.manifest().spec.dataset;
+        let local = match self.current_training_version(job)? {
+            Ok(version) if version == job.dataset_version => return None,
+            Ok(_) => {
+                format!("the dataset {dataset} has changed: the node reloads it automatically")
+            }
+            Err(problem) => format!("the dataset {dataset} cannot be read now: {problem}"),
+        };
+        Some(Deferral::unreadable(local))
+    }
+
+    /// Returns the current version of a training job's dataset, or `None` for a query, which keeps what it has read.
+    fn current_training_version(&self, job: &ActiveJob) -> Option<Result<String, VersionError>> {
+        let spec = job.job.spec();
+        if spec.is_query() { None } else { self.dataset_version(&spec.dataset) }
+    }
+
+    /// Reloads the changed dataset of a paused job, if the job's approval covers the new version.
     pub(super) fn reload_dataset(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) {
         let job = self.jobs.get(hash).filter(|job| job.obstacles.paused.is_some());
         let (Some(job), Some(time)) = (job, now.time()) else { return };
@@ -26,22 +46,20 @@ impl Engine {
         let approval_check =
             ApprovalCheck { job: &job.job, epsilon: job.epsilon, cost, loaded_version: None };
         let Ok(approval_basis) = self.check_approval(now, &approval_check) else { return };
-        let Some((_, version)) = approval_basis.approved_version() else { return };
-        if version == job.dataset_version {
+        let version = match approval_basis.approved_version() {
+            Some((_, version)) => Some(version.to_owned()),
+            None => self.current_training_version(job).and_then(Result::ok),
+        };
+        let Some(version) = version.filter(|version| *version != job.dataset_version) else {
             return;
-        }
-        let version = version.to_owned();
+        };
         let (dataset, old_version) =
             (job.manifest().spec.dataset.clone(), job.dataset_version.clone());
         let hidden_columns = self.hidden_columns(&job.manifest().spec);
         let Some(job) = self.jobs.get_mut(hash) else { return };
-        // If the job's privacy cost relies on a fixed set of held-out records, the job must not load another table.
-        if job.mark_table_changed() {
-            return;
-        }
         let earlier_failure =
             job.obstacles.unreadable.as_mut().filter(|unreadable| unreadable.version == version);
-        let mut retry_delay = FIRST_RETRY_DELAY;
+        let (mut retry_delay, is_first_try) = (FIRST_RETRY_DELAY, earlier_failure.is_none());
         if let Some(unreadable) = earlier_failure {
             // The delay starts at the first check after the failure, because the failed read may itself have taken
             // longer than the delay.
@@ -57,8 +75,11 @@ impl Engine {
             Ok(()) => {
                 job.obstacles.unreadable = None;
                 let new_version = job.dataset_version.clone();
+                let consequence = job.withheld(&self.ledger).map_or_else(String::new, |withheld| {
+                    format!("; this node now sends only noise in {}", withheld.rounds())
+                });
                 out.push(Output::Note(format!(
-                    "the dataset {dataset} was reloaded: version {new_version}"
+                    "the dataset {dataset} was reloaded: version {new_version}{consequence}"
                 )));
                 out.push(Output::Audit(Event::DatasetChanged {
                     dataset,
@@ -76,7 +97,11 @@ impl Engine {
                 let status_message = format!(
                     "{problem}. The node retries automatically, at intervals that grow from a minute to an hour"
                 );
-                // `tributary node status` shows this as the reason why the job is paused.
+                // `tributary node status` shows this as the reason why the job is paused. It replaces the message about
+                // an outdated table, whose public part is the same.
+                if is_first_try {
+                    job.obstacles.paused = None;
+                }
                 self.pause_or_end_job(now, hash, &Deferral::unreadable(status_message), out);
             }
         }

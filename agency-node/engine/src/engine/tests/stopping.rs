@@ -29,11 +29,13 @@ fn early_stopping_federation(job: &str) -> Federation {
 pub(super) struct CertifiedProgress {
     pub(super) state: ModelState,
     certificate: Option<ResultQc>,
+    /// The sum of the latest round.
+    pub(super) last_sum: Vec<i64>,
 }
 
 impl CertifiedProgress {
     pub(super) fn initial(federation: &Federation) -> Self {
-        Self { state: federation.job.initial_state(), certificate: None }
+        Self { state: federation.job.initial_state(), certificate: None, last_sum: Vec::new() }
     }
 
     /// Returns the parties' view of the next round, even if the job is over.
@@ -71,7 +73,7 @@ impl CertifiedProgress {
                     let state = federation.job.apply(&self.state, &signed_sum, survivors.len());
                     let state = state.unwrap();
                     queue.extend(server.provide_state(state.hash(&federation.job.hash())));
-                    next = Some(state);
+                    (next, self.last_sum) = (Some(state), signed_sum);
                 }
                 ServerOutput::Certified(qc) => self.certificate = Some(qc),
                 output => {

@@ -108,7 +108,7 @@ impl RecordedJob {
             }
             Event::JobResumed { job, grounds, source: Some(source) } if job == self.job => {
                 if let Some(statement) = parse_statement(&source) {
-                    let version = statement.dataset_version.clone();
+                    let version = statement.table_version().to_owned();
                     self.start_period(at, grounds, version, Some(statement));
                 }
             }

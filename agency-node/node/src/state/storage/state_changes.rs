@@ -2,7 +2,7 @@
 //!
 //! In the `job` table, `own` is the client state (what the agency keeps privately between rounds), `start` the initial
 //! model state of a job that continues another job, `epoch` the key-epoch secret, and `held_out` the fingerprint of the
-//! agency's data table from which the job holds records out for evaluation.
+//! job's table, which only releases up to 0.5.0 write.
 
 use sqlx::sqlite::SqliteConnection;
 use tributary_daemon::database::pieces;
@@ -65,9 +65,6 @@ pub(super) async fn apply(
                 pieces::write(connection, (job, CLIENT_STATE), &client_state.0, chunk_bytes)
                     .await?;
             sqlx::query("UPDATE job SET own = ? WHERE hash = ?").bind(client_bytes).bind(job)
-        }
-        StateChange::HeldOut { job, table } => {
-            sqlx::query("UPDATE job SET held_out = ? WHERE hash = ?").bind(table).bind(job)
         }
         StateChange::Checkpoint { job, length, head, signature, conflict } => {
             // A duplicate checkpoint is ignored.

@@ -221,7 +221,8 @@ async fn build_card(
     sums: &[(u32, Vec<u8>)],
 ) -> anyhow::Result<ModelCard> {
     let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
-    let card = ModelCard::from_state(planned_job, state, sums)?;
+    let sources = lineage::sources::load_statements(store, &job.id).await?;
+    let card = ModelCard::from_state(planned_job, state, sums)?.with_sources(planned_job, &sources);
     // A model card includes the lineage only if one of the model's datasets has been withdrawn, so that all other cards
     // stay readable by older software.
     Ok(match lineage::load_if_withdrawn(store, job).await? {

@@ -133,6 +133,9 @@ pub async fn status(
     {
         status.row_note = spec.uncounted_rows_note().map(str::to_owned);
         status.row_warnings.extend(spec.first_rows_warning());
+        // The status must remain readable if the job's records are archived.
+        let withheld = lineage::sources::withheld_warnings(store, &job).await;
+        status.row_warnings.extend(withheld.unwrap_or_default());
     }
     Ok(status)
 }

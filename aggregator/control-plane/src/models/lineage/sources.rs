@@ -3,8 +3,10 @@
 
 use tributary_job::Job;
 use tributary_job::catalogue::card_digest;
-use tributary_job::source::{SignedSource, SignedWithdrawal, SourceStatement};
+use tributary_job::source::{SignedSource, SignedWithdrawal, SourceStatement, Withheld};
 use tributary_store::{Store, StoreError, StoredSource, StoredWithdrawal};
+
+use crate::jobs::StoredJob;
 
 /// Loads a job's source statements in the order in which they were stored, attaching the dataset card that a statement
 /// names if that card arrived only after the agency had accepted the job.
@@ -23,6 +25,22 @@ pub async fn load_statements(store: &Store, job: &str) -> Result<Vec<SignedSourc
         statements.push(source);
     }
     Ok(statements)
+}
+
+/// Returns the warnings about agencies that withheld their records from a job.
+///
+/// # Errors
+/// From the store.
+pub async fn withheld_warnings(store: &Store, job: &StoredJob) -> Result<Vec<String>, StoreError> {
+    let statements = store.sources(&job.id).await?;
+    let statements = statements.iter().map(parse_statement).collect::<Result<Vec<_>, _>>()?;
+    // Deriving a plan is slow, and only a statement that was made in mid-job can matter.
+    if statements.iter().all(|statement| statement.from_round == 0) {
+        return Ok(Vec::new());
+    }
+    let Ok(planned) = super::planned_job(job) else { return Ok(Vec::new()) };
+    let rounds = super::last_round(store, &job.id).await?.map_or(0, |round| round + 1);
+    Ok(Withheld::warnings(&planned, rounds, &statements))
 }
 
 /// Loads the withdrawals of the datasets in this manifest. A withdrawal that is signed with a key other than the
