@@ -102,6 +102,17 @@ impl Federation {
         Job::new(self.agencies(), rounds)
     }
 
+    /// Waits until the aggregator has recorded that every agency collected the release of a job.
+    pub fn wait_for_delivery(&self, job: &str) {
+        crate::eventually("every agency has collected the release", crate::SHORT_TIMEOUT, || {
+            let lineage = self.aggregator.daemon.json(&["lineage", job]).unwrap();
+            let given = lineage["given"].as_array().cloned().unwrap_or_default();
+            let has_collected =
+                |node: &Node| given.iter().any(|export| export["to"] == node.agency());
+            if self.nodes.iter().all(has_collected) { Ok(()) } else { Err(lineage) }
+        });
+    }
+
     /// Exports a job's evidence and checks it.
     pub fn evidence(&self, job: &str) -> Evidence {
         Evidence::read(&self.export(job))

@@ -7,11 +7,13 @@
 
 use std::collections::BTreeSet;
 
+use tributary_wire::session::JobOffer;
+
 /// The rank of a job whose key agreement was interrupted. Nodes that took part can no longer preempt the job, so it
 /// must have the highest priority at the other nodes.
 pub(crate) const FIRST_RANK: u64 = 0;
 
-/// Number of low bits of a rank that hold the time of submission.
+/// Number of low bits of a rank that hold the time of submission. The highest of them is set only in a held rank.
 const TIME_BITS: u32 = 40;
 
 /// The rank of a job by its position in the queue: `place` is 0, or negative for a job that was moved to the front, and
@@ -25,7 +27,7 @@ pub fn rank(place: i64, submitted_at: i64) -> u64 {
 /// The rank of a held job. It is behind every rank of the queue, so that nodes give the job's slot and reservation to any
 /// other job that needs them. Held jobs are ordered by their time of submission.
 pub(crate) fn held_rank(queue_rank: u64) -> u64 {
-    queue_rank | (u64::MAX << (TIME_BITS - 1))
+    queue_rank | JobOffer::FIRST_HELD_RANK
 }
 
 /// The agencies at which a training job holds resources or waits for them.

@@ -94,3 +94,40 @@ fn agencies_leave_a_held_job_and_one_command_finishes_it_within_the_plan() {
     let total = second.model_total().unwrap().unwrap().guarantee().unwrap().epsilon;
     assert!(total <= first.plan().epsilon().unwrap().unwrap().epsilon, "{total}");
 }
+
+/// The nodes have one slot each, which the held job lends to a second job.
+#[test]
+fn job_outlasts_a_refresh_and_lends_its_slots_while_it_is_held() {
+    let mut federation = Federation::enrolled(&AGENCIES[..3]);
+    for node in &federation.nodes {
+        node.edit("policy.toml", |text| {
+            text.replace("max_training_jobs = 2", "max_training_jobs = 1")
+        });
+    }
+    federation.serve_nodes();
+    let aggregator = &federation.aggregator;
+    let text = format!("{}\n[evaluation]\n", federation.job(ROUNDS).to_toml());
+    let job = aggregator.try_submit(&text).last_line();
+    aggregator.wait_for_round(&job, 3);
+    aggregator.call(&["job", "hold", &job]).ok();
+    let is_held = |status: &Value| status["pause_reason"]["code"] == "held";
+    aggregator.wait_until(&job, "held", SHORT_TIMEOUT, is_held);
+
+    // One agency deletes its last record, and its node keeps running.
+    let table = federation.nodes[0].dir().join("toy.csv");
+    let records = std::fs::read_to_string(&table).unwrap();
+    std::fs::write(&table, records.trim_end().rsplit_once('\n').unwrap().0).unwrap();
+    let other = aggregator.submit(&federation.job(2));
+    aggregator.wait_until_done(&other);
+    aggregator.call(&["job", "resume", &job]).ok();
+    let warnings = aggregator.wait_until_done(&job)["row_warnings"].to_string();
+    assert!(warnings.contains("changed during the job at 1 of 3 agencies"), "{warnings}");
+
+    let evidence = federation.export(&job);
+    let model = evidence.join("model.safetensors");
+    aggregator.call(&["model", "export", &job, "--out", model.to_str().unwrap()]).ok();
+    let card = std::fs::read_to_string(evidence.join("model-card.md")).unwrap();
+    assert!(card.contains("changed during the job at 1 of 3 agencies"), "{card}");
+    let mut verify = Command::new(binaries::path(Program::Simulate));
+    call(verify.arg("verify").arg("--run").arg(evidence)).ok();
+}

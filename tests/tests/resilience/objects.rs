@@ -191,6 +191,9 @@ fn archives_keep_lineage_and_a_restore_reports_dropped_audit_events() {
     fs::write(root.join("next.toml"), federation.job(1).to_toml()).unwrap();
     let next = run(aggregator, &format!("job submit @/next.toml --from-job {first}")).last_line();
     aggregator.wait_until_done(&next);
+    // The lineage lists each delivery to an agency, so it changes until the last one.
+    federation.wait_for_delivery(&first);
+    federation.wait_for_delivery(&next);
     let export = format!("model export {next} --out @/model.safetensors");
     run(aggregator, &export).ok();
     let model = fs::read(root.join("model.safetensors")).unwrap();

@@ -83,6 +83,8 @@ pub(super) enum JobInput {
     Sums(Zeroizing<Vec<i64>>),
     /// The rows of a statistical analysis, which every round sums anew.
     Rows(Table),
+    /// Nothing, while a held job lends its slot to another job.
+    Unloaded,
 }
 
 impl JobInput {

@@ -167,6 +167,11 @@ impl Coordinator {
         self.members_where(|m| !m.connected && m.excluded.is_none())
     }
 
+    /// Returns the agencies that have answered the latest offer with `busy`.
+    pub fn busy_agencies(&self) -> Vec<String> {
+        self.members_where(|m| m.busy.is_some() && m.excluded.is_none())
+    }
+
     /// Returns the agencies that have no session and are not excluded.
     pub(super) fn missing(&self) -> Vec<String> {
         self.members_where(|m| !m.connected && m.busy.is_none() && m.excluded.is_none())

@@ -112,18 +112,24 @@ impl Coordinator {
 
     /// Returns the rank that the aggregator sends to the nodes when it offers them this job; a lower rank has priority.
     /// A job whose key agreement was interrupted gets `FIRST_RANK`, the highest priority, and a held job the lowest.
-    /// Returns `None` if the job is a query or is past the offer stage.
+    /// Returns `None` if the job is a query, or is past the offer stage and not held.
     pub fn offer_rank(&self, queue_rank: u64) -> Option<u64> {
-        let is_ranked = self.is_offered() && !self.job.spec().is_query();
+        if self.job.spec().is_query() {
+            return None;
+        }
+        if !self.is_offered() {
+            return self.is_held().then_some(held_rank(queue_rank));
+        }
         let queue_rank = if self.has_hold() { held_rank(queue_rank) } else { queue_rank };
-        is_ranked.then_some(if self.epoch > 0 { FIRST_RANK } else { queue_rank })
+        Some(if self.epoch > 0 { FIRST_RANK } else { queue_rank })
     }
 
     /// Returns the agencies at which this job holds or awaits resources, given the rank of its queue position.
     pub fn claim(&self, queue_rank: u64) -> Claim {
         let is_offered = self.is_offered();
+        let rank = self.offer_rank(queue_rank).filter(|_| is_offered);
         Claim {
-            order: (self.offer_rank(queue_rank).unwrap_or(FIRST_RANK), self.job.hash().0),
+            order: (rank.unwrap_or(FIRST_RANK), self.job.hash().0),
             agencies: self.job.spec().agencies.clone(),
             has_begun: !is_offered,
             accepted: self.members_where(|m| is_offered && m.accepted),

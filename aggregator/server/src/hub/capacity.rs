@@ -125,7 +125,7 @@ impl<'a> CapacityTracker<'a> {
     }
 
     /// Reserves only a job's slots at its agencies.
-    pub(super) fn reserve_at_agencies(&mut self, job: ResourceDemand<'a>) {
+    fn reserve_at_agencies(&mut self, job: ResourceDemand<'a>) {
         for agency in job.agencies {
             self.jobs_by_agency.entry((agency, job.is_query)).or_default().push(job.id);
         }

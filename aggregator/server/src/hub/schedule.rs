@@ -66,11 +66,9 @@ impl Hub {
         for job in &self.jobs {
             let view = job.view();
             let demand = resource_demand(&job.id, &job.spec, view.memory.or(job.memory_estimate));
-            // A held job needs nothing of this machine. Nodes give its slots to other jobs, unless it has begun.
+            // A held job needs nothing of this machine. Nodes give its slots to other jobs.
             if !view.is_held {
                 capacity_tracker.reserve(demand);
-            } else if !view.is_offered {
-                capacity_tracker.reserve_at_agencies(demand);
             }
         }
         let training_slots = |agency: &str| {

@@ -151,7 +151,13 @@ impl Runner {
                 }
                 Ok(())
             }
-            Command::RetryBusy { .. } => Ok(()),
+            // A job that has lent its slots while it was held needs them back.
+            Command::RetryBusy { .. } => {
+                for agency in self.coordinator.busy_agencies() {
+                    self.on_connected(&agency).await?;
+                }
+                Ok(())
+            }
             Command::Yield => {
                 self.coordinator.yield_turn();
                 Ok(())
@@ -183,14 +189,17 @@ impl Runner {
         }
     }
 
-    /// Repeats the job's offers when a hold begins or ends before the first key agreement, because a held job has the
-    /// lowest rank. Nodes then give its slot and reservation to any job that needs them.
+    /// Repeats the job's offers when its rank changes, because a held job has the lowest rank. Nodes then give its slot
+    /// to any job that needs it. Nodes learn from the start of a round that a job has left its hold.
     async fn announce_rank(&mut self) -> anyhow::Result<()> {
         let rank = self.coordinator.offer_rank(self.context.rank);
-        if std::mem::replace(&mut self.offered_rank, rank) == rank || self.coordinator.epoch() > 0 {
+        if std::mem::replace(&mut self.offered_rank, rank) == rank {
             return Ok(());
         }
         self.bridge.set_rank(rank);
+        if rank.is_none() || (self.coordinator.is_offered() && self.coordinator.epoch() > 0) {
+            return Ok(());
+        }
         let offers = self.coordinator.repeat_offers();
         self.apply_effects(offers).await
     }

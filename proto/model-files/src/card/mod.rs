@@ -20,13 +20,13 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use tributary_job::source::{SignedSource, Withheld};
 use tributary_job::EvaluationPoint;
 use tributary_job::account::RowAccount;
 use tributary_job::calibration::MeanCheck;
 use tributary_job::catalogue::InheritedTerms;
 use tributary_job::family::graph::Target;
 use tributary_job::plan::PlanError;
+use tributary_job::source::{SignedSource, Withheld};
 use tributary_job::spec::PrivacyMode;
 use tributary_job::{DeclaredCounts, Job, JobSpec, ModelState, Operation, Wording};
 

@@ -123,6 +123,11 @@ pub struct JobOffer {
     pub requester: Option<Requester>,
 }
 
+impl JobOffer {
+    /// The lowest rank of a held job. Every job that is not held has a lower one.
+    pub const FIRST_HELD_RANK: u64 = u64::MAX << 39;
+}
+
 /// An earlier job whose model is the starting point of an offered job.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JobStart {

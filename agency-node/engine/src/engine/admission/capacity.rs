@@ -4,10 +4,11 @@
 //! the new job again later. The checks use only public numbers.
 
 use tributary_job::Job;
+use tributary_wire::limits::MAX_TRAINING_JOBS;
 use tributary_wire::session::RefusalCode;
 
 use super::deferral::Deferral;
-use crate::engine::Engine;
+use crate::engine::{ActiveJob, Engine};
 use crate::policy::{Refusal, resources};
 
 /// Returns the name under which a job in progress appears in the refusal of another job. A project's job is not named,
@@ -22,34 +23,48 @@ impl Engine {
         self.setup.policy.max_training_jobs
     }
 
-    /// Refuses a training job as `Busy` if the node already takes part in `max_training_jobs` training jobs.
+    /// Refuses a training job as `Busy` if `max_training_jobs` other jobs occupy the node's slots.
     pub(crate) fn check_slots(&self, job: &Job) -> Result<(), Refusal> {
-        let active = &self.jobs.training;
-        if job.spec().is_query() || active.len() < self.max_training_jobs() as usize {
-            return Ok(());
-        }
-        Err(self.busy_refusal())
+        self.check_slots_beside(job, ActiveJob::occupies_slot)
     }
 
     /// Refuses a training job if slots, memory or disk are insufficient. The peak requirements of all jobs are added
     /// up, because their attempts may run at the same time.
     pub(crate) fn check_capacity(&self, job: &Job) -> Result<(), Refusal> {
-        self.check_slots(job)?;
+        self.check_capacity_beside(job, ActiveJob::occupies_slot)
+    }
+
+    fn check_slots_beside(&self, job: &Job, counts: fn(&ActiveJob) -> bool) -> Result<(), Refusal> {
+        let others = || self.jobs.training.iter().filter(|other| other.job.hash() != job.hash());
+        // A hello frame can list only so many jobs, whether they are held or not.
+        let has_room = others().count() < MAX_TRAINING_JOBS as usize
+            && others().filter(|other| counts(other)).count() < self.max_training_jobs() as usize;
+        if job.spec().is_query() || has_room { Ok(()) } else { Err(self.busy_refusal_for(job)) }
+    }
+
+    /// As [`Self::check_capacity`], if only the jobs for which `counts` holds use slots and memory.
+    pub(super) fn check_capacity_beside(
+        &self,
+        job: &Job,
+        counts: fn(&ActiveJob) -> bool,
+    ) -> Result<(), Refusal> {
+        self.check_slots_beside(job, counts)?;
         if job.spec().is_query() {
             return Ok(());
         }
-        let total_mib = |mib: &dyn Fn(&Job) -> u64| {
-            let active = self.jobs.training.iter().map(|active| mib(&active.job));
-            active.fold(mib(job), u64::saturating_add)
+        let total_mib = |counts: fn(&ActiveJob) -> bool, mib: &dyn Fn(&Job) -> u64| {
+            let others = self.jobs.training.iter().filter(|other| other.job.hash() != job.hash());
+            let needs = others.filter(|other| counts(other)).map(|other| mib(&other.job));
+            needs.fold(mib(job), u64::saturating_add)
         };
         let policy = &self.setup.policy;
         for (resource, needed, limit) in [
             (
                 "memory",
-                total_mib(&|job| resources::peak_memory_mib(job, policy)),
+                total_mib(counts, &|job| resources::peak_memory_mib(job, policy)),
                 policy.max_memory_mib,
             ),
-            ("disk", total_mib(&resources::disk_mib), policy.max_disk_mib),
+            ("disk", total_mib(|_| true, &resources::disk_mib), policy.max_disk_mib),
         ] {
             if needed > limit {
                 let text = format!(
@@ -82,11 +97,11 @@ impl Engine {
         }
         let local =
             format!("{}. The offer is checked again when the job in progress ends", refusal.local);
-        Deferral { local, ..self.busy_refusal().into() }
+        Deferral { local, ..self.busy_refusal_for(job).into() }
     }
 
-    fn busy_refusal(&self) -> Refusal {
-        let active = self.jobs.training.iter();
+    fn busy_refusal_for(&self, job: &Job) -> Refusal {
+        let active = self.jobs.training.iter().filter(|other| other.job.hash() != job.hash());
         let names: Vec<&str> = active.map(|active| public_job_name(&active.job)).collect();
         Refusal::new(RefusalCode::Busy, format!("occupied by job {}", names.join(" and ")))
     }

@@ -2,6 +2,7 @@
 
 mod capacity;
 pub(crate) mod deferral;
+mod held_jobs;
 pub(crate) mod offer;
 pub(crate) mod postponed;
 pub(crate) mod precedence;

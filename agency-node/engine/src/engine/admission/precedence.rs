@@ -79,7 +79,8 @@ impl Engine {
     }
 
     /// Frees these jobs' budget reservations and slots, so that the job `older` can use them. The aggregator is told
-    /// that this node is busy, and offers the preempted jobs again later; their approvals stay valid.
+    /// that this node is busy, and offers the preempted jobs again later; their approvals stay valid. Held jobs that
+    /// have begun are unloaded, if `older` needs their room.
     pub(super) fn preempt_jobs(
         &mut self,
         now: &Now,
@@ -114,5 +115,6 @@ impl Engine {
             );
             out.push(reply(*hash, Deferral::from(busy).to_job_decision()));
         }
+        self.make_room_for(older, out);
     }
 }

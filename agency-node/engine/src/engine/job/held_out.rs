@@ -50,7 +50,7 @@ impl ActiveJob {
             JobInput::Rows(_) => {
                 Some(tributary_secagg::hash("tributary/analysis-table/v1", &[version]))
             }
-            JobInput::Records { .. } | JobInput::Sums(_) => None,
+            JobInput::Records { .. } | JobInput::Sums(_) | JobInput::Unloaded => None,
         };
         self.tables.loaded = fingerprint.map(|fingerprint| {
             exact::table_digest(identity, &self.job.hash(), &fingerprint.to_string())

@@ -417,6 +417,10 @@ impl ActiveJob {
         let operation = &running.operation;
         let noise = self.noise_pool.take(operation, &setup.randomness).map_err(training_failed)?;
         let vector = match &mut self.input {
+            JobInput::Unloaded => {
+                let text = "the job's records are not loaded".to_owned();
+                return Err(AttemptFailure(ReportCode::TrainingFailed, text));
+            }
             JobInput::Sums(sums) => {
                 let query = self.job.spec().query.as_ref();
                 let query = query

@@ -150,7 +150,7 @@ impl Engine {
         if let Some(deferral) = self.missing_policy() {
             return Err(deferral);
         }
-        job.check_table()?;
+        job.check_table(&self.ledger)?;
         if let Some(objection) = &job.obstacles.policy_violation {
             // The policy may be relaxed again, so the job waits as it would for an approval.
             let local = format!("the policy of this node refuses the job now: {objection}");
@@ -167,7 +167,8 @@ impl Engine {
                 Ok(_) => Deferral::with_detail(RefusalDetail::PolicyChanged, local),
             }
         })?;
-        let (loaded_version, cost) = (Some(&*job.dataset_version), job.cost.as_ref());
+        let loaded_version = job.is_loaded().then_some(&*job.dataset_version);
+        let cost = job.cost.as_ref();
         let check = ApprovalCheck { job: &job.job, epsilon: job.epsilon, cost, loaded_version };
         let is_query = job.job.spec().query.is_some();
         self.check_approval(now, &check).map_err(|deferral| match deferral.code {
@@ -177,11 +178,6 @@ impl Engine {
                 let not_approved = Refusal::new(RefusalCode::NotApproved, "").into();
                 Deferral { local: deferral.local, needs_steward: true, ..not_approved }
             }
-            _ if deferral.needs_steward => match self.dataset_version(&job.manifest().spec.dataset)
-            {
-                Some(Ok(version)) => job.warn_of_changed_table(deferral, &version),
-                _ => deferral,
-            },
             _ => deferral,
         })
     }
@@ -223,7 +219,7 @@ impl Engine {
         let Some(job) = self.jobs.get(hash) else { return };
         match self
             .check_permission(now, job)
-            .and_then(|basis| self.outside_hours(now).map_or(Ok(basis), Err))
+            .and_then(|basis| self.obstacle_to_new_round(now, job).map_or(Ok(basis), Err))
         {
             Ok(grounds) => self.continue_job(hash, &grounds, out),
             // The deferral is sent to the aggregator again in every session, but is written to the audit log only once.
@@ -267,8 +263,13 @@ impl Engine {
         let Some(job) = self.jobs.get(hash) else { return };
         let is_running = job.running.is_some();
         match self.check_permission(now, job) {
+            // A changed table voids an approval of one version. An attempt that is paid for still finishes.
+            Err(deferral)
+                if deferral.is_temporary()
+                    && job.is_charged()
+                    && self.outdated_table(job).is_some() => {}
             Err(deferral) => self.pause_or_end_job(now, hash, &deferral, out),
-            Ok(grounds) => match self.outside_hours(now) {
+            Ok(grounds) => match self.obstacle_to_new_round(now, job) {
                 Some(deferral) if !is_running => self.pause_or_end_job(now, hash, &deferral, out),
                 Some(_) => {}
                 None if job.obstacles.paused.is_some() => self.continue_job(hash, &grounds, out),
@@ -286,18 +287,34 @@ impl Engine {
         out: &mut Vec<Output>,
     ) -> bool {
         let Some(job) = self.jobs.get(hash) else { return false };
-        let deferral = match self.check_permission(now, job) {
-            Ok(_) if is_round_start => self.outside_hours(now),
-            Ok(_) => None,
-            Err(deferral) => Some(deferral),
-        };
-        match deferral {
-            Some(deferral) => {
-                self.pause_or_end_job(now, hash, &deferral, out);
-                false
-            }
-            None => true,
+        let mut verdict = self.check_permission(now, job);
+        if is_round_start {
+            verdict = verdict
+                .and_then(|basis| self.obstacle_to_new_round(now, job).map_or(Ok(basis), Err));
         }
+        if let Err(deferral) = verdict {
+            self.pause_or_end_job(now, hash, &deferral, out);
+            return false;
+        }
+        !is_round_start || self.load_for_round(now, hash, out)
+    }
+
+    /// Loads a job that has lent its slot, and returns whether its round may start.
+    fn load_for_round(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) -> bool {
+        match self.reclaim_slot(hash, out) {
+            Ok(false) => return true,
+            // The table that was read may be another one, which the approval must cover and the source statement name.
+            Ok(true) => self.answer_for_job(now, hash, out),
+            Err(deferral) => self.pause_or_end_job(now, hash, &deferral, out),
+        }
+        self.jobs.get(hash).is_some_and(|job| job.obstacles.paused.is_none())
+    }
+
+    /// Returns what keeps a permitted job from starting a round. None of these conditions interrupts an attempt.
+    fn obstacle_to_new_round(&self, now: &Now, job: &ActiveJob) -> Option<Deferral> {
+        self.outside_hours(now)
+            .or_else(|| self.lacks_slot(job))
+            .or_else(|| self.outdated_table(job))
     }
 
     /// Pauses the job if the reason is temporary, and ends it at this node if the refusal is final.

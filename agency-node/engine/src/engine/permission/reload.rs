@@ -23,7 +23,7 @@ impl Engine {
     pub(super) fn outdated_table(&self, job: &ActiveJob) -> Option<Deferral> {
         let dataset = &job.manifest().spec.dataset;
         let local = match self.current_training_version(job)? {
-            Ok(version) if version == job.dataset_version => return None,
+            Ok(version) if version == job.dataset_version || !job.is_loaded() => return None,
             Ok(_) => {
                 format!("the dataset {dataset} has changed: the node reloads it automatically")
             }
@@ -40,7 +40,8 @@ impl Engine {
 
     /// Reloads the changed dataset of a paused job, if the job's approval covers the new version.
     pub(super) fn reload_dataset(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) {
-        let job = self.jobs.get(hash).filter(|job| job.obstacles.paused.is_some());
+        let job =
+            self.jobs.get(hash).filter(|job| job.obstacles.paused.is_some() && job.is_loaded());
         let (Some(job), Some(time)) = (job, now.time()) else { return };
         let cost = job.cost.as_ref();
         let approval_check =

@@ -6,7 +6,7 @@ use tributary_job::Job;
 use tributary_secagg::{NodeSet, ServerMessage, ServerRound};
 use tributary_wire::Text;
 use tributary_wire::session::{
-    FromNode, Hello, JobDecision, JobEnd, JobOutcome, RefusalCode, ToNode,
+    FromNode, Hello, JobDecision, JobEnd, JobOffer, JobOutcome, RefusalCode, ToNode,
 };
 
 use crate::budget_ledger::{BudgetLedger, BudgetLimit};
@@ -57,6 +57,33 @@ fn reconsidered_replies(federation: &mut Federation) -> Vec<([u8; 32], bool)> {
         other => panic!("an answer expected: {other:?}"),
     };
     federation.reconsider(0).into_iter().map(answer).collect()
+}
+
+/// The node has one slot.
+#[test]
+fn held_job_that_has_begun_lends_its_slot_and_gets_it_back() {
+    let mut federation = Federation::new(JOB).accepted();
+    let (held, facts) = (federation.job.clone(), federation.agree_keys(1));
+    let ToNode::JobOffer(offer) = federation.offer() else { panic!("no offer") };
+    let other = switch_to_new_job(&mut federation, "01");
+    assert_eq!(refusal(federation.answer(0)).0, RefusalCode::Busy);
+
+    let rank = Some(JobOffer::FIRST_HELD_RANK);
+    federation.deliver_frame(0, ToNode::JobOffer(JobOffer { rank, ..offer }));
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
+    let loaded = |federation: &Federation| -> Vec<bool> {
+        federation.engines[0].training_jobs().iter().map(|job| job.is_loaded()).collect()
+    };
+    assert_eq!(loaded(&federation), [false, true]);
+    federation.job = held;
+    assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "occupied by job toy".into()));
+
+    send_job_end(&mut federation, &other);
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
+    assert_eq!(loaded(&federation), [false]);
+    let everybody = NodeSet::full(5);
+    assert_eq!(federation.attempt(0, &facts, everybody.clone()).survivors(), Some(&everybody));
+    assert_eq!(loaded(&federation), [true]);
 }
 
 #[test]

@@ -173,7 +173,7 @@ impl Hub {
         let claims = self.claims();
         for job in self.jobs.iter_mut().filter(|job| is_selected(job)) {
             let view = job.view();
-            if view.is_offered {
+            if view.is_offered || !job.spec.is_query() {
                 let waits_for_another_job =
                     |claim: Arc<Claim>| claims.iter().any(|(_, other)| claim.waits_for(other));
                 job.send(Command::RetryBusy {

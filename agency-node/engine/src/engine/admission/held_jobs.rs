@@ -1,0 +1,64 @@
+//! Lends the slot and memory of a held job to other work, although the job has begun.
+//!
+//! The node drops the held job's records and trainer, and keeps its keys, state and budget reservation. It loads them
+//! again when the job's next round starts, provided that a slot is free. The aggregator gains nothing by falsely calling
+//! a job held, because the policy's limits always apply to the jobs that are loaded.
+
+use tributary_job::Job;
+use tributary_wire::session::JobOffer;
+
+use super::deferral::Deferral;
+use crate::engine::input::JobInput;
+use crate::engine::{ActiveJob, Engine, Output};
+
+impl ActiveJob {
+    /// Whether the job's records and trainer are in memory.
+    pub(crate) fn is_loaded(&self) -> bool {
+        !matches!(self.input, JobInput::Unloaded)
+    }
+
+    /// Whether other jobs must wait for this job's slot and memory. A job that has not begun is preempted instead.
+    pub(super) fn occupies_slot(&self) -> bool {
+        let is_held = self.rank.is_some_and(|rank| rank >= JobOffer::FIRST_HELD_RANK);
+        self.is_loaded() && !(is_held && self.keys.ready.is_some() && !self.is_under_way())
+    }
+}
+
+impl Engine {
+    /// Unloads held jobs until `job` fits beside those that remain loaded.
+    pub(crate) fn make_room_for(&mut self, job: &Job, out: &mut Vec<Output>) {
+        while self.check_capacity_beside(job, ActiveJob::is_loaded).is_err() {
+            let may_yield = |other: &&mut ActiveJob| {
+                other.is_loaded() && !other.occupies_slot() && other.job.hash() != job.hash()
+            };
+            let Some(held) = self.jobs.training.iter_mut().find(may_yield) else { return };
+            held.input = JobInput::Unloaded;
+            let (held, name) = (&held.manifest().spec.name, &job.spec().name);
+            out.push(Output::Note(format!("the held job {held} lends its slot to job {name}")));
+        }
+    }
+
+    /// Returns a deferral if the job has lent its slot, and other jobs leave no room for it.
+    pub(crate) fn lacks_slot(&self, job: &ActiveJob) -> Option<Deferral> {
+        if job.is_loaded() { None } else { self.check_capacity(&job.job).err().map(Into::into) }
+    }
+
+    /// Makes a job occupy its slot again, because one of its rounds starts. Returns whether it had to be loaded.
+    pub(crate) fn reclaim_slot(
+        &mut self,
+        hash: &[u8; 32],
+        out: &mut Vec<Output>,
+    ) -> Result<bool, Deferral> {
+        let Some(job) = self.jobs.get_mut(hash) else { return Ok(false) };
+        job.rank = None;
+        if job.is_loaded() {
+            return Ok(false);
+        }
+        let planned = job.job.clone();
+        self.make_room_for(&planned, out);
+        let Some(job) = self.jobs.get_mut(hash) else { return Ok(false) };
+        // The job was accepted before, so a failure to load it is never a final refusal.
+        job.reload_dataset(&self.setup, &[]).map_err(|error| Deferral::unreadable(error.local))?;
+        Ok(true)
+    }
+}
