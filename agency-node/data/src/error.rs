@@ -152,6 +152,19 @@ pub enum DataError {
         /// The length that the job states.
         length: usize,
     },
+    /// A cell is not an array of the job's shape.
+    #[error("{}column {column:?} {}, but the job reads the shape {shape:?}: correct the array, or the shape in the job",
+        line_prefix(*.line), describe_array(.found.as_deref()))]
+    Array {
+        /// Line in the file, 1-based.
+        line: u64,
+        /// The column of arrays.
+        column: String,
+        /// The shape that the job states.
+        shape: Vec<u32>,
+        /// The cell's shape, if it is an array.
+        found: Option<Vec<u32>>,
+    },
     /// No row holds a usable conversation. The fields describe the first unusable row.
     #[error("{}no usable conversation in this row or any other: {problem}", line_prefix(*.line))]
     Conversation {
@@ -252,6 +265,7 @@ impl DataError {
             | Self::Duration { line, .. }
             | Self::Exposure { line, .. }
             | Self::Vector { line, .. }
+            | Self::Array { line, .. }
             | Self::Conversation { line, .. }
             | Self::Person { line, .. }
             | Self::Number { line, .. }
@@ -259,6 +273,11 @@ impl DataError {
             _ => None,
         }
     }
+}
+
+fn describe_array(shape: Option<&[u32]>) -> String {
+    let other = || "is not a rectangular array of numbers".to_owned();
+    shape.map_or_else(other, |shape| format!("has the shape {shape:?}"))
 }
 
 /// An error in a mapping or one of its rules. It names the rule and never includes a cell's value.

@@ -121,7 +121,8 @@ impl ContentHash {
     pub(crate) fn digest_row(row: &Row) -> u32 {
         let (mut hash, mut scratch) = (Self::new(), Vec::new());
         for at in 0..row.len() {
-            let cell = row.list(at).unwrap_or_else(|| row.cell(at).text(&mut scratch));
+            let list = row.list_text(at);
+            let cell = list.as_deref().unwrap_or_else(|| row.cell(at).text(&mut scratch));
             hash.add(&(cell.len() as u64).to_le_bytes());
             hash.add(cell);
         }

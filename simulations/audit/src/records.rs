@@ -38,6 +38,10 @@ impl Record {
                     let values: Vec<i8> = (0..*length).map(|_| [-1, 1][pick(rng, 2)]).collect();
                     cells.push(format!("{values:?}"));
                 }
+                FeatureSpec::Array { min, max, .. } => {
+                    let values = (0..feature.width()).map(|_| [min, max][pick(rng, 2)]);
+                    cells.push(format!("{:?}", Vec::from_iter(values)));
+                }
                 FeatureSpec::Category { values, .. } => {
                     cells.push(values.get(pick(rng, values.len())).cloned().unwrap_or_default());
                 }

@@ -8,6 +8,7 @@ use tributary_job::account::{Change, Omission};
 use tributary_job::plan::{MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE};
 use tributary_job::spec::{DataSpec, FeatureSpec, RowCause, RowOutcome, Scaling};
 
+use super::arrays::Arrays;
 use super::chunked::ChunkedRows;
 use super::codes::Codes;
 use super::inputs::Inputs;
@@ -54,7 +55,14 @@ impl Builder {
             FeatureSpec::Numeric { scaling: Scaling::Unit, .. } => Feature::Plain(1),
             FeatureSpec::Block { .. } | FeatureSpec::Vector { .. } => Feature::Plain(f.width()),
             FeatureSpec::Category { values, .. } => Feature::Category(values.len()),
+            FeatureSpec::Array { .. } => Feature::Array,
         };
+        let arrays = spec.features.iter().filter_map(|f| match *f {
+            FeatureSpec::Array { min, max, .. } => {
+                Some(Arrays::new(f.width(), (min as f32, max as f32)))
+            }
+            _ => None,
+        });
         let mut features = Vec::new();
         for feature in spec.features.iter().map(feature) {
             match (features.last_mut(), feature) {
@@ -86,6 +94,7 @@ impl Builder {
             numerics: ChunkedRows::new(spec.numeric_count()),
             categories: Codes::new(max_categories),
             plain: Inputs::new(plain_width),
+            arrays: arrays.collect(),
             // A language model's token windows belong to no fairness group.
             groups: ChunkedRows::new(if spec.is_language_model() { 0 } else { spec.groups.len() }),
             persons: None,
@@ -165,6 +174,11 @@ impl Builder {
             }
         }
         data.plain.push(&cells.plain);
+        let mut start = 0;
+        for arrays in &mut data.arrays {
+            arrays.push(&cells.elements[start..][..arrays.width()]);
+            start += arrays.width();
+        }
         data.groups.push(cells.groups.iter().copied());
         true
     }
@@ -237,6 +251,7 @@ impl Dataset {
         self.categories
             .retain(by_record().flat_map(|is_kept| std::iter::repeat_n(is_kept, categories)));
         self.plain.retain(is_retained);
+        self.arrays.iter_mut().for_each(|arrays| arrays.retain(is_retained));
         self.groups.retain(by_record());
         self.log.origin_of.retain(by_record());
     }

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use tributary_job::Normalisation;
 
+use super::arrays::Arrays;
 use super::inputs::Row;
 use super::{Dataset, Feature};
 use crate::sparse::SparseRows;
@@ -19,6 +20,7 @@ impl Dataset {
     /// - Inputs scaled only by public bounds are in `[-1, 1]` (`[0, 1]` for a block feature, which is a run of numbered
     ///   columns such as pixels), or 0 if missing.
     /// - A vector has the L2 norm that its feature states.
+    /// - The elements of an array are clamped but not scaled, and NaN if missing.
     /// - Categories are one-hot encoded over the listed values.
     /// - Text is a window's unscaled token IDs, followed by [`PADDING`](crate::PADDING).
     ///
@@ -58,8 +60,12 @@ impl Dataset {
         let skips_standardisation = norm.mean.len() < self.numeric_count;
         // The next index to read in `numerics`, `inputs` and `self.categories`.
         let (mut numeric, mut plain, mut category) = (0, 0, row * self.category_count);
+        let mut arrays = self.arrays.iter();
         for feature in &self.features {
             match feature {
+                Feature::Array => {
+                    arrays.next().into_iter().for_each(|all| out.push_array(all, row))
+                }
                 Feature::Numeric => {
                     let cell = numerics[numeric];
                     out.push_number(if skips_standardisation {
@@ -99,6 +105,9 @@ trait Output {
     /// Appends a range of the inputs that need no standardisation.
     fn push_inputs(&mut self, from: Row<'_>, range: Range<usize>);
 
+    /// Appends a record's array.
+    fn push_array(&mut self, arrays: &Arrays, row: usize);
+
     /// Appends a one-hot vector, which is all zeros if `index` is `None`.
     fn push_one_hot(&mut self, width: usize, index: Option<usize>);
 }
@@ -110,6 +119,10 @@ impl Output for Vec<f32> {
 
     fn push_inputs(&mut self, from: Row<'_>, range: Range<usize>) {
         from.write(range, self);
+    }
+
+    fn push_array(&mut self, arrays: &Arrays, row: usize) {
+        arrays.write(row, self);
     }
 
     fn push_one_hot(&mut self, width: usize, index: Option<usize>) {
@@ -138,6 +151,13 @@ impl Output for Sparse<'_> {
         let start_column = self.offset;
         self.offset += range.len();
         from.write_sparse(range, start_column, self.out);
+    }
+
+    fn push_array(&mut self, arrays: &Arrays, row: usize) {
+        let mut elements = Vec::new();
+        arrays.write(row, &mut elements);
+        self.out.extend_dense(self.offset, &elements);
+        self.offset += elements.len();
     }
 
     fn push_one_hot(&mut self, width: usize, index: Option<usize>) {

@@ -4,6 +4,7 @@
 //! This module turns records into model inputs and into contributions to the statistics round. It must not depend on
 //! trainers, noise or peers, and its data must never leave the node.
 
+mod arrays;
 mod builder;
 pub(crate) mod chunked;
 mod codes;
@@ -26,6 +27,7 @@ pub use crate::error::{DATE_ADVICE, DataError};
 use crate::holdout::{ContentHash, SplitSecret};
 use crate::person_sample::splitmix;
 use crate::persons::Persons;
+use arrays::Arrays;
 use chunked::ChunkedRows;
 use codes::Codes;
 use inputs::Inputs;
@@ -51,6 +53,8 @@ pub struct Dataset {
     categories: Codes,
     /// The inputs that need no standardisation.
     plain: Inputs,
+    /// The columns of arrays.
+    arrays: Vec<Arrays>,
     /// One group index per record and sensitive attribute.
     groups: ChunkedRows<u8>,
     persons: Option<Persons>,
@@ -93,6 +97,8 @@ enum Feature {
     Plain(usize),
     /// A categorical feature, one-hot encoded with this many inputs.
     Category(usize),
+    /// The next column of arrays.
+    Array,
 }
 
 impl Dataset {

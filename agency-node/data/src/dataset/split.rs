@@ -134,6 +134,9 @@ impl Dataset {
         let cell = |v: &f32| if v.is_nan() { u32::MAX } else { v.to_bits() };
         out.extend(self.numerics.row(row).iter().flat_map(|v| cell(v).to_le_bytes()));
         self.plain.add_bytes(row, out);
+        let mut elements = Vec::new();
+        self.arrays.iter().for_each(|arrays| arrays.write(row, &mut elements));
+        out.extend(elements.iter().flat_map(|v| cell(v).to_le_bytes()));
         let categories = row * self.category_count..(row + 1) * self.category_count;
         let code = |at| self.categories.get(at).unwrap_or(u32::MAX);
         out.extend(categories.flat_map(|at| code(at).to_le_bytes()));

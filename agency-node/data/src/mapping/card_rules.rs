@@ -37,6 +37,8 @@ pub(super) struct CellRule {
     /// Indexes for reading a boolean such as `TRUE` as the value with the code 1.
     value_index: ValueIndex,
     code_index: ValueIndex,
+    /// Whether the markers of missing values apply to the elements of arrays.
+    has_arrays: bool,
 }
 
 /// What a cell is read as.
@@ -152,12 +154,23 @@ impl CellRule {
             by_number,
             value_index: index(&values),
             code_index: index(codes),
+            has_arrays: card.array.is_some(),
             values,
         })
     }
 
     /// Applies the rule to the cell `at`. A coded number keeps its text, so that a condition can still name it.
     pub(super) fn apply(&self, row: &mut Row, at: usize) {
+        let mut elements = Vec::new();
+        if self.has_arrays
+            && let Ok(shape) = row.read_array(at, &mut elements)
+        {
+            for (marker, _) in &self.by_number {
+                let marked = elements.iter_mut().filter(|element| **element == *marker as f32);
+                marked.for_each(|element| *element = f32::NAN);
+            }
+            return row.set_array(at, &shape, &elements);
+        }
         match self.find(row, at) {
             None | Some(Reading::Unchanged) => {}
             Some(Reading::Missing) => row.set_cell(at, Cell::Missing),

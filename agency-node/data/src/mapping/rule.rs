@@ -232,14 +232,12 @@ impl Rule {
                         number_override
                             .into_iter()
                             .for_each(|number| out.override_number(at, number));
-                        // A JSON array is passed on only if the rule merely renames the column. A code table or a
+                        // An array is passed on only if the rule merely renames the column. A code table or a
                         // format cannot be applied to an array, so passing the array on under any other rule would
                         // expose values that the rule hides from jobs.
-                        let list = positions
-                            .first()
-                            .and_then(|position| row.list(*position))
-                            .filter(|_| self.only_renames());
-                        list.into_iter().for_each(|json| out.set_list(at, json));
+                        if let Some(position) = positions.first().filter(|_| self.only_renames()) {
+                            out.copy_list(at, row, *position);
+                        }
                     }
                 }
             }

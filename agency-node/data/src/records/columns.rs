@@ -53,7 +53,7 @@ impl Records {
             }
             for (at, column) in contents.iter_mut().enumerate() {
                 let number = row.number(at);
-                column.has_values |= number != Number::Missing || row.list(at).is_some();
+                column.has_values |= number != Number::Missing || row.has_list(at);
                 column.cells += u64::from(number != Number::Missing);
                 column.numbers += u64::from(matches!(number, Number::Finite(_)));
                 column.dates +=

@@ -106,10 +106,10 @@ impl Display for ReportDisplay<'_> {
         line(report.skipped.missing_person_ids, "skipped: the person identifier is missing")?;
         line(report.skipped.no_durations, "skipped: the follow-up time is missing or below 0")?;
         line(report.skipped.no_exposures, "skipped: the exposure is missing or not above 0")?;
-        line(report.skipped.missing_vectors, "skipped: a vector is missing")?;
+        line(report.skipped.missing_vectors, "skipped: a vector or array is missing")?;
         line(
             report.skipped.invalid_vectors,
-            "skipped: a vector has the wrong length or is not numeric",
+            "skipped: a vector or array has the wrong shape or is not numeric",
         )?;
         line(
             report.skipped.over_person_limit,

@@ -20,7 +20,7 @@ use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues, Transfo
 
 use crate::error::DataError;
 use crate::persons::Grouping;
-use crate::source::VectorProblem;
+use crate::source::ArrayProblem;
 use crate::source::{Cell, Number, Row, Table, UnmappedCodes};
 use crate::table::bad_rows::{RowProblem, Skipped};
 use crate::table::cells::TypedRow;
@@ -253,9 +253,9 @@ struct FeatureCounter<'a> {
 fn feature_counters<'a>(specs: &'a [FeatureSpec], mut next: usize) -> Vec<FeatureCounter<'a>> {
     let feature = |spec: &'a FeatureSpec| {
         let (name, listed, count) = match spec {
-            FeatureSpec::Numeric { column, .. } | FeatureSpec::Vector { column, .. } => {
-                (column.clone(), ValueIndex::default(), 1)
-            }
+            FeatureSpec::Numeric { column, .. }
+            | FeatureSpec::Vector { column, .. }
+            | FeatureSpec::Array { column, .. } => (column.clone(), ValueIndex::default(), 1),
             FeatureSpec::Block { prefix, count, .. } => {
                 let last = count.saturating_sub(1);
                 (format!("{prefix}0..{prefix}{last}"), ValueIndex::default(), *count as usize)
@@ -305,9 +305,23 @@ impl FeatureCounter<'_> {
             match self.spec {
                 FeatureSpec::Vector { .. } => match row.read_vector(at, &mut Vec::new()) {
                     Ok(length) if length == self.spec.width() => {}
-                    Err(VectorProblem::Missing) => report.missing += 1,
+                    Err(ArrayProblem::Missing) => report.missing += 1,
                     _ => report.non_numeric += 1,
                 },
+                FeatureSpec::Array { shape, min, max, .. } => {
+                    let mut elements = Vec::new();
+                    match row.read_shaped(at, shape, &mut elements) {
+                        Err(ArrayProblem::Missing) => report.missing += 1,
+                        Ok(()) if elements.iter().all(|v| v.is_nan()) => report.missing += 1,
+                        Ok(()) if !elements.iter().any(|v| v.is_infinite()) => {
+                            let is_below = elements.iter().any(|v| *v < *min as f32);
+                            report.below += u64::from(is_below);
+                            report.above +=
+                                u64::from(!is_below && elements.iter().any(|v| *v > *max as f32));
+                        }
+                        _ => report.non_numeric += 1,
+                    }
+                }
                 _ if cell == Cell::Missing => report.missing += 1,
                 FeatureSpec::Category { .. } => {
                     let text = cell.text(scratch);

@@ -1,10 +1,11 @@
-//! Table readers for CSV, JSON lines, Parquet, Excel, fixed-width text and folders of texts or images, behind the
+//! Table readers for CSV, JSON lines, Parquet, NumPy, Excel, fixed-width text and folders of texts or images, behind the
 //! [`Table`] trait.
 //!
 //! A table streams rows of the selected columns, and holds only the current row and the format's own buffers in memory.
 //! This module is independent of job specifications, mappings and models. Whether a table can be opened may depend on
 //! its header or schema but never on a cell: an unreadable row is returned with its [`Defect`].
 
+mod array;
 mod background;
 pub(crate) mod batch;
 pub mod column_format;
@@ -22,7 +23,6 @@ pub mod signature;
 pub mod survey;
 mod table;
 mod text_file;
-mod vector;
 pub(crate) mod zone;
 
 #[cfg(test)]
@@ -32,6 +32,7 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::path::Path;
 
+pub use self::array::ArrayProblem;
 pub use self::batch::Batch;
 pub use self::column_type::{ColumnType, ColumnTypes};
 pub use self::names::{Names, column_key};
@@ -42,7 +43,6 @@ pub use self::restored::restore_numbers;
 pub use self::row::{Cell, Defect, Number, Row};
 pub use self::table::{Notes, SkippedRows, Structure, Table, UnmappedCodes, WholeRow};
 pub use self::text_file::detected_part;
-pub use self::vector::VectorProblem;
 pub use self::zone::Zone;
 use crate::error::{DataError, MappingError};
 pub use format::container::{Container, Unpacked, open_unpacked};
@@ -67,6 +67,8 @@ pub enum Format {
     Jsonl,
     /// Apache Parquet.
     Parquet,
+    /// NumPy arrays, as `.npy` or `.npz`.
+    Numpy,
     /// An Excel workbook.
     Xlsx,
     /// Fixed-width text; it needs a `layout`.
@@ -79,13 +81,14 @@ pub enum Format {
 
 impl Format {
     /// Infers the format from the file name: Parquet (`.parquet`, `.pq`), JSON lines (`.jsonl`, `.ndjson`, `.json`),
-    /// Excel (`.xlsx`, `.xlsm`), or otherwise CSV. A final `.gz` or `.zip` is ignored.
+    /// NumPy (`.npy`, `.npz`), Excel (`.xlsx`, `.xlsm`), or otherwise CSV. A final `.gz` or `.zip` is ignored.
     pub fn from_path(path: &Path) -> Self {
         let extension =
             unpacked_name(path).extension().and_then(|e| e.to_str()).unwrap_or_default();
         match extension.to_ascii_lowercase().as_str() {
             "parquet" | "pq" => Self::Parquet,
             "jsonl" | "ndjson" | "json" => Self::Jsonl,
+            "npy" | "npz" => Self::Numpy,
             "xlsx" | "xlsm" => Self::Xlsx,
             _ => Self::Csv,
         }
@@ -106,6 +109,11 @@ impl Format {
         }
     }
 
+    /// Whether a file of this format may have rows that are not records, such as totals.
+    pub(crate) fn may_have_totals(self) -> bool {
+        !matches!(self, Self::Texts | Self::Images | Self::Numpy)
+    }
+
     /// Returns the format's name as `--format` accepts it. The image format is called `pictures` there, but `images` in
     /// a mapping file.
     pub fn name(self) -> &'static str {
@@ -113,6 +121,7 @@ impl Format {
             Self::Csv => "csv",
             Self::Jsonl => "jsonl",
             Self::Parquet => "parquet",
+            Self::Numpy => "numpy",
             Self::Xlsx => "xlsx",
             Self::Fixed => "fixed",
             Self::Texts => "texts",
@@ -217,7 +226,7 @@ const FOLDER_ADVICE: &str = "the path is a folder without Parquet files: use --f
 pub fn open(path: &Path, options: ReadOptions) -> Result<Box<dyn Table>, DataError> {
     let (types, zone) = (options.types.clone(), options.zone.clone());
     let rules = options.part.skip_rows.clone().filter(SkipRows::has_rules);
-    let rules = rules.filter(|_| !matches!(options.format, Format::Texts | Format::Images));
+    let rules = rules.filter(|_| options.format.may_have_totals());
     let reads_all_columns =
         options.format == Format::Parquet && (options.needs_whole_rows || rules.is_some());
     let table: Result<Box<dyn Table>, DataError> = match (options.format, options.shape) {
@@ -237,6 +246,7 @@ pub fn open(path: &Path, options: ReadOptions) -> Result<Box<dyn Table>, DataErr
             let table = ParquetTable::new(file).map_err(|e| text_file::misnamed_parquet(path, e));
             table.map(|t| Box::new(t.in_zone(options.zone).with_stored_types(options.types)) as _)
         }
+        (Format::Numpy, _) => format::numpy::NumpyTable::new(path).map(|t| Box::new(t) as _),
         (Format::Texts, _) => Folder::new(path, Content::Texts).map(|t| Box::new(t) as _),
         (Format::Images, Some(shape)) => {
             Folder::new(path, Content::Images(shape, options.appearance)).map(|t| Box::new(t) as _)

@@ -53,6 +53,9 @@ pub struct Row {
     defect: Option<Defect>,
     cells: Vec<StoredCell>,
     bytes: Vec<u8>,
+    /// The shapes and the elements of the arrays.
+    shapes: Vec<u32>,
+    elements: Vec<f32>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -73,6 +76,11 @@ enum StoredCell {
     InvalidDate,
     /// A JSON array, at this range of `bytes`. As a cell it is missing; only [`Row::list`] returns it.
     List(usize, usize),
+    /// An array of a typed format, at these ranges of `shapes` and `elements`. As a cell it is missing too.
+    Array {
+        shape: (usize, usize),
+        elements: (usize, usize),
+    },
 }
 
 impl Row {
@@ -81,8 +89,7 @@ impl Row {
     pub fn start(&mut self, line: u64, width: usize) {
         self.line = line;
         self.defect = None;
-        self.bytes.clear();
-        self.cells.clear();
+        self.truncate(0);
         self.cells.resize(width, StoredCell::Missing);
     }
 
@@ -98,6 +105,8 @@ impl Row {
         self.cells.truncate(width);
         if width == 0 {
             self.bytes.clear();
+            self.shapes.clear();
+            self.elements.clear();
         }
     }
 
@@ -125,9 +134,38 @@ impl Row {
             cell => {
                 self.set_cell(at, cell);
                 self.keep_precision(at, from, position);
-                from.list(position).into_iter().for_each(|json| self.set_list(at, json));
+                self.copy_list(at, from, position);
             }
         }
+    }
+
+    /// Copies the cell at `position` of `from` to the cell `at` if it is a list.
+    pub(crate) fn copy_list(&mut self, at: usize, from: &Self, position: usize) {
+        if let Some(json) = from.list(position) {
+            self.set_list(at, json);
+        } else if let Some((shape, elements)) = from.array(position) {
+            self.set_array(at, shape, elements);
+        }
+    }
+
+    /// Sets a cell to an array with elements in C order. An array without elements stands for lists of unequal lengths.
+    pub(crate) fn set_array(&mut self, at: usize, shape: &[u32], elements: &[f32]) {
+        let starts = (self.shapes.len(), self.elements.len());
+        self.shapes.extend_from_slice(shape);
+        self.elements.extend_from_slice(elements);
+        let (shape, elements) = ((starts.0, self.shapes.len()), (starts.1, self.elements.len()));
+        self.set(at, StoredCell::Array { shape, elements });
+    }
+
+    /// Returns the shape and elements of a cell that [`Row::set_array`] has set.
+    pub(super) fn array(&self, at: usize) -> Option<(&[u32], &[f32])> {
+        let StoredCell::Array { shape, elements } = self.cells.get(at)? else { return None };
+        self.shapes.get(shape.0..shape.1).zip(self.elements.get(elements.0..elements.1))
+    }
+
+    /// Whether a cell is a list or an array of the file format, and so reads as missing although it has content.
+    pub fn has_list(&self, at: usize) -> bool {
+        matches!(self.cells.get(at), Some(StoredCell::List(..) | StoredCell::Array { .. }))
     }
 
     /// Sets a cell to an array, given as JSON text.
@@ -137,7 +175,7 @@ impl Row {
         self.set(at, StoredCell::List(start, self.bytes.len()));
     }
 
-    /// Returns the JSON text of a cell that holds an array.
+    /// Returns the JSON text of a cell that holds an array of JSON lines.
     pub fn list(&self, at: usize) -> Option<&[u8]> {
         match self.cells.get(at) {
             Some(StoredCell::List(start, end)) => self.bytes.get(*start..*end),
@@ -269,7 +307,9 @@ impl Row {
     /// Returns a cell. An out-of-range position reads as missing.
     pub fn cell(&self, at: usize) -> Cell<'_> {
         match self.cells.get(at) {
-            None | Some(StoredCell::Missing | StoredCell::List(..)) => Cell::Missing,
+            None | Some(StoredCell::Missing | StoredCell::List(..) | StoredCell::Array { .. }) => {
+                Cell::Missing
+            }
             Some(StoredCell::Text { trimmed: (start, end), .. }) => {
                 Cell::Text(self.bytes.get(*start..*end).unwrap_or_default())
             }

@@ -22,7 +22,7 @@ pub const PARQUET: &str =
     "a Parquet file: its name should end in .parquet, or use --format parquet";
 
 /// Formats that cannot be read as delimited text, as (first bytes, message with the format's name and the remedy).
-const UNSUPPORTED: [(&[u8], &str); 19] = [
+const UNSUPPORTED: [(&[u8], &str); 20] = [
     (b"PK\x03\x04", "a zip archive or an Excel workbook inside another archive: unpack it"),
     (GZIP, "a gzip file inside another archive: unpack it"),
     (
@@ -30,6 +30,7 @@ const UNSUPPORTED: [(&[u8], &str); 19] = [
         "an Excel 97-2003 workbook (.xls), or one with a password: save it as .xlsx without a password, or as CSV",
     ),
     (b"PAR1", PARQUET),
+    (super::format::numpy::MAGIC, "a NumPy array: its name should end in .npy"),
     (b"ARROW1", "a Feather file: write the table as Parquet or CSV"),
     (b"\x80\x04\x95", "a Python pickle: write the table as Parquet or CSV"),
     (b"\x80\x05\x95", "a Python pickle: write the table as Parquet or CSV"),

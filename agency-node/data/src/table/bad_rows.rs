@@ -11,7 +11,7 @@ use std::fmt;
 use tributary_job::spec::{DataSpec, FeatureSpec};
 
 use crate::error::{ConversationError, DataError};
-use crate::source::{Defect, Row, VectorProblem};
+use crate::source::{ArrayProblem, Defect, Row};
 use crate::table::classes::describe_expected_label;
 
 /// The treatment of unusable rows.
@@ -56,8 +56,9 @@ pub(crate) enum RowProblem {
     NoDuration { is_invalid_date: bool },
     /// The exposure of a count label, such as the observation time, is missing or invalid.
     NoExposure,
-    /// The cell of the feature with this index is not a usable vector. Strict mode also skips such a row.
-    Vector { feature: u32, problem: VectorProblem },
+    /// The cell of the feature with this index is not a usable vector or array. Strict mode also skips such a row, unless
+    /// an array has the wrong shape.
+    Array { feature: u32, problem: ArrayProblem },
     /// The messages are not a usable conversation.
     Conversation(ConversationError),
 }
@@ -95,9 +96,12 @@ impl RowProblem {
                 DataError::Duration { line, column: name_of(&spec.label.duration) }
             }
             Self::NoExposure => DataError::Exposure { line, column: name_of(&spec.label.exposure) },
-            Self::Vector { feature, .. } => {
+            Self::Array { feature, .. } => {
                 let feature = spec.features.get(feature as usize);
                 let column = feature.map(|feature| feature.name().to_owned()).unwrap_or_default();
+                if let Some(FeatureSpec::Array { shape, .. }) = feature {
+                    return DataError::Array { line, column, shape: shape.clone(), found: None };
+                }
                 DataError::Vector { line, column, length: feature.map_or(0, FeatureSpec::width) }
             }
             Self::Conversation(problem) => DataError::Conversation { line, problem },
@@ -115,9 +119,9 @@ pub struct Skipped {
     pub no_durations: u64,
     /// Number of rows skipped because the exposure is missing or not above 0.
     pub no_exposures: u64,
-    /// Number of rows skipped because a vector is missing.
+    /// Number of rows skipped because a vector or an array is missing.
     pub missing_vectors: u64,
-    /// Number of rows skipped because a vector has the wrong length, or a value that is not a finite number.
+    /// Number of rows skipped because a vector or an array has the wrong shape, or is not numeric.
     pub invalid_vectors: u64,
     /// Number of rows skipped because they have a different number of cells from the header.
     pub ragged: u64,
@@ -163,8 +167,8 @@ impl Skipped {
             RowProblem::MissingPersonId => &mut self.missing_person_ids,
             RowProblem::NoDuration { .. } => &mut self.no_durations,
             RowProblem::NoExposure => &mut self.no_exposures,
-            RowProblem::Vector { problem: VectorProblem::Missing, .. } => &mut self.missing_vectors,
-            RowProblem::Vector { problem: VectorProblem::Invalid, .. } => &mut self.invalid_vectors,
+            RowProblem::Array { problem: ArrayProblem::Missing, .. } => &mut self.missing_vectors,
+            RowProblem::Array { problem: ArrayProblem::Invalid, .. } => &mut self.invalid_vectors,
             RowProblem::Conversation(error) => {
                 self.conversation_error.get_or_insert(error);
                 &mut self.malformed_conversations
@@ -191,8 +195,11 @@ impl fmt::Display for Skipped {
             (self.unknown_labels, "rows with an unknown label"),
             (self.no_durations, "rows without a follow-up time"),
             (self.no_exposures, "rows without an exposure"),
-            (self.missing_vectors, "rows without a vector"),
-            (self.invalid_vectors, "rows whose vector has the wrong length or is not numeric"),
+            (self.missing_vectors, "rows without a vector or array"),
+            (
+                self.invalid_vectors,
+                "rows whose vector or array has the wrong shape or is not numeric",
+            ),
             (self.ragged, "rows with more or fewer cells than the header"),
             (self.malformed, "rows that cannot be read"),
             (self.not_utf8, "rows that are not UTF-8"),

@@ -23,6 +23,8 @@ pub(crate) struct TypedRow {
     pub numerics: Vec<Option<f32>>,
     /// Inputs that are scaled by public bounds alone, 0 where missing.
     pub plain: Vec<f32>,
+    /// The elements of all arrays, not yet clamped, and NaN where missing.
+    pub elements: Vec<f32>,
     /// For each categorical feature, the index of its value in the job's list of values, or `None` if the value is
     /// unlisted or missing.
     pub categories: Vec<Option<u32>>,

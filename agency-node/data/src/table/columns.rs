@@ -2,12 +2,14 @@
 //!
 //! This module is independent of the file format. The caller decides how to handle an invalid row.
 
+use std::cmp::Ordering;
+
 use tributary_job::account::Change;
 use tributary_job::spec::{DataSpec, FeatureSpec, RowCause, RowOutcome, Scale, scale_to_norm};
 
 use crate::error::DataError;
 use crate::source::names::push_column;
-use crate::source::{Number, Row, Table, VectorProblem};
+use crate::source::{ArrayProblem, Number, Row, Table};
 use crate::table::bad_rows::RowProblem;
 use crate::table::cells::{BadNumbers, TypedRow};
 use crate::table::classes::Classes;
@@ -32,6 +34,7 @@ pub(crate) struct Columns<'a> {
     /// The columns of the numeric features that are standardised.
     numerics: Vec<NumericColumn>,
     unstandardised: Vec<PlainColumn>,
+    arrays: Vec<ArrayColumn<'a>>,
     /// The position and the listed values of each categorical column.
     categories: Vec<(usize, ValueIndex)>,
     groups: GroupColumns<'a>,
@@ -75,10 +78,48 @@ impl VectorColumn {
                 scale_to_norm(out.get_mut(start..).unwrap_or_default(), self.norm);
                 return Ok(());
             }
-            Ok(_) => VectorProblem::Invalid,
+            Ok(_) => ArrayProblem::Invalid,
             Err(problem) => problem,
         };
-        Err(RowProblem::Vector { feature, problem })
+        Err(RowProblem::Array { feature, problem })
+    }
+}
+
+/// A column of arrays.
+struct ArrayColumn<'a> {
+    name: &'a str,
+    /// The column's position in a row.
+    at: usize,
+    /// The index of the column's feature in the specification's `features`.
+    feature: u32,
+    shape: &'a [u32],
+    bounds: (f32, f32),
+}
+
+impl<'a> ArrayColumn<'a> {
+    /// Appends a row's elements to `out`, and notes the changes. An infinite element counts as missing.
+    fn read(
+        &self,
+        row: &Row,
+        out: &mut TypedRow,
+        bad: &mut BadNumbers<'a>,
+    ) -> Result<(), RowProblem> {
+        let (start, feature, (min, max)) = (out.elements.len(), self.feature, self.bounds);
+        let read = row.read_shaped(self.at, self.shape, &mut out.elements);
+        read.map_err(|problem| RowProblem::Array { feature, problem })?;
+        let (mut is_clamped, mut is_unparsable) = (false, false);
+        for element in &mut out.elements[start..] {
+            is_unparsable |= element.is_infinite();
+            *element = if element.is_finite() { *element } else { f32::NAN };
+            is_clamped |= (*element < min) | (*element > max);
+        }
+        out.clamped.extend(is_clamped.then_some(feature));
+        if is_unparsable {
+            out.changes.push(RowOutcome::changed(Change::Unparsable, RowCause::Feature(feature)));
+            bad.count += 1;
+            bad.first.get_or_insert((self.name, false));
+        }
+        Ok(())
     }
 }
 
@@ -93,7 +134,16 @@ impl<'a> Columns<'a> {
         let person = spec.person_column.as_ref().map(|column| push_column(&mut selected, column));
         let (mut numerics, mut unstandardised, mut categories) =
             (Vec::new(), Vec::new(), Vec::new());
+        let mut arrays = Vec::new();
         for (feature_index, feature) in (0..).zip(&spec.features) {
+            if let FeatureSpec::Array { column: name, shape, min, max } = feature {
+                let (at, bounds) = (push_column(&mut selected, name), (*min as f32, *max as f32));
+                if bounds.0.partial_cmp(&bounds.1).is_none_or(Ordering::is_ge) {
+                    return Err(DataError::Bounds { column: name.clone() });
+                }
+                arrays.push(ArrayColumn { name, at, feature: feature_index, shape, bounds });
+                continue;
+            }
             for column in feature.columns() {
                 let (at, name) = (push_column(&mut selected, &column), column.into_owned());
                 if let FeatureSpec::Category { values, .. } = feature {
@@ -136,6 +186,7 @@ impl<'a> Columns<'a> {
             exposure,
             numerics,
             unstandardised,
+            arrays,
             categories,
             groups,
         })
@@ -223,6 +274,10 @@ impl<'a> Columns<'a> {
                 PlainColumn::Vector(vector) => vector.read(row, &mut out.plain)?,
             }
         }
+        out.elements.clear();
+        for array in &self.arrays {
+            array.read(row, out, &mut bad_numbers)?;
+        }
         out.categories.clear();
         out.unlisted.clear();
         for (category_feature_index, (at, listed)) in (0..).zip(&self.categories) {
@@ -254,7 +309,13 @@ impl<'a> Columns<'a> {
         let line = row.line();
         match fill_result {
             // An encoder may fail on a few records, and a table cannot be filtered by the length of its vectors.
-            Err(RowProblem::Vector { .. }) => None,
+            Err(RowProblem::Array { feature, problem }) => {
+                let array = self.arrays.iter().find(|array| array.feature == *feature);
+                let array = array.filter(|_| *problem == ArrayProblem::Invalid)?;
+                let (column, shape) = (array.name.to_owned(), array.shape.to_vec());
+                let found = row.read_array(array.at, &mut Vec::new()).ok();
+                Some(DataError::Array { line, column, shape, found })
+            }
             Err(problem) => Some(problem.error(line, self.spec)),
             Ok(bad_numbers) => bad_numbers.first.map(|(column, is_invalid_date)| {
                 if is_invalid_date {

@@ -62,7 +62,7 @@ pub(crate) fn read_table(
         let bad_numbers = match fill_result {
             Ok(bad) => bad.count,
             Err(problem) => {
-                if let RowProblem::Vector { .. } = problem {
+                if let RowProblem::Array { .. } = problem {
                     first_vector_error
                         .get_or_insert_with(|| problem.error(source_row.line(), spec));
                 }

@@ -8,7 +8,7 @@ use tributary_job::spec::{DataSpec, RowCause, RowOutcome};
 use tributary_value::matching::is_missing;
 
 use crate::person_key::PersonKey;
-use crate::source::{Row, VectorProblem};
+use crate::source::{ArrayProblem, Row};
 use crate::table::bad_rows::RowProblem;
 
 /// The positions in a row of the columns that can cause it to be left out.
@@ -62,10 +62,10 @@ impl Omissions {
                 reason(columns.label_time, Omission::Invalid),
                 RowCause::LabelTime,
             ),
-            RowProblem::Vector { feature, problem } => {
+            RowProblem::Array { feature, problem } => {
                 let reason = match problem {
-                    VectorProblem::Missing => Omission::Missing,
-                    VectorProblem::Invalid => Omission::Invalid,
+                    ArrayProblem::Missing => Omission::Missing,
+                    ArrayProblem::Invalid => Omission::Invalid,
                 };
                 RowOutcome::left_out(reason, RowCause::Feature(feature))
             }

@@ -24,6 +24,9 @@ const BYTES_PER_COORDINATE: u64 = 64;
 /// Bytes per table cell in memory: 4 bytes, doubled for the temporary copy while the table is read.
 const BYTES_PER_CELL: u64 = 8;
 
+/// Bytes per element of an array. It is an upper bound, because the type of the elements is not public.
+const BYTES_PER_ELEMENT: u64 = 4;
+
 /// Approximate multiply-adds per second of one thread.
 const MULTIPLY_ADDS_PER_SECOND: f64 = 4e9;
 
@@ -97,7 +100,10 @@ pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
     let personalised_parameters =
         plan.personal.as_ref().map_or(0, |personal| personal.personalised().total() as u64);
     let vector_bytes = (coordinates + personalised_parameters).saturating_mul(bytes_per_coordinate);
-    let table_bytes = cells.saturating_mul(BYTES_PER_CELL);
+    let elements = (spec.data.array_elements() as u64).saturating_mul(declared_records);
+    let table_bytes = cells
+        .saturating_mul(BYTES_PER_CELL)
+        .saturating_add(elements.saturating_mul(BYTES_PER_ELEMENT));
     mib(vector_bytes
         .saturating_add(table_bytes)
         .saturating_add(training_bytes(spec, declared_records, policy))
@@ -198,13 +204,14 @@ fn extra_state_vectors(job: &Job) -> u64 {
 }
 
 /// Returns the number of values per dataset row that a node keeps in memory for a job: the features or text tokens, the
-/// label and its duration or exposure, the person identifier, and the fairness group columns.
+/// label and its duration or exposure, the person identifier, and the fairness group columns. Arrays are counted apart.
 fn values_per_row(spec: &JobSpec) -> u64 {
     let width = |feature: &FeatureSpec| match feature {
         FeatureSpec::Block { count, .. } | FeatureSpec::Vector { length: count, .. } => {
             u64::from(*count)
         }
         FeatureSpec::Numeric { .. } | FeatureSpec::Category { .. } => 1,
+        FeatureSpec::Array { .. } => 0,
     };
     let features: u64 = spec.data.features.iter().map(width).sum();
     let tokens = spec.data.text.as_ref().map_or(0, |text| u64::from(text.context) + 1);

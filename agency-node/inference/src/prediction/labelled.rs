@@ -70,7 +70,7 @@ pub(super) struct UnscoredRow {
 /// Why a row has no prediction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RowProblem {
-    /// The row has no text or no usable vector.
+    /// The row has no text or no usable vector or array.
     NoInput,
     /// The row is not valid in its file format.
     Defect(Defect),
@@ -101,8 +101,8 @@ pub(super) struct LabelledTable<'a> {
     extras: RetainedColumns<'a>,
     /// Whether the model's input is text instead of numeric or categorical features.
     reads_text: bool,
-    /// The length of the vectors in each column that holds some.
-    vector_lengths: HashMap<String, usize>,
+    /// The features that are vectors or arrays, by column.
+    wide_features: HashMap<String, FeatureSpec>,
     /// The label's index among the selected columns.
     label: Option<usize>,
     /// The selected columns of the wrapped table.
@@ -126,14 +126,14 @@ impl<'a> LabelledTable<'a> {
         });
         let observed =
             TableObservations { categories: categories.collect(), ..TableObservations::default() };
-        let vectors = spec.features.iter().filter(|feature| feature.is_vector());
+        let wide = spec.features.iter().filter(|feature| feature.is_vector() || feature.is_array());
         Self {
             table,
             exposure,
             extras,
             reads_text,
-            vector_lengths: vectors
-                .map(|vector| (vector.name().to_owned(), vector.width()))
+            wide_features: wide
+                .map(|feature| (feature.name().to_owned(), feature.clone()))
                 .collect(),
             label: None,
             columns: Vec::new(),
@@ -169,14 +169,17 @@ impl<'a> LabelledTable<'a> {
                 Some(_) => return Some(RowProblem::Exposure),
             }
         }
-        let has_bad_vector = |(at, column): (usize, &String)| {
-            let length = self.vector_lengths.get(column);
-            length.is_some_and(|length| row.read_vector(at, &mut Vec::new()) != Ok(*length))
+        let has_bad_vector = |(at, column): (usize, &String)| match self.wide_features.get(column) {
+            Some(FeatureSpec::Array { shape, .. }) => {
+                row.read_shaped(at, shape, &mut Vec::new()).is_err()
+            }
+            Some(vector) => row.read_vector(at, &mut Vec::new()) != Ok(vector.width()),
+            None => false,
         };
         let lacks_input = if self.reads_text {
             (0..width).any(|at| row.cell(at) == Cell::Missing)
         } else {
-            !self.vector_lengths.is_empty() && self.columns.iter().enumerate().any(has_bad_vector)
+            !self.wide_features.is_empty() && self.columns.iter().enumerate().any(has_bad_vector)
         };
         lacks_input.then_some(RowProblem::NoInput)
     }
@@ -190,7 +193,7 @@ impl<'a> LabelledTable<'a> {
             let column = invalid.and_then(|at| self.columns.get(at)).cloned();
             observed.invalid_date = column.map(|column| InvalidDate { line: row.line(), column });
         }
-        if self.vector_lengths.is_empty() && (0..width).all(|at| row.cell(at) == Cell::Missing) {
+        if self.wide_features.is_empty() && (0..width).all(|at| row.cell(at) == Cell::Missing) {
             observed.empty.get_or_insert((0, row.line())).0 += 1;
         }
         let mut scratch = Vec::new();

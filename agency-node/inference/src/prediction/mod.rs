@@ -191,8 +191,10 @@ fn input_names(spec: &DataSpec) -> Vec<String> {
             FeatureSpec::Category { column, values } => {
                 names.extend(values.iter().map(|value| format!("{column}={value}")));
             }
-            FeatureSpec::Vector { column, length, .. } => {
-                names.extend((0..*length).map(|at| format!("{column}[{at}]")));
+            FeatureSpec::Vector { column, .. } | FeatureSpec::Array { column, .. }
+                if feature.width() > 1 =>
+            {
+                names.extend((0..feature.width()).map(|at| format!("{column}[{at}]")));
             }
             _ => names.extend(feature.columns().map(Cow::into_owned)),
         }

@@ -46,7 +46,13 @@ pub(super) fn input_warnings(
         observed.unscored.iter().filter(|row| row.problem == RowProblem::NoInput);
     if let Some(first) = without_input.next() {
         let (rows, first) = (without_input.count() + 1, first.index + 1);
-        let input = if spec.has_vectors() { "vector of the model's length" } else { "text" };
+        let input = if spec.has_arrays() {
+            "array of the model's shape"
+        } else if spec.has_vectors() {
+            "vector of the model's length"
+        } else {
+            "text"
+        };
         warnings.push(format!(
             "{rows} of the rows have no {input}, the first is row {first}: their predictions are NaN"
         ));
@@ -55,7 +61,10 @@ pub(super) fn input_warnings(
     for (feature, outside) in spec.features.iter().zip(data.clamped()) {
         let columns: Vec<_> = feature.columns().zip(ranges.by_ref()).collect();
         match feature {
-            FeatureSpec::Vector { .. } => {}
+            FeatureSpec::Array { column, min, max, .. } if *outside > 0 => warnings.push(format!(
+                "{column}: {outside} of the rows have values beyond the model's bounds, {min} to {max}, which are clamped"
+            )),
+            FeatureSpec::Vector { .. } | FeatureSpec::Array { .. } => {}
             FeatureSpec::Category { column, values } => {
                 let Some(&coverage) = coverages.next() else { continue };
                 let texts = observed.categories.get(column);

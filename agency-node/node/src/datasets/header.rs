@@ -99,7 +99,7 @@ fn empty_columns_problem(table: &mut dyn Table, columns: &[String]) -> Option<St
     while rows < FIRST_ROWS && !seen.iter().all(|seen| *seen) && table.next(&mut row).ok()? {
         rows += 1;
         for (at, seen) in seen.iter_mut().enumerate() {
-            *seen |= row.cell(at) != Cell::Missing || row.list(at).is_some();
+            *seen |= row.cell(at) != Cell::Missing || row.has_list(at);
         }
     }
     let empty_columns = columns.iter().zip(seen).filter(|(_, seen)| !seen);

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_data::source::{Cell, Number, Row, UnmappedCodes, Zone};
-use tributary_job::catalogue::{ColumnCard, NumberCard};
+use tributary_data::source::{ArrayProblem, Cell, Number, Row, UnmappedCodes, Zone};
+use tributary_job::catalogue::{ArrayCard, ColumnCard, NumberCard};
 use tributary_value::matching::{ValueIndex, is_missing};
 
 /// Maximum number of distinct unlisted texts that are kept for a column.
@@ -23,7 +23,7 @@ pub struct ColumnCounts {
     pub rows: u64,
     /// Number of empty cells and markers of missing values.
     pub missing: u64,
-    /// Number of cells that are not among the listed values, or are not numbers or dates where those are described.
+    /// Number of cells that are not among the listed values, or are not the numbers, dates or arrays that are described.
     pub unlisted: u64,
     /// Number of numbers or dates beyond the bounds.
     pub out_of_bounds: u64,
@@ -47,6 +47,7 @@ pub struct ColumnCounter {
 #[derive(Debug, Clone)]
 enum Kind {
     Numbers(NumberCard),
+    Arrays(ArrayCard),
     /// Dates from the first to the last day, which count from 1970-01-01.
     Days(std::ops::RangeInclusive<f64>),
     Values(Box<ValueIndex>),
@@ -86,7 +87,7 @@ impl ColumnCounter {
             }
             (None, Some(number), _) => Kind::Numbers(number.clone()),
             (None, None, Some((first, last))) => Kind::Days(first.days as f64..=last.days as f64),
-            (None, None, None) => Kind::Anything,
+            (None, None, None) => card.array.clone().map_or(Kind::Anything, Kind::Arrays),
         };
         let counts = ColumnCounts { name: name.to_owned(), ..ColumnCounts::default() };
         Self { kind, counts, scratch: Vec::new() }
@@ -111,6 +112,17 @@ impl ColumnCounter {
                     }
                 }
             },
+            Kind::Arrays(card) => {
+                let (mut elements, (min, max)) = (Vec::new(), (card.min as f32, card.max as f32));
+                match row.read_shaped(at, &card.shape, &mut elements) {
+                    Err(ArrayProblem::Invalid) => counts.unlisted += 1,
+                    _ if elements.iter().all(|element| element.is_nan()) => counts.missing += 1,
+                    _ => {
+                        counts.out_of_bounds +=
+                            u64::from(elements.iter().any(|v| *v < min || *v > max))
+                    }
+                }
+            }
             Kind::Days(days) => match zone.cell_seconds(cell) {
                 Number::Missing => counts.missing += 1,
                 Number::Invalid => counts.unlisted += 1,
@@ -134,7 +146,7 @@ impl ColumnCounter {
                 }
             }
             Kind::Anything => {
-                let is_empty = row.number(at) == Number::Missing && row.list(at).is_none();
+                let is_empty = row.number(at) == Number::Missing && !row.has_list(at);
                 counts.missing += u64::from(is_empty);
             }
         }

@@ -139,6 +139,9 @@ impl ColumnCounts {
                     "are not read as a number, so they count as missing. The card's `coded` can give a text a \
                      number, and the mapping's `decimal` sets the decimal mark"
                 }
+                (None, None) if card.array.is_some() => {
+                    "are not arrays of the card's shape, so jobs leave out their rows"
+                }
                 (None, None) => {
                     "are not read as a date, so they count as missing. The mapping's `date`, such as \
                      \"DD.MM.YYYY\", sets the format. If they are Excel's serial day numbers, give \

@@ -64,6 +64,7 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
     }
     let is_counted = |name: &str, card: &ColumnCard| {
         card.number.is_some()
+            || card.array.is_some()
             || card.date.is_some()
             || card.category.is_some()
             || person == Some(name)

@@ -170,7 +170,7 @@ fn has_cells(records: &Records, name: &str) -> Result<bool, DataError> {
         if !table.next(&mut row)? {
             break;
         }
-        if row.defect().is_none() && (row.list(0).is_some() || row.cell(0) != Cell::Missing) {
+        if row.defect().is_none() && (row.has_list(0) || row.cell(0) != Cell::Missing) {
             return Ok(true);
         }
     }

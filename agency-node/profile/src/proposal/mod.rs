@@ -132,8 +132,8 @@ impl<'a> Proposer<'a> {
         if self.purpose == Purpose::Card && profile.message_lists > profile.cells / 2 {
             return ColumnCard { messages: true, ..ColumnCard::default() };
         }
-        if let Some(vector) = profile.vector().filter(|_| self.purpose == Purpose::Card) {
-            return ColumnCard { vector: Some(vector), ..ColumnCard::default() };
+        if let Some(card) = profile.wide_card().filter(|_| self.purpose == Purpose::Card) {
+            return card;
         }
         if profile.cells == 0 {
             self.notes.markers_read_as_missing(profile, &[]);

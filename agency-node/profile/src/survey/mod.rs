@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use tributary_data::DataError;
 use tributary_data::source::{Row, Table};
-use tributary_job::catalogue::{MAX_VALUES, VectorCard};
-use tributary_job::spec::MAX_INPUTS;
+use tributary_job::catalogue::{ArrayCard, ColumnCard, MAX_VALUES, VectorCard};
+use tributary_job::spec::{MAX_INPUTS, count_elements};
 
 pub(crate) use self::dates::Dates;
 pub use self::profiler::Profiler;
@@ -60,8 +60,10 @@ pub struct Profile {
     pub(crate) words: BTreeMap<String, u64>,
     /// Number of cells that hold a JSON list of objects, as a conversation does.
     pub(crate) message_lists: u64,
-    /// Number of cells that hold a list of numbers, by the list's length.
-    pub(crate) vector_lengths: BTreeMap<usize, u64>,
+    /// Number of cells that hold an array of numbers, by its shape and whether all its elements are finite.
+    pub(crate) shapes: BTreeMap<(Vec<u32>, bool), u64>,
+    /// The smallest and the largest finite element of those arrays.
+    pub(crate) element_range: (f32, f32),
     /// Number of those cells that are arrays of the file format. They count as blanks, whereas texts count as cells.
     pub(crate) vector_arrays: u64,
     /// Whether one of the tables has nothing but dates in the column.
@@ -115,7 +117,8 @@ impl Profile {
             numeric_dates: Dates::new(limits.numbers),
             words: BTreeMap::new(),
             message_lists: 0,
-            vector_lengths: BTreeMap::new(),
+            shapes: BTreeMap::new(),
+            element_range: (f32::INFINITY, f32::NEG_INFINITY),
             vector_arrays: 0,
             has_date_only_table: false,
             has_numeric_codes: false,
@@ -130,9 +133,11 @@ impl Profile {
         self.cells += other.cells;
         self.message_lists += other.message_lists;
         self.vector_arrays += other.vector_arrays;
-        for (length, cells) in other.vector_lengths {
-            *self.vector_lengths.entry(length).or_default() += cells;
+        for (shape, cells) in other.shapes {
+            *self.shapes.entry(shape).or_default() += cells;
         }
+        let ((min, max), (other_min, other_max)) = (self.element_range, other.element_range);
+        self.element_range = (min.min(other_min), max.max(other_max));
         self.has_date_only_table |= other.has_date_only_table;
         self.has_numeric_codes |= other.has_numeric_codes;
         self.currencies.extend(other.currencies);
@@ -151,12 +156,24 @@ impl Profile {
         });
     }
 
-    /// Describes the column as vectors, if at least three quarters of its values are lists of numbers of one length.
-    pub(crate) fn vector(&self) -> Option<VectorCard> {
-        let (length, cells) = self.vector_lengths.iter().max_by_key(|(_, cells)| **cells)?;
-        let is_usual = 4 * cells >= 3 * (self.cells + self.vector_arrays);
-        let is_vector = is_usual && (MIN_VECTOR_LENGTH..=MAX_INPUTS).contains(length);
-        is_vector.then(|| VectorCard { length: *length as u32, ..VectorCard::default() })
+    /// Describes the column as vectors, if at least three quarters of its values are lists of finite numbers of one
+    /// length, or else as arrays, if as many have one shape.
+    pub(crate) fn wide_card(&self) -> Option<ColumnCard> {
+        let ((shape, _), _) = self.shapes.iter().max_by_key(|(_, cells)| **cells)?;
+        let cells = |is_finite| self.shapes.get(&(shape.clone(), is_finite)).copied().unwrap_or(0);
+        let is_usual = |cells: u64| 4 * cells >= 3 * (self.cells + self.vector_arrays);
+        let length = count_elements(shape);
+        if shape.len() == 1 && is_usual(cells(true)) && length <= MAX_INPUTS {
+            let vector = Some(VectorCard { length: length as u32, ..VectorCard::default() });
+            return (length >= MIN_VECTOR_LENGTH)
+                .then(|| ColumnCard { vector, ..ColumnCard::default() });
+        }
+        // The shortest decimal form keeps 0.1 from becoming 0.10000000149.
+        let widen = |bound: f32| bound.to_string().parse().ok().filter(|_| bound.is_finite());
+        let (min, max): (f64, f64) = (widen(self.element_range.0)?, widen(self.element_range.1)?);
+        let max = if max > min { max } else { min + min.abs().max(1.0) };
+        let array = Some(ArrayCard { shape: shape.clone(), min, max });
+        is_usual(cells(true) + cells(false)).then(|| ColumnCard { array, ..ColumnCard::default() })
     }
 
     /// Returns the distinct texts of each merged table, in the order of merging, unless a table has too many.

@@ -80,12 +80,17 @@ impl Profiler {
     /// Adds the cell `at` of a row.
     pub fn observe(&mut self, row: &Row, at: usize) {
         let cell = row.cell(at);
-        let is_array = row.list(at).is_some();
-        if (is_array || matches!(cell, Cell::Text([b'[', ..])))
-            && let Ok(length) = row.read_vector(at, &mut Vec::new())
+        let mut elements = Vec::new();
+        if row.is_array(at)
+            && let Ok(shape) = row.read_array(at, &mut elements)
         {
-            *self.profile.vector_lengths.entry(length).or_default() += 1;
-            self.profile.vector_arrays += u64::from(is_array);
+            let (profile, count) = (&mut self.profile, elements.len());
+            elements.retain(|element| element.is_finite());
+            *profile.shapes.entry((shape, elements.len() == count)).or_default() += 1;
+            let widen =
+                |(min, max): (f32, f32), element: &f32| (min.min(*element), max.max(*element));
+            profile.element_range = elements.iter().fold(profile.element_range, widen);
+            profile.vector_arrays += u64::from(row.has_list(at));
         }
         if cell == Cell::Missing {
             match row.list(at) {

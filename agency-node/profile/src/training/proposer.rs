@@ -196,8 +196,8 @@ impl<'a> Proposer<'a> {
     fn judge(&mut self, column: &mut Column, uses_table: bool, context: Context<'_>) -> Verdict {
         let reading = self.request.options.reading(&column.name);
         let Some(card) = self.description(column) else {
-            if let Some(vector) = column.profile.vector().filter(|_| reading != Reading::Category) {
-                let card = ColumnCard { vector: Some(vector), ..ColumnCard::default() };
+            if let Some(card) = column.profile.wide_card().filter(|_| reading != Reading::Category)
+            {
                 return Ok(Some(Feature { card, is_skewed: false }));
             }
             if column.profile.vector_arrays > column.profile.cells {

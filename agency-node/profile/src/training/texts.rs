@@ -70,6 +70,7 @@ impl TextSample {
             let profile = counts.profiler.finish();
             let proposed = profile.propose(&name, Purpose::Card).card;
             (column.messages, column.vector) = (proposed.messages, proposed.vector);
+            column.array = proposed.array;
             // An array is no text, so neither a prompt nor an encoder can read it.
             if profile.vector_arrays > profile.cells {
                 proposal.hints.left_out.push(LeftOut::new(&name, Reason::Nested));
@@ -84,8 +85,7 @@ impl TextSample {
                     .decisions
                     .push(Decision::new(Topic::Kind, &name, text).warn_if(true));
             }
-            let has_sentences =
-                column.vector.is_none() && are_sentences(counts.texts, counts.words);
+            let has_sentences = !column.is_wide() && are_sentences(counts.texts, counts.words);
             proposal
                 .hints
                 .proposed

@@ -47,8 +47,9 @@ fn changes(features: &[FeatureSpec], earlier: &[Codebook], card: &Codebook) -> V
         let now = wide_column(feature, card)?;
         let before: Vec<&ColumnCard> =
             earlier.iter().filter_map(|card| wide_column(feature, card)).collect();
-        let is_known =
-            before.iter().any(|then| then.vector == now.vector && then.picture == now.picture);
+        let is_known = before.iter().any(|then| {
+            then.array == now.array && then.vector == now.vector && then.picture == now.picture
+        });
         let then = before.first().filter(|_| !is_known)?;
         Some(printable(&format!(
             "warning: {} has {}, but the model was trained on {}, so its predictions may be meaningless",
@@ -78,7 +79,9 @@ fn other_picture_size(
 fn wide_column<'a>(feature: &FeatureSpec, card: &'a Codebook) -> Option<&'a ColumnCard> {
     let (_, column) = match feature {
         FeatureSpec::Block { prefix, .. } => card.column(&format!("{prefix}0"))?,
-        FeatureSpec::Vector { column, .. } => card.column(column)?,
+        FeatureSpec::Vector { column, .. } | FeatureSpec::Array { column, .. } => {
+            card.column(column)?
+        }
         _ => return None,
     };
     column.is_wide().then_some(column)

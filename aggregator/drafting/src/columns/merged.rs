@@ -66,9 +66,12 @@ impl MergedColumn {
             return Err(reason);
         }
         if self.card.is_wide() {
-            let ColumnCard { vector, picture, .. } = &self.card;
-            let differs =
-                |own: &&Description| own.card.vector != *vector || own.card.picture != *picture;
+            let ColumnCard { array, vector, picture, .. } = &self.card;
+            let differs = |own: &&Description| {
+                own.card.array != *array
+                    || own.card.vector != *vector
+                    || own.card.picture != *picture
+            };
             return self.descriptions.iter().find(differs).map_or(Ok(&self.card), |own| {
                 Err(format!(
                     "the card of {} does not describe {}",
@@ -154,6 +157,7 @@ impl MergedColumn {
             let mut cards = column.descriptions.iter().map(|own| &own.card);
             if let Some(wide) = cards.find(|card| card.is_wide()) {
                 (column.card.vector, column.card.picture) = (wide.vector.clone(), wide.picture);
+                column.card.array.clone_from(&wide.array);
             }
         }
         column

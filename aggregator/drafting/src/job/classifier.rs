@@ -134,7 +134,10 @@ fn choose_input<'a>(
     let mut usable = others.to_vec();
     usable.retain(|column| {
         let card = column.card();
-        exclusion(column, options, hints).is_none() && !card.messages && card.vector.is_none()
+        exclusion(column, options, hints).is_none()
+            && !card.messages
+            && card.vector.is_none()
+            && card.array.is_none()
     });
     let names: Vec<&str> = usable.iter().map(|column| column.name()).collect();
     let conventional = PLAIN.iter().find_map(|name| find_name(&names, name));

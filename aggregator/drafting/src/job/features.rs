@@ -86,6 +86,11 @@ fn features(
         Ok(card) => card,
         Err(problem) => return Ok(Err(Reason::Cards(problem))),
     };
+    if let Some(array) = &card.array {
+        return Ok(Err(Reason::Cards(format!(
+            "it holds {array}, which only your own network can read"
+        ))));
+    }
     let vector = card.vector.as_ref().map(|vector| vector.feature(name));
     if let Some(wide) = vector.or(card.picture.map(|shape| pixel_feature(name, shape))) {
         return Ok(Ok(vec![wide]));

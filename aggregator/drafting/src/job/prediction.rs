@@ -276,6 +276,12 @@ pub(super) fn feature_to_toml(feature: &FeatureSpec) -> String {
                 quoted(column)
             )
         }
+        FeatureSpec::Array { column, shape, min, max } => {
+            let column = quoted(column);
+            format!(
+                "{{ kind = \"array\", column = {column}, shape = {shape:?}, min = {min:?}, max = {max:?} }}"
+            )
+        }
         FeatureSpec::Block { prefix, count, min, max } => {
             let prefix = quoted(prefix);
             format!(

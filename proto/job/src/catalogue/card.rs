@@ -149,7 +149,9 @@ impl DatasetCard {
     /// # Errors
     /// If it exceeds [`MAX_CARD_BYTES`].
     pub fn to_canonical(&self) -> Result<String, CardError> {
-        let text = canonical_json(self);
+        let mut published = self.clone();
+        published.columns.values_mut().for_each(ColumnCard::fold_array);
+        let text = canonical_json(&published);
         let text = text.map_err(|error| CardError::new("card", "the card", error.to_string()))?;
         if text.len() > MAX_CARD_BYTES {
             let problem =
@@ -165,7 +167,9 @@ impl DatasetCard {
     /// If the card is invalid. The message may quote untrusted input.
     pub fn from_canonical(text: &str) -> Result<Self, CardError> {
         let card = serde_json::from_str::<Self>(text);
-        let card = card.map_err(|error| CardError::new("card", "the card", error.to_string()))?;
+        let mut card =
+            card.map_err(|error| CardError::new("card", "the card", error.to_string()))?;
+        card.columns.values_mut().for_each(ColumnCard::unfold_array);
         if card.to_canonical()? != text {
             return Err(CardError::new("card", "the card", "not in canonical form"));
         }

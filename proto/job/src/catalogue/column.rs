@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tributary_value::calendar::Moment;
 
 use super::card::{check_required_line, is_iso_date};
-use super::wide_column::{VectorCard, collect_picture_mistakes};
+use super::wide_column::{ArrayCard, VectorCard, collect_picture_mistakes};
 use crate::spec::{DatePart, ErrorCollector, FeatureSpec, ImageShape, check_line};
 
 /// Maximum number of columns in a card.
@@ -29,8 +29,8 @@ const MAX_UNIT_CHARS: usize = 32;
 /// Maximum number of values that [`ColumnCard::describe_range`] lists.
 const MAX_SHOWN_VALUES: usize = 5;
 
-/// The description of one column. Set at most one of `number`, `date`, `category`, `messages`, `vector`, `picture` and
-/// `hidden`. If none is set, the column has only a description, which suffices for a column of texts.
+/// The description of one column. Set at most one of `number`, `date`, `category`, `messages`, `array`, `vector`,
+/// `picture` and `hidden`. If none is set, the column has only a description, which suffices for a column of texts.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ColumnCard {
@@ -49,6 +49,9 @@ pub struct ColumnCard {
     /// Whether each cell is a list of chat messages, for fine-tuning a language model.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub messages: bool,
+    /// For a column of arrays, such as scans or series: `{ shape = [3, 256, 256], min = 0, max = 255 }`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub array: Option<ArrayCard>,
     /// For a column of equally long lists of numbers, such as embeddings: `{ length = 384 }`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vector: Option<VectorCard>,
@@ -129,6 +132,9 @@ impl ColumnCard {
         if self.messages {
             return "lists of messages".to_owned();
         }
+        if let Some(array) = &self.array {
+            return array.to_string();
+        }
         if let Some(vector) = &self.vector {
             return vector.to_string();
         }
@@ -158,10 +164,35 @@ impl ColumnCard {
         has_values || self.messages || self.is_wide() || self.hidden
     }
 
-    /// Whether the column stands for many numbers in each row: a vector, or the pixels of a picture.
+    /// Whether the column stands for many numbers in each row: an array, a vector, or the pixels of a picture.
     #[must_use]
     pub fn is_wide(&self) -> bool {
-        self.vector.is_some() || self.picture.is_some()
+        self.array.is_some() || self.vector.is_some() || self.picture.is_some()
+    }
+
+    /// Returns the feature with which a network reads a column of arrays or numbers in its own units.
+    #[must_use]
+    pub fn array_feature(&self, column: &str) -> Option<FeatureSpec> {
+        let number = self.number.as_ref();
+        let scalar =
+            number.map(|&NumberCard { min, max, .. }| ArrayCard { shape: vec![], min, max });
+        Some(self.array.as_ref().or(scalar.as_ref())?.feature(column))
+    }
+
+    /// Converts the description to its published form: see [`ArrayCard::append_to`].
+    pub(super) fn fold_array(&mut self) {
+        if let Some(array) = self.array.take() {
+            self.about = array.append_to(&self.about);
+        }
+    }
+
+    /// Inverts [`Self::fold_array`].
+    pub(super) fn unfold_array(&mut self) {
+        if let Some((about, array)) =
+            ArrayCard::split_from(&self.about).filter(|_| !self.has_type())
+        {
+            (self.about, self.array) = (about.to_owned(), Some(array));
+        }
     }
 
     /// Returns the values of a category, the listed numbers, or up to 1000 whole numbers within the bounds.
@@ -182,12 +213,15 @@ impl ColumnCard {
     pub(super) fn collect_mistakes(&self, name: &str, mistakes: &mut ErrorCollector) {
         let field = |part: &str| format!("columns.{name}{part}");
         check_required_line(mistakes, "columns", name, MAX_NAME_CHARS);
-        mistakes.check(check_line(&field(".about"), &self.about, MAX_ABOUT_CHARS));
+        let reserved = self.array.as_ref().map_or(0, |array| array.append_to("").len() + 1);
+        let max_about_chars = MAX_ABOUT_CHARS.saturating_sub(reserved);
+        mistakes.check(check_line(&field(".about"), &self.about, max_about_chars));
         let kinds = [
             self.number.is_some(),
             self.date.is_some(),
             self.category.is_some(),
             self.messages,
+            self.array.is_some(),
             self.vector.is_some(),
             self.picture.is_some(),
             self.hidden,
@@ -196,8 +230,11 @@ impl ColumnCard {
         mistakes.require(
             has_at_most_one_kind,
             &field(""),
-            "set at most one of number, date, category, messages, vector, picture and hidden",
+            "set at most one of number, date, category, messages, array, vector, picture and hidden",
         );
+        if let Some(array) = &self.array {
+            array.collect_mistakes(&field(".array"), mistakes);
+        }
         if let Some(vector) = &self.vector {
             vector.collect_mistakes(&field(".vector"), mistakes);
         }

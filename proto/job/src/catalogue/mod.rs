@@ -35,7 +35,7 @@ pub use purpose::Purpose;
 pub use shared_codebook::SharedCodebook;
 pub use study::{Research, Study, StudyRequester, study_digest};
 pub use terms::{Terms, UseTerm};
-pub use wide_column::{VectorCard, pixel_feature};
+pub use wide_column::{ArrayCard, VectorCard, pixel_feature};
 
 /// All validation errors of a dataset card or study.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -125,10 +125,12 @@ impl DataSpec {
             ));
         }
         let mut errors = ErrorCollector::default();
-        let single = self
-            .features
-            .iter()
-            .filter(|f| !matches!(f, FeatureSpec::Block { .. } | FeatureSpec::Vector { .. }));
+        let single = self.features.iter().filter(|f| {
+            !matches!(
+                f,
+                FeatureSpec::Block { .. } | FeatureSpec::Vector { .. } | FeatureSpec::Array { .. }
+            )
+        });
         let parts = single.filter_map(|feature| self.date_part(feature.name()));
         let used: BTreeSet<&str> = parts.map(|(_, column)| column).collect();
         let roles =

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::array::{check_array, count_elements};
 use super::{DEFAULT_EMBEDDING_NORM, check_norm};
 use crate::serde_defaults::is_default;
 use crate::validation::{SpecError, require};
@@ -61,6 +62,19 @@ pub enum FeatureSpec {
         #[serde(default = "default_norm")]
         norm: f64,
     },
+    /// A column whose cells are arrays of one shape, such as scans or series, for the family `graph`. The model reads
+    /// each element clamped to `[min, max]` but not scaled, and NaN where it is missing. A row is left out if its whole
+    /// array is missing or has another shape. Needs version 0.6.0 at every agency.
+    Array {
+        /// Source column.
+        column: String,
+        /// The shape of one record's array, such as `[3, 256, 256]`; `[]` reads an ordinary column of numbers.
+        shape: Vec<u32>,
+        /// Public lower bound of the elements.
+        min: f64,
+        /// Public upper bound of the elements.
+        max: f64,
+    },
 }
 
 fn default_norm() -> f64 {
@@ -103,7 +117,8 @@ impl FeatureSpec {
         let (name, count) = match self {
             Self::Numeric { column, .. }
             | Self::Category { column, .. }
-            | Self::Vector { column, .. } => (column, None),
+            | Self::Vector { column, .. }
+            | Self::Array { column, .. } => (column, None),
             Self::Block { prefix, count, .. } => (prefix, Some(*count)),
         };
         (0..count.unwrap_or(1)).map(move |i| match count {
@@ -118,6 +133,7 @@ impl FeatureSpec {
             Self::Numeric { .. } => 1,
             Self::Category { values, .. } => values.len(),
             Self::Block { count, .. } | Self::Vector { length: count, .. } => *count as usize,
+            Self::Array { shape, .. } => count_elements(shape),
         }
     }
 
@@ -126,9 +142,15 @@ impl FeatureSpec {
         matches!(self, Self::Vector { .. })
     }
 
+    /// Whether the feature is a column of arrays.
+    pub fn is_array(&self) -> bool {
+        matches!(self, Self::Array { .. })
+    }
+
     /// Whether each cell of the feature's columns is one number.
     pub fn has_numeric_cells(&self) -> bool {
         matches!(self, Self::Numeric { .. } | Self::Block { .. })
+            || matches!(self, Self::Array { shape, .. } if shape.is_empty())
     }
 
     /// Whether the feature takes part in the statistics round.
@@ -142,7 +164,8 @@ impl FeatureSpec {
         match self {
             Self::Numeric { column, .. }
             | Self::Category { column, .. }
-            | Self::Vector { column, .. } => column,
+            | Self::Vector { column, .. }
+            | Self::Array { column, .. } => column,
             Self::Block { prefix, .. } => prefix,
         }
     }
@@ -171,6 +194,7 @@ impl FeatureSpec {
                 require(*length > 1, &field, "needs a length of at least two")?;
                 check_norm(&field, *norm)
             }
+            Self::Array { shape, min, max, .. } => check_array(&field, shape, *min, *max),
         }
     }
 }

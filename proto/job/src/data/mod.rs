@@ -4,6 +4,7 @@
 //! categories and classes that were computed from records reveal information about those records, so a job that uses
 //! them declares this in `bounds_from`. This module must not depend on the model families or on the other sections.
 
+mod array;
 mod conversation;
 pub(crate) mod count_unit;
 mod dates;
@@ -25,6 +26,8 @@ use serde::{Deserialize, Serialize};
 use crate::serde_defaults::is_default;
 use crate::validation::{ErrorCollector, SpecError};
 
+pub(crate) use array::check_array;
+pub use array::{MAX_ARRAY_DIMENSIONS, MAX_ARRAY_ELEMENTS, count_elements};
 pub use conversation::{ChatFormat, ChatPart, ChatRole, NextMessage};
 pub use dates::DatePart;
 pub(crate) use embedding::check_norm;
@@ -42,7 +45,7 @@ pub use text::{
 /// Maximum length of a column name or listed value, in bytes.
 pub const MAX_NAME_BYTES: usize = 256;
 
-/// Maximum number of model inputs.
+/// Maximum number of model inputs, apart from the elements of arrays.
 pub const MAX_INPUTS: usize = 160_000;
 
 /// The limit on records per person of a job that sets neither a limit nor `row_account`.
@@ -204,6 +207,17 @@ impl DataSpec {
         self.features.iter().any(FeatureSpec::is_vector)
     }
 
+    /// Whether a feature is a column of arrays.
+    pub fn has_arrays(&self) -> bool {
+        self.features.iter().any(FeatureSpec::is_array)
+    }
+
+    /// Returns the number of elements in all arrays of a record.
+    pub fn array_elements(&self) -> usize {
+        let arrays = self.features.iter().filter(|feature| feature.is_array());
+        arrays.map(FeatureSpec::width).fold(0, usize::saturating_add)
+    }
+
     /// Whether the data has a label column.
     pub fn has_label(&self) -> bool {
         self.label.values != LabelValues::NextToken
@@ -332,7 +346,14 @@ impl DataSpec {
         // Whether a table without a label is acceptable depends on the model, and is checked separately.
         let has_target = self.has_label() || self.targets_are_features();
         errors.require(has_target, "data.label", NO_LABEL);
-        if self.features.is_empty() || self.input_width() > MAX_INPUTS {
+        if self.array_elements() > MAX_ARRAY_ELEMENTS {
+            let problem = format!(
+                "the arrays of a record may have at most {MAX_ARRAY_ELEMENTS} elements: crop, resample or tile them"
+            );
+            errors.report("data.features", problem);
+            return errors.into_result();
+        }
+        if self.features.is_empty() || self.input_width() - self.array_elements() > MAX_INPUTS {
             errors.report("data.features", "must produce between 1 and 160,000 model inputs");
             return errors.into_result();
         }

@@ -106,10 +106,10 @@ impl DataSpec {
         for (index, feature) in (0..).zip(&self.features) {
             let changes: &[Change] = match feature {
                 FeatureSpec::Category { .. } => &[Change::Unlisted],
-                FeatureSpec::Vector { .. } => {
+                FeatureSpec::Vector { .. } | FeatureSpec::Array { .. } => {
                     let reasons = [Omission::Missing, Omission::Invalid];
                     all.extend(reasons.map(|reason| left_out(reason, RowCause::Feature(index))));
-                    &[]
+                    if feature.is_array() { &[Change::Clamped, Change::Unparsable] } else { &[] }
                 }
                 _ => &[Change::Clamped, Change::Unparsable],
             };

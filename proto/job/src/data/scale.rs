@@ -25,7 +25,7 @@ impl Scale {
         fits.then_some(Self { min, max, transform, centred, low, width })
     }
 
-    /// Returns a feature's scale; `None` for a category or a vector, or if [`Self::new`] rejects the feature's bounds.
+    /// Returns a feature's scale; `None` for a category, a vector or an array, or if [`Self::new`] rejects the feature's bounds.
     #[must_use]
     pub fn from_feature(feature: &FeatureSpec) -> Option<Self> {
         match *feature {
@@ -35,7 +35,9 @@ impl Scale {
             FeatureSpec::Block { min, max, .. } => {
                 Self::new((min, max), Transform::Identity, false)
             }
-            FeatureSpec::Category { .. } | FeatureSpec::Vector { .. } => None,
+            FeatureSpec::Category { .. }
+            | FeatureSpec::Vector { .. }
+            | FeatureSpec::Array { .. } => None,
         }
     }
 

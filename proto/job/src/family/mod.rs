@@ -375,6 +375,10 @@ impl ModelSpec {
         let problem = format!("family {name:?} does not read vectors; \"mlp\" and \"cox\" do");
         let reads_vectors = matches!(self, Self::Mlp(_) | Self::Cox(_));
         require(reads_vectors || !data.has_vectors(), "model.family", problem)?;
+        let problem = format!(
+            "family {name:?} does not read arrays; your own network does, as family \"graph\""
+        );
+        require(matches!(self, Self::Graph(_)) || !data.has_arrays(), "model.family", problem)?;
         family.validate_for(data)
     }
 }

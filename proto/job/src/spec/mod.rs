@@ -44,6 +44,7 @@ pub use crate::data::{
     RowOutcome, Scale, Scaling, TextSpec, Tokenization, TokenizerSpec, Transform,
 };
 pub use crate::data::{DEFAULT_EMBEDDING_NORM, END_TOKEN_NAMES, scale_to_norm};
+pub use crate::data::{MAX_ARRAY_DIMENSIONS, MAX_ARRAY_ELEMENTS, count_elements};
 pub use crate::family::{
     CnnBlock, CnnShape, ENCODER_EPSILON, ImageShape, LoraSpec, LoraTarget, MAX_INTERVALS,
     ModelSpec, NormKind, masked_token_count,

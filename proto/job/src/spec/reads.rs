@@ -174,6 +174,9 @@ impl FeatureSpec {
             Self::Numeric { column, min: _, max: _, transform: _, scaling: _ }
             | Self::Vector { column, length: _, norm: _ }
             | Self::Category { column, values: _ } => ColumnRead::one(data.source_column(column)),
+            Self::Array { column, shape: _, min: _, max: _ } => {
+                ColumnRead::one(data.source_column(column))
+            }
             Self::Block { prefix, count, min: _, max: _ } => {
                 ColumnRead { count: Some(*count), ..ColumnRead::one(prefix) }
             }

@@ -55,7 +55,7 @@ pub(super) fn columns<'a>(model: &ModelSpec, spec: &'a DataSpec) -> Option<Vec<C
                     (Kind::Number(bounds, Scale::new(bounds, Transform::Identity, false)?), 1)
                 }
                 FeatureSpec::Category { values, .. } => (Kind::Category(values), values.len()),
-                FeatureSpec::Vector { .. } => return None,
+                FeatureSpec::Vector { .. } | FeatureSpec::Array { .. } => return None,
             };
             let (name, inputs, column_index) =
                 (name.into_owned(), start..start + width, columns.len());

@@ -213,7 +213,8 @@ impl Tables {
         let mut warnings = Vec::new();
         // Each entry is a name, a minimum, a maximum and the number of columns that it covers.
         let features = spec.features.iter().map(|feature| match feature {
-            FeatureSpec::Numeric { column, min, max, .. } => Some((column.clone(), *min, *max, 1)),
+            FeatureSpec::Numeric { column, min, max, .. }
+            | FeatureSpec::Array { column, min, max, .. } => Some((column.clone(), *min, *max, 1)),
             FeatureSpec::Block { prefix, min, max, count } => {
                 Some((format!("{prefix}0.."), *min, *max, *count as usize))
             }

@@ -87,12 +87,16 @@ pub(super) fn find(spec: &DataSpec, silos: &[(String, Dataset)]) -> Vec<Differen
     let views: Vec<_> = silos.iter().map(|(_, data)| data.columns()).collect();
     for feature in &spec.features {
         let at = position;
-        position += if let FeatureSpec::Category { .. } = feature { 1 } else { feature.width() };
+        position += match feature {
+            FeatureSpec::Category { .. } => 1,
+            FeatureSpec::Array { .. } => 0,
+            _ => feature.width(),
+        };
         let sites = silos.iter().zip(&views);
         let sites = sites
             .map(|((agency, data), view)| Cells::sample(agency, data, |row| view.cell(row, at)));
         match feature {
-            FeatureSpec::Block { .. } | FeatureSpec::Vector { .. } => {}
+            FeatureSpec::Block { .. } | FeatureSpec::Vector { .. } | FeatureSpec::Array { .. } => {}
             FeatureSpec::Numeric { column, .. } => {
                 let sites: Vec<Cells<'_>> = sites.collect();
                 let Some(scale) = Scale::from_feature(feature) else { continue };

@@ -3,6 +3,7 @@
 //! It reads every format that nodes support, through the same readers, and writes CSV. It is independent of jobs and of
 //! how rows are used.
 
+use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet};
 use std::io::BufRead as _;
 
@@ -151,11 +152,9 @@ fn json_lines_columns(file: &TableFile) -> Result<JsonFields, SimulationError> {
         let line = line.map_err(SimulationError::io(file.path()))?;
         let Ok(object) = serde_json::from_slice::<Map<String, Value>>(&line) else { continue };
         // Fields with nested values do not become columns, except for a list of objects, which may be a conversation's
-        // messages, and a list of numbers, which may be a vector.
+        // messages, and a list of numbers or of lists, which may be an array.
         let is_cell = |cell: &Value| match cell {
-            Value::Array(items) => {
-                items.first().is_some_and(|item| item.is_object() || item.is_number())
-            }
+            Value::Array(items) => items.first().is_some_and(|item| !item.is_string()),
             other => !other.is_object(),
         };
         for (name, cell) in object {
@@ -178,7 +177,9 @@ pub fn cells(row: &Row) -> Vec<Vec<u8>> {
         (Some(Number::Missing), _) => Vec::new(),
         (Some(Number::Finite(number)), _) => Cell::Real(number).text(&mut scratch).to_owned(),
         (_, Cell::Text(_)) => row.untrimmed_text(at).to_owned(),
-        (_, other) => row.list(at).unwrap_or(other.text(&mut scratch)).to_owned(),
+        (_, other) => {
+            row.list_text(at).map_or_else(|| other.text(&mut scratch).to_owned(), Cow::into_owned)
+        }
     };
     (0..row.len()).map(cell).collect()
 }

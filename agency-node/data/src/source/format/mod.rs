@@ -6,5 +6,6 @@ pub(crate) mod csv;
 pub(crate) mod fixed_width;
 pub(crate) mod folder;
 pub(crate) mod json;
+pub(crate) mod numpy;
 pub(crate) mod parquet;
 pub(crate) mod workbook;

@@ -26,7 +26,7 @@ pub use self::findings::NonRecords;
 pub use self::rules::SkipRows;
 use self::scan::Rows;
 pub(super) use self::skipping::{AllColumns, SkippingTable};
-use super::{Format, ReadOptions, SkippedRows, Table};
+use super::{ReadOptions, SkippedRows, Table};
 use crate::error::DataError;
 
 /// How much of a table is examined.
@@ -81,7 +81,7 @@ pub fn examine(
 ) -> Result<Examination, DataError> {
     // A pipe can be read only once.
     let is_readable_twice = path.is_file() || path.is_dir();
-    if matches!(options.format, Format::Texts | Format::Images) || !is_readable_twice {
+    if !options.format.may_have_totals() || !is_readable_twice {
         return Ok(Examination::default());
     }
     let options =

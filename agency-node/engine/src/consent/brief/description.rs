@@ -102,6 +102,14 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
                 format!("{name} (one of {} listed values{target_note})", values.len())
             }
             FeatureSpec::Vector { length, .. } => format!("{name} (a vector of {length} numbers)"),
+            FeatureSpec::Array { shape, min, max, .. } => {
+                let kind = if shape.is_empty() {
+                    "a number".into()
+                } else {
+                    format!("an array of shape {shape:?}")
+                };
+                format!("{name} ({kind}, clamped to {min} to {max}{target_note})")
+            }
             FeatureSpec::Block { min, max, .. } => {
                 format!("{name} (numbers, clamped to {min} to {max}{target_note})")
             }

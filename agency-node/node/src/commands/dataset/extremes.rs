@@ -12,9 +12,10 @@ pub(super) fn bound_warnings(data: &DataSpec, records: &Records) -> anyhow::Resu
         // A part of a date is not a column of the table.
         FeatureSpec::Numeric { column, .. } if data.date_part(column).is_some() => None,
         FeatureSpec::Numeric { column, min, max, .. } => Some((column.clone(), [*min, *max])),
-        FeatureSpec::Category { .. } | FeatureSpec::Block { .. } | FeatureSpec::Vector { .. } => {
-            None
-        }
+        FeatureSpec::Category { .. }
+        | FeatureSpec::Block { .. }
+        | FeatureSpec::Vector { .. }
+        | FeatureSpec::Array { .. } => None,
     });
     let label = match data.label.values {
         LabelValues::Number { min, max } => Some([min, max]),

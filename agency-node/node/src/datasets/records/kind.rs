@@ -22,8 +22,8 @@ pub enum Kind {
 
 impl Kind {
     /// Names on the command line.
-    pub const NAMES: [&'static str; 8] =
-        ["csv", "jsonl", "parquet", "xlsx", "fixed", "texts", "pictures", "postgres"];
+    pub const NAMES: [&'static str; 9] =
+        ["csv", "jsonl", "parquet", "numpy", "xlsx", "fixed", "texts", "pictures", "postgres"];
 
     /// Parses a kind's name. The empty name means a file.
     ///
@@ -35,6 +35,7 @@ impl Kind {
             "csv" => Ok(Self::Format(Format::Csv)),
             "jsonl" => Ok(Self::Format(Format::Jsonl)),
             "parquet" => Ok(Self::Format(Format::Parquet)),
+            "numpy" => Ok(Self::Format(Format::Numpy)),
             "xlsx" => Ok(Self::Format(Format::Xlsx)),
             "fixed" => Ok(Self::Format(Format::Fixed)),
             "texts" => Ok(Self::Format(Format::Texts)),

@@ -118,7 +118,8 @@ fn summary(Review { preview, study, .. }: &Review) -> Markup {
     let columns = spec.data.features.iter().map(|feature| match feature {
         FeatureSpec::Numeric { column, .. }
         | FeatureSpec::Category { column, .. }
-        | FeatureSpec::Vector { column, .. } => column.clone(),
+        | FeatureSpec::Vector { column, .. }
+        | FeatureSpec::Array { column, .. } => column.clone(),
         FeatureSpec::Block { prefix, count, .. } => format!("{count} columns {prefix}*"),
     });
     let text = spec.data.text.as_ref().filter(|_| spec.data.is_language_model());

@@ -171,8 +171,8 @@ impl Trees {
     pub fn column_cardinalities(data: &DataSpec) -> Vec<u32> {
         let cardinalities = |feature: &FeatureSpec| match feature {
             FeatureSpec::Numeric { .. } => vec![0],
-            FeatureSpec::Block { count, .. } | FeatureSpec::Vector { length: count, .. } => {
-                vec![0; *count as usize]
+            FeatureSpec::Block { .. } | FeatureSpec::Vector { .. } | FeatureSpec::Array { .. } => {
+                vec![0; feature.width()]
             }
             FeatureSpec::Category { values, .. } => vec![values.len() as u32],
         };

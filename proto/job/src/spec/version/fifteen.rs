@@ -12,6 +12,12 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot keep secret which records are held out",
     },
     Feature {
+        is_used_by: |spec| spec.data.has_arrays(),
+        field: "data.features",
+        name: "a column of arrays",
+        outdated_message: "the installed version cannot read a column of arrays",
+    },
+    Feature {
         is_used_by: |spec| spec.data.max_windows_per_text.is_some(),
         field: "data.max_windows_per_text",
         name: "a limit on the windows of a text",

@@ -9,8 +9,8 @@ use tributary_data::source::{parquet_parts, table_name, unpacked_name};
 const PLAIN_EXTENSIONS: [&str; 8] =
     ["csv", "tsv", "txt", "parquet", "pq", "jsonl", "ndjson", "json"];
 
-/// Extensions of workbooks and of fixed-width text.
-const OTHER_EXTENSIONS: [&str; 5] = ["xlsx", "xlsm", "dat", "asc", "fwf"];
+/// Extensions of workbooks, fixed-width text and NumPy arrays.
+const OTHER_EXTENSIONS: [&str; 7] = ["xlsx", "xlsm", "dat", "asc", "fwf", "npy", "npz"];
 
 /// Returns a path's priority as a table, or `None` if the path is not a table. It is 0 (best) for a plain table, 1 for
 /// a compressed file, workbook or fixed-width text, and 2 for a SAS, Stata or SPSS file. A file that was unpacked,

@@ -1,27 +1,41 @@
-//! Reads Parquet's lists of numbers, which hold vectors.
+//! Reads Parquet's lists of numbers or booleans, nested or not, as arrays.
 //!
-//! As with an array of JSON lines, the cell is missing, and [`Row::list`] has the list as JSON text. Lists of other
-//! types and nested lists are not supported.
+//! As with an array of JSON lines, the cell is missing, and [`Row::read_array`] has the elements. Lists of other types
+//! are not supported.
 
-use std::io::Write as _;
-
-use ::parquet::basic::Type;
+use ::parquet::basic::{Repetition, Type};
 use ::parquet::schema::types::ColumnDescriptor;
+use tributary_job::spec::{MAX_ARRAY_DIMENSIONS, count_elements};
 
 use super::Column;
-use super::values::Values;
+use super::tensors::TensorType;
+use super::values::{Kind, Values};
 use crate::source::Zone;
-use crate::source::row::{Cell, Row};
+use crate::source::array::transpose;
+use crate::source::row::{Number, Row};
 
-/// The position within a list column's decoded rows.
-#[derive(Default)]
+/// The state of a list column, which is decoded one row at a time.
 pub(super) struct ListReader {
-    /// The repetition level of each element. A row starts at level 0.
+    /// The repetition level of each element: the depth of the outermost list in which it starts a new item.
     pub repetition_levels: Vec<i16>,
-    /// The index of the next row's first level.
-    pub next_level: usize,
-    json: Vec<u8>,
-    element: Row,
+    depth: i16,
+    /// The lowest definition level of an element. A lower one marks a null or empty list.
+    element_level: i16,
+    tensor: Option<TensorType>,
+    elements: Vec<f32>,
+}
+
+impl ListReader {
+    pub(super) fn new(column: &ColumnDescriptor, tensor: Option<TensorType>) -> Self {
+        let is_nullable = column.self_type().get_basic_info().repetition() == Repetition::OPTIONAL;
+        Self {
+            repetition_levels: Vec::new(),
+            depth: column.max_rep_level(),
+            element_level: column.max_def_level() - i16::from(is_nullable),
+            tensor,
+            elements: Vec::new(),
+        }
+    }
 }
 
 /// Returns the name of a leaf column. That of a list of numbers omits the levels that Parquet adds, such as
@@ -33,58 +47,106 @@ pub(super) fn column_name(column: &ColumnDescriptor) -> String {
 /// Returns the path of a list of numbers, or `None` for any other column.
 pub(super) fn list_path(column: &ColumnDescriptor) -> Option<&[String]> {
     let is_number = match column.physical_type() {
-        Type::FLOAT | Type::DOUBLE | Type::INT32 | Type::INT64 => true,
+        Type::BOOLEAN | Type::FLOAT | Type::DOUBLE | Type::INT32 | Type::INT64 => true,
         // Floats of 16 bits.
         Type::FIXED_LEN_BYTE_ARRAY => column.type_length() == 2,
         _ => false,
     };
     let is_element = |name: &str| ["element", "item", "array_element"].contains(&name);
-    let path = match column.path().parts() {
-        [path @ .., list, element] if (list == "list" || list == "bag") && is_element(element) => {
-            path
-        }
-        [path @ .., array] if array == "array" => path,
-        _ => return None,
-    };
-    (is_number && column.max_rep_level() == 1 && !path.is_empty()).then_some(path)
+    let (mut path, depth) = (column.path().parts(), usize::try_from(column.max_rep_level()).ok()?);
+    for _ in 0..depth {
+        path = match path {
+            [path @ .., list, element]
+                if (list == "list" || list == "bag") && is_element(element) =>
+            {
+                path
+            }
+            [path @ .., array] if array == "array" => path,
+            _ => return None,
+        };
+    }
+    (is_number && (1..=MAX_ARRAY_DIMENSIONS).contains(&depth) && !path.is_empty()).then_some(path)
 }
 
 impl Column {
-    /// Writes the next row's list to a cell. A null or empty list leaves the cell missing, and a null element becomes
-    /// `null`.
-    pub(super) fn put_next_list(&mut self, (row, cell): (&mut Row, usize), zone: &Zone) {
+    /// Writes the decoded row's list to a cell. A null or empty list leaves the cell missing.
+    pub(super) fn put_list(&mut self, (row, cell): (&mut Row, usize), zone: &Zone) {
         let Some(list) = &mut self.list else { return };
-        let start = list.next_level;
-        let later = list.repetition_levels.iter().skip(start + 1);
-        list.next_level += 1 + later.take_while(|level| **level > 0).count();
-        let levels = self.definition_levels.get(start..list.next_level).unwrap_or_default();
-        if levels.len() <= 1 && levels.first() != Some(&self.max_definition_level) {
+        let (levels, elements) = (&self.definition_levels, &mut list.elements);
+        let is_complete = levels.iter().all(|level| *level >= list.element_level);
+        if !is_complete && levels.len() == 1 {
             return;
         }
-        list.json.clear();
-        for level in levels {
-            list.json.push(if list.json.is_empty() { b'[' } else { b',' });
-            list.element.start(0, 1);
-            if *level == self.max_definition_level {
-                let at = self.next_value;
-                self.next_value += 1;
-                // Most embeddings have this type, which is slow to convert to a cell. Writing to memory cannot fail.
-                if let Values::Float(values) = &self.values
-                    && let Some(value) = values.get(at).filter(|value| value.is_finite())
-                {
-                    _ = write!(list.json, "{value}");
-                    continue;
-                }
-                self.values.put(at, self.kind, (&mut list.element, 0), zone);
+        let shape = shape_of(&list.repetition_levels, list.depth).filter(|_| is_complete);
+        let shape = shape.and_then(|shape| match &list.tensor {
+            None => Some(shape),
+            Some(tensor) => (tensor.is_valid() && count_elements(&tensor.shape) == levels.len())
+                .then(|| tensor.shape.clone()),
+        });
+        let Some(shape) = shape else { return row.set_array(cell, &[], &[]) };
+        convert(&self.values, self.kind, zone, elements);
+        // The values omit nulls, so they move to their places from the back.
+        let mut next = elements.len();
+        if next != levels.len() {
+            elements.resize(levels.len(), f32::NAN);
+            for (at, level) in levels.iter().enumerate().rev() {
+                let is_present =
+                    *level == self.max_definition_level && (1..=at + 1).contains(&next);
+                next -= usize::from(is_present);
+                elements[at] = if is_present { elements[next] } else { f32::NAN };
             }
-            _ = match list.element.cell(0) {
-                Cell::Integer(value) => write!(list.json, "{value}"),
-                Cell::Real(value) if value.is_finite() => write!(list.json, "{value}"),
-                _ => write!(list.json, "null"),
-            };
         }
-        list.json.push(b']');
-        row.set_list(cell, &list.json);
+        match list.tensor.as_ref().and_then(|tensor| tensor.permutation.as_ref()) {
+            Some(order) if !order.is_sorted() => {
+                let mut ordered = Vec::new();
+                let shape = transpose((&shape, elements), order, &mut ordered);
+                row.set_array(cell, &shape, &ordered);
+            }
+            _ => row.set_array(cell, &shape, elements),
+        }
+    }
+}
+
+/// Returns the shape of a row's nested lists, or `None` if those at some depth differ in length.
+fn shape_of(repetition_levels: &[i16], depth: i16) -> Option<Vec<u32>> {
+    let (mut shape, mut outer_items) = (Vec::new(), 1);
+    for level in 1..=depth {
+        let starts_item = |repetition: &&i16| **repetition <= level;
+        let items = repetition_levels.iter().filter(starts_item).count();
+        let stride = repetition_levels.len().checked_div(items)?;
+        let is_regular = items * stride == repetition_levels.len()
+            && items.is_multiple_of(outer_items)
+            && repetition_levels.iter().step_by(stride).all(|repetition| starts_item(&repetition));
+        shape.push(u32::try_from(items / outer_items).ok().filter(|_| is_regular)?);
+        outer_items = items;
+    }
+    Some(shape)
+}
+
+/// Replaces `out` with the values as floats. A value that is no number, such as a date, becomes infinite.
+fn convert(values: &Values, kind: Kind, zone: &Zone, out: &mut Vec<f32>) {
+    out.clear();
+    match (values, kind) {
+        (Values::Bool(values), _) => out.extend(values.iter().map(|value| f32::from(*value))),
+        (Values::Float(values), _) => out.extend_from_slice(values),
+        (Values::Double(values), _) => out.extend(values.iter().map(|value| *value as f32)),
+        (Values::Int32(values), Kind::Plain) => out.extend(values.iter().map(|v| *v as f32)),
+        (Values::Int64(values), Kind::Plain) => out.extend(values.iter().map(|v| *v as f32)),
+        (Values::Int32(values), Kind::Unsigned) => {
+            out.extend(values.iter().map(|value| value.cast_unsigned() as f32));
+        }
+        _ => {
+            let mut element = Row::default();
+            out.extend((0..values.len()).map(|at| {
+                element.start(0, 1);
+                values.put(at, kind, (&mut element, 0), zone);
+                match element.number(0) {
+                    Number::Missing => f32::NAN,
+                    Number::Invalid => f32::INFINITY,
+                    Number::Finite(number) => number as f32,
+                }
+            }));
+        }
     }
 }
 
@@ -135,11 +197,20 @@ mod tests {
         for (id, list) in (0..).zip([Some("[0.1,2]"), None, None, Some("[null,3]"), Some("[4]")]) {
             assert!(table.next(&mut row).unwrap());
             let expected = (list.map(str::as_bytes), Cell::Missing, Cell::Integer(id));
-            assert_eq!((row.list(0), row.cell(0), row.cell(1)), expected);
+            assert_eq!((row.list_text(0).as_deref(), row.cell(0), row.cell(1)), expected);
         }
         assert!(!table.next(&mut row).unwrap());
         let mut batch = Batch::default();
         assert!(open().next_batch(&mut batch).unwrap());
         assert_eq!(batch.columns[0].codes, [crate::source::dictionary::MISSING; 5]);
+    }
+
+    #[test]
+    fn only_rectangular_lists_have_a_shape() {
+        assert_eq!(shape_of(&[0, 2, 2, 1, 2, 2], 2), Some(vec![2, 3]));
+        assert_eq!(shape_of(&[0, 3, 2, 3, 1, 3, 2, 3], 3), Some(vec![2, 2, 2]));
+        assert_eq!(shape_of(&[0, 1, 1], 2), Some(vec![3, 1]));
+        assert_eq!(shape_of(&[0, 2, 1, 2, 2, 2], 2), None);
+        assert_eq!(shape_of(&[0, 2, 1], 2), None);
     }
 }

@@ -10,6 +10,7 @@ mod lists;
 mod parts;
 mod runs;
 mod schema;
+mod tensors;
 mod values;
 
 use std::fs::File;
@@ -25,6 +26,8 @@ pub use self::card::{EMBEDDED_CARD_KEY, embedded_card};
 use self::chunk::Chunk;
 use self::lists::{ListReader, column_name};
 pub use self::parts::{ParquetFolder, parquet_parts};
+use self::tensors::TensorType;
+pub(in crate::source) use self::values::widen_f32;
 use self::values::{ColumnClass, Kind, Values};
 use crate::error::DataError;
 use crate::source::batch::{Batch, MAX_BATCH_ROWS};
@@ -201,7 +204,13 @@ impl ParquetTable {
             values,
             next_value: 0,
             conversion,
-            list: (descriptor.max_rep_level() > 0).then(ListReader::default),
+            list: (descriptor.max_rep_level() > 0).then(|| {
+                let metadata = self.reader.metadata().file_metadata();
+                ListReader::new(
+                    &descriptor,
+                    TensorType::from_metadata(metadata, &column_name(&descriptor)),
+                )
+            }),
         })
     }
 
@@ -259,7 +268,9 @@ impl ParquetTable {
         if let Some(chunks) = self.next_group(|group, leaf| group.get_column_reader(leaf))? {
             self.chunks = chunks;
         }
-        let requested_rows = self.remaining_rows.min(MAX_BATCH_ROWS);
+        // One list can have millions of elements.
+        let has_lists = self.columns.iter().any(|column| column.list.is_some());
+        let requested_rows = self.remaining_rows.min(if has_lists { 1 } else { MAX_BATCH_ROWS });
         if requested_rows == 0 {
             return Ok(false);
         }
@@ -268,7 +279,6 @@ impl ParquetTable {
             column.next_value = 0;
             let Column { values, definition_levels: levels, list, .. } = column;
             let repetitions = list.as_mut().map(|list| {
-                list.next_level = 0;
                 list.repetition_levels.clear();
                 &mut list.repetition_levels
             });
@@ -304,7 +314,7 @@ impl Table for ParquetTable {
         row.start(self.row, self.columns.len());
         for (i, column) in self.columns.iter_mut().enumerate() {
             if column.list.is_some() {
-                column.put_next_list((&mut *row, i), &self.zone);
+                column.put_list((&mut *row, i), &self.zone);
                 continue;
             }
             let level = column.definition_levels.get(self.at).copied();
