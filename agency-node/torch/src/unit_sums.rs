@@ -24,6 +24,9 @@ use crate::private::{
 };
 use crate::workers::{fold, sum_vectors};
 
+/// A pass without gradients keeps few activations, so this many microbatches fit into the memory of one in training.
+const MICROBATCHES_PER_INFERENCE: usize = 4;
+
 /// A network with its parameters.
 #[derive(Debug)]
 pub struct TrainerCore<N> {
@@ -32,6 +35,8 @@ pub struct TrainerCore<N> {
     /// Number of rows that are computed at a time.
     microbatch: usize,
     batching: BatchingSpec,
+    /// See [`Trainer::allow_batching`](tributary_training::Trainer::allow_batching).
+    pub(crate) may_batch: bool,
 }
 
 /// Metadata that determines how a network's rows are batched.
@@ -66,7 +71,7 @@ impl<N: Network> TrainerCore<N> {
         }
         let configured = crate::compute::settings().microbatch;
         let microbatch = configured.unwrap_or(batching_spec.microbatch as usize).max(1);
-        Ok(Self { network, parameters, microbatch, batching: batching_spec })
+        Ok(Self { network, parameters, microbatch, batching: batching_spec, may_batch: false })
     }
 
     /// As [`Network::cache`].
@@ -92,6 +97,23 @@ impl<N: Network> TrainerCore<N> {
         forward: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<T, PerSampleError> + Sync,
     ) -> Result<Vec<T>, TrainerError> {
         self.infer_groups(inputs, 1, forward)
+    }
+
+    /// Returns each row's values from a `forward` that gives `[rows, values]`. The rows are computed separately, unless
+    /// batching is allowed.
+    pub(crate) fn infer_values(
+        &self,
+        inputs: &Inputs,
+        forward: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<Tensor, PerSampleError> + Sync,
+    ) -> Result<Vec<Vec<f32>>, TrainerError> {
+        let size = if self.may_batch { self.microbatch * MICROBATCHES_PER_INFERENCE } else { 1 };
+        let groups = self.infer_groups(inputs, size, |network, tape, inputs| {
+            let values = forward(network, tape, inputs)?;
+            let (_, width) = values.size2()?;
+            let values = crate::tensors::to_f32(&values)?;
+            Ok(values.chunks(width.max(1) as usize).map(<[f32]>::to_vec).collect::<Vec<_>>())
+        })?;
+        Ok(groups.into_iter().flatten().collect())
     }
 
     /// Applies `forward` to groups of `size` consecutive rows, and returns the results in row order. The last group may

@@ -8,7 +8,7 @@ use std::fmt::Debug;
 
 use tributary_job::Centre;
 use tributary_training::cache::CacheStatus;
-use tributary_training::trainer::{check_call, check_parameters};
+use tributary_training::trainer::{NetworkValues, check_call, check_parameters};
 use tributary_training::{
     Batch, Batches, ClippedSum, EventLosses, Rows, TokenLosses, Trainer, TrainerError,
 };
@@ -72,6 +72,16 @@ pub trait Family: Debug + Send {
         rows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
         self.window_losses(core, rows)
+    }
+
+    /// As [`Trainer::network_values`], with the parameters already loaded.
+    fn network_values(
+        &self,
+        _: &TrainerCore<Self::Network>,
+        _: Rows<'_>,
+        _: NetworkValues<'_>,
+    ) -> Result<Vec<f32>, TrainerError> {
+        Err(TrainerError::Unsupported { trainer: NAME, what: "run a custom network" })
     }
 
     /// As [`Trainer::next_logits`], with the parameters already loaded.
@@ -155,6 +165,20 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         if let Some(cache) = self.core.cache() {
             cache.allow_writes(allowed);
         }
+    }
+
+    fn allow_batching(&mut self, allowed: bool) {
+        self.core.may_batch = allowed;
+    }
+
+    fn network_values(
+        &mut self,
+        parameters: &[f32],
+        rows: Rows<'_>,
+        wanted: NetworkValues<'_>,
+    ) -> Result<Vec<f32>, TrainerError> {
+        self.prepare_call(parameters, rows)?;
+        self.family.network_values(&self.core, rows, wanted)
     }
 
     fn clipped_gradient_sum(

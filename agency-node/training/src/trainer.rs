@@ -85,6 +85,10 @@ pub trait Trainer: Send {
     /// Sets whether calls add records to the cache. By default they do. Reads are always enabled.
     fn allow_cache_writes(&mut self, _allowed: bool) {}
 
+    /// Lets a custom network score several rows together. The last bits of a row's results then depend on the other rows,
+    /// so a node never allows this.
+    fn allow_batching(&mut self, _allowed: bool) {}
+
     /// Whether [`Trainer::table_sum`] and [`Trainer::table_counts`] are supported.
     fn supports_table_sums(&self) -> bool {
         false
@@ -226,6 +230,19 @@ pub trait Trainer: Send {
         self.window_losses(parameters, windows)
     }
 
+    /// Returns the wanted values of a custom network without a label, row major. They are NaN for an invalid row.
+    ///
+    /// # Errors
+    /// As [`Trainer::predict`], and [`TrainerError::Unsupported`] for other models.
+    fn network_values(
+        &mut self,
+        _parameters: &[f32],
+        _rows: Rows<'_>,
+        _wanted: NetworkValues<'_>,
+    ) -> Result<Vec<f32>, TrainerError> {
+        Err(TrainerError::Unsupported { trainer: self.name(), what: "run a custom network" })
+    }
+
     /// Returns a decoder's next-token logits `[texts, outputs]` for texts of equal length.
     ///
     /// # Errors
@@ -275,6 +292,16 @@ pub trait Trainer: Send {
         let what = "compute survival losses";
         Err(TrainerError::Unsupported { trainer: self.name(), what })
     }
+}
+
+/// What [`Trainer::network_values`] returns for each row.
+#[derive(Debug, Clone, Copy)]
+pub enum NetworkValues<'a> {
+    /// The prediction, which does not depend on the row's targets.
+    Outputs,
+    /// The loss, each metric, and the loss of each of these constant predictions, `[constants, outputs]`. They are NaN
+    /// if all of the row's targets are missing.
+    Scores(&'a [f32]),
 }
 
 /// A source of successive batches for gradient descent.

@@ -64,6 +64,9 @@ class Model:
         regression model returns the predicted value. A count model returns the expected count for the row's exposure if
         both the model and the table have exposures, and otherwise for an exposure of 1.
 
+        A custom network with its own loss returns its output as it is, ``[rows, *shape]``. One that was exported with
+        ``target="features"`` or ``"inputs"`` returns the target columns, in their own units.
+
         Args:
             table: A file, a frame of pandas or polars, an Arrow table or a dictionary of columns. It needs the columns
                 of the model's features and no label. An array must have exactly these columns, in the order of
@@ -77,6 +80,8 @@ class Model:
             SimulationError: If the prediction command fails.
         """
         rows = self._call(table, more)
+        if "loss" in self.description["model"]:
+            return rows
         return rows[:, 0] if rows.shape[1] == 1 else rows
 
     def score(self, table: Table, y: Any = None, **more: Any) -> float:

@@ -152,6 +152,8 @@ class Run:
         amounts = self.summary.get("amounts")
         if amounts:
             return name.replace("log_loss", "deviance" if amounts["counts"] else "squared_error")
+        if "own_loss" in self.summary:
+            return name.replace("log_loss", "loss")
         return name.replace("log_loss", "squared_error") if "squared_error" in self.summary else name
 
     def _keep_copies(self) -> None:

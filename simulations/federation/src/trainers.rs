@@ -189,9 +189,13 @@ fn make_with(
 ) -> Result<Box<dyn Trainer>, String> {
     let machine = model.0.base_files().map(|_| machine(kind));
     let Some(machine) = machine.filter(|machine| machine.uses_transformers(model, None)) else {
-        return trainers::make_trainer(kind, model, compute, assets, || {
+        let mut trainer = trainers::make_trainer(kind, model, compute, assets, || {
             program(Library::Libtorch, assets.folder())
-        });
+        })?;
+        // A frozen base runs one record at a time in any case.
+        let network = model.0.family().custom_network();
+        trainer.allow_batching(may_batch && network.is_some_and(|network| network.base.is_none()));
+        return Ok(trainer);
     };
     let mut network = transformers::network(model, &machine.compute, assets, None)?;
     if let Some(request) = &mut network.adapters {

@@ -8,6 +8,7 @@ use tributary_dp::Unit;
 use tributary_dp::sum::BoundedSum;
 use tributary_job::evaluation::{Bins, ScoredModels, measures_person_rows, person_rows_value};
 use tributary_job::{OperationPlan, Plan};
+use tributary_training::scoring::network::AppliedNetwork;
 use tributary_training::scoring::{per_record, quality};
 
 use super::padding::ComputedRows;
@@ -30,6 +31,12 @@ impl Contribution for Evaluation {
             None => held_out.chunks(1).collect(),
             Some(persons) => held_out.iter().map(|person| rows_of(persons, *person)).collect(),
         };
+        let normalisation = &state.normalisation;
+        if let Some(scoring) = input.job.and_then(|(job, _)| job.network_scoring()) {
+            let (trainer, parameters) = (&mut *input.trainer, full_parameters);
+            let mut network = AppliedNetwork { trainer, parameters, data, normalisation };
+            return Ok(finish(network.contribution(&scoring, &units)?, operation, &units));
+        }
         // The vector holds two histograms of equal size, followed by the loss and at most one more value.
         let bin_count = (operation.vector_len as usize).saturating_sub(1) / 2;
         let bins = match input.trainer.outputs() {
@@ -37,7 +44,6 @@ impl Contribution for Evaluation {
             1 => Bins::Probability,
             _ => Bins::Confidence,
         };
-        let normalisation = &state.normalisation;
         let mut sum = quality::contribution(
             input.trainer,
             full_parameters,

@@ -5,6 +5,7 @@
 
 mod booster;
 mod labelled;
+mod network;
 mod output;
 mod rows;
 mod true_labels;
@@ -55,7 +56,7 @@ pub struct Request {
 /// Writes the predictions of the model in the file `path`, and returns warnings about the table.
 ///
 /// # Errors
-/// If the file is not a released model that predicts a label, the table lacks one of the model's columns, or the
+/// If the file is not a released model or is a language model, the table lacks one of the model's columns, or the
 /// trainer is unavailable.
 pub fn run(
     host: &dyn Host,
@@ -86,10 +87,8 @@ pub fn run(
     if model.data.is_language_model() {
         return Err(refuse("is a language model: it predicts no label".to_owned()));
     }
-    if !inputs && model.data.targets_are_features() {
-        let problem = "the model predicts feature values and has no label: run its network in Python, with \
-            `tributary.load`";
-        return Err(refuse(problem.to_owned()));
+    if *labels && model.data.targets_are_features() {
+        return Err(refuse("predicts feature values, and has no label".to_owned()));
     }
     if !inputs && !model.personal.is_empty() && model.agency.is_none() {
         let names = model.personal.join(", ");
@@ -120,6 +119,9 @@ pub fn run(
         let mut values = Vec::new();
         data.features(&rows, norm, &mut values);
         (input_names(&spec), values)
+    } else if model.data.targets_are_features() {
+        let mut trainer = host.create_trainer(&model, &assets)?;
+        network::predict(trainer.as_mut(), (&model, &parameters), &data)?
     } else {
         let mut trainer = host.create_trainer(&model, &assets)?;
         let mut values = predict(trainer.as_mut(), &parameters, &data, &rows, norm)?;
@@ -135,7 +137,8 @@ pub fn run(
     let unscored: Vec<usize> = observed.unscored.iter().map(|row| row.index).collect();
     let values = insert_nan_rows(values, names.len(), &unscored);
     let ids = Identifiers { names: &id_names, cells: &observed.ids };
-    output::write((out.as_path(), are_records), ids, &names, &values)
+    let shape = network::shape(&model).filter(|_| !inputs).unwrap_or_else(|| vec![names.len()]);
+    output::write((out.as_path(), are_records), ids, (&names, &shape), &values)
         .map_err(InferenceError::io(out))?;
     Ok(warnings)
 }

@@ -33,17 +33,17 @@ pub(super) fn create(path: &Path, is_private: bool) -> io::Result<Box<dyn Write>
     Ok(Box::new(options.write(true).create(true).truncate(true).open(path)?))
 }
 
-/// Writes rows of `names.len()` values as NumPy or CSV. In CSV, each row starts with its identifiers.
+/// Writes rows of `names.len()` values as NumPy, where each has `shape`, or as CSV. In CSV, each row starts with its identifiers.
 pub(super) fn write(
     (path, is_private): (&Path, bool),
     ids: Identifiers<'_>,
-    names: &[String],
+    (names, shape): (&[String], &[usize]),
     values: &[f32],
 ) -> io::Result<()> {
     let mut file = BufWriter::new(create(path, is_private)?);
     let width = names.len().max(1);
     if is_npy_path(path) {
-        file.write_all(&numpy_header(values.len() / width, width))?;
+        file.write_all(&numpy_header(values.len() / width, shape))?;
         for value in values {
             file.write_all(&value.to_le_bytes())?;
         }
@@ -61,10 +61,11 @@ pub(super) fn write(
 }
 
 /// The header of a NumPy file, format 1.0, with an array of 32-bit floats.
-fn numpy_header(rows: usize, width: usize) -> Vec<u8> {
+fn numpy_header(rows: usize, shape: &[usize]) -> Vec<u8> {
+    let shape = shape.iter().map(usize::to_string).collect::<Vec<_>>().join(", ");
     const MAGIC: &[u8] = b"\x93NUMPY\x01\x00";
     let mut header_dict =
-        format!("{{'descr': '<f4', 'fortran_order': False, 'shape': ({rows}, {width}), }}");
+        format!("{{'descr': '<f4', 'fortran_order': False, 'shape': ({rows}, {shape}), }}");
     // Pad the header so that the array data begins at a multiple of 64 bytes. The count includes the header's two-byte
     // length field and its final line feed.
     while !(MAGIC.len() + 2 + header_dict.len() + 1).is_multiple_of(64) {

@@ -22,6 +22,7 @@ use tributary_job::family::Family as _;
 use tributary_job::family::graph::{Graph, Target};
 use tributary_training::numerics::softmax;
 use tributary_training::survival::follow_up::Intervals;
+use tributary_training::trainer::NetworkValues;
 use tributary_training::{Batch, EventLosses, Rows, TokenLosses, TrainerError};
 
 use crate::compute;
@@ -152,14 +153,13 @@ impl GraphFamily {
         rows: Rows<'_>,
     ) -> Result<Vec<Option<Vec<f32>>>, TrainerError> {
         let inputs = self.evaluation_inputs(rows);
-        let row_results = core.infer_rows(&inputs, |network, tape, inputs| {
+        let row_results = core.infer_values(&inputs, |network, tape, inputs| {
             let output = network.forward(tape, inputs, Mode::Evaluation)?;
-            let output = match (&self.intervals, self.outputs) {
+            Ok(match (&self.intervals, self.outputs) {
                 (Some(_), _) => output,
                 (None, 1) => output.f_sigmoid()?,
                 (None, _) => output.f_softmax(-1, Kind::Float)?,
-            };
-            Ok(crate::tensors::to_f32(&output)?)
+            })
         })?;
         let row_results = row_results.into_iter().enumerate();
         Ok(row_results.map(|(row, output)| (!inputs.is_bad(row)).then_some(output)).collect())
@@ -236,17 +236,17 @@ impl Family for GraphFamily {
             return Err(TrainerError::Unsupported { trainer: NAME, what });
         }
         let (inputs, loss) = (self.evaluation_inputs(rows), self.loss);
-        let losses = core.infer_rows(&inputs, |network, tape, inputs| {
-            if let Some(loss) = loss {
+        let values = core.infer_values(&inputs, |network, tape, inputs| match loss {
+            Some(loss) => {
                 let values = network.evaluate(tape, inputs, Mode::Evaluation, &[loss], None)?;
-                let values = crate::tensors::to_f32(&tch::Tensor::f_cat(&values, 1)?)?;
-                return Ok(values.into_iter().map(f64::from).sum::<f64>());
+                Ok(tch::Tensor::f_cat(&values, 1)?)
             }
-            let residuals = network.residuals(tape, inputs, Mode::Evaluation)?;
-            let residuals = crate::tensors::to_f32(&residuals)?;
-            Ok(residuals.into_iter().map(|residual| f64::from(residual).powi(2)).sum::<f64>())
+            None => network.residuals(tape, inputs, Mode::Evaluation),
         })?;
-        let losses = losses.into_iter().zip(rows.values().chunks_exact(rows.width())).enumerate();
+        let power = if loss.is_some() { 1 } else { 2 };
+        let total = |row: Vec<f32>| row.into_iter().map(|v| f64::from(v).powi(power)).sum::<f64>();
+        let losses =
+            values.into_iter().map(total).zip(rows.values().chunks_exact(rows.width())).enumerate();
         let losses = losses.map(|(row, (loss, values))| {
             // This reuses the language models' loss type. `nats` is the network's own loss, which counts as one token, or
             // the sum of the squared errors of `tokens` targets.
@@ -257,6 +257,27 @@ impl Family for GraphFamily {
             TokenLosses { nats, tokens, correct: 0 }
         });
         Ok(losses.collect())
+    }
+
+    fn network_values(
+        &self,
+        core: &TrainerCore<Interpreter>,
+        rows: Rows<'_>,
+        wanted: NetworkValues<'_>,
+    ) -> Result<Vec<f32>, TrainerError> {
+        let inputs = self.evaluation_inputs(rows);
+        let mut results = core.infer_values(&inputs, |network, tape, inputs| match wanted {
+            NetworkValues::Outputs => network.forward(tape, inputs, Mode::Evaluation),
+            NetworkValues::Scores(constants) => network.scores(tape, inputs, constants),
+        })?;
+        let needs_target = matches!(wanted, NetworkValues::Scores(_));
+        let records = rows.values().chunks_exact(rows.width());
+        for (row, (result, record)) in results.iter_mut().zip(records).enumerate() {
+            if inputs.is_bad(row) || (needs_target && self.reader.has_no_target(record)) {
+                result.fill(f32::NAN);
+            }
+        }
+        Ok(results.concat())
     }
 
     fn window_tokens(&self) -> usize {

@@ -171,7 +171,7 @@ impl Interpreter {
             pass.values.push(value);
         }
         let mut cached = self.frozen_values(pass.tape.parameters(), &pass.values)?.into_iter();
-        let needed = self.graph.needed_for(wanted);
+        let needed = self.graph.needed_besides(wanted, replaced.map(|(index, _)| index));
         for (value_index, step) in (self.input_count..).zip(&self.graph.steps) {
             let value = match self.frozen.is_frozen.get(value_index) {
                 // No non-frozen step reads this value, so a placeholder suffices.
@@ -283,6 +283,46 @@ impl Interpreter {
         let expected =
             regression::target_values(target, features, targets)?.f_to_kind(output.kind())?;
         Ok(output.f_sub(&expected)?)
+    }
+
+    /// Returns `[B, scores]`: the loss, the metrics, and the loss of each prediction in `constants`.
+    ///
+    /// # Errors
+    /// As [`Self::evaluate`], and if the network has a label.
+    pub(super) fn scores(
+        &self,
+        tape: &mut Tape<'_>,
+        inputs: &[Tensor],
+        constants: &[f32],
+    ) -> Result<Tensor, PerSampleError> {
+        let mode = Mode::Evaluation;
+        let own = match &self.graph.loss {
+            Some(loss) => self.evaluate(tape, inputs, mode, &loss.scores(), None)?,
+            None => vec![regression::losses(&self.residuals(tape, inputs, mode)?)?.f_unsqueeze(1)?],
+        };
+        let mut scores = Tensor::f_cat(&own, 1)?;
+        let ((rows, _), [features, _, targets]) = (scores.size2()?, self.split(inputs));
+        for constant in constants.chunks(self.outputs().max(1) as usize) {
+            let constant =
+                Tensor::f_from_slice(constant)?.f_to(scores.device())?.f_repeat([rows, 1])?;
+            let loss = match (&self.graph.loss, self.graph.target) {
+                (Some(loss), _) => {
+                    let replaced = Some((self.graph.prediction_value(), &constant));
+                    Tensor::f_cat(
+                        &self.evaluate(tape, inputs, mode, &[loss.value as usize], replaced)?,
+                        1,
+                    )?
+                }
+                (None, target) => {
+                    let target = target
+                        .ok_or_else(|| PerSampleError::Network("the network has a label".into()))?;
+                    let expected = regression::target_values(target, features, targets)?;
+                    regression::losses(&constant.f_sub(&expected)?)?.f_unsqueeze(1)?
+                }
+            };
+            scores = Tensor::f_cat(&[scores, loss], 1)?;
+        }
+        Ok(scores)
     }
 }
 

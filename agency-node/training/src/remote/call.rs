@@ -82,7 +82,7 @@ pub struct Usage {
 pub(super) struct Call {
     pub(super) network: Network,
     pub(super) method: Method,
-    /// Whether several token sequences may share a forward pass. A trainer that ignores this field runs one forward
+    /// Whether several token sequences, or rows of a custom network, may share a forward pass. A trainer that ignores this field runs one forward
     /// pass per sequence.
     #[serde(default)]
     pub(super) batched: bool,
@@ -121,6 +121,9 @@ pub(super) enum Method {
     Predict,
     WindowLosses,
     EventLosses,
+    NetworkOutputs,
+    /// The call's `labels` array holds the constant predictions.
+    NetworkScores,
     NextLogits,
     CacheStatus,
     /// Reports peak memory use. Only the transformers trainer supports it.

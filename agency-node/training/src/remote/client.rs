@@ -15,8 +15,8 @@ use crate::batch::{Batch, Rows};
 use crate::cache::CacheStatus;
 use crate::numerics::clipping::ClipNorm;
 use crate::trainer::{
-    Batches, ClippedSum, EventLosses, TokenLosses, Trainer, TrainerError, check_call,
-    check_parameters,
+    Batches, ClippedSum, EventLosses, NetworkValues, TokenLosses, Trainer, TrainerError,
+    check_call, check_parameters,
 };
 
 use super::call::{Answer, Call, Method, Network, Refusal, Usage};
@@ -31,6 +31,9 @@ const NORM_TOLERANCE: f64 = 1e-3;
 /// Number of response frames, including the final answer, allowed per call in addition to one progress report per row.
 const MAX_LOADING_REPORTS: usize = 16;
 
+/// An upper bound on the scores of one row of a custom network.
+const MAX_SCORES: usize = 64;
+
 /// The client for one neural network in a trainer program.
 #[derive(Debug)]
 pub struct RemoteTrainer {
@@ -42,6 +45,10 @@ pub struct RemoteTrainer {
     window_tokens: usize,
     /// Whether calls add records to the trainer's cache of frozen-layer outputs.
     writes_cache: bool,
+    /// See [`Trainer::allow_batching`].
+    may_batch: bool,
+    /// The maximum number of values that a response has for each row.
+    max_row_len: usize,
 }
 
 /// The arguments of a call. `batched` lets the program compute several text windows in one forward pass.
@@ -93,8 +100,19 @@ impl RemoteTrainer {
         let (inputs, outputs) = (network.inputs, network.outputs);
         let expected_dimension =
             ParameterLayout::from_model(&network.model, inputs, outputs).total();
-        let mut trainer =
-            Self { process, network, dimension: 0, outputs, window_tokens: 0, writes_cache: true };
+        let shape =
+            network.model.family().custom_network().and_then(|graph| graph.prediction_shape());
+        let max_row_len = shape.map_or(0, |shape| MAX_SCORES.max(shape.iter().product()));
+        let mut trainer = Self {
+            process,
+            network,
+            dimension: 0,
+            outputs,
+            window_tokens: 0,
+            writes_cache: true,
+            may_batch: false,
+            max_row_len: max_row_len.max(outputs),
+        };
         let rows = Rows::new(&[], inputs.max(1))?;
         match trainer.call(Arguments::from_rows(Method::Open, &[], rows))? {
             Response::Opened { dimension, outputs: logits, window_tokens }
@@ -123,7 +141,7 @@ impl RemoteTrainer {
         let call = |threads: Option<NonZeroUsize>| Call {
             network: self.network.clone(),
             method,
-            batched,
+            batched: batched || self.may_batch,
             writes_cache: self.writes_cache,
             centre: centre.cloned(),
             threads,
@@ -185,7 +203,7 @@ impl RemoteTrainer {
                 Response::Sum(ClippedSum { sum, non_finite, unclipped })
             }
             Answer::Numbers { length } => {
-                let limit = rows.saturating_mul(self.outputs).max(self.dimension);
+                let limit = rows.saturating_mul(self.max_row_len).max(self.dimension);
                 Response::Numbers(frame::read_numbers(stream, check_length(length, limit)?)?)
             }
             Answer::Losses { length } => {
@@ -276,6 +294,10 @@ impl Trainer for RemoteTrainer {
         self.writes_cache = allowed;
     }
 
+    fn allow_batching(&mut self, allowed: bool) {
+        self.may_batch = allowed;
+    }
+
     fn clipped_gradient_sum(
         &mut self,
         parameters: &[f32],
@@ -354,6 +376,23 @@ impl Trainer for RemoteTrainer {
     ) -> Result<Vec<f32>, TrainerError> {
         self.check(parameters, features)?;
         self.request_outputs(Method::Predict, parameters, features)
+    }
+
+    fn network_values(
+        &mut self,
+        parameters: &[f32],
+        rows: Rows<'_>,
+        wanted: NetworkValues<'_>,
+    ) -> Result<Vec<f32>, TrainerError> {
+        self.check(parameters, rows)?;
+        let (method, labels) = match wanted {
+            NetworkValues::Outputs => (Method::NetworkOutputs, &[][..]),
+            NetworkValues::Scores(constants) => (Method::NetworkScores, constants),
+        };
+        match self.call(Arguments { labels, ..Arguments::from_rows(method, parameters, rows) })? {
+            Response::Numbers(values) if values.len().is_multiple_of(rows.len()) => Ok(values),
+            _ => Err(unexpected_response()),
+        }
     }
 
     fn next_logits(

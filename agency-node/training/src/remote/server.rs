@@ -9,7 +9,7 @@ use std::os::unix::net::UnixStream;
 
 use crate::batch::{Batch, Rows};
 use crate::compute::Compute;
-use crate::trainer::{Batches, ClippedSum, Trainer, TrainerError};
+use crate::trainer::{Batches, ClippedSum, NetworkValues, Trainer, TrainerError};
 use tributary_data::Assets;
 
 use super::call::{Answer, Call, Method, Network, Refusal, Start, StartReply, VERSION};
@@ -159,6 +159,7 @@ impl Arguments {
             (Answer::Losses { length: values.len() / 3 }, ResponsePayload::Double(values))
         };
         trainer.allow_cache_writes(call.writes_cache);
+        trainer.allow_batching(call.batched);
         Ok(match call.method {
             Method::Open => {
                 let (dimension, outputs) = (trainer.dimension(), trainer.outputs());
@@ -190,6 +191,13 @@ impl Arguments {
                 });
             }
             Method::Predict => f32_response(trainer.predict(parameters, rows)?),
+            Method::NetworkOutputs => {
+                f32_response(trainer.network_values(parameters, rows, NetworkValues::Outputs)?)
+            }
+            Method::NetworkScores => {
+                let wanted = NetworkValues::Scores(&self.labels);
+                f32_response(trainer.network_values(parameters, rows, wanted)?)
+            }
             Method::NextLogits => f32_response(trainer.next_logits(parameters, rows)?),
             Method::WindowLosses => {
                 let window_losses = if call.batched {

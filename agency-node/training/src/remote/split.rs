@@ -162,6 +162,15 @@ impl<T: Trainer> Trainer for SplitTrainer<T> {
         self.first.window_losses(parameters, windows)
     }
 
+    fn network_values(
+        &mut self,
+        parameters: &[f32],
+        rows: Rows<'_>,
+        wanted: crate::trainer::NetworkValues<'_>,
+    ) -> Result<Vec<f32>, TrainerError> {
+        self.first.network_values(parameters, rows, wanted)
+    }
+
     fn next_logits(
         &mut self,
         parameters: &[f32],

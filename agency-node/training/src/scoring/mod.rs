@@ -4,6 +4,7 @@ pub mod calibration;
 pub mod concordance;
 pub mod evaluation;
 pub mod metrics;
+pub mod network;
 pub mod numeric_targets;
 pub mod per_record;
 pub mod quality;

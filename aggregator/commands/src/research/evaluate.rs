@@ -95,8 +95,11 @@ impl Evaluate {
         let mut request = self.request(args, None);
         if let Some(data) = evaluation.jobs.first().map(|job| &job.data) {
             let text = data.text.as_ref().filter(|_| data.is_language_model());
-            request.options.target =
-                Some(text.map_or(&data.label.column, |text| &text.column).clone());
+            // A network's targets are its last features.
+            let last = data.features.last().filter(|_| data.targets_are_features());
+            let column = text.map_or(&data.label.column, |text| &text.column);
+            let target = last.and_then(|feature| feature.columns().last());
+            request.options.target = Some(target.map_or_else(|| column.clone(), String::from));
             request.options.person =
                 Some(data.person_column.as_deref().unwrap_or("none").to_owned());
         }

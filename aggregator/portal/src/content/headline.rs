@@ -1,7 +1,7 @@
 //! Chooses the figures with which the page of a job or model begins: a metric beside its baseline, and a curve.
 
 use tributary_job::EvaluationPoint;
-use tributary_job::evaluation::{EvaluationMetrics, Interval, PredictionKind, SQUARED_ERROR};
+use tributary_job::evaluation::{EvaluationMetrics, Interval, PredictionKind};
 use tributary_model_files::ModelCard;
 use tributary_model_files::card::{CardCalibration, Quality, calibration};
 use tributary_render::rounds::MetricPoint;
@@ -38,7 +38,7 @@ pub struct Metric {
 }
 
 /// The metrics, in order of preference. `misses` holds those of a numeric or count label. For a network that predicts
-/// features, `log_loss` holds the squared error.
+/// features, `log_loss` holds the squared error or its own loss.
 const METRICS: [Metric; 5] = [
     Metric {
         name: "AUC",
@@ -56,7 +56,7 @@ const METRICS: [Metric; 5] = [
         baseline: None,
         select: |measured| Some(measured.misses?.absolute),
     },
-    Metric { name: SQUARED_ERROR, baseline: None, select: |measured| Some(measured.log_loss) },
+    Metric { name: "mean loss", baseline: None, select: |measured| Some(measured.log_loss) },
 ];
 
 impl Metric {

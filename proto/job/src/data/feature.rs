@@ -106,6 +106,18 @@ pub enum Scaling {
 }
 
 impl FeatureSpec {
+    /// Converts a value, as it is encoded before any standardisation, back to the column's unit.
+    #[must_use]
+    pub fn decode(&self, value: f64) -> f64 {
+        let between = |min: f64, max: f64| min + (max - min) * (value + 1.0) / 2.0;
+        match self {
+            Self::Block { min, max, .. } => min + (max - min) * value,
+            Self::Numeric { min, max, transform: Transform::Identity, .. } => between(*min, *max),
+            Self::Numeric { min, max, .. } => between(min.ln_1p(), max.ln_1p()).exp_m1(),
+            _ => value,
+        }
+    }
+
     /// A standardised numeric feature.
     pub fn numeric(column: impl Into<String>, min: f64, max: f64, transform: Transform) -> Self {
         Self::Numeric { column: column.into(), min, max, transform, scaling: Scaling::Standard }

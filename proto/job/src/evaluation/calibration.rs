@@ -8,6 +8,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::interval::z_score;
+use crate::spec::ModelSpec;
 
 /// Maximum number of groups in a calibration curve. A group holds records with similar predictions.
 pub const CURVE_BINS: usize = 10;
@@ -23,6 +24,10 @@ const CURVE_TOLERANCE: f64 = 0.05;
 /// Divides the 5 % significance level of the bias test, so that a calibrated model gets a false warning about its means
 /// with a probability of at most 1/400.
 const FALSE_ALARM_DIVISOR: u32 = 20;
+
+/// A loss is hardly better than a constant's if it is lower by less than the first of these fractions, or by less than both
+/// the second and the noise margin.
+const NEGLIGIBLE_GAIN: (f64, f64) = (0.01, 0.1);
 
 /// The type of a model's predictions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +47,10 @@ pub enum PredictionKind {
     Number,
     /// A count; the loss is the mean Poisson deviance.
     Count,
+    /// The output of a custom network with `model.target`; the loss is the mean squared error.
+    Features,
+    /// The output of a custom network with its own loss.
+    OwnLoss,
 }
 
 /// The mean prediction and the observed mean of some records.
@@ -97,6 +106,9 @@ pub struct Calibration {
     pub curve: Vec<Comparison>,
     /// Whether the model's loss exceeds that of a constant prediction by more than the noise margin.
     pub is_worse_than_constant: bool,
+    /// Whether the model is hardly better than a constant prediction, or worse; see [`Calibration::with_gain_test`].
+    #[serde(default, skip_serializing_if = "crate::serde_defaults::is_default")]
+    pub is_no_better_than_constant: bool,
     /// Whether the calibration curve's distance from the diagonal exceeds its error margins by more than 0.05 on
     /// average. Only probabilities are checked.
     pub is_curve_off: bool,
@@ -106,7 +118,7 @@ impl PredictionKind {
     /// Whether predictions are probabilities.
     #[must_use]
     pub fn is_probability(self) -> bool {
-        !matches!(self, Self::Number | Self::Count)
+        !matches!(self, Self::Number | Self::Count | Self::Features | Self::OwnLoss)
     }
 }
 
@@ -159,7 +171,34 @@ impl Calibration {
         let excess = weighted_mean(&curve, |group| (group.gap() - group.margin).max(0.0));
         let is_curve_off = kind.is_probability() && excess > CURVE_TOLERANCE;
         let is_worse_than_constant = loss.model - loss.constant > loss.margin;
-        Self { kind, loss, means, curve, is_worse_than_constant, is_curve_off }
+        let is_no_better_than_constant = false;
+        Self {
+            kind,
+            loss,
+            means,
+            curve,
+            is_worse_than_constant,
+            is_no_better_than_constant,
+            is_curve_off,
+        }
+    }
+
+    /// Compares only the losses, for a custom network without a label.
+    #[must_use]
+    pub fn from_network(model: &ModelSpec, loss: LossComparison) -> Self {
+        let kind =
+            if model.has_own_loss() { PredictionKind::OwnLoss } else { PredictionKind::Features };
+        Self::new(kind, loss, Vec::new(), Vec::new()).with_gain_test()
+    }
+
+    /// Also tests whether a model of numbers has learned anything. A classifier is exempt, because it can rank a rare
+    /// outcome well with a very small gain in loss.
+    #[must_use]
+    pub fn with_gain_test(self) -> Self {
+        let LossComparison { model, constant, margin } = self.loss;
+        let (min, max) = (NEGLIGIBLE_GAIN.0 * constant.abs(), NEGLIGIBLE_GAIN.1 * constant.abs());
+        let is_negligible = constant - model <= margin.max(min).min(max);
+        Self { is_no_better_than_constant: is_negligible && !self.kind.is_probability(), ..self }
     }
 
     /// Mean distance of the curve from the diagonal, weighted by records.

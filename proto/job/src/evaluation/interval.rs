@@ -64,7 +64,7 @@ pub struct EvaluationMetrics {
     /// mean L is only known to be at most `L (cap - L)` (Bhatia and Davis 2000).
     ///
     /// For a custom network that predicts features (`model.target`) instead of a label, this is the mean squared error,
-    /// with the same cap. For a numeric label it is the mean of `squared error / (2 variance)`, and for a count the
+    /// and for one with its own loss, that loss. For a numeric label it is the mean of `squared error / (2 variance)`, and for a count the
     /// mean of `deviance / (2 max(1, variance / mean))`, with the label's variance and mean.
     pub log_loss: Interval,
     /// A binary model's AUC. The interval covers the sampling variance (Hanley and McNeil 1982) and the binning error.
@@ -82,6 +82,12 @@ impl Interval {
     #[must_use]
     pub fn margin(&self) -> f64 {
         (self.high - self.value).max(self.value - self.low)
+    }
+
+    /// Applies an increasing function to the estimate and both ends.
+    #[must_use]
+    pub fn map(self, convert: impl Fn(f64) -> f64) -> Self {
+        Self { value: convert(self.value), low: convert(self.low), high: convert(self.high) }
     }
 
     pub(super) fn around(value: f64, margin: f64, max: f64) -> Self {

@@ -4,8 +4,8 @@
 //!
 //! - for a classifier, 1 to the count of the bin that contains its predicted probability;
 //! - for a language model, the fractions of the context window that were predicted wrongly and correctly;
-//! - for a custom network with numeric targets (`model.target`, used instead of a label), 1 to the record count (the
-//!   loss is the mean squared error);
+//! - for a custom network with numeric targets (`model.target`, used instead of a label), 1 to the record count; from
+//!   manifest version 15, it has the vector of [`NetworkScoring`];
 //! - for a numeric or count label, four fractions that sum to 1 and encode the error (`regression_contribution`).
 //!
 //! With `evaluation.per_record`, a language model has the vector of [`unit_vector`] instead.
@@ -20,6 +20,7 @@ mod calibration;
 mod calibration_sum;
 mod counts;
 mod interval;
+mod network;
 mod per_record;
 mod person_rows;
 mod quality;
@@ -36,6 +37,7 @@ pub use bins::Bins;
 pub use calibration::{CURVE_BINS, Calibration, Comparison, LossComparison, Mean, PredictionKind};
 pub(crate) use interval::z_score_with;
 pub use interval::{EvaluationMetrics, Interval, Reading, SumProperties, optimism, z_score};
+pub use network::{NetworkResults, NetworkScoring};
 pub use per_record::{
     PER_RECORD_LEN, PairedIntervals, RowScore, ScoreSums, ScoredModels, ScoredRow, unit_vector,
 };
@@ -59,6 +61,9 @@ pub const REGRESSION_LEN: usize = 5;
 /// Display name of the `log_loss` field for models with numeric targets.
 pub const SQUARED_ERROR: &str = "mean squared error";
 
+/// Display name of a custom network's own loss.
+pub const OWN_LOSS: &str = "loss";
+
 /// Display name of the loss for count models.
 pub const DEVIANCE: &str = "mean Poisson deviance";
 
@@ -80,6 +85,9 @@ impl EvaluationSpec {
     fn metrics_len(&self, spec: &JobSpec, version: Version) -> usize {
         if self.is_per_record() {
             return PER_RECORD_LEN;
+        }
+        if let Some(scoring) = NetworkScoring::for_rounds(spec, version) {
+            return scoring.vector_len();
         }
         if spec.data.label.is_number() {
             return REGRESSION_LEN;

@@ -9,7 +9,7 @@ use super::bins::Bins;
 use super::counts::Counts;
 use super::interval::Reading;
 use super::per_record::ScoreSums;
-use super::{DEVIANCE, Keep, Metric, SQUARED_ERROR};
+use super::{DEVIANCE, Keep, Metric, OWN_LOSS, SQUARED_ERROR, TOKENS_LEN};
 
 /// A job's rules for early stopping and model selection.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
@@ -35,6 +35,9 @@ pub struct SelectionRules {
     /// reads. It is derived from values that the job's hash covers.
     #[serde(skip)]
     pub measures_person_rows: bool,
+    /// Whether the loss is a custom network's own, which only changes its name.
+    #[serde(skip)]
+    pub has_own_loss: bool,
 }
 
 fn as_binary<S: serde::Serializer>(bins: &Bins, serializer: S) -> Result<S::Ok, S::Error> {
@@ -77,6 +80,7 @@ impl SelectionRules {
     #[must_use]
     pub fn metric_name(&self) -> &'static str {
         match (self.metric, self.bins) {
+            (Metric::LogLoss, _) if self.has_own_loss => OWN_LOSS,
             (Metric::LogLoss, Bins::Numbers | Bins::Regression { counts: false, .. }) => {
                 SQUARED_ERROR
             }
@@ -88,7 +92,10 @@ impl SelectionRules {
     /// Converts the sum's values to units of records.
     #[must_use]
     pub fn in_records(&self, sum: &[i64]) -> Vec<f64> {
-        let length = sum.len().saturating_sub(usize::from(self.measures_person_rows));
+        let length = match self.bins {
+            Bins::Numbers => TOKENS_LEN,
+            _ => sum.len().saturating_sub(usize::from(self.measures_person_rows)),
+        };
         sum.iter().take(length).map(|v| *v as f64 / self.scale).collect()
     }
 
@@ -177,6 +184,7 @@ mod tests {
             scale: 10.0,
             sigma,
             measures_person_rows: false,
+            has_own_loss: false,
         }
     }
 

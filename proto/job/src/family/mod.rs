@@ -339,6 +339,12 @@ impl ModelSpec {
         }
     }
 
+    /// Whether the model is a custom network with its own loss.
+    #[must_use]
+    pub fn has_own_loss(&self) -> bool {
+        self.family().custom_network().is_some_and(|network| network.loss.is_some())
+    }
+
     /// [`Family::validate`].
     ///
     /// # Errors

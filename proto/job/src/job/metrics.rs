@@ -4,8 +4,9 @@ use tributary_dp::Unit;
 
 use super::Job;
 use crate::evaluation::{
-    Bins, Calibration, EvaluationMetrics, Quality, ScoreSums, ScoredModels, SumProperties,
-    measures_person_rows, smoothed_auc, take_variance_factor, z_score,
+    Bins, Calibration, EvaluationMetrics, LossComparison, NetworkResults, NetworkScoring, Quality,
+    ScoreSums, ScoredModels, SumProperties, TOKENS_LEN, measures_person_rows, smoothed_auc,
+    take_variance_factor, z_score,
 };
 use crate::model::label_scale::LabelScale;
 use crate::model::state::{ModelState, Normalisation};
@@ -34,6 +35,9 @@ impl Job {
                 let mut metrics = EvaluationMetrics::from_sum(&values, &source, deviations)?;
                 if smooths_auc(operation, &source) {
                     metrics.auc = smoothed_auc(&values, &source, deviations);
+                }
+                if let Some(scoring) = self.network_scoring() {
+                    metrics.log_loss = metrics.log_loss.map(|loss| scoring.in_loss_unit(loss));
                 }
                 Some(metrics)
             };
@@ -76,6 +80,9 @@ impl Job {
             (quality.auc, quality.auc_between) =
                 (auc.map(|auc| auc.value), auc.map(|auc| [auc.low, auc.high]));
         }
+        if let Some(scoring) = self.network_scoring() {
+            quality.log_loss = scoring.in_loss_unit(quality.log_loss);
+        }
         // Before manifest version 13, the half-width of the accuracy's confidence interval (`accuracy_within`) treats
         // the records of one privacy unit as independent.
         if !operation.version.has_clustered_accuracy_interval() {
@@ -107,10 +114,35 @@ impl Job {
     /// `None`.
     #[must_use]
     pub fn calibration(&self, sum: &[u8], norm: &Normalisation) -> Option<Calibration> {
+        if let Some(results) = self.network_results(sum, z_score(1)) {
+            let model = self.quality(sum, self.plan.thresholds.n.into())?.log_loss;
+            let (constant, margin) = (results.constant.value, z_score(1) * results.noise);
+            let loss = LossComparison { model, constant, margin };
+            return Some(Calibration::from_network(&self.spec().model, loss));
+        }
         let (values, source) = self.read_sum(sum, self.evaluation_source()?)?;
         let data = &self.spec().data;
         let scale = LabelScale::from_data(data, norm);
-        Calibration::from_sum(&values, &source, &data.label, scale)
+        let found = Calibration::from_sum(&values, &source, &data.label, scale)?;
+        // Earlier versions keep the cards that they have stored.
+        Some(if self.plan.main().version >= Version::FIFTEEN {
+            found.with_gain_test()
+        } else {
+            found
+        })
+    }
+
+    /// Returns how evaluation rounds score a custom network without a label, if they compare it with constants.
+    #[must_use]
+    pub fn network_scoring(&self) -> Option<NetworkScoring<'_>> {
+        NetworkScoring::for_rounds(self.spec(), self.plan.main().version)
+    }
+
+    /// Reads such a round's packed sum, assuming that all agencies added noise. `deviations` is the intervals' z-score.
+    #[must_use]
+    pub fn network_results(&self, sum: &[u8], deviations: f64) -> Option<NetworkResults> {
+        let values = decode_sum(self.plan.evaluation()?, sum)?;
+        self.network_scoring()?.read(&values, &self.evaluation_source()?, deviations)
     }
 
     /// Returns the values of a packed sum from which metrics are computed, and their properties. These are those of
@@ -118,6 +150,9 @@ impl Job {
     fn read_sum(&self, sum: &[u8], mut source: SumProperties) -> Option<(Vec<f64>, SumProperties)> {
         let operation = self.plan.evaluation()?;
         let mut values = decode_sum(operation, sum)?;
+        if source.bins == Bins::Numbers {
+            values.truncate(TOKENS_LEN);
+        }
         if measures_person_rows(self.spec(), operation.version) {
             source.weight = take_variance_factor(&mut values, &source)?;
         }

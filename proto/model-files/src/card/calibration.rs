@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 use tributary_job::evaluation::{
-    Calibration, Comparison, DEVIANCE, Mean, PredictionKind, SQUARED_ERROR,
+    Calibration, Comparison, DEVIANCE, Mean, OWN_LOSS, PredictionKind, SQUARED_ERROR,
 };
 use tributary_job::{Job, ModelSelection, ModelState};
 use tributary_render::chart::{Chart, Mark};
@@ -27,15 +27,15 @@ pub enum CardCalibration {
 }
 
 impl CardCalibration {
-    /// Computes calibration from the published (round, sum) pairs; `None` for models without a label, such as language
-    /// models.
+    /// Computes calibration from the published (round, sum) pairs; `None` for models that are not compared with a
+    /// constant, such as language models.
     pub(super) fn new(
         (job, state): (&Job, &ModelState),
         choice: &ModelSelection,
         sums: &[(u32, &[u8])],
     ) -> Option<Self> {
         let data = &job.spec().data;
-        if !data.has_label() || data.is_language_model() {
+        if (!data.has_label() && job.network_scoring().is_none()) || data.is_language_model() {
             return None;
         }
         let is_evaluation =
@@ -87,6 +87,14 @@ pub fn warnings(calibration: &Calibration) -> Vec<String> {
             loss.model,
             loss.constant
         ));
+    } else if calibration.is_no_better_than_constant {
+        warnings.push(format!(
+            "the model did not learn measurably more than a constant prediction: its {} on held-out records is {:.4}, the \
+             constant's {:.4}",
+            loss_name(*kind),
+            loss.model,
+            loss.constant
+        ));
     }
     let mut biased: Vec<&Mean> = means.iter().filter(|mean| mean.is_biased).collect();
     biased.sort_by(|a, b| b.overall.gap().total_cmp(&a.overall.gap()));
@@ -117,7 +125,8 @@ pub fn format_mean(kind: PredictionKind, mean: &Mean) -> String {
 #[must_use]
 pub fn loss_name(kind: PredictionKind) -> &'static str {
     match kind {
-        PredictionKind::Number => SQUARED_ERROR,
+        PredictionKind::Number | PredictionKind::Features => SQUARED_ERROR,
+        PredictionKind::OwnLoss => OWN_LOSS,
         PredictionKind::Count => DEVIANCE,
         _ => "log loss",
     }
@@ -136,6 +145,9 @@ fn describe(section: Section, calibration: &Calibration) -> Section {
         PredictionKind::Event => "the same hazards for every record",
         PredictionKind::Number => "the mean for every record",
         PredictionKind::Count => "the mean rate for every record",
+        PredictionKind::Features | PredictionKind::OwnLoss => {
+            "the best of several outputs that are the same for every record"
+        }
     };
     let noise = if loss.margin > 0.0 {
         format!(" Noise moves their difference by up to {:.4} in 95 of 100 cases.", loss.margin)

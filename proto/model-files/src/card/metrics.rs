@@ -2,20 +2,22 @@
 //! parameters.
 
 use super::per_record::{self, BaseFigure};
-use super::regression;
+use super::{network, regression};
 use serde::{Deserialize, Serialize};
-use tributary_job::evaluation::{Interval, Keep, Metric, ScoreSums, SelectionRules, optimism};
+use tributary_job::evaluation::{
+    Interval, Keep, Metric, OWN_LOSS, ScoreSums, SelectionRules, optimism,
+};
 use tributary_job::{EvaluationPoint, ModelSelection};
 use tributary_job::{Job, LabelScale, ModelState};
 
 use crate::legacy;
 
 /// [`SQUARED_ERROR`](tributary_job::evaluation::SQUARED_ERROR) as the name of a metric.
-const MEAN_SQUARED_ERROR: &str = "mean_squared_error";
+pub(super) const MEAN_SQUARED_ERROR: &str = "mean_squared_error";
 
 /// All metric names under which a loss can appear.
-const LOSSES: [&str; 4] =
-    ["log_loss", "bits_per_token", MEAN_SQUARED_ERROR, regression::MEAN_DEVIANCE];
+const LOSSES: [&str; 5] =
+    [OWN_LOSS, "log_loss", "bits_per_token", MEAN_SQUARED_ERROR, regression::MEAN_DEVIANCE];
 
 /// A model's metrics on the agencies' held-out records.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -51,7 +53,8 @@ pub struct Quality {
 pub struct Figure {
     /// The metric's name. Classifiers: `accuracy`, `log_loss`, `auc`, `calibration_error`. Language models: `accuracy`,
     /// `bits_per_token`, `perplexity`, `exact_match`.
-    /// Models that predict the features of an unlabelled table: `mean_squared_error`.
+    /// Models that predict the features of an unlabelled table: `mean_squared_error` or their own `loss`, that name
+    /// followed by `_of_a_constant`, and their own metrics.
     /// Numeric labels: `mean_squared_error`, `r_squared`, `mean_absolute_error`. Count labels: `explained_deviance`,
     /// `mean_poisson_deviance`, `mean_absolute_error`.
     pub name: String,
@@ -164,7 +167,9 @@ pub(super) fn quality(
         (Some(scores), _) => per_record::figures(job, scores, choice.planned_evaluations),
         (None, Some(_)) => regression_figures,
         (None, None) => {
-            [accuracy, Some(loss), perplexity, auc, calibration].into_iter().flatten().collect()
+            sum.and_then(|(_, sum)| network::figures(job, sum, losses)).unwrap_or_else(|| {
+                [accuracy, Some(loss), perplexity, auc, calibration].into_iter().flatten().collect()
+            })
         }
     };
     let optimism =

@@ -11,6 +11,7 @@ pub mod comparison;
 mod difference;
 pub mod fairness;
 mod metrics;
+mod network;
 mod per_record;
 mod regression;
 mod stages;
@@ -413,11 +414,11 @@ fn label(spec: &JobSpec, wording: Wording) -> String {
             wording.pick("masked tokens", legacy::MASKED_TOKENS).to_owned()
         }
         Some(_) if data.is_language_model() => "the next token".to_owned(),
-        _ => match target(spec) {
-            Some(Target::Inputs) => wording.pick("its own inputs", legacy::OWN_INPUTS).to_owned(),
-            Some(Target::Features) => columns(spec, true).collect::<Vec<_>>().join(", "),
-            None => data.label.column.clone(),
-        },
+        _ if !data.targets_are_features() => data.label.column.clone(),
+        _ if columns(spec, true).next().is_some() => {
+            columns(spec, true).collect::<Vec<_>>().join(", ")
+        }
+        _ => wording.pick("its own inputs", legacy::OWN_INPUTS).to_owned(),
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use tributary_job::evaluation::{EvaluationMetrics, Interval, Keep, SQUARED_ERROR};
+use tributary_job::evaluation::{EvaluationMetrics, Interval, Keep, OWN_LOSS, SQUARED_ERROR};
 use tributary_job::{EvaluationPoint, ModelSelection, Plan, Wording};
 use tributary_render::{Section, Table, Text, escape_markdown};
 
@@ -247,6 +247,9 @@ impl ModelCard {
             return (vec!["records", SQUARED_ERROR], |m| {
                 Some(vec![format_with_margin(&m.log_loss)])
             });
+        }
+        if measured.clone().any(|m| m.accuracy.is_none() && m.misses.is_none()) {
+            return (vec!["records", OWN_LOSS], |m| Some(vec![format_with_margin(&m.log_loss)]));
         }
         // `misses` holds the regression metrics of a numeric or count label.
         if measured.any(|m| m.misses.is_some()) {

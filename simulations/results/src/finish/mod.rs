@@ -238,7 +238,7 @@ fn compute_results(
     let mut summary =
         summarise(task, &replayed, &evaluator.curve, (&final_evaluation, calibration), &baselines)?;
     (summary.backdoor_success, summary.effects) = (backdoor_success, effects);
-    summary.canaries = canaries;
+    (summary.canaries, summary.metrics) = (canaries, std::mem::take(&mut evaluator.own_metrics));
     let (plan, state) = (replayed.job.plan(), &replayed.state);
     if let Some(Findings { account, warnings }) = findings {
         (summary.row_account, summary.table_warnings) = (Some(account), warnings);

@@ -1,6 +1,8 @@
 //! Evaluates the model states that are recomputed from a run's evidence, on the test table: the learning curve, the
 //! released model, and its feature effects.
 
+use std::collections::BTreeMap;
+
 use tributary_data::Dataset;
 use tributary_diagnostics::effects::{self, Effects};
 use tributary_diagnostics::{calibration, personal};
@@ -8,10 +10,11 @@ use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
 use tributary_federation::evidence::RunDir;
 use tributary_federation::trainers;
-use tributary_job::evaluation::Calibration;
+use tributary_job::evaluation::{Calibration, LossComparison, NetworkScoring};
 use tributary_job::spec::DataSpec;
 use tributary_job::{JobSpec, ModelState, Plan};
 use tributary_training::Evaluation;
+use tributary_training::scoring::network::AppliedNetwork;
 
 use super::curve::CurveSchedule;
 use super::model_evaluator::ModelEvaluator;
@@ -22,6 +25,8 @@ use crate::summary::CurvePoint;
 pub(super) struct ReplayEvaluator<'a> {
     pub(super) model_evaluator: ModelEvaluator,
     pub(super) curve: Vec<CurvePoint>,
+    /// The means of a custom network's own metrics, once [`Self::calibration`] has measured them.
+    pub(super) own_metrics: BTreeMap<String, f64>,
     test: &'a Dataset,
     data: &'a DataSpec,
     schedule: CurveSchedule,
@@ -37,6 +42,7 @@ impl<'a> ReplayEvaluator<'a> {
         Self {
             model_evaluator,
             curve: Vec::new(),
+            own_metrics: BTreeMap::new(),
             test,
             data: &job.data,
             schedule: CurveSchedule::for_model(&job.model),
@@ -124,19 +130,34 @@ impl<'a> ReplayEvaluator<'a> {
         Ok(success_rates.sum::<Result<f64, _>>()? / count)
     }
 
-    /// Measures the calibration of the released model, whose test metrics are `evaluation`. Returns `None` if there is
-    /// no label, or if the models are personalised and so fitted to each agency's distribution instead of the test
+    /// Measures the calibration of the released model, whose test metrics are `evaluation`. Returns `None` for a language
+    /// model, or if the models are personalised and so fitted to each agency's distribution instead of the test
     /// table's.
     pub(super) fn calibration(
         &mut self,
         replayed: &Replay,
         evaluation: &Evaluation,
     ) -> Result<Option<Calibration>, SimulationError> {
-        if !self.test.has_labels() || replayed.job.plan().personal.is_some() {
+        if replayed.job.plan().personal.is_some() {
             return Ok(None);
         }
         let (parameters, normalisation) =
             (replayed.state.released_parameters(), &replayed.state.normalisation);
+        if let Some(scoring) = NetworkScoring::new(replayed.job.spec()) {
+            let (trainer, data) = (self.model_evaluator.trainer.as_mut(), self.test);
+            let mut network = AppliedNetwork { trainer, parameters, data, normalisation };
+            let means = trainers::with_all_cores(|| network.mean_scores(&scoring))?;
+            let metrics = scoring.metrics(&means).into_iter();
+            self.own_metrics = metrics.filter(|(_, mean)| mean.is_finite()).collect();
+            let constant = Some(scoring.constant_loss(&means)).filter(|loss| loss.is_finite());
+            return Ok(evaluation.log_loss.zip(constant).map(|(model, constant)| {
+                let loss = LossComparison { model, constant, margin: 0.0 };
+                Calibration::from_network(&replayed.job.spec().model, loss)
+            }));
+        }
+        if !self.test.has_labels() {
+            return Ok(None);
+        }
         let predictions = trainers::with_all_cores(|| {
             self.model_evaluator.predict(self.test, (parameters, normalisation))
         })?;
@@ -145,7 +166,8 @@ impl<'a> ReplayEvaluator<'a> {
             (self.test, normalisation),
             &predictions,
             evaluation,
-        ))
+        )
+        .map(Calibration::with_gain_test))
     }
 
     /// Measures the feature effects of the released model, or their average over personalised models.

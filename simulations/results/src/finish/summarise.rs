@@ -22,7 +22,7 @@ use crate::summary::{
 };
 
 /// Builds the summary of a verified run. The caller adds the `finish` and `total` timings, the backdoor success rate,
-/// the feature effects, the canaries and the tree comparison.
+/// the feature effects, own metrics, the canaries and the tree comparison.
 pub(super) fn summarise(
     task: &FinishTask<'_>,
     replayed: &Replay,
@@ -106,8 +106,13 @@ pub(super) fn summarise(
             .is_language_model()
             .then(|| losses(final_evaluation, best_baselines, LN_2))
             .transpose()?,
-        squared_error: data
-            .targets_are_features()
+        metrics: BTreeMap::new(),
+        own_loss: spec
+            .model
+            .has_own_loss()
+            .then(|| losses(final_evaluation, best_baselines, 1.0))
+            .transpose()?,
+        squared_error: (data.targets_are_features() && !spec.model.has_own_loss())
             .then(|| losses(final_evaluation, best_baselines, 1.0))
             .transpose()?,
         amounts: data

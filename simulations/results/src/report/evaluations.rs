@@ -3,7 +3,7 @@
 
 use maud::{Markup, PreEscaped, html};
 use tributary_job::EvaluationPoint;
-use tributary_job::evaluation::{EvaluationMetrics, Interval, SQUARED_ERROR};
+use tributary_job::evaluation::{EvaluationMetrics, Interval};
 use tributary_render::rounds::{self, MetricPoint, held_out_chart};
 use tributary_render::{Column, table};
 
@@ -21,7 +21,7 @@ pub fn section(s: &Summary) -> Markup {
         _ if s.amounts.is_some() => {
             &["records", s.metric_name(), "mean absolute error, in standard deviations"]
         }
-        (true, _) => &["records", SQUARED_ERROR],
+        (true, _) => &["records", s.metric_name()],
         (false, true) => &["texts or windows", "AUC", "accuracy", "bits per token"],
         (false, false) => &["records", "AUC", "accuracy", "log loss, nats"],
     };

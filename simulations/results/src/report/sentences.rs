@@ -58,6 +58,9 @@ fn overall_outcome(summary: &Summary) -> String {
         Some(found) if found.is_worse_than_constant => {
             return format!("{opening} It is worse than a constant prediction.");
         }
+        Some(found) if found.is_no_better_than_constant => {
+            return format!("{opening} It is hardly better than a constant prediction.");
+        }
         Some(found) if found.is_miscalibrated() => {
             return format!("{opening} Its predictions are miscalibrated.");
         }

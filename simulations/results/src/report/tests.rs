@@ -64,6 +64,8 @@ pub fn example() -> Summary {
         bits_per_token: None,
         amounts: None,
         squared_error: None,
+        own_loss: None,
+        metrics: Default::default(),
         mode: "record".into(),
         protects_persons: false,
         epsilon: Some(1.5),

@@ -95,8 +95,19 @@ impl Summary {
         if let Some((name, quality)) = self.best_silo().filter(|_| self.sites.is_none()) {
             lines.push(format!("           {quality:.4} best single-agency model ({name})"));
         }
-        let miscalibration = self.calibration.as_ref().filter(|_| self.warning_count() > 0);
-        if let Some(Calibration { kind, loss, means, .. }) = miscalibration {
+        if let Some(Calibration { loss, .. }) =
+            self.calibration.as_ref().filter(|_| self.less_is_better())
+        {
+            lines.push(format!("           {:.4} for a constant prediction", loss.constant));
+        }
+        let metrics = self.metrics.iter();
+        lines.extend(
+            metrics.map(|(name, mean)| format!("test {:<5} {mean:.4} federated", printable(name))),
+        );
+        let is_explained = self.warning_count() > 0 && !self.less_is_better();
+        if let Some(Calibration { kind, loss, means, .. }) =
+            self.calibration.as_ref().filter(|_| is_explained)
+        {
             let (pooled_text, name) =
                 (pooled(self.pooled_test_log_loss), calibration::loss_name(*kind));
             lines.push(format!(

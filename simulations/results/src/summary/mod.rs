@@ -18,7 +18,7 @@ use tributary_federation::tables::user_tables::TableFormat;
 use tributary_job::EvaluationPoint;
 use tributary_job::account::RowAccount;
 use tributary_job::evaluation::{
-    Calibration, EXPLAINED_DEVIANCE, Quality, R_SQUARED, SQUARED_ERROR,
+    Calibration, EXPLAINED_DEVIANCE, OWN_LOSS, Quality, R_SQUARED, SQUARED_ERROR,
 };
 use tributary_model_files::card::{Fairness, calibration};
 
@@ -160,6 +160,12 @@ pub struct Summary {
     /// standardised for the network's input, not in the columns' original units.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub squared_error: Option<MetricByModel>,
+    /// The mean of a custom network's own loss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_loss: Option<MetricByModel>,
+    /// The means of such a network's own metrics on the test table, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub metrics: BTreeMap<String, f64>,
     /// Privacy mode, as in the job.
     pub mode: String,
     /// Whether the privacy unit is the person. Summaries from before 0.4.0 lack this field.
@@ -358,6 +364,7 @@ impl Summary {
             _ if self.times_to_event => "concordance",
             (Some(_), _) => "AUC",
             (None, Some(_)) => "accuracy",
+            (None, None) if self.own_loss.is_some() => OWN_LOSS,
             (None, None) => SQUARED_ERROR,
         }
     }
@@ -367,13 +374,14 @@ impl Summary {
         match &self.amounts {
             Some(amounts) if amounts.counts => "mean Poisson deviance",
             Some(_) => "mean squared error",
+            None if self.less_is_better() => self.metric_name(),
             None => "log loss",
         }
     }
 
     /// Returns whether lower values of the primary metric are better.
     pub fn less_is_better(&self) -> bool {
-        self.metric_name() == SQUARED_ERROR
+        matches!(self.metric_name(), SQUARED_ERROR | OWN_LOSS)
     }
 
     /// Returns by how much `value` is better than `baseline` in the primary metric; negative if it is worse.
@@ -389,7 +397,8 @@ impl Summary {
 
     /// Returns the primary metric of all models if it is neither AUC nor accuracy.
     fn regression_metric(&self) -> Option<&MetricByModel> {
-        self.amounts.as_ref().map(|amounts| &amounts.explained).or(self.squared_error.as_ref())
+        let explained = self.amounts.as_ref().map(|amounts| &amounts.explained);
+        explained.or(self.squared_error.as_ref()).or(self.own_loss.as_ref())
     }
 
     /// Returns the pooled baseline's primary metric, if there is one.

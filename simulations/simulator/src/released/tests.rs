@@ -362,8 +362,6 @@ fn target_columns_may_be_absent_from_the_table() {
     let (names, values) = read(predict_table(&model, table, ("inputs.csv", true)).unwrap().0);
     assert_eq!(names, ["age", "town=Bern", "town=Rome", "p0"]);
     assert_eq!(values[1..], [0.0, 1.0, 0.75]);
-    let refused = predict_table(&model, table, ("predictions.csv", false)).unwrap_err().to_string();
-    assert!(refused.contains("predicts feature values and has no label"), "{refused}");
 }
 
 /// The predictions for a table, and the warnings.

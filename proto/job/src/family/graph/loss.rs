@@ -95,6 +95,14 @@ impl Graph {
         self.loss.as_ref().map_or(last, |loss| loss.prediction as usize)
     }
 
+    /// Returns the shape of one record's prediction, without the batch dimension; `None` if the network reads texts or is
+    /// invalid.
+    pub fn prediction_shape(&self) -> Option<Vec<usize>> {
+        let shapes = self.shapes().ok()?;
+        let shape = shapes.get(self.prediction_value())?;
+        Some(shape.strip_prefix(&[1]).unwrap_or(shape).iter().map(|size| *size as usize).collect())
+    }
+
     /// Returns the indices of all values that a trainer reads: the prediction, and any loss and metrics.
     pub(super) fn output_values(&self) -> Vec<usize> {
         let scores = self.loss.iter().flat_map(Loss::scores);
@@ -103,8 +111,16 @@ impl Graph {
 
     /// Returns, for each value, whether it is one of `outputs` or is needed to compute them.
     pub fn needed_for(&self, outputs: &[usize]) -> Vec<bool> {
+        self.needed_besides(outputs, None)
+    }
+
+    /// As [`Self::needed_for`], if the output of one step is `given` and need not be computed.
+    pub fn needed_besides(&self, outputs: &[usize], given: Option<usize>) -> Vec<bool> {
         let mut needed: BTreeSet<usize> = outputs.iter().copied().collect();
         for (number, step) in self.steps.iter().enumerate().rev() {
+            if let Some(given) = given {
+                needed.remove(&given);
+            }
             if needed.contains(&(self.inputs.len() + number)) {
                 needed.extend(step.values().into_iter().map(|value| value as usize));
             }

@@ -7,8 +7,8 @@ use tributary_dp::Unit;
 use super::outline::{PlanInputs, PlanResult};
 use super::{Operation, OperationKind, Round, StateAccess};
 use crate::evaluation::{
-    Bins, EvaluationMetrics, Keep, Metric, RECORD_NORM, ScoredModels, SelectionRules,
-    measures_person_rows,
+    Bins, EvaluationMetrics, Keep, LOSS_CAP, Metric, NetworkScoring, RECORD_NORM, ScoredModels,
+    SelectionRules, measures_person_rows,
 };
 use crate::model::history::BestEvaluation;
 use crate::model::state::{ModelState, StateError};
@@ -58,7 +58,9 @@ impl OperationKind for Evaluation {
         let spare = job.spec.secure_aggregation.spare_attempts;
         let attempts = job.schedule.evaluation_attempts(job.max_attempts, spare);
         let (holdout, personal) = (settings.holdout, job.personal.cloned());
-        let parameters = job.wide_parameters(dimension, RECORD_NORM, noise_multiplier);
+        let scoring = NetworkScoring::for_rounds(job.spec, job.version);
+        let norm = scoring.map_or(RECORD_NORM, |scoring| scoring.record_norm());
+        let parameters = job.wide_parameters(dimension, norm, noise_multiplier);
         let (parameters, attempts) = if settings.pays_once() {
             (job.adapt_to_cohort(parameters), 1)
         } else {
@@ -222,14 +224,18 @@ pub(super) fn counts_once(job: &PlanInputs<'_>) -> bool {
 pub(crate) fn rules(spec: &JobSpec, operation: &OperationPlan, n: u16) -> Option<SelectionRules> {
     let evaluation = spec.evaluation.filter(|e| e.every.is_some())?;
     let stopping = evaluation.stopping;
+    // The rules read a loss between 0 and `LOSS_CAP`.
+    let bounds = NetworkScoring::for_rounds(spec, operation.version).map(|s| s.loss_bounds());
+    let unit = bounds.map_or(1.0, |(min, max)| (max - min) / LOSS_CAP);
     Some(SelectionRules {
         metric: stopping.map_or(Metric::LogLoss, |s| s.metric),
         patience: stopping.map(|s| s.patience),
-        min_improvement: stopping.and_then(|s| s.min_improvement),
+        min_improvement: stopping.and_then(|s| s.min_improvement).map(|gain| gain / unit),
         keep: evaluation.keep.unwrap_or_default(),
         bins: operation.bins(spec),
         scale: operation.scale(),
         sigma: operation.noise_in_units(usize::from(n)),
+        has_own_loss: spec.model.has_own_loss(),
         measures_person_rows: measures_person_rows(spec, operation.version),
     })
 }

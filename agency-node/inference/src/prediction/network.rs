@@ -1,0 +1,44 @@
+//! The predictions of a custom network without a label.
+
+use tributary_data::Dataset;
+use tributary_model_files::description::ModelDescription;
+use tributary_training::scoring::network::AppliedNetwork;
+use tributary_training::trainer::NetworkValues;
+use tributary_training::{Trainer, TrainerError};
+
+use super::input_names;
+
+/// Returns the names of the outputs, and each row's outputs. `data` need not have the targets. A network with its own loss
+/// gives its output as it is, and one with `model.target` gives the target columns in their own units.
+pub(super) fn predict(
+    trainer: &mut dyn Trainer,
+    (model, parameters): (&ModelDescription, &[f32]),
+    data: &Dataset,
+) -> Result<(Vec<String>, Vec<f32>), TrainerError> {
+    let (normalisation, width) = (&model.normalisation, model.data.input_width());
+    let rows = Vec::from_iter(0..data.len() as u32);
+    let mut network = AppliedNetwork { trainer, parameters, data, normalisation };
+    let mut values = network.values(&rows, width, NetworkValues::Outputs)?;
+    let outputs = (values.len() / rows.len().max(1)).max(1);
+    if model.model.has_own_loss() {
+        return Ok(((0..outputs).map(|at| format!("output[{at}]")).collect(), values));
+    }
+    // The targets are the last of a record's values.
+    let first_target = width.saturating_sub(outputs);
+    let mut moments = normalisation.mean.iter().zip(&normalisation.inverse_sd);
+    let encodings = model.data.features.iter().flat_map(|feature| {
+        let moments = if feature.is_standardised() { moments.next() } else { None };
+        std::iter::repeat_n((feature, moments.unwrap_or((&0.0, &1.0))), feature.width())
+    });
+    let encodings: Vec<_> = encodings.skip(first_target).collect();
+    for (value, (feature, (mean, inverse_sd))) in values.iter_mut().zip(encodings.iter().cycle()) {
+        *value = feature.decode(f64::from(*value / **inverse_sd + **mean)) as f32;
+    }
+    Ok((input_names(&model.data).into_iter().skip(first_target).collect(), values))
+}
+
+/// Returns the shape of one row's prediction, if it is an array of the network's own.
+pub(super) fn shape(model: &ModelDescription) -> Option<Vec<usize>> {
+    let network = model.model.family().custom_network();
+    network.filter(|network| network.loss.is_some())?.prediction_shape()
+}
