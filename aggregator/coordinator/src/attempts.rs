@@ -140,6 +140,16 @@ impl AttemptPolicy {
             if had_dropouts { self.backoff } else { self.calm_rounds_needed.saturating_sub(1) };
     }
 
+    /// Records that the job continues after rounds whose history is lost.
+    pub fn record_recovery(&mut self) {
+        (self.is_paid, self.empty_in_a_row) = (false, 0);
+    }
+
+    /// Records that an agency has charged the current round, which allows only one charged attempt.
+    pub fn record_charge(&mut self) {
+        self.is_paid = true;
+    }
+
     /// Whether the next attempt is an empty one that closes an evaluation.
     #[must_use]
     pub fn closes_evaluation(&self, operation: &OperationPlan) -> bool {

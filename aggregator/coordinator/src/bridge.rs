@@ -8,7 +8,7 @@ use tributary_job::manifest::{checkpoint_digest, offer_digest};
 use tributary_ledger::Head;
 use tributary_secagg::{Identity, NodeIndex};
 use tributary_wire::Text;
-use tributary_wire::limits::{MAX_OFFER_BYTES, MAX_STATE_CHUNK_BYTES};
+use tributary_wire::limits::MAX_OFFER_BYTES;
 use tributary_wire::reasons::RefusalReason;
 use tributary_wire::session::{
     Checkpoint, FromNode, Hello, JobDecision, JobEnd, JobOffer, JobOutcome, JobStart, RefusalCode,
@@ -117,7 +117,12 @@ impl Bridge {
     /// Extracts this job's resume information from a node's `Hello`.
     pub fn resume(&self, hello: &Hello) -> Resume {
         match hello.resume.iter().chain(&hello.other_jobs).find(|r| r.job == self.job) {
-            Some(r) => Resume { completed: Some(r.next_round), epoch: r.epoch, upload: r.upload },
+            Some(r) => Resume {
+                completed: Some(r.next_round),
+                epoch: r.epoch,
+                upload: r.upload,
+                used: (r.next_round, r.used),
+            },
             None => Resume::default(),
         }
     }
@@ -128,7 +133,7 @@ impl Bridge {
     pub fn resume_query(&self, hello: &Hello, epoch: u32) -> Resume {
         let reported = self.resume(hello);
         if reported == Resume::default() && hello.waiting_jobs.contains(&self.job) {
-            return Resume { completed: Some(0), epoch: Some(epoch), upload: None };
+            return Resume { completed: Some(0), epoch: Some(epoch), ..reported };
         }
         reported
     }
@@ -170,6 +175,9 @@ impl Bridge {
                 Some(Event::Reported { node, round, attempt, code: r.code, text })
             }
             FromNode::Computing(job) => (job == self.job).then_some(Event::Computing(node)),
+            FromNode::HeldState(held) => {
+                (held.job == self.job).then_some(Event::HeldState(node, held))
+            }
             FromNode::JobReply(_) | FromNode::Secagg(_) | FromNode::Report(_) => None,
         }
     }
@@ -190,6 +198,9 @@ impl Bridge {
             }
             Effect::Start(node) => {
                 Some((*node, self.start.as_ref().map(StateTransfer::frames).unwrap_or_default()))
+            }
+            Effect::RequestState(node) => {
+                Some((*node, vec![ToNode::StateRequest { job: self.job }]))
             }
             Effect::Idle(node, text) => {
                 Some((*node, vec![ToNode::Idle { text: Text::clipped(text) }]))
@@ -212,21 +223,8 @@ impl Bridge {
 impl StateTransfer {
     /// Splits the state into frames. They share its buffer, so sending to many nodes copies nothing.
     fn frames(&self) -> Vec<ToNode> {
-        let chunks = self.state.chunks(MAX_STATE_CHUNK_BYTES);
-        let count = chunks.len() as u32;
-        chunks
-            .enumerate()
-            .map(|(i, data)| {
-                ToNode::StateChunk(StateChunk {
-                    job: self.job,
-                    round: self.round,
-                    index: i as u32,
-                    count,
-                    data: self.state.slice_ref(data),
-                    certificate: (i == 0).then(|| self.certificate.clone()),
-                })
-            })
-            .collect()
+        let chunks = StateChunk::split(self.job, self.round, &self.state, &self.certificate);
+        chunks.map(ToNode::StateChunk).collect()
     }
 }
 
@@ -237,6 +235,7 @@ pub fn job_of(frame: &FromNode) -> Option<[u8; 32]> {
         FromNode::Secagg(secagg) => Some(secagg.job),
         FromNode::Report(report) => Some(report.job),
         FromNode::Computing(job) => Some(*job),
+        FromNode::HeldState(held) => Some(held.job),
         FromNode::Hello(_)
         | FromNode::Heartbeat
         | FromNode::Ledger(_)
@@ -264,6 +263,7 @@ fn format_code_with_text(code: &str, text: &Text) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tributary_wire::limits::MAX_STATE_CHUNK_BYTES;
     use tributary_wire::session::{JobReply, Report, ReportCode};
 
     fn bridge() -> Bridge {

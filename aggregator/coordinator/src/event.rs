@@ -1,6 +1,7 @@
 //! The coordinator's input events and output effects. The driver is the caller that feeds the events and carries out
 //! the effects: the daemon or the simulator.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use bytes::Bytes;
 use tributary_ledger::{Entry, Head};
 use tributary_secagg::{Blob, DEFAULT_UPLOADS, Identity, NodeIndex, Scratch};
 use tributary_wire::reasons::{EndReason, RefusalReason};
-use tributary_wire::session::ReportCode;
+use tributary_wire::session::{HeldState, ReportCode, UsedNumbers};
 
 use crate::progress::Progress;
 
@@ -84,6 +85,8 @@ pub struct Resume {
     /// The context hash of an attempt whose masked vector the node still holds, so that an interrupted upload can
     /// resume.
     pub upload: Option<[u8; 32]>,
+    /// The round that the node reported, and the attempt and epoch numbers that it had used by then.
+    pub used: (u32, UsedNumbers),
 }
 
 /// The effect of a node's refusal on the job.
@@ -115,6 +118,8 @@ pub enum Event {
     Secagg(NodeIndex, Bytes),
     /// A node is still computing for the running attempt.
     Computing(NodeIndex),
+    /// A part of a node's answer to [`Effect::RequestState`].
+    HeldState(NodeIndex, HeldState),
     /// A node abandoned an attempt.
     Reported {
         /// The node.
@@ -144,6 +149,8 @@ pub struct DurableUpdate {
     pub snapshot: Option<Vec<u8>>,
     /// A certified round: its number, the sum's packed lanes, the new state, the certificate.
     pub certified: Option<CertifiedOutcome>,
+    /// Set if `certified` is a state that a node has supplied after a restore. It replaces the sum in `certified`.
+    pub recovered: Option<RecoveredSums>,
     /// The progress that `status` shows.
     pub progress: Option<Progress>,
     /// Set when the job has ended: whether all rounds are certified, and the reason.
@@ -168,6 +175,15 @@ pub struct CertifiedOutcome {
     pub certificate: Vec<u8>,
 }
 
+/// The values that are stored as the published sums of lost rounds.
+#[derive(Debug, Clone, PartialEq)]
+pub struct RecoveredSums {
+    /// The sums that are still known, by round.
+    pub sums: BTreeMap<u32, Vec<u8>>,
+    /// The round under whose number a copy of the recovered state is stored, for the job's evidence.
+    pub state_round: Option<u32>,
+}
+
 /// An action for the driver. Effects must be carried out in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {
@@ -190,6 +206,8 @@ pub enum Effect {
     },
     /// Send the initial state, taken from the job that this job continues, to a node that may lack it.
     Start(NodeIndex),
+    /// Ask a node for its newest certified state.
+    RequestState(NodeIndex),
     /// Tell a node why it takes no part in the running attempt.
     Idle(NodeIndex, String),
     /// Close a node's session, with the reason.

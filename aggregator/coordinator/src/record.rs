@@ -16,6 +16,8 @@ pub const KIND_ROUND: &str = "round";
 pub const KIND_ABORT: &str = "attempt-aborted";
 /// Kind of the entry that records a report by an agency or a fault attributed to an agency.
 pub const KIND_AGENCY: &str = "agency";
+/// Kind of the entry that stands for the certified rounds which a restore of the aggregator has lost.
+pub const KIND_RECOVERY: &str = "recovery";
 /// Kind of the last entry.
 pub const KIND_END: &str = "end";
 
@@ -75,6 +77,33 @@ impl RoundEntry {
 
 fn is_tolerant(kind: &AttemptKind) -> bool {
     *kind == AttemptKind::Tolerant
+}
+
+/// Certified rounds whose entries and training sums were lost, and the state after them, which a node has supplied.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RecoveryEntry {
+    /// The first lost round.
+    pub first_round: u32,
+    /// The number of certified rounds, including the lost ones.
+    pub completed: u32,
+    /// The agency that supplied the state.
+    pub source: String,
+    /// The agencies whose vectors may be in the lost sums.
+    pub agencies: Vec<String>,
+    /// The certificate of the last lost round, in hex.
+    pub certificate: String,
+    /// The lost round under whose number the state is stored in place of a sum. It is `None` if all lost rounds have
+    /// [kept their sums](crate::lost_rounds), from which the state then follows.
+    pub state_round: Option<u32>,
+}
+
+impl RecoveryEntry {
+    /// Returns the lost rounds.
+    #[must_use]
+    pub fn rounds(&self) -> std::ops::Range<u32> {
+        self.first_round..self.completed
+    }
 }
 
 /// An aborted attempt.

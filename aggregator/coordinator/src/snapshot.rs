@@ -53,6 +53,9 @@ pub struct Snapshot {
     /// When a time limit passed and the job was held, in Unix seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_since: Option<i64>,
+    /// Whether a restore has lost rounds of the job log.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_lost_rounds: bool,
 }
 
 fn is_zero(count: &u16) -> bool {

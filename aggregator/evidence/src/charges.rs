@@ -79,7 +79,7 @@ pub fn epsilon_by_round(log: &JobLog, plan: &Plan) -> Result<Vec<f64>, DpError> 
         plan,
         &job,
         delta,
-        charged_attempts(log, plan).into_iter().take(log.rounds.len()),
+        charged_attempts(log, plan).into_iter().take(log.certified_rounds()),
     )
 }
 
@@ -112,11 +112,12 @@ fn cumulative_epsilons(
 
 /// Counts the possibly charged attempts of each certified round and of the round after the last certified one: the
 /// highest logged attempt number plus one, minus those logged as uncharged (`unpaid`). The count is at most one for a
-/// round in which only one attempt can be charged ([`Plan::pays_once`], [`Plan::resends_vectors`]).
+/// round in which only one attempt can be charged ([`Plan::pays_once`], [`Plan::resends_vectors`]). A lost round
+/// counts as many attempts as the plan lets nodes charge.
 fn charged_attempts(log: &JobLog, plan: &Plan) -> Vec<u32> {
     let rounds = log.rounds.iter().map(|r| (r.entry.round, r.entry.attempt));
     let aborts = log.aborts.iter().map(|a| (a.round, a.attempt));
-    let mut counts = vec![0; log.rounds.len() + 1];
+    let mut counts = vec![0; log.certified_rounds().min(plan.rounds as usize) + 1];
     for (round, attempt) in rounds.chain(aborts) {
         if let Some(count) = counts.get_mut(round as usize) {
             *count = (u32::from(attempt) + 1).max(*count);
@@ -127,10 +128,19 @@ fn charged_attempts(log: &JobLog, plan: &Plan) -> Vec<u32> {
             *attempts = attempts.saturating_sub(1);
         }
     }
+    let mut charged: BTreeMap<Operation, u32> = BTreeMap::new();
     for (round, attempts) in (0..).zip(&mut counts) {
-        let pays_once = plan.operation(round).is_some_and(|operation| plan.pays_once(operation));
-        if pays_once || plan.resends_vectors() {
+        let Some(operation) = plan.operation(round) else { continue };
+        if log.recoveries.iter().any(|lost| lost.rounds().contains(&round)) {
+            *attempts = if plan.privacy.is_some() { plan.max_attempts.into() } else { 1 };
+        }
+        if plan.pays_once(operation) || plan.resends_vectors() {
             *attempts = 1.min(*attempts);
+        }
+        if plan.privacy.is_some() && !log.recoveries.is_empty() {
+            let charged = charged.entry(operation.operation).or_default();
+            *attempts = operation.attempts.saturating_sub(*charged).min(*attempts);
+            *charged += *attempts;
         }
     }
     counts
@@ -184,6 +194,7 @@ mod tests {
             rounds: rounds
                 .map(|entry| CertifiedRound { entry, transcript: String::new() })
                 .collect(),
+            recoveries: Vec::new(),
             aborts: Vec::new(),
             incidents: Vec::new(),
             accusations: Vec::new(),
@@ -227,6 +238,24 @@ mod tests {
     #[test]
     fn a_training_round_counts_once_unless_spare_attempts_are_reserved() {
         assert_eq!(Charges::from_log(&job_log(&[1, 0, 2], None), &plan_with(false)), charges(2, 2));
+    }
+
+    #[test]
+    fn lost_rounds_count_as_many_attempts_as_nodes_may_have_charged() {
+        let mut log = job_log(&[0, 0], None);
+        log.recoveries.push(tributary_coordinator::record::RecoveryEntry {
+            first_round: 2,
+            completed: 12,
+            source: String::new(),
+            agencies: Vec::new(),
+            certificate: String::new(),
+            state_round: Some(11),
+        });
+        assert_eq!(Charges::from_log(&log, &plan_with(false)), charges(1, 11));
+        let plan = plan();
+        let most = plan.main().attempts.min(1 + 10 * u32::from(plan.max_attempts));
+        assert_eq!(Charges::from_log(&log, &plan), charges(1, most));
+        assert_eq!(epsilon_by_round(&log, &plan).unwrap().len(), 12);
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! The files of a job's evidence, as `tributary job export` and simulations write them.
 //!
 //! They are `manifest.json` (canonical bytes), `rounds.jsonl` (the signed job log, one entry per line) and
-//! `sums/NNNN.bin` (the published sum of each certified round, packed little-endian at the plan's lane width). A job
+//! `sums/NNNN.bin` (the published sum of each certified round, packed little-endian at the plan's lane width). Where a
+//! restore has lost rounds, one of their files holds the certified state after them. A job
 //! that continues another's model also has `start/` with that job's `manifest.json`, `state.bin` and `certificate.bin`,
 //! or with [`START_PARAMETERS`] in a simulation.
 //! An export also has [`crate::roster::FILE`] and [`crate::statement::FILE`].

@@ -7,6 +7,7 @@
 pub mod charges;
 mod error;
 mod files;
+mod lost_rounds;
 pub mod record;
 pub mod replay;
 pub mod roster;

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tributary_coordinator::record::{
     AbortEntry, AgencyEntry, KIND_ABORT, KIND_AGENCY, KIND_END, KIND_EPOCH, KIND_MANIFEST,
-    KIND_ROUND, KIND_UNMASKED, RoundEntry,
+    KIND_RECOVERY, KIND_ROUND, KIND_UNMASKED, RecoveryEntry, RoundEntry,
 };
 use tributary_job::{AttemptKind, Plan};
 use tributary_ledger::{Entry, Head, canonical_json, verify_lines_after};
@@ -76,8 +76,10 @@ pub struct CertifiedRound {
 pub struct JobLog {
     /// Whether the log states that vectors were added unmasked, so that no round has a certificate.
     pub unmasked: bool,
-    /// Certified rounds in order.
+    /// Certified rounds in order, without the lost ones.
     pub rounds: Vec<CertifiedRound>,
+    /// The certified rounds that restores of the aggregator have lost, in order.
+    pub recoveries: Vec<RecoveryEntry>,
     /// Aborted attempts.
     pub aborts: Vec<AbortEntry>,
     /// Problems that agencies reported, and their departures and protocol faults.
@@ -93,6 +95,36 @@ pub struct JobLog {
 }
 
 impl JobLog {
+    /// Returns the number of certified rounds, including the lost ones.
+    #[must_use]
+    pub fn certified_rounds(&self) -> usize {
+        self.rounds.len() + self.recoveries.iter().map(|lost| lost.rounds().len()).sum::<usize>()
+    }
+
+    /// Returns the certificate of the last certified round, in hex.
+    #[must_use]
+    pub fn last_certificate(&self) -> Option<&str> {
+        let logged = self.rounds.last().map(|last| (last.entry.round, &last.entry.certificate));
+        let lost = self.recoveries.last().map(|lost| (lost.first_round, &lost.certificate));
+        logged.max(lost).map(|(_, certificate)| certificate.as_str())
+    }
+
+    /// A sentence on the lost rounds for readers of the job's results; `None` if there are none.
+    #[must_use]
+    pub fn remark_on_lost_rounds(&self) -> Option<String> {
+        let range = |lost: &RecoveryEntry| {
+            format!("{} to {}", lost.first_round, lost.completed.saturating_sub(1))
+        };
+        let ranges: Vec<String> = self.recoveries.iter().map(range).collect();
+        (!ranges.is_empty()).then(|| {
+            format!(
+                "rounds {} cannot be recomputed, because a restore of the aggregator lost their sums and log entries; \
+                 a quorum of agencies has certified the state after them",
+                ranges.join(" and ")
+            )
+        })
+    }
+
     /// Returns the number of training rounds that left the model unchanged because their only charged attempt failed.
     #[must_use]
     pub fn empty_rounds(&self) -> u32 {
@@ -249,6 +281,7 @@ impl JobLogReader {
                 })?;
                 job_log.rounds.push(CertifiedRound { entry: parse_body(entry)?, transcript });
             }
+            KIND_RECOVERY => job_log.recoveries.push(parse_body(entry)?),
             KIND_ABORT => job_log.aborts.push(parse_body(entry)?),
             KIND_AGENCY => {
                 let incident: AgencyEntry = parse_body(entry)?;

@@ -3,7 +3,7 @@
 //! Only the manifest and the public keys that it lists are trusted; the user who verifies the run must compare the
 //! manifest's hash with the one that the agencies approved. The replay starts from the initial state that the manifest
 //! fixes, by a seed or by the hash of another job's certified state, and recomputes each state from the published sums,
-//! as every node did.
+//! as every node did. Only rounds that a restore of the aggregator has lost are not recomputed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +18,7 @@ use tributary_secagg::{
 
 use crate::error::EvidenceError;
 use crate::files::{MANIFEST, RunDir, START};
+use crate::lost_rounds;
 use crate::record::{self, Accusation, CertifiedRound, JobLog};
 
 /// The verified outcome of a run.
@@ -125,7 +126,22 @@ pub fn replay_with<E: From<EvidenceError>>(
     visit(plan, &state)?;
     let indices = job.manifest().roster.iter().map(|entry| entry.agency.as_str()).zip(0..);
     let indices: BTreeMap<&str, u16> = indices.collect();
-    for (number, round) in (1..).zip(&job_log.rounds) {
+    let mut rounds = (1..).zip(&job_log.rounds).peekable();
+    let mut recoveries = job_log.recoveries.iter().peekable();
+    loop {
+        let next_round = rounds.peek().map(|(_, round)| round.entry.round);
+        if let Some(entry) = recoveries.next_if(|lost| next_round.is_none_or(|r| lost.first_round < r)) {
+            let mut recovered = lost_rounds::verify(run, &job, &state, entry)?;
+            let is_evaluation = |round: u32| {
+                plan.operation(round).is_some_and(|planned| planned.operation.is_evaluation())
+            };
+            recovered.sums.retain(|round, _| is_evaluation(*round));
+            evaluations.append(&mut recovered.sums);
+            (state, previous) = (recovered.state, recovered.certificate.digest());
+            visit(plan, &state)?;
+            continue;
+        }
+        let Some((number, round)) = rounds.next() else { break };
         let step = RoundReplay { job: &job, indices: &indices, state: &state, round };
         let round_error = |problem: String| {
             EvidenceError::refused(format!("round {}", round.entry.round), problem)
@@ -164,6 +180,7 @@ pub fn replay_with<E: From<EvidenceError>>(
         return Err(EvidenceError::refused("job log", problem).into());
     }
     remarks.extend(job_log.remark_on_empty_rounds(plan));
+    remarks.extend(job_log.remark_on_lost_rounds());
     for accusation in &job_log.accusations {
         check_accusation(&job, accusation).map_err(|problem| {
             let what = format!("the evidence against {}", accusation.agency);
@@ -362,7 +379,7 @@ fn check_accusation(job: &Job, accusation: &Accusation) -> Result<(), String> {
 
 /// Checks that the job log's end entry, if there is one, agrees with the certified rounds and the final state.
 fn check_end(plan: &Plan, job_log: &JobLog, state: &ModelState) -> Result<(), EvidenceError> {
-    let certified = job_log.rounds.len() as u32;
+    let certified = job_log.certified_rounds() as u32;
     let refuse = |problem: String| Err(EvidenceError::refused("job log", problem));
     match &job_log.end {
         Some(end) if end.rounds != certified => refuse(format!(

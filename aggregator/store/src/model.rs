@@ -176,6 +176,8 @@ pub struct Commit<V = Vec<u8>> {
     pub log_entries: Vec<(u64, String)>,
     /// A round's number and its published sum.
     pub sum: Option<(u32, V)>,
+    /// Further sums by round, which are small enough for one row each.
+    pub small_sums: Vec<(u32, Vec<u8>)>,
     /// The newest certified model state.
     pub certified: Option<CertifiedState<V>>,
     /// Source statements received since the last commit.
@@ -195,6 +197,7 @@ impl<V> Default for Commit<V> {
             snapshot,
             log_entries,
             sum,
+            small_sums: Vec::new(),
             certified,
             sources,
         }

@@ -44,6 +44,8 @@ fn hello() -> impl Strategy<Value = Hello> {
                     next_round: n,
                     epoch: None,
                     upload: None,
+                    used: UsedNumbers { epoch: n, next_attempt: 3, charged_attempts: 2 },
+                    identifier: Some(Text::clipped("toy-01234567")),
                 })
                 .collect(),
             withdrawals: (0..version % 3)
@@ -70,6 +72,8 @@ fn hello() -> impl Strategy<Value = Hello> {
                 next_round,
                 epoch,
                 upload,
+                used: UsedNumbers::default(),
+                identifier: None,
             }),
         },
     )
@@ -116,6 +120,10 @@ fn from_node() -> impl Strategy<Value = FromNode> {
         prop_oneof![
             any::<[u8; 32]>().prop_map(FromNode::Computing),
             vec(any::<u8>(), 1..64).prop_map(FromNode::Limits),
+            (vec(any::<u8>(), 0..64), vec(any::<u8>(), 0..64)).prop_map(|(state, evaluation_sum)| {
+                let chunk = StateChunk::split([1; 32], 4, &state.into(), &[9]).next();
+                FromNode::HeldState(HeldState { job: [1; 32], chunk, evaluation_sum })
+            }),
         ],
         ledger_mark().prop_map(FromNode::Ledger),
         (dataset_name(), some_bytes(), vec(any::<u8>(), 64)).prop_map(
@@ -214,6 +222,7 @@ fn to_node() -> impl Strategy<Value = ToNode> {
         ),
         welcome.prop_map(ToNode::Welcome),
         proptest::option::of(ledger_mark()).prop_map(ToNode::KnownLedger),
+        any::<[u8; 32]>().prop_map(|job| ToNode::StateRequest { job }),
         refused.prop_map(ToNode::Refused),
         offer.prop_map(ToNode::JobOffer),
         secagg().prop_map(ToNode::Secagg),

@@ -156,7 +156,7 @@ fn mismatched_metadata_key(
     replay: &Replay,
 ) -> Result<Option<&'static str>, SimulationError> {
     let training = card::build(replay)?.training;
-    let certificate = replay.job_log.rounds.last().map(|last| last.entry.certificate.clone());
+    let certificate = replay.job_log.last_certificate().map(str::to_owned);
     let provenance = [
         (KEY_FROM_JOB, training.from_job),
         ("tributary.rounds", Some(training.secure_rounds.to_string())),
@@ -210,7 +210,7 @@ impl fmt::Display for Verdict {
             "job log     {} entries: hash chain and aggregator's signatures are valid; head {}",
             job_log.head.length, job_log.head.hash
         )?;
-        let (rounds, quorum) = (job_log.rounds.len(), plan.thresholds.quorum);
+        let (rounds, quorum) = (job_log.certified_rounds(), plan.thresholds.quorum);
         if job_log.unmasked {
             writeln!(
                 f,
@@ -226,6 +226,9 @@ impl fmt::Display for Verdict {
         }?;
         if let Some(remark) = job_log.remark_on_empty_rounds(plan) {
             writeln!(f, "            {remark}")?;
+        }
+        if let Some(remark) = job_log.remark_on_lost_rounds() {
+            writeln!(f, "restored    {remark}")?;
         }
         if plan.stops_early(state) {
             writeln!(
@@ -275,7 +278,8 @@ impl fmt::Display for Verdict {
         }
         writeln!(
             f,
-            "states      recomputed from the sums; the last is {}",
+            "states      recomputed from the sums{}; the last is {}",
+            if job_log.recoveries.is_empty() { "" } else { ", except in the lost rounds" },
             state.hash(&job.hash())
         )?;
         let trained = plan.model_selection(state).trained;

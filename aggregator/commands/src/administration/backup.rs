@@ -282,11 +282,14 @@ async fn restore_locked(file: &Path, dir: &DataDir, keys: Option<&Path>) -> anyh
     for job in jobs.iter().filter(|job| job.state == JobState::Training) {
         let status = JobStatus::from_job(&StoredJob::new(job.clone()));
         println!(
-            "  job {} was at round {} of {}: it resumes unless its agencies are at a later round. In that case it waits, \
-             and counts as running at those agencies, until you restore a newer backup or cancel the job",
+            "  job {} was at round {} of {}: it continues from the newest certified round that its agencies hold",
             job.id, status.round, status.rounds
         );
     }
+    println!(
+        "  jobs that were submitted after the backup end at their agencies when the service starts. If you have a newer \
+         backup, restore that one instead"
+    );
     // Remove the marker last, so that no restore ends without its audit event and the advice above.
     marker.remove()?;
     println!("next: tributary aggregator serve --data-dir {}", quoted(dir.path()));

@@ -152,7 +152,9 @@ pub async fn unarchive(
             folder.display()
         );
         ensure!(store.begin_unarchive(id).await?, "job {id} is not archived");
-        for round in replay.job_log.rounds.iter().map(|round| round.entry.round) {
+        let lost = replay.job_log.recoveries.iter().flat_map(|lost| lost.rounds());
+        let kept: Vec<u32> = lost.filter(|round| evidence_dir.sum(*round).exists()).collect();
+        for round in replay.job_log.rounds.iter().map(|round| round.entry.round).chain(kept) {
             let sum = Some((round, evidence_dir.read_sum(round)?));
             store.commit(id, &Commit { sum, ..Commit::default() }).await?;
         }
@@ -293,8 +295,8 @@ async fn replay(evidence_dir: RunDir) -> anyhow::Result<Replay> {
 
 /// The state after the last certified round, as the store keeps it.
 fn final_state(replay: &Replay) -> anyhow::Result<Option<CertifiedState>> {
-    let Some(last) = replay.job_log.rounds.last() else { return Ok(None) };
-    let (round, certificate) = (last.entry.round, hex::decode(&last.entry.certificate)?);
+    let Some(certificate) = replay.job_log.last_certificate() else { return Ok(None) };
+    let (round, certificate) = (replay.state.completed.saturating_sub(1), hex::decode(certificate)?);
     Ok(Some(CertifiedState { round, bytes: replay.state.encode(), certificate }))
 }
 

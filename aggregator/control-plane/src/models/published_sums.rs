@@ -64,10 +64,16 @@ pub async fn load_row_counts(
     };
     let lanes = store.sum(job, 0).await?.and_then(|sum| operation.unpack(&sum));
     state.row_counts = lanes.and_then(|lanes| plan.row_counts_in(&operation.from_lanes(&lanes)));
-    if plan.grows_trees() && plan.person_scale(state).is_some() {
+    // If a restore has lost the first round's sum, only the certified state has the counts.
+    if state.row_counts.is_none() || (plan.grows_trees() && plan.person_scale(state).is_some()) {
         let certified =
             store.state(job).await?.and_then(|found| plan.read_state(&found.bytes).ok());
-        state.parameters = certified.map(|certified| certified.parameters).unwrap_or_default();
+        if let Some(certified) = certified {
+            state.row_counts = state.row_counts.take().or(certified.row_counts);
+            if plan.grows_trees() {
+                state.parameters = certified.parameters;
+            }
+        }
     }
     Ok(())
 }
@@ -164,7 +170,9 @@ pub async fn load_sums(
         |round: &u32| plan.operation(*round).is_some_and(|o| is_selected(o.operation));
     let mut sums = Vec::new();
     for round in store.summed_rounds(job).await?.into_iter().filter(is_selected) {
-        sums.extend(store.sum(job, round).await?.map(|sum| (round, sum)));
+        // The place of a lost round's sum may hold a state.
+        let is_sum = |sum: &Vec<u8>| plan.operation(round).and_then(|o| o.unpack(sum)).is_some();
+        sums.extend(store.sum(job, round).await?.filter(is_sum).map(|sum| (round, sum)));
     }
     Ok(sums)
 }

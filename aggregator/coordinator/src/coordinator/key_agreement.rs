@@ -1,24 +1,102 @@
 //! The key agreement of an epoch, in which every pair of roster members agrees on a key.
+//!
+//! A training job agrees on new keys when a node returns without the current ones, as after a restore of that node or of
+//! the aggregator. Keys are never restored, because their used steps could then be used again.
 
 use tributary_secagg::{
-    Abort, Fault, Limits, MAX_EPOCHS, NodeIndex, NodeMessage, NodeSet, Party, ServerEpoch,
-    ServerOutput,
+    Abort, Digest, EpochFacts, Fault, Limits, MAX_EPOCHS, NodeIndex, NodeMessage, NodeSet, Party,
+    ServerEpoch, ServerOutput,
 };
 use tributary_wire::reasons::EndReason;
 
+use super::members::Member;
 use super::{Coordinator, Stage};
 use crate::event::{DurableUpdate, Effect, Now};
 use crate::record::KIND_EPOCH;
 
 /// The last epoch in which the key agreement restarts if a node leaves during it. A retry is worthwhile, since a node
-/// without keys misses the whole job, but a node that leaves repeatedly must not block the others.
+/// without keys misses rounds, but a node that leaves repeatedly must not block the others.
 const MAX_EPOCH_RESTARTS: u32 = 3;
 
+/// The number of epochs after which keys are renewed only if the job cannot continue otherwise, so that one node cannot
+/// use up all epochs.
+const MAX_OPTIONAL_EPOCHS: u32 = MAX_EPOCHS / 2;
+
 impl Coordinator {
+    /// Whether a job that has begun may have another key agreement.
+    pub(super) fn can_renew_keys(&self) -> bool {
+        self.epoch_facts.is_some() && !self.job.spec().is_query() && self.epoch < MAX_EPOCHS
+    }
+
+    /// Whether too few agencies hold the current keys, even if all of them return.
+    pub(super) fn lacks_usable_keys(&self) -> bool {
+        let nodes = (0..).map(NodeIndex).zip(&self.members);
+        let lacking = nodes.filter(|(node, m)| m.connected && !self.holds_keys(*node));
+        let lacking = NodeSet::from_nodes(self.job.roster().size(), lacking.map(|(node, _)| node));
+        let holders = self.epoch_members().difference(&lacking).difference(&self.excluded());
+        self.can_renew_keys() && holders.len() < usize::from(self.job.plan().thresholds.u_min)
+    }
+
+    /// Whether the agencies that are present should agree on new keys before the next attempt.
+    pub(super) fn needs_new_keys(&self) -> bool {
+        let present = self.present();
+        let has_returned_without_keys = |node: NodeIndex| {
+            !self.holds_keys(node) && self.member(node).is_some_and(|member| !member.was_invited)
+        };
+        let is_useful =
+            self.epoch < MAX_OPTIONAL_EPOCHS && present.iter().any(has_returned_without_keys);
+        self.can_renew_keys()
+            && present.len() >= usize::from(self.job.plan().thresholds.u_min)
+            && (is_useful || self.lacks_usable_keys())
+    }
+
+    /// Returns the agencies that could take part in an attempt if they had keys.
+    fn present(&self) -> NodeSet {
+        let is_present = |m: &Member| {
+            m.accepted
+                && m.excluded.is_none()
+                && !self.needs_upgrade(m)
+                && self.ahead_reason(m).is_none()
+        };
+        let present = (0..).map(NodeIndex).zip(&self.members).filter(|(_, m)| is_present(m));
+        NodeSet::from_nodes(self.job.roster().size(), present.map(|(node, _)| node))
+    }
+
+    /// Marks the job as one that has begun and whose keys no node holds.
+    pub(super) fn discard_keys(&mut self) {
+        self.epoch_facts = Some(EpochFacts {
+            epoch: self.epoch,
+            transcript: Digest::ZERO,
+            coin: Digest::ZERO,
+            members: NodeSet::new(self.job.roster().size()),
+        });
+    }
+
+    /// Returns to the offer or, if the job has begun, pauses before the next attempt.
+    pub(super) fn await_agencies(&mut self, now: Now) {
+        self.stage = match self.epoch_facts {
+            None => Stage::Offering { deadline: now.millis + self.timeouts.gather },
+            Some(_) => Stage::Waiting {
+                deadline: now.millis + self.timeouts.rejoin,
+                not_before: now.millis + self.timeouts.step / 10,
+            },
+        };
+    }
+
+    /// Returns the highest epoch number that more than C agencies (the collusion bound), and so at least one honest one,
+    /// report having used. It exceeds the aggregator's own only after a restore.
+    fn reported_epoch(&self) -> u32 {
+        let reported = |m: &Member| m.resume.used.1.epoch.max(m.resume.epoch.unwrap_or(0));
+        let mut epochs: Vec<u32> = self.members.iter().map(reported).collect();
+        epochs.sort_unstable_by(|a, b| b.cmp(a));
+        epochs.get(usize::from(self.job.plan().thresholds.corrupt)).copied().unwrap_or(0)
+    }
+
     /// Starts the key agreement of the next key epoch, unless the job lacks the turn or a user holds it.
     /// The epoch's number is persisted before any node receives it.
     pub(super) fn start_epoch(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if self.epoch >= MAX_EPOCHS {
+        let newest = self.epoch.max(self.reported_epoch());
+        if newest >= MAX_EPOCHS {
             let text = format!("key agreement failed in {MAX_EPOCHS} epochs");
             return self.end(now, EndReason::Other, text, effects);
         }
@@ -26,10 +104,18 @@ impl Coordinator {
             return;
         }
         self.hold.since = None;
-        self.epoch += 1;
-        let (epoch, outputs) = ServerEpoch::open(&self.config, self.epoch, self.excluded());
+        self.epoch = newest + 1;
+        let mut left = NodeSet::new(self.job.roster().size());
+        if self.epoch_facts.is_some() {
+            left = NodeSet::full(self.job.roster().size()).difference(&self.present());
+            self.discard_keys();
+        }
+        for (node, member) in (0..).map(NodeIndex).zip(&mut self.members) {
+            member.was_invited = !left.contains(node);
+        }
+        let uninvited = self.excluded().union(&left);
+        let (epoch, outputs) = ServerEpoch::open(&self.config, self.epoch, uninvited);
         let deadline = now.millis + self.timeouts.step;
-        let left = NodeSet::new(self.job.roster().size());
         self.stage = Stage::Keying { epoch: Box::new(epoch), deadline, left };
         effects.push(self.persist(DurableUpdate::default()));
         self.apply_keying_outputs(now, outputs, effects);
@@ -89,7 +175,7 @@ impl Coordinator {
             return;
         }
         if self.epoch <= MAX_EPOCH_RESTARTS {
-            self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };
+            self.await_agencies(now);
         }
         self.log_incident(now, node, "left", ("left during key agreement", None), effects);
     }
@@ -99,7 +185,7 @@ impl Coordinator {
     /// as having left, so that it cannot use up the job's `MAX_EPOCHS` key epochs.
     pub(super) fn on_busy_in_keying(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if matches!(self.stage, Stage::Keying { .. }) && self.epoch <= MAX_EPOCH_RESTARTS {
-            self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };
+            self.await_agencies(now);
             effects.push(self.persist(DurableUpdate::default()));
         }
     }
@@ -144,8 +230,8 @@ impl Coordinator {
             return self.end(now, EndReason::Other, text, effects);
         }
         effects.push(Effect::Note(format!("epoch {}: key agreement failed: {abort}", self.epoch)));
-        self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };
-        if self.all_accepted() {
+        self.await_agencies(now);
+        if self.is_offered() && self.all_accepted() {
             self.start_epoch(now, effects);
         } else {
             effects.push(self.persist(DurableUpdate::default()));

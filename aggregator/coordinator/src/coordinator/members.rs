@@ -40,8 +40,17 @@ pub(super) struct Member {
     pub(super) suspended_attempts: u8,
     /// The number of this agency's protocol violations in this job.
     pub(super) strikes: u8,
-    /// Whether the agency's software would report an extra attempt as a fault of the aggregator.
-    pub(super) lacks_extra_attempts: bool,
+    /// Whether the agency's software predates release 0.6.0. It then reports an extra attempt or a job log that has lost
+    /// rounds as a fault of the aggregator, and cannot send its state.
+    pub(super) is_older_release: bool,
+    /// Whether the node has been invited to a key agreement in its current session.
+    pub(super) was_invited: bool,
+    /// How often this process has asked the node for its state.
+    pub(super) state_requests: u8,
+    /// Whether the node has answered that the job has ended there.
+    pub(super) has_ended_job: bool,
+    /// That answer, until it takes effect.
+    pub(super) postponed_refusal: Option<RefusalReason>,
 }
 
 impl Coordinator {
@@ -66,6 +75,7 @@ impl Coordinator {
             member.accepted = false;
             member.deferral = None;
             member.busy = None;
+            member.was_invited = false;
             member.resume = resume;
             member.resume.completed = resume.completed.filter(|_| !start_state_unknown);
             effects.push(Effect::Offer(node));
@@ -78,6 +88,8 @@ impl Coordinator {
 
     pub(super) fn on_disconnected(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
         let Some(member) = self.member_mut(node) else { return };
+        // A node that has ended the job says so again in its next session.
+        (member.has_ended_job, member.postponed_refusal) = (false, None);
         member.connected = false;
         member.accepted = false;
         member.deferral = None;
@@ -143,10 +155,13 @@ impl Coordinator {
         self.members.iter().all(|m| m.accepted || m.excluded.is_some())
     }
 
-    /// Whether every member of the current key epoch is excluded or has reconnected and accepted, so that waiting is
-    /// pointless.
+    /// Whether every agency that the next attempt or key agreement could include has reconnected and accepted, so that
+    /// waiting is pointless.
     fn all_reconnected(&self) -> bool {
         let has_reconnected = |m: &Member| m.excluded.is_some() || (m.connected && m.accepted);
+        if self.lacks_usable_keys() {
+            return self.members.iter().all(has_reconnected);
+        }
         self.epoch_members().iter().all(|n| self.member(n).is_some_and(has_reconnected))
     }
 
@@ -225,6 +240,9 @@ impl Coordinator {
         effects: &mut Vec<Effect>,
     ) {
         if !self.member(node).is_some_and(|m| m.connected && m.excluded.is_none()) {
+            return;
+        }
+        if self.postpone_refusal(now, node, &reason) {
             return;
         }
         let name = self.name(node);
@@ -478,9 +496,10 @@ impl Coordinator {
         if cohort.len() >= usize::from(roster.thresholds.u_min) { cohort } else { choose(true) }
     }
 
-    /// Whether the cohort is large enough for an attempt.
+    /// Whether enough agencies are present for an attempt, or for the key agreement that must precede it.
     pub(super) fn has_enough_agencies(&self) -> bool {
         self.cohort().len() >= usize::from(self.job.plan().thresholds.u_min)
+            || self.needs_new_keys()
     }
 
     /// Checks that a node can be in a cohort, and returns the reason if not.
@@ -491,16 +510,21 @@ impl Coordinator {
         if let Some(why) = self.ahead_reason(member) {
             return Err(why);
         }
-        match (&member.excluded, member.resume.epoch) {
-            (Some(why), _) => Err(exclusion_text(why)),
-            (None, Some(epoch)) if epoch == self.epoch && self.epoch_members().contains(node) => {
-                Ok(())
-            }
-            (None, _) => Err(format!(
-                "the agency does not hold the keys of epoch {}; it can join again with the next job",
+        match &member.excluded {
+            Some(why) => Err(exclusion_text(why)),
+            None if self.holds_keys(node) => Ok(()),
+            None => Err(format!(
+                "the agency does not hold the keys of epoch {}; it can join again after the next key agreement, or \
+                 with the next job",
                 self.epoch
             )),
         }
+    }
+
+    /// Whether a node holds the keys of the newest key epoch.
+    pub(super) fn holds_keys(&self, node: NodeIndex) -> bool {
+        self.member(node).is_some_and(|member| member.resume.epoch == Some(self.epoch))
+            && self.epoch_facts.as_ref().is_some_and(|facts| facts.members.contains(node))
     }
 
     /// Returns the nodes that hold the keys of the newest complete key epoch.

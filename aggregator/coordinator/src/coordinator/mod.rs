@@ -26,8 +26,8 @@ mod hold;
 mod key_agreement;
 mod members;
 mod pauses;
+mod recovery;
 mod retries;
-mod rollback_detection;
 mod rounds;
 mod status;
 mod time_limits;
@@ -36,6 +36,7 @@ mod turns;
 use deadlines::UploadTurns;
 use hold::Hold;
 use members::Member;
+use recovery::Recovery;
 use retries::Retries;
 use time_limits::Absence;
 
@@ -79,6 +80,7 @@ pub struct Coordinator {
     /// Set while the scheduler runs another job instead of this one, so that no attempt or key agreement begins.
     lacks_turn: bool,
     hold: Hold,
+    recovery: Recovery,
     /// Duration in milliseconds of the latest attempt without a dropout.
     last_attempt_millis: u64,
 }
@@ -86,11 +88,11 @@ pub struct Coordinator {
 enum Stage {
     /// Every agency must connect and accept the job by the deadline.
     Offering { deadline: u64 },
-    /// Every agency takes part in the key agreement.
+    /// The agencies agree on keys: all of them at first, and those that are present later in the job.
     Keying {
         epoch: Box<ServerEpoch>,
         deadline: u64,
-        /// Nodes that left during the key agreement. They stay out of this epoch even if they reconnect.
+        /// Nodes that were absent, or left during the key agreement. They stay out of this epoch even if they reconnect.
         left: NodeSet,
     },
     /// An attempt at a round is in progress.
@@ -186,6 +188,7 @@ impl Coordinator {
             stage: Stage::Offering { deadline: now.millis + timeouts.gather },
             absence: Absence::default(),
             hold: Hold::for_job(&job),
+            recovery: Recovery::default(),
             job,
             identity,
             timeouts,
@@ -265,6 +268,7 @@ impl Coordinator {
         coordinator.retries.uncounted = snapshot.uncounted_attempts;
         coordinator.retries.interrupted.clone_from(&snapshot.unpaid_attempt);
         coordinator.hold.since = snapshot.held_since;
+        coordinator.recovery.has_lost_rounds = snapshot.has_lost_rounds;
         coordinator.total_attempts = snapshot.spent;
         coordinator.attempt_policy = snapshot.attempt_policy;
         coordinator.chain = Chain::resume(snapshot.head.clone());
@@ -366,6 +370,7 @@ impl Coordinator {
             }
             Event::Secagg(node, frame) => self.on_secagg_frame(now, node, &frame, &mut effects),
             Event::Computing(node) => self.on_still_computing(now, node),
+            Event::HeldState(node, held) => self.on_held_state(now, node, held, &mut effects),
             Event::Reported { node, round, attempt, code, text } => {
                 // Record that the node lacks the certified state even if its report refers to an attempt that is
                 // already over.
@@ -377,6 +382,7 @@ impl Coordinator {
             Event::Cancelled(reason) => self.end(now, EndReason::Other, reason, &mut effects),
             Event::Tick => self.tick(now, &mut effects),
         }
+        self.advance_recovery(now, &mut effects);
         effects
     }
 
@@ -484,6 +490,7 @@ impl Coordinator {
             uncounted_attempts: self.retries.uncounted,
             unpaid_attempt: self.retries.interrupted.clone(),
             held_since: self.hold.since,
+            has_lost_rounds: self.recovery.has_lost_rounds,
         };
         self.describe_unpaid_attempt(&mut snapshot);
         update.snapshot = serde_json::to_vec(&snapshot).ok();

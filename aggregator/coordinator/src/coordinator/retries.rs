@@ -5,7 +5,7 @@
 //! growing intervals. Nodes enforce the limit on charged attempts themselves.
 
 use tributary_job::spec::MAX_ATTEMPTS;
-use tributary_job::{AttemptKind, Version};
+use tributary_job::{AttemptKind, OperationPlan, Version};
 use tributary_secagg::{Abort, NodeIndex};
 use tributary_wire::session::ReportCode;
 
@@ -25,6 +25,9 @@ const EARLY_DOUBLINGS: u16 = 4;
 /// last for more than four months.
 const LATE_DOUBLINGS: u16 = 6;
 
+/// The highest attempt number to which a node's report moves a round, so that a false report cannot use up the numbers.
+const MAX_SKIPPED_ATTEMPTS: u16 = 4096;
+
 /// The failed attempts of the running round.
 #[derive(Debug, Default)]
 pub(super) struct Retries {
@@ -39,16 +42,17 @@ pub(super) struct Retries {
 }
 
 impl Coordinator {
-    /// Records the newest manifest version that a connecting node supports. Extra attempts came with version 15.
+    /// Records the newest manifest version that a connecting node supports. Release 0.6.0 introduced version 15.
     pub fn set_node_version(&mut self, node: NodeIndex, manifest_version: u32) {
         if let Some(member) = self.members.get_mut(usize::from(node.0)) {
-            member.lacks_extra_attempts = manifest_version < Version::FIFTEEN.number();
+            member.is_older_release = manifest_version < Version::FIFTEEN.number();
         }
     }
 
-    /// Whether the next attempt is an extra one, which this agency's software cannot join.
+    /// Whether this agency's software cannot join the next attempt, because it is an extra one or follows lost rounds.
     pub(super) fn needs_upgrade(&self, member: &Member) -> bool {
-        member.lacks_extra_attempts && self.keeps_failing() && !self.has_spent_attempts()
+        let is_extra = self.keeps_failing() && !self.has_spent_attempts();
+        member.is_older_release && (is_extra || self.recovery.has_lost_rounds)
     }
 
     /// Appends to `text` the agencies that cannot join the next attempt until they upgrade, if there are any.
@@ -57,11 +61,41 @@ impl Coordinator {
         if older.is_empty() {
             return text;
         }
-        format!(
-            "{text}; {}, and another attempt needs release 0.6.0 at {}",
-            self.describe_failures(),
-            older.join(", ")
-        )
+        let cause = if self.recovery.has_lost_rounds {
+            "the aggregator was restored from a backup".to_owned()
+        } else {
+            self.describe_failures()
+        };
+        format!("{text}; {cause}, and another attempt needs release 0.6.0 at {}", older.join(", "))
+    }
+
+    /// Skips the attempts of the running round that nodes have joined without this aggregator's knowledge, as after a
+    /// restore. A false report can cost one round, and only before this process has certified any.
+    pub(super) fn skip_used_attempts(&mut self, operation: &OperationPlan) {
+        if !self.may_be_outdated() {
+            return;
+        }
+        let present = self.members.iter().filter(|m| m.connected && m.excluded.is_none());
+        let in_round = present.filter(|member| member.resume.used.0 == self.state.completed);
+        let (joined, charged) = in_round.map(|member| member.resume.used.1).fold(
+            (0_u16, 0_u16),
+            |(joined, charged), used| {
+                (joined.max(used.next_attempt), charged.max(used.charged_attempts))
+            },
+        );
+        let was_unpaid = self.retries.interrupted.take_if(|entry| entry.attempt < charged).is_some();
+        let joined = joined.min(MAX_SKIPPED_ATTEMPTS);
+        let is_charge_new = was_unpaid || charged.min(joined) > self.next_attempt;
+        self.total_attempts += u32::from(is_charge_new);
+        if charged > 0 && self.job.plan().pays_once(operation) {
+            self.attempt_policy.record_charge();
+        }
+        let skipped = joined.saturating_sub(self.next_attempt);
+        self.next_attempt += skipped;
+        if self.has_extra_attempts() {
+            self.retries.uncounted =
+                (self.retries.uncounted + skipped).saturating_sub(is_charge_new.into());
+        }
     }
 
     /// Whether the round has had all the attempts that it may have.

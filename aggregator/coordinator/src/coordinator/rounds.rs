@@ -33,6 +33,11 @@ impl Coordinator {
             self.stage = Stage::Waiting { deadline: u64::MAX, not_before: u64::MAX };
             return;
         }
+        if self.is_recovering() {
+            self.await_agencies(now);
+            return;
+        }
+        self.skip_used_attempts(&operation);
         if self.has_spent_attempts() {
             return self.end(now, EndReason::Other, self.describe_failures(), effects);
         }
@@ -54,13 +59,16 @@ impl Coordinator {
             let text = format!("all {max_total_attempts} attempts of the plan are spent");
             return self.end(now, EndReason::Other, text, effects);
         }
-        let cohort = self.cohort();
-        if cohort.len() < usize::from(self.job.plan().thresholds.u_min) {
+        let (cohort, needs_new_keys) = (self.cohort(), self.needs_new_keys());
+        if cohort.len() < usize::from(self.job.plan().thresholds.u_min) && !needs_new_keys {
             return self.wait_for_agencies(now, effects);
         }
         if self.lacks_turn || self.hold.is_requested {
             self.stage = Stage::Waiting { deadline: u64::MAX, not_before: u64::MAX };
             return;
+        }
+        if needs_new_keys {
+            return self.start_epoch(now, effects);
         }
         let Some(facts) = self.epoch_facts.clone() else { return };
         if self.retries.interrupted.is_some() {
@@ -347,6 +355,7 @@ impl Coordinator {
         self.state = next;
         self.certificate = Some(round_certificate);
         (self.next_attempt, self.retries, self.hold.since) = (0, Retries::default(), None);
+        self.recovery.is_current = true;
         self.survivors_last = entry.survivors.clone();
         for node in survivors.iter().filter(|n| !attempt.dropped.contains(*n)) {
             if let Some(member) = self.members.get_mut(usize::from(node.0)) {
@@ -423,7 +432,12 @@ impl Coordinator {
     pub(super) fn end_if_too_few(&mut self, now: Now, effects: &mut Vec<Effect>) -> bool {
         let u_min = usize::from(self.job.plan().thresholds.u_min);
         let can_return = |n: &NodeIndex| self.member(*n).is_some_and(|m| m.excluded.is_none());
-        if self.epoch_members().iter().filter(can_return).count() >= u_min {
+        let candidates = if self.can_renew_keys() {
+            NodeSet::full(self.job.roster().size())
+        } else {
+            self.epoch_members()
+        };
+        if candidates.iter().filter(can_return).count() >= u_min {
             return false;
         }
         let mut text = format!("fewer than {u_min} agencies are left that could take part");

@@ -11,6 +11,9 @@ use tributary_wire::session::{Hello, JobEnd, JobOutcome, ToNode};
 
 use super::Hub;
 
+/// Why a job that the store does not know ends.
+const LOST_JOB: &str = "the aggregator has lost this job, because it was restored from a backup that is older than the job";
+
 /// Builds the end-of-job frame for a node that missed the original.
 pub(super) fn job_end_frame(job: [u8; 32]) -> ToNode {
     let text = Text::clipped("this job has already ended at the aggregator");
@@ -72,8 +75,8 @@ impl Hub {
         Ok(self.store.job_state(id).await?.map(|(state, _)| state))
     }
 
-    /// Releases a node from jobs that have ended, so that it can join other jobs. A job that is not in the store does
-    /// not count as ended, because the aggregator may have been restored from an older backup.
+    /// Releases a node from jobs that have ended, so that it can join other jobs. A job that the store does not know
+    /// was submitted after the backup from which the aggregator was restored, and cannot continue.
     pub(super) async fn release_from_ended_jobs(
         &mut self,
         agency: &str,
@@ -89,6 +92,13 @@ impl Hub {
                     _ = frames.try_send(job_end_frame(resume.job))
                 }
                 Some(_) => {}
+                None if self.is_lost(resume.identifier.as_ref()).await? => {
+                    tracing::warn!(%agency, job = %hex::encode(resume.job), "{LOST_JOB}");
+                    let (job, text) = (resume.job, Text::clipped(LOST_JOB));
+                    let end = JobEnd { job, outcome: JobOutcome::Stopped, text, certificate: None };
+                    _ = frames.try_send(ToNode::JobEnd(end));
+                }
+                None if resume.identifier.is_some() => {}
                 None => tracing::error!(
                     %agency, job = %hex::encode(resume.job),
                     "the agency is in a job that is unknown to this aggregator. If an older backup was restored, \
@@ -98,6 +108,14 @@ impl Hub {
             }
         }
         Ok(())
+    }
+
+    /// Whether a job whose hash is unknown can never run. A job that was still queued in the backup can, because it gets
+    /// the same manifest again. Older nodes report no identifier.
+    async fn is_lost(&self, identifier: Option<&Text>) -> Result<bool, StoreError> {
+        let Some(identifier) = identifier else { return Ok(false) };
+        let job = self.store.job(&identifier.to_string()).await?;
+        Ok(job.is_none_or(|job| matches!(job.state, JobState::Done | JobState::Failed)))
     }
 
     /// Notifies a node of the end of jobs that still await approval at that node. A job that is not in the store does

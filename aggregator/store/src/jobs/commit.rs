@@ -70,6 +70,10 @@ impl Store {
             let insert = query("INSERT INTO published_sum (job, round, lanes) VALUES ($1, $2, $3)");
             insert.bind(job).bind(round).bind(first_piece).execute(&mut tx).await?;
         }
+        for (round, sum) in &commit.small_sums {
+            let insert = query("INSERT INTO published_sum (job, round, lanes) VALUES ($1, $2, $3)");
+            insert.bind(job).bind(round).bind(sum).execute(&mut tx).await?;
+        }
         if let Some(CertifiedState { round, bytes, certificate }) = &commit.certified {
             let value_name = LargeValue::State.name();
             let first_piece = piecewise::write(

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use super::{array, bounded, bytes, parse_ledger_mark};
+use super::server::parse_state_chunk;
+use super::{array, bounded, bytes, optional, parse_ledger_mark};
 use crate::error::WireError;
 use crate::limits::{
     MAX_CARD_BYTES, MAX_DATASETS, MAX_LIMITS_BYTES, MAX_SECAGG_BYTES, MAX_SOURCE_BYTES,
-    MAX_TRAINING_JOBS, MAX_WAITING_JOBS, MAX_WITHDRAWALS,
+    MAX_STATE_CHUNK_BYTES, MAX_TRAINING_JOBS, MAX_WAITING_JOBS, MAX_WITHDRAWALS,
 };
 use crate::names::DatasetName;
 use crate::reasons::released;
 use crate::session::{
-    Card, Dataset, FromNode, Hello, JobDecision, JobReply, RefusalCode, RefusalDetail, Report,
-    ReportCode, Resume, Secagg, SignedJson, StudyAnswer, StudyReply, Withdrawal,
+    Card, Dataset, FromNode, HeldState, Hello, JobDecision, JobReply, RefusalCode, RefusalDetail, Report,
+    ReportCode, Resume, Secagg, SignedJson, StudyAnswer, StudyReply, UsedNumbers, Withdrawal,
 };
 use crate::text::Text;
 use crate::v1::{self, job_reply::Answer, node_frame::Frame};
@@ -42,6 +43,7 @@ impl TryFrom<v1::NodeFrame> for FromNode {
             }
             Frame::Card(m) => parse_card(m).map(Self::Card),
             Frame::StudyReply(m) => parse_study_reply(&m).map(Self::StudyReply),
+            Frame::HeldState(m) => parse_held_state(m).map(Self::HeldState),
         }
     }
 }
@@ -92,6 +94,11 @@ impl From<FromNode> for v1::NodeFrame {
                 card: m.card,
                 signature: m.signature.to_vec(),
             }),
+            FromNode::HeldState(m) => Frame::HeldState(v1::HeldState {
+                job_hash: m.job.to_vec(),
+                chunk: m.chunk.map(Into::into),
+                evaluation_sum: m.evaluation_sum,
+            }),
             FromNode::StudyReply(m) => Frame::StudyReply(v1::StudyReply {
                 study: m.study.to_vec(),
                 answer: m.answer.to_wire(),
@@ -133,7 +140,16 @@ impl From<Dataset> for v1::Dataset {
 impl From<Resume> for v1::Resume {
     fn from(m: Resume) -> Self {
         let upload_context = m.upload.map(|context| context.to_vec()).unwrap_or_default();
-        Self { job_hash: m.job.to_vec(), next_round: m.next_round, epoch: m.epoch, upload_context }
+        Self {
+            job_hash: m.job.to_vec(),
+            next_round: m.next_round,
+            epoch: m.epoch,
+            upload_context,
+            answered_epoch: m.used.epoch,
+            next_attempt: m.used.next_attempt.into(),
+            charged_attempts: m.used.charged_attempts.into(),
+            identifier: m.identifier.map(Text::into_string).unwrap_or_default(),
+        }
     }
 }
 
@@ -262,7 +278,28 @@ fn parse_resume(m: v1::Resume) -> Result<Resume, WireError> {
     } else {
         Some(array("hello.resume.upload_context", &m.upload_context)?)
     };
-    Ok(Resume { job, next_round: m.next_round, epoch: m.epoch, upload })
+    let attempt = |number: u32| {
+        let problem = "has an attempt number above 65535";
+        u16::try_from(number).map_err(|_| WireError::Invalid { field: "hello.resume", problem })
+    };
+    let used = UsedNumbers {
+        epoch: m.answered_epoch,
+        next_attempt: attempt(m.next_attempt)?,
+        charged_attempts: attempt(m.charged_attempts)?,
+    };
+    let identifier = Some(m.identifier).filter(|identifier| !identifier.is_empty());
+    let identifier = identifier.map(|text| Text::parse("hello.resume.identifier", text));
+    let identifier = identifier.transpose()?;
+    Ok(Resume { job, next_round: m.next_round, epoch: m.epoch, upload, used, identifier })
+}
+
+fn parse_held_state(m: v1::HeldState) -> Result<HeldState, WireError> {
+    let sum = optional("held_state.evaluation_sum", m.evaluation_sum, MAX_STATE_CHUNK_BYTES)?;
+    Ok(HeldState {
+        job: array("held_state.job_hash", &m.job_hash)?,
+        chunk: m.chunk.map(parse_state_chunk).transpose()?,
+        evaluation_sum: sum.unwrap_or_default(),
+    })
 }
 
 fn parse_job_reply(m: v1::JobReply) -> Result<JobReply, WireError> {

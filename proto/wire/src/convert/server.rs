@@ -24,6 +24,9 @@ impl TryFrom<v1::ServerFrame> for ToNode {
             Frame::JobOffer(m) => parse_job_offer(m).map(Self::JobOffer),
             Frame::Secagg(m) => m.try_into().map(Self::Secagg),
             Frame::StateChunk(m) => parse_state_chunk(m).map(Self::StateChunk),
+            Frame::StateRequest(m) => {
+                Ok(Self::StateRequest { job: array("state_request.job_hash", &m.job_hash)? })
+            }
             Frame::Idle(m) => Ok(Self::Idle { text: Text::parse("idle.text", m.text)? }),
             Frame::JobEnd(m) => parse_job_end(m).map(Self::JobEnd),
             Frame::Checkpoint(m) => parse_checkpoint(&m).map(Self::Checkpoint),
@@ -71,14 +74,10 @@ impl From<ToNode> for v1::ServerFrame {
                 requester: m.requester.map(Into::into),
             }),
             ToNode::Secagg(m) => Frame::Secagg(m.into()),
-            ToNode::StateChunk(m) => Frame::StateChunk(v1::StateChunk {
-                job_hash: m.job.to_vec(),
-                round: m.round,
-                index: m.index,
-                count: m.count,
-                data: m.data,
-                certificate: m.certificate.unwrap_or_default(),
-            }),
+            ToNode::StateChunk(m) => Frame::StateChunk(m.into()),
+            ToNode::StateRequest { job } => {
+                Frame::StateRequest(v1::StateRequest { job_hash: job.to_vec() })
+            }
             ToNode::Idle { text } => Frame::Idle(v1::Idle { text: text.into_string() }),
             ToNode::JobEnd(m) => Frame::JobEnd(v1::JobEnd {
                 job_hash: m.job.to_vec(),
@@ -171,7 +170,20 @@ fn parse_job_start(m: v1::JobStart) -> Result<JobStart, WireError> {
     })
 }
 
-fn parse_state_chunk(m: v1::StateChunk) -> Result<StateChunk, WireError> {
+impl From<StateChunk> for v1::StateChunk {
+    fn from(m: StateChunk) -> Self {
+        Self {
+            job_hash: m.job.to_vec(),
+            round: m.round,
+            index: m.index,
+            count: m.count,
+            data: m.data,
+            certificate: m.certificate.unwrap_or_default(),
+        }
+    }
+}
+
+pub(super) fn parse_state_chunk(m: v1::StateChunk) -> Result<StateChunk, WireError> {
     if !(1..=MAX_STATE_CHUNKS).contains(&m.count) {
         return Err(WireError::Invalid { field: "state_chunk.count", problem: "is out of bounds" });
     }

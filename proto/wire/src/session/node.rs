@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::codes::{RefusalCode, RefusalDetail, ReportCode, StudyAnswer};
-use super::{LedgerMark, Secagg, short_hash};
+use super::{LedgerMark, Secagg, StateChunk, short_hash};
 use crate::names::DatasetName;
 use crate::text::Text;
 
@@ -33,6 +33,31 @@ pub enum FromNode {
     /// The agency's decision on a study (a data access request) that the aggregator sent to the node in this session.
     /// It is sent again whenever the decision changes.
     StudyReply(StudyReply),
+    /// A part of the answer to a [`StateRequest`](super::ToNode::StateRequest).
+    HeldState(HeldState),
+}
+
+/// A part of a job's newest certified state at a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HeldState {
+    /// The job's hash.
+    pub job: [u8; 32],
+    /// The next chunk, or `None` if the node has no certified state of the job.
+    pub chunk: Option<StateChunk>,
+    /// With the first chunk, the published sum of the job's latest evaluation, if the node has it. It has at most
+    /// [`crate::limits::MAX_STATE_CHUNK_BYTES`].
+    pub evaluation_sum: Vec<u8>,
+}
+
+/// The numbers that a node has used in a job and will not use again. Older software reports zeros.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct UsedNumbers {
+    /// The newest key epoch whose start the node has answered.
+    pub epoch: u32,
+    /// The lowest attempt number of its next round that the node may still join.
+    pub next_attempt: u16,
+    /// One more than the number of the last attempt of that round that the node has charged, or 0 if there is none.
+    pub charged_attempts: u16,
 }
 
 /// A node's first frame, with its versions, datasets and job progress.
@@ -137,6 +162,10 @@ pub struct Resume {
     pub epoch: Option<u32>,
     /// The context hash that identifies a round attempt whose masked vector the node still holds, if any.
     pub upload: Option<[u8; 32]>,
+    /// The numbers that an aggregator must skip if it has lost track of them.
+    pub used: UsedNumbers,
+    /// The job's identifier. Older software omits it.
+    pub identifier: Option<Text>,
 }
 
 /// A node's answer to a job offer.
@@ -185,7 +214,7 @@ pub struct Report {
 
 impl fmt::Debug for Resume {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { job, next_round, epoch, upload } = self;
+        let Self { job, next_round, epoch, upload, .. } = self;
         let upload = upload.as_ref().map(short_hash);
         let job = short_hash(job);
         write!(f, "Resume({job}, next round {next_round}, epoch {epoch:?}, upload {upload:?})")

@@ -40,6 +40,12 @@ pub enum ToNode {
     /// The last position of the agency's budget ledger that the aggregator recorded, if any. It is sent only to a node
     /// that reported its ledger's position in its `Hello`.
     KnownLedger(Option<LedgerMark>),
+    /// A request for the node's newest certified state of a job. It is sent only to a node that supports manifest
+    /// version 15.
+    StateRequest {
+        /// The job's hash.
+        job: [u8; 32],
+    },
 }
 
 /// A study (a data access request) for an agency's data stewards to decide on.
@@ -182,6 +188,27 @@ pub struct Checkpoint {
     pub head: [u8; 32],
     /// Ed25519 signature over job, length and head.
     pub signature: [u8; 64],
+}
+
+impl StateChunk {
+    /// Splits the state that `round` produced into chunks, which share its buffer.
+    pub fn split<'a>(
+        job: [u8; 32],
+        round: u32,
+        state: &'a bytes::Bytes,
+        certificate: &'a [u8],
+    ) -> impl Iterator<Item = Self> + 'a {
+        let chunks = state.chunks(crate::limits::MAX_STATE_CHUNK_BYTES);
+        let count = chunks.len() as u32;
+        (0..).zip(chunks).map(move |(index, data)| Self {
+            job,
+            round,
+            index,
+            count,
+            data: state.slice_ref(data),
+            certificate: (index == 0).then(|| certificate.to_vec()),
+        })
+    }
 }
 
 impl JobOffer {

@@ -128,6 +128,7 @@ pub(crate) fn regression_example() -> Summary {
 fn example_job_log() -> JobLog {
     let (late, reason) = (vec!["b".to_owned(), "c".to_owned()], "too few & late".to_owned());
     JobLog {
+        recoveries: Vec::new(),
         unmasked: false,
         rounds: Vec::new(),
         aborts: vec![AbortEntry {

@@ -91,10 +91,10 @@ impl RoundParticipation {
     /// Adds the next batch of lines, which ends before line `end`.
     fn append_lines(&mut self, lines: Vec<String>, end: u64) -> Result<(), StoreError> {
         for line in lines {
-            if let Some((round, survivors)) = parse_round_entry(&line)? {
-                self.rounds.push(round);
+            if let Some((rounds, survivors)) = parse_round_entry(&line)? {
+                self.rounds.extend(rounds.clone());
                 for agency in survivors {
-                    self.by_agency.entry(agency).or_default().push(round);
+                    self.by_agency.entry(agency).or_default().extend(rounds.clone());
                 }
             }
             self.last_line = line;

@@ -1,6 +1,8 @@
 //! The certified rounds that contributed to a job's model or answer, with the agencies whose vectors are in each.
 
-use tributary_coordinator::record::{KIND_ROUND, RoundEntry};
+use std::ops::Range;
+
+use tributary_coordinator::record::{KIND_RECOVERY, KIND_ROUND, RecoveryEntry, RoundEntry};
 use tributary_job::Job;
 use tributary_job::evaluation::Keep;
 use tributary_ledger::Entry;
@@ -59,7 +61,7 @@ pub(super) async fn has_contributed(
     for first in (0..store.job_log_length(id).await?).step_by(BATCH_LINES as usize) {
         for line in store.job_log_range(id, first..first + BATCH_LINES).await? {
             match parse_round_entry(&line)? {
-                Some((round, _)) if round >= round_count => return Ok(false),
+                Some((rounds, _)) if rounds.start >= round_count => return Ok(false),
                 Some((_, survivors)) if survivors.iter().any(|name| name == agency) => {
                     return Ok(true);
                 }
@@ -79,24 +81,30 @@ pub async fn last_round(store: &Store, id: &str) -> Result<Option<u32>, StoreErr
         for line in
             store.job_log_range(id, end.saturating_sub(BATCH_LINES)..end).await?.iter().rev()
         {
-            if let Some((round, _)) = parse_round_entry(line)? {
-                return Ok(Some(round));
+            if let Some((mut rounds, _)) = parse_round_entry(line)? {
+                return Ok(rounds.next_back());
             }
         }
     }
     Ok(None)
 }
 
-/// Parses the round number and survivors from a job log line. Returns `None` for other kinds of entry.
-pub(super) fn parse_round_entry(line: &str) -> Result<Option<(u32, Vec<String>)>, StoreError> {
+/// Parses the rounds and their survivors from a job log line. Returns `None` for other kinds of entry. Every agency that
+/// may be in the sums of lost rounds counts as their survivor, because the list of models that used its data must be
+/// complete.
+pub(super) fn parse_round_entry(line: &str) -> Result<Option<(Range<u32>, Vec<String>)>, StoreError> {
     let corrupt = |_| StoreError::Corrupt("record.line");
     let entry: Entry = serde_json::from_str(line).map_err(corrupt)?;
+    if entry.kind == KIND_RECOVERY {
+        let lost: RecoveryEntry = serde_json::from_value(entry.body).map_err(corrupt)?;
+        return Ok(Some((lost.rounds(), lost.agencies)));
+    }
     if entry.kind != KIND_ROUND {
         return Ok(None);
     }
     let RoundEntry { round, survivors, .. } =
         serde_json::from_value(entry.body).map_err(corrupt)?;
-    Ok(Some((round, survivors)))
+    Ok(Some((round..round.saturating_add(1), survivors)))
 }
 
 /// Loads the fixed-point evaluation sums by which a job selects its best model. Returns an empty list if the job keeps
