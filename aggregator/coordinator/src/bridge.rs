@@ -106,12 +106,12 @@ impl Bridge {
     }
 
     /// Signs a checkpoint for the head of the job log. Returns `None` if the head's hash is malformed.
-    pub fn checkpoint(&self, head: &Head) -> Option<ToNode> {
+    pub fn checkpoint(&self, head: &Head, has_lost_rounds: bool) -> Option<ToNode> {
         let mut hash = [0; 32];
         hex::decode_to_slice(&head.hash, &mut hash).ok()?;
         let (job, length) = (self.job, head.length);
         let signature = self.identity.sign(&checkpoint_digest(&job, length, &hash).0);
-        Some(ToNode::Checkpoint(Checkpoint { job, length, head: hash, signature }))
+        Some(ToNode::Checkpoint(Checkpoint { job, length, head: hash, signature, has_lost_rounds }))
     }
 
     /// Extracts this job's resume information from a node's `Hello`.

@@ -10,6 +10,7 @@ pub mod bridge;
 pub mod coordinator;
 pub mod event;
 pub mod gathering;
+pub mod lost_rounds;
 mod pace;
 pub mod precedence;
 pub mod progress;

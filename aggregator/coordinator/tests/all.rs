@@ -11,6 +11,7 @@ mod hold;
 mod keying;
 mod memory;
 mod pauses;
+mod recovery;
 mod short_rounds;
 mod stalling;
 mod stopping;

@@ -130,7 +130,9 @@ pub fn replay_with<E: From<EvidenceError>>(
     let mut recoveries = job_log.recoveries.iter().peekable();
     loop {
         let next_round = rounds.peek().map(|(_, round)| round.entry.round);
-        if let Some(entry) = recoveries.next_if(|lost| next_round.is_none_or(|r| lost.first_round < r)) {
+        if let Some(entry) =
+            recoveries.next_if(|lost| next_round.is_none_or(|r| lost.first_round < r))
+        {
             let mut recovered = lost_rounds::verify(run, &job, &state, entry)?;
             let is_evaluation = |round: u32| {
                 plan.operation(round).is_some_and(|planned| planned.operation.is_evaluation())

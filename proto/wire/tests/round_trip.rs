@@ -120,10 +120,12 @@ fn from_node() -> impl Strategy<Value = FromNode> {
         prop_oneof![
             any::<[u8; 32]>().prop_map(FromNode::Computing),
             vec(any::<u8>(), 1..64).prop_map(FromNode::Limits),
-            (vec(any::<u8>(), 0..64), vec(any::<u8>(), 0..64)).prop_map(|(state, evaluation_sum)| {
-                let chunk = StateChunk::split([1; 32], 4, &state.into(), &[9]).next();
-                FromNode::HeldState(HeldState { job: [1; 32], chunk, evaluation_sum })
-            }),
+            (vec(any::<u8>(), 0..64), vec(any::<u8>(), 0..64)).prop_map(
+                |(state, evaluation_sum)| {
+                    let chunk = StateChunk::split([1; 32], 4, &state.into(), &[9]).next();
+                    FromNode::HeldState(HeldState { job: [1; 32], chunk, evaluation_sum })
+                }
+            ),
         ],
         ledger_mark().prop_map(FromNode::Ledger),
         (dataset_name(), some_bytes(), vec(any::<u8>(), 64)).prop_map(
@@ -210,6 +212,7 @@ fn to_node() -> impl Strategy<Value = ToNode> {
             job,
             length,
             head,
+            has_lost_rounds: length % 2 == 0,
             signature: signature.try_into().unwrap(),
         });
     prop_oneof![

@@ -176,6 +176,13 @@ impl BudgetLedger {
             .any(|reservation| reservation.is_round_charged(round))
     }
 
+    /// Returns the highest number among the charged attempts of a job's round.
+    pub fn last_charged_attempt(&self, job: &str, round: u32) -> Option<u16> {
+        let reservation = self.accounts.values().find_map(|account| account.open.get(job))?;
+        let mut attempts = reservation.attempts.range((round, 0)..=(round, u16::MAX));
+        attempts.next_back().map(|((_, attempt), _)| *attempt)
+    }
+
     /// Returns the number of attempts of a job's round that have been charged, including those that cost nothing.
     pub fn round_charge_count(&self, job: &str, round: u32) -> usize {
         let open = self.accounts.values().filter_map(|account| account.open.get(job));

@@ -3,10 +3,11 @@
 use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_wire::limits::{MAX_TRAINING_JOBS, MAX_WAITING_JOBS, MAX_WITHDRAWALS};
 use tributary_wire::names::DatasetName;
-use tributary_wire::session::{Dataset, FromNode, Hello, Resume};
+use tributary_wire::session::{Dataset, FromNode, Hello, Resume, UsedNumbers};
 use tributary_wire::{PROTOCOL_VERSION, Text};
 
 use super::{ActiveJob, Engine};
+use crate::budget_ledger::BudgetLedger;
 
 impl Engine {
     /// Returns the oldest manifest version that the policy accepts, which `Hello` states.
@@ -52,6 +53,7 @@ impl Engine {
         let first = self.jobs.first();
         let is_other = |job: &&ActiveJob| Some(job.hash()) != first.map(ActiveJob::hash);
         let others = self.jobs.training.iter().filter(is_other);
+        let resume_point = |job: &ActiveJob| resume_point(job, &self.ledger);
         FromNode::Hello(Hello {
             protocol_version: PROTOCOL_VERSION,
             software_version: Text::clipped(software_version),
@@ -75,6 +77,7 @@ impl Engine {
                 .map(ActiveJob::hash)
                 .chain(self.postponed_queries.iter().map(|job| job.hash()))
                 .chain(self.unresumable_jobs.iter().map(|stuck| stuck.job))
+                .chain(self.restored_jobs())
                 .chain(self.earlier_requests.iter().copied())
                 .take(MAX_WAITING_JOBS)
                 .collect(),
@@ -83,11 +86,23 @@ impl Engine {
 }
 
 /// Returns this node's progress in a job, as the hello frame reports it.
-fn resume_point(job: &ActiveJob) -> Resume {
+fn resume_point(job: &ActiveJob, ledger: &BudgetLedger) -> Resume {
+    let round = job.state().completed;
+    let after = |attempt: Option<u16>| attempt.map_or(0, |attempt| attempt.saturating_add(1));
+    let last_spent = job.keys.ready.as_ref().and_then(|keys| keys.last_spent());
+    let joined = last_spent.filter(|(spent, _)| *spent == round).map(|(_, attempt)| attempt);
+    let charged = ledger.last_charged_attempt(&job.hash_hex(), round);
+    let used = UsedNumbers {
+        epoch: job.keys.answered.map_or(0, |(epoch, _)| epoch),
+        next_attempt: after(joined.max(charged)),
+        charged_attempts: after(charged),
+    };
     Resume {
         job: job.hash(),
-        next_round: job.state().completed,
+        next_round: round,
         epoch: job.epoch_number(),
         upload: job.resumable_upload(),
+        used,
+        identifier: Some(Text::clipped(job.manifest().identifier())),
     }
 }

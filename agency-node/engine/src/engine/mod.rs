@@ -21,6 +21,7 @@ mod job;
 mod model;
 mod permission;
 mod published_limits;
+mod restored;
 mod slots;
 mod studies;
 mod trainer;
@@ -56,6 +57,7 @@ pub use input::DatasetProblem;
 pub use job::checkpoints::StoredCheckpoint;
 pub use job::{ActiveJob, job_cost};
 pub use model::{AgencyModel, personalise_release};
+pub use restored::survives_restore;
 pub use trainer::{TrainerFactory, TrainerHandle, TrainerResult};
 
 /// The engine's configuration and dependencies.
@@ -277,6 +279,13 @@ pub enum StateChange {
         job: String,
         /// The encoded client state.
         client_state: Secret,
+    },
+    /// The published sum of a certified evaluation, which an aggregator cannot recompute if a restore has lost it.
+    EvaluationSum {
+        /// The job's hash, hex.
+        job: String,
+        /// The sum as packed integers.
+        sum: Vec<u8>,
     },
     /// The aggregator's signature on the head of a job log.
     Checkpoint {
@@ -584,8 +593,8 @@ impl Engine {
             ToNode::Checkpoint(checkpoint) => self.handle_checkpoint(&checkpoint, &mut out),
             ToNode::CardRequest { dataset } => self.send_card(dataset, &mut out),
             ToNode::StudyOffer(offer) => self.handle_study_offer(now, &offer, &mut out),
-            // The daemon's session code has already compared this frame with the budget ledger.
-            ToNode::KnownLedger(_) => {}
+            // The daemon's session code handles these frames, because they concern stored data.
+            ToNode::KnownLedger(_) | ToNode::StateRequest { .. } => {}
         }
         for job in self.jobs.iter_mut() {
             job.prepare_noise(&self.setup.randomness);
@@ -706,6 +715,7 @@ impl Engine {
                 // This phrase takes the place of the job's name in the log message.
                 "that could not be resumed".to_owned()
             }
+            None if self.restored_jobs().any(|job| job == end.job) => hex::encode(end.job),
             None => return,
         };
         self.end_job_locally(now, end.job, &name, outcome, out);

@@ -5,6 +5,7 @@
 //! emits is made durable before any later frame is sent.
 
 mod changes;
+mod held_state;
 mod operator;
 mod outputs;
 mod progress;
@@ -322,7 +323,12 @@ async fn exchange_frames(
             matches!(frame, ToNode::Secagg(_) | ToNode::JobOffer(_) | ToNode::StateChunk(_));
         let started = Instant::now();
         let progress = Progress::start(&frame, to_server);
-        let outputs = tokio::task::block_in_place(|| engine.handle(&now, frame));
+        let outputs = if let ToNode::StateRequest { job } = frame {
+            gate.write_all(storage).await?;
+            held_state::answer(storage, job).await?
+        } else {
+            tokio::task::block_in_place(|| engine.handle(&now, frame))
+        };
         drop(progress);
         metrics.record_frame(started.elapsed(), &outputs);
         let approval_needs = hook::approval_needs(&outputs);

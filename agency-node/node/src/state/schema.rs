@@ -37,4 +37,5 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (120, "follow", include_str!("../../migrations/0120_follow.sql")),
     (240, "desk", include_str!("../../migrations/0240_desk.sql")),
     (241, "steward grants", include_str!("../../migrations/0241_steward_grants.sql")),
+    (250, "evaluation sum", include_str!("../../migrations/0250_evaluation_sum.sql")),
 ];

@@ -261,6 +261,9 @@ fn clone_change(change: &StateChange) -> StateChange {
             job: job.clone(),
             client_state: Secret(client_state.0.clone()),
         },
+        StateChange::EvaluationSum { job, sum } => {
+            StateChange::EvaluationSum { job: job.clone(), sum: sum.clone() }
+        }
         StateChange::Checkpoint { job, length, head, signature, conflict } => {
             StateChange::Checkpoint {
                 job: job.clone(),

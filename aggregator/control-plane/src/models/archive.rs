@@ -296,7 +296,8 @@ async fn replay(evidence_dir: RunDir) -> anyhow::Result<Replay> {
 /// The state after the last certified round, as the store keeps it.
 fn final_state(replay: &Replay) -> anyhow::Result<Option<CertifiedState>> {
     let Some(certificate) = replay.job_log.last_certificate() else { return Ok(None) };
-    let (round, certificate) = (replay.state.completed.saturating_sub(1), hex::decode(certificate)?);
+    let (round, certificate) =
+        (replay.state.completed.saturating_sub(1), hex::decode(certificate)?);
     Ok(Some(CertifiedState { round, bytes: replay.state.encode(), certificate }))
 }
 

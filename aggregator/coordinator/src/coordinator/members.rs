@@ -70,14 +70,17 @@ impl Coordinator {
         // Before the first round, a node's resume information does not show whether it has the job's starting model.
         let start_state_unknown =
             self.job.manifest().start.is_some() && resume.completed == Some(0);
+        let has_begun = self.epoch_facts.is_some();
         if let Some(member) = self.member_mut(node) {
             member.connected = true;
             member.accepted = false;
             member.deferral = None;
-            member.busy = None;
-            member.was_invited = false;
-            member.resume = resume;
-            member.resume.completed = resume.completed.filter(|_| !start_state_unknown);
+            // A busy node is offered the job again in the same session, whose report is outdated once the job has begun.
+            if member.busy.take().is_none() || !has_begun {
+                member.was_invited = false;
+                member.resume = resume;
+                member.resume.completed = resume.completed.filter(|_| !start_state_unknown);
+            }
             effects.push(Effect::Offer(node));
         }
         if let Some(reason) = self.rollback_reason() {

@@ -45,6 +45,11 @@ struct Fetch {
 }
 
 impl Coordinator {
+    /// Whether the job log states that a restore has lost rounds.
+    pub fn has_lost_rounds(&self) -> bool {
+        self.recovery.has_lost_rounds
+    }
+
     /// Whether the agencies may know of rounds, attempts or key epochs that this aggregator has lost.
     pub(super) fn may_be_outdated(&self) -> bool {
         !self.recovery.is_current && !self.job.spec().is_query()
@@ -65,7 +70,8 @@ impl Coordinator {
     ) -> bool {
         let applies = self.may_be_outdated() && reason.detail == Some(RefusalDetail::AlreadyEnded);
         let is_new = |member: &&mut Member| {
-            !member.is_older_release && (!member.has_ended_job || member.postponed_refusal.is_some())
+            !member.is_older_release
+                && (!member.has_ended_job || member.postponed_refusal.is_some())
         };
         let Some(member) = self.member_mut(node).filter(is_new).filter(|_| applies) else {
             return false;
@@ -125,7 +131,8 @@ impl Coordinator {
             return;
         };
         let max_chunks = self.job.state_bytes().1.div_ceil(MAX_STATE_CHUNK_BYTES);
-        let chunk = held.chunk.filter(|c| c.index == fetch.chunks && c.count as usize <= max_chunks);
+        let chunk =
+            held.chunk.filter(|c| c.index == fetch.chunks && c.count as usize <= max_chunks);
         if let Some(chunk) = chunk {
             if let Some(certificate) = chunk.certificate {
                 (fetch.certificate, fetch.evaluation_sum) = (certificate, held.evaluation_sum);
@@ -137,7 +144,10 @@ impl Coordinator {
                 self.recovery.fetch = Some(fetch);
                 return;
             }
-            match self.job.read_certified_state(&std::mem::take(&mut fetch.state), &fetch.certificate) {
+            match self
+                .job
+                .read_certified_state(&std::mem::take(&mut fetch.state), &fetch.certificate)
+            {
                 Ok(certified) => self.adopt(now, certified, fetch, effects),
                 Err(error) => {
                     let text = format!("{} sent a state that is refused: {error}", self.name(node));
@@ -166,7 +176,8 @@ impl Coordinator {
             return;
         }
         let last_sum = Some(fetch.evaluation_sum);
-        let sums = lost_rounds::kept_sums(&self.job, lost.clone(), (&state, &certificate), last_sum);
+        let sums =
+            lost_rounds::kept_sums(&self.job, lost.clone(), (&state, &certificate), last_sum);
         let state_round = lost.clone().rev().find(|round| !sums.contains_key(round));
         let entry = RecoveryEntry {
             first_round: lost.start,
@@ -213,7 +224,8 @@ impl Coordinator {
     /// Returns the node that should be asked for its state next: the one that reports the most rounds, or one at which
     /// the job has ended.
     fn next_state_source(&self) -> Option<NodeIndex> {
-        if !self.may_be_outdated() || self.halted.is_some() || self.in_attempt() || self.is_ended() {
+        if !self.may_be_outdated() || self.halted.is_some() || self.in_attempt() || self.is_ended()
+        {
             return None;
         }
         let may_hold_more = |m: &Member| m.has_ended_job || self.has_later_round(m);

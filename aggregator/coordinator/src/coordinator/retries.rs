@@ -83,7 +83,8 @@ impl Coordinator {
                 (joined.max(used.next_attempt), charged.max(used.charged_attempts))
             },
         );
-        let was_unpaid = self.retries.interrupted.take_if(|entry| entry.attempt < charged).is_some();
+        let was_unpaid =
+            self.retries.interrupted.take_if(|entry| entry.attempt < charged).is_some();
         let joined = joined.min(MAX_SKIPPED_ATTEMPTS);
         let is_charge_new = was_unpaid || charged.min(joined) > self.next_attempt;
         self.total_attempts += u32::from(is_charge_new);

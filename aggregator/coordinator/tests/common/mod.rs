@@ -25,6 +25,7 @@ use tributary_secagg::{
     NodeIndex, NodeMessage, NodeOutput, NodeRound, ResultQc, RoundView, ServerMessage,
 };
 use tributary_wire::reasons::released::parse_refusal;
+use tributary_wire::session::{HeldState, StateChunk, UsedNumbers};
 
 pub const TIMEOUTS: Timeouts = Timeouts { gather: 1000, step: 100, train: 500, rejoin: 5000 };
 
@@ -107,6 +108,12 @@ pub struct Node {
     /// Selects the node's messages that wait in `held` until the test sends them.
     pub hold: Option<fn(&NodeMessage) -> bool>,
     pub held: VecDeque<NodeMessage>,
+    /// The round and number of the latest attempt that the node has joined.
+    joined: Option<(u32, u16)>,
+    /// The same for the latest attempt that it has charged.
+    pub last_charge: Option<(u32, u16)>,
+    /// Whether the node changes a parameter of the state that it returns to the coordinator.
+    pub alters_state: bool,
 }
 
 pub struct Federation {
@@ -241,6 +248,9 @@ impl Federation {
             mute: false,
             hold: None,
             held: VecDeque::new(),
+            joined: None,
+            last_charge: None,
+            alters_state: false,
         };
         let nodes = keys.into_iter().enumerate().map(node).collect();
         let now = Now { millis: 0, unix: 1_700_000_000 };
@@ -278,7 +288,16 @@ impl Federation {
             Keys::Ready(keys) => Some(keys.epoch()),
             _ => None,
         };
-        let resume = Resume { completed: Some(node.state.completed), epoch, upload: None };
+        let round = node.state.completed;
+        let after = |used: Option<(u32, u16)>| {
+            used.filter(|used| used.0 == round).map_or(0, |(_, attempt)| attempt + 1)
+        };
+        let used = UsedNumbers {
+            epoch: epoch.unwrap_or(0),
+            next_attempt: after(node.joined),
+            charged_attempts: after(node.last_charge),
+        };
+        let resume = Resume { completed: Some(round), epoch, upload: None, used: (round, used) };
         let me = node.index;
         self.queue_event(Event::Connected(me, resume));
     }
@@ -292,6 +311,7 @@ impl Federation {
             completed: Some(node.state.completed),
             epoch: Some(keys.epoch()),
             upload: node.round.as_ref().map(|round| round.ctx().0),
+            ..Resume::default()
         };
         let me = node.index;
         self.queue_event(Event::Connected(me, resume));
@@ -302,7 +322,7 @@ impl Federation {
         self.nodes[i].round = None;
         let Keys::Ready(keys) = &self.nodes[i].keys else { panic!("the node has no epoch keys") };
         let completed = Some(self.coordinator.state().completed + rounds);
-        let resume = Resume { completed, epoch: Some(keys.epoch()), upload: None };
+        let resume = Resume { completed, epoch: Some(keys.epoch()), ..Resume::default() };
         self.queue_event(Event::Connected(NodeIndex(i as u16), resume));
     }
 
@@ -407,6 +427,13 @@ impl Federation {
         self.nodes.iter_mut().for_each(|n| n.online = false);
     }
 
+    /// Restarts the coordinator from a backup that holds only its first `writes` durable updates.
+    pub fn restore_backup(&mut self, writes: usize) {
+        self.durable_updates.truncate(writes);
+        self.finished = None;
+        self.restart();
+    }
+
     /// Bodies of the job log's entries of one kind.
     pub fn entries(&self, kind: &str) -> Vec<serde_json::Value> {
         let entries = self.durable_updates.iter().flat_map(|s| &s.entries);
@@ -441,6 +468,17 @@ impl Federation {
                     let (state, certificate) =
                         self.job.read_certified_state(&state, &certificate).unwrap();
                     (node.state, node.certificate) = (state, Some(certificate));
+                }
+                Effect::RequestState(n) => {
+                    let (node, job) = (&self.nodes[usize::from(n.0)], self.job.hash().0);
+                    let mut state = node.state.clone();
+                    state.parameters[0] += f32::from(u8::from(node.alters_state));
+                    let certificate = node.certificate.as_ref().unwrap().encode();
+                    for chunk in StateChunk::split(job, 0, &state.encode().into(), &certificate) {
+                        let held =
+                            HeldState { job, chunk: Some(chunk), evaluation_sum: Vec::new() };
+                        self.queue.push_back(Event::HeldState(n, held));
+                    }
                 }
                 Effect::Start(n) => {
                     let first = self.job.first_state(self.start.clone()).unwrap();
@@ -488,6 +526,11 @@ impl Node {
         &self.state
     }
 
+    /// Erases the node's keys, as a restore does.
+    pub fn lose_keys(&mut self) {
+        self.keys = Keys::None;
+    }
+
     fn config(&self, job: &Job) -> NodeConfig {
         NodeConfig::new(job.roster().clone(), self.index, self.identity.clone()).unwrap()
     }
@@ -527,6 +570,7 @@ impl Node {
                     plan.announced_attempt(operation, start.view.params_hash, start.cohort.len());
                 let AttemptPlan { kind, operation, params_hash } = attempt.unwrap();
                 self.kind = kind;
+                self.joined = Some((start.view.round, start.view.attempt));
                 let view = RoundView {
                     round: self.state.completed,
                     attempt: start.view.attempt,
@@ -586,7 +630,10 @@ impl Node {
                     let zeros = vec![0; operation.vector_len as usize];
                     round.provide_vector(operation.to_lanes(&zeros)).unwrap()
                 }
-                NodeOutput::ChargeNeeded { .. } => round.release_upload().unwrap(),
+                NodeOutput::ChargeNeeded { .. } => {
+                    self.last_charge = self.joined;
+                    round.release_upload().unwrap()
+                }
                 NodeOutput::Opened { sum, survivors, .. } => {
                     let operation = plan.operation(self.state.completed).unwrap();
                     let sum = operation.from_lanes(&sum);

@@ -74,7 +74,8 @@ impl JobMetrics {
                 *rounds_by_agency.entry(agency).or_default() += 1;
             }
             let empty_rounds = reader.log().remark_on_empty_rounds(plan);
-            let unusual_rounds = empty_rounds.into_iter().chain(reader.log().remark_on_lost_rounds());
+            let unusual_rounds =
+                empty_rounds.into_iter().chain(reader.log().remark_on_lost_rounds());
             Self {
                 spent: spent.clone(),
                 remarks: sums.iter().filter_map(remarks).flatten().chain(unusual_rounds).collect(),

@@ -66,7 +66,10 @@ impl Runner {
     async fn persist(&mut self, mut update: DurableUpdate) -> anyhow::Result<()> {
         update.progress =
             update.progress.map(|now| self.pace.measure(self.started_at.elapsed(), now));
-        let checkpoint = update.checkpoint.as_ref().and_then(|head| self.bridge.checkpoint(head));
+        let (head, has_lost_rounds) =
+            (update.checkpoint.as_ref(), self.coordinator.has_lost_rounds());
+        let checkpoint = head.and_then(|head| self.bridge.checkpoint(head, has_lost_rounds));
+        let is_recovery = update.recovered.is_some();
         let aborted = update.entries.iter().any(|entry| entry.kind == KIND_ABORT);
         let (certified, finished) = (update.certified.is_some(), update.finished.clone());
         let commit = Commit {
@@ -84,7 +87,7 @@ impl Runner {
             self.audit(AuditEvent::JobEnded { job: self.id.clone(), complete, reason }).await?;
         }
         let (metrics, is_training) = (&self.context.writer.metrics, !self.is_query());
-        if certified && is_training {
+        if certified && is_training && !is_recovery {
             metrics.round_certified(self.round_started_at.elapsed());
         }
         if aborted && is_training {
@@ -215,9 +218,12 @@ pub(super) fn commit_from_update(update: DurableUpdate) -> anyhow::Result<Commit
     let progress = update.progress.as_ref().map(serde_json::to_string).transpose()?;
     let (sum, certified) = match update.certified {
         Some(c) => {
-            let sum = (c.round, StoredBlob(c.sum));
+            let sum = match &update.recovered {
+                Some(lost) => lost.state_round.map(|round| (round, StoredBlob(c.state.clone()))),
+                None => Some((c.round, StoredBlob(c.sum))),
+            };
             let bytes = StoredBlob(c.state);
-            (Some(sum), Some(CertifiedState { round: c.round, bytes, certificate: c.certificate }))
+            (sum, Some(CertifiedState { round: c.round, bytes, certificate: c.certificate }))
         }
         None => (None, None),
     };
@@ -229,6 +235,7 @@ pub(super) fn commit_from_update(update: DurableUpdate) -> anyhow::Result<Commit
         snapshot: update.snapshot,
         log_entries,
         sum,
+        small_sums: update.recovered.into_iter().flat_map(|lost| lost.sums).collect(),
         certified,
         ..Commit::default()
     })

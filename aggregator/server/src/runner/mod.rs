@@ -216,9 +216,11 @@ impl Runner {
             self.bridge.resume(&link.hello)
         };
         // Send the job log's checkpoint, so that the node can verify it against the checkpoints that it received
-        // earlier.
-        let head = self.coordinator.checkpoint();
-        let checkpoint = head.and_then(|head| self.bridge.checkpoint(head));
+        // earlier. A node that is ahead gets one once the lost rounds are in the log.
+        let is_ahead = resume.completed > Some(self.coordinator.state().completed);
+        let head = self.coordinator.checkpoint().filter(|_| !is_ahead);
+        let has_lost_rounds = self.coordinator.has_lost_rounds();
+        let checkpoint = head.and_then(|head| self.bridge.checkpoint(head, has_lost_rounds));
         self.send(node, checkpoint.into_iter().collect());
         self.bridge.set_rank(self.coordinator.offer_rank(self.context.rank));
         self.handle_event(Event::Connected(node, resume)).await

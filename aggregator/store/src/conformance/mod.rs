@@ -206,6 +206,7 @@ async fn job_commits_are_atomic(store: &Store) {
         manifest: Some("{}".into()),
         log_entries: vec![(0, "zero".into()), (1, "one".into())],
         sum: Some((1, vec![1, 2])),
+        small_sums: vec![(0, vec![7])],
         certified: Some(state(1, 3, 4)),
         snapshot: Some(vec![5]),
         reason_code: Some("begun".into()),
@@ -229,7 +230,7 @@ async fn job_commits_are_atomic(store: &Store) {
     let newer = Commit { certified: Some(state(2, 6, 7)), ..Commit::default() };
     store.commit("a", &newer).await.unwrap();
     assert_eq!(store.state("a").await.unwrap(), Some(state(2, 6, 7)));
-    assert_eq!(store.sums("a").await.unwrap(), [(1, vec![1, 2])]);
+    assert_eq!(store.sums("a").await.unwrap(), [(0, vec![7]), (1, vec![1, 2])]);
     assert_eq!(store.job("a").await.unwrap().unwrap().manifest.as_deref(), Some("{}"));
     // A job keeps its `reason_code` until a commit sets `state`, which includes the reason's text.
     let code = async || store.job("a").await.unwrap().unwrap().reason_code;

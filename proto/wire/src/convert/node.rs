@@ -12,8 +12,9 @@ use crate::limits::{
 use crate::names::DatasetName;
 use crate::reasons::released;
 use crate::session::{
-    Card, Dataset, FromNode, HeldState, Hello, JobDecision, JobReply, RefusalCode, RefusalDetail, Report,
-    ReportCode, Resume, Secagg, SignedJson, StudyAnswer, StudyReply, UsedNumbers, Withdrawal,
+    Card, Dataset, FromNode, HeldState, Hello, JobDecision, JobReply, RefusalCode, RefusalDetail,
+    Report, ReportCode, Resume, Secagg, SignedJson, StudyAnswer, StudyReply, UsedNumbers,
+    Withdrawal,
 };
 use crate::text::Text;
 use crate::v1::{self, job_reply::Answer, node_frame::Frame};

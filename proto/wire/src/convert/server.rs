@@ -89,6 +89,7 @@ impl From<ToNode> for v1::ServerFrame {
                 job_hash: m.job.to_vec(),
                 length: m.length,
                 head: m.head.to_vec(),
+                has_lost_rounds: m.has_lost_rounds,
                 signature: m.signature.to_vec(),
             }),
             ToNode::CardRequest { dataset } => {
@@ -230,6 +231,7 @@ fn parse_checkpoint(m: &v1::Checkpoint) -> Result<Checkpoint, WireError> {
         job: array("checkpoint.job_hash", &m.job_hash)?,
         length: m.length,
         head: array("checkpoint.head", &m.head)?,
+        has_lost_rounds: m.has_lost_rounds,
         signature: array("checkpoint.signature", &m.signature)?,
     })
 }

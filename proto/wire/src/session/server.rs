@@ -188,6 +188,8 @@ pub struct Checkpoint {
     pub head: [u8; 32],
     /// Ed25519 signature over job, length and head.
     pub signature: [u8; 64],
+    /// Whether the log states that a restore has lost rounds. It then need not extend earlier checkpoints.
+    pub has_lost_rounds: bool,
 }
 
 impl StateChunk {

@@ -78,8 +78,8 @@ impl Disk {
                     stored.client_state = Some(client_state);
                 }
             }
-            // The simulated aggregator cannot equivocate, so checkpoints are not needed.
-            StateChange::Checkpoint { .. } => {}
+            // The simulated aggregator neither equivocates nor loses data.
+            StateChange::Checkpoint { .. } | StateChange::EvaluationSum { .. } => {}
             StateChange::Ended { entry, job, keeps_tensors: keeps, .. } => {
                 self.ledger.extend(entry);
                 if let Some(ended) = self.job.take_if(|stored| stored.hash == job) {

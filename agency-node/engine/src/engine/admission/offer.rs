@@ -136,16 +136,16 @@ impl Engine {
             let text = format!("occupied by job {}", super::capacity::public_job_name(&job.job));
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
         }
-        let preemptible = self.younger_jobs(offered.precedence);
-        if let Err(refusal) =
-            self.without_jobs(&preemptible, |engine| engine.check_slots(&offered.job))
-        {
-            return self.refuse(now, hash, &refusal.into(), out);
-        }
         if let Err(deferral) = self.check_withdrawn(&offered.job.spec().dataset) {
             return self.refuse(now, hash, &deferral, out);
         }
         if let Err(refusal) = self.check_not_ended_or_blocked(&hash, slot) {
+            return self.refuse(now, hash, &refusal.into(), out);
+        }
+        let preemptible = self.younger_jobs(offered.precedence);
+        if let Err(refusal) =
+            self.without_jobs(&preemptible, |engine| engine.check_slots(&offered.job))
+        {
             return self.refuse(now, hash, &refusal.into(), out);
         }
         if !self.offer_limiter.may_accept_job(now) {
@@ -387,6 +387,7 @@ impl Engine {
         }
         let person_column_check = job.spec().check_person_column(column_key);
         person_column_check.map_err(|e| Refusal::new(RefusalCode::BadManifest, e.to_string()))?;
+        self.check_restored(job)?;
         self.setup.policy.check(job)?;
         self.check_capacity(job)?;
         let dataset = &job.spec().dataset;
@@ -643,6 +644,13 @@ impl Engine {
                 format!("refused by this node: {}: {}", deferral.code, deferral.local),
                 out,
             );
+            // An offer that is not authentic must not end a job.
+            if deferral.code != RefusalCode::BadSignature
+                && self.restored_jobs().any(|job| job == hash)
+            {
+                let outcome = format!("stopped by this node: {}", deferral.local);
+                self.end_job_locally(now, hash, &hex::encode(hash), outcome, out);
+            }
         }
         out.push(reply(hash, deferral.to_job_decision()));
     }
@@ -650,13 +658,19 @@ impl Engine {
     /// Closes an approval request that no longer needs a decision. An accepted job closes its own request when it ends,
     /// and that outcome is kept.
     pub(crate) fn close_request(&self, hash: [u8; 32], outcome: String, out: &mut Vec<Output>) {
-        let job = hex::encode(hash);
-        let in_progress = self.jobs.get(&hash).is_some()
-            || self.postponed_queries.iter().any(|postponed_query| postponed_query.hash() == hash)
-            || self.unresumable_jobs.iter().any(|stuck| stuck.job == hash);
-        if !in_progress {
-            out.push(Output::Persist(StateChange::RequestClosed { job, outcome }));
+        if !self.is_in_progress(&hash) {
+            out.push(Output::Persist(StateChange::RequestClosed {
+                job: hex::encode(hash),
+                outcome,
+            }));
         }
+    }
+
+    /// Whether this node has accepted and stored a job, and has not ended it.
+    pub(crate) fn is_in_progress(&self, hash: &[u8; 32]) -> bool {
+        self.jobs.get(hash).is_some()
+            || self.postponed_queries.iter().any(|query| query.hash() == *hash)
+            || self.unresumable_jobs.iter().any(|stuck| stuck.job == *hash)
     }
 }
 

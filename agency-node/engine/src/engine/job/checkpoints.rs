@@ -2,11 +2,8 @@
 //!
 //! With a stored checkpoint, the agency can later check that a job log extends the history that the aggregator signed.
 //! A checkpoint contradicts an earlier one if it signs a shorter log, or a different entry at the same position: the
-//! log was rewritten or restored from a backup. This node then stops participating in that job and reports why. It
-//! stops permanently if an entry was replaced, and otherwise until a checkpoint signs a log that is at least as long as
-//! before. Every conflict is stored.
-
-use std::collections::BTreeMap;
+//! log was rewritten. The node stores and reports every conflict, unless the aggregator declares that a restore has lost
+//! rounds. The job continues either way, because the node's own state and ledger decide what it sends.
 
 use tributary_job::manifest::checkpoint_digest;
 use tributary_wire::session::Checkpoint;
@@ -31,68 +28,41 @@ pub struct StoredCheckpoint {
 /// The checkpoints of one job log.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct CheckpointHistory {
-    /// The log length and the hash of the last entry in the newest consistent checkpoint.
+    /// The log length and the hash of the last entry in the latest checkpoint.
     newest: Option<(u64, [u8; 32])>,
-    /// The heads of all consistent checkpoints, by log length.
-    heads_by_length: BTreeMap<u64, [u8; 32]>,
-    /// The reason why this node has permanently stopped participating in the job: an entry of the job log was replaced,
-    /// or the budget ledger lacks a charge for a certified round.
-    permanent_conflict: Option<String>,
-    /// The conflict caused by a checkpoint of a shortened log. It applies until the log is at least as long as before.
-    length_conflict: Option<String>,
+    /// The reason why this node has stopped participating in the job: the budget ledger lacks a charge for a certified
+    /// round.
+    missing_charge: Option<String>,
 }
 
 impl CheckpointHistory {
     fn from_stored(stored: &[StoredCheckpoint]) -> Self {
-        let consistent = stored.iter().filter(|checkpoint| checkpoint.conflict.is_none());
-        let newest = consistent
-            .clone()
-            .map(|checkpoint| (checkpoint.length, checkpoint.head))
-            .max_by_key(|(length, _)| *length);
-        let heads_by_length: BTreeMap<_, _> =
-            consistent.map(|checkpoint| (checkpoint.length, checkpoint.head)).collect();
-        let is_replaced = |checkpoint: &&StoredCheckpoint| {
-            heads_by_length.get(&checkpoint.length).is_some_and(|head| *head != checkpoint.head)
-        };
-        let latest_conflict = |wants_replaced: bool| {
-            let mut conflicts = stored.iter().filter(|checkpoint| {
-                checkpoint.conflict.is_some() && is_replaced(checkpoint) == wants_replaced
-            });
-            conflicts.next_back().and_then(|checkpoint| checkpoint.conflict.clone())
-        };
-        let (permanent_conflict, length_conflict) = (latest_conflict(true), latest_conflict(false));
-        Self { newest, heads_by_length, permanent_conflict, length_conflict }
+        // After a conflict, the longest log need not be the current one.
+        let is_consistent = stored.iter().all(|checkpoint| checkpoint.conflict.is_none());
+        let longest = stored.iter().map(|checkpoint| (checkpoint.length, checkpoint.head)).max();
+        Self { newest: longest.filter(|_| is_consistent), missing_charge: None }
     }
 
     /// Returns the conflict that stops this node from participating in the job, if any.
     pub(in crate::engine) fn blocking_conflict(&self) -> Option<&String> {
-        self.permanent_conflict.as_ref().or(self.length_conflict.as_ref())
+        self.missing_charge.as_ref()
     }
 
-    /// Returns whether a checkpoint signs a different entry at an already signed position of the job log.
-    fn replaces_entry(&self, checkpoint: &Checkpoint) -> bool {
-        self.heads_by_length.get(&checkpoint.length).is_some_and(|head| *head != checkpoint.head)
-    }
-
-    /// Describes the conflict between a new checkpoint and earlier ones, if any.
+    /// Describes the conflict between a new checkpoint and the one before it, if any.
     fn conflict(&self, checkpoint: &Checkpoint) -> Option<String> {
         let (length, head) = self.newest?;
-        if checkpoint.length > length || (checkpoint.length == length && checkpoint.head == head) {
-            return None;
-        }
-        let conflict_kind = if self.replaces_entry(checkpoint) {
-            "a log with another entry at position"
-        } else {
-            "a log whose length is only"
-        };
-        Some(format!(
-            "the aggregator signed a job log of {length} entries ending in {}, but has now signed {conflict_kind} {}, \
-             ending in {}: the log was rewritten or restored from a backup. Keep both checkpoints (`tributary node job \
-             checkpoints`) and ask the central team",
-            hex::encode(head),
-            checkpoint.length,
-            hex::encode(checkpoint.head)
-        ))
+        let is_extension =
+            checkpoint.length > length || (checkpoint.length, checkpoint.head) == (length, head);
+        (!is_extension && !checkpoint.has_lost_rounds).then(|| {
+            format!(
+                "the aggregator signed a job log of {length} entries ending in {}, but has now signed one of {} entries \
+                 ending in {}: the log was rewritten or restored from a backup. Keep both checkpoints (`tributary node job \
+                 checkpoints`) and ask the central team",
+                hex::encode(head),
+                checkpoint.length,
+                hex::encode(checkpoint.head)
+            )
+        })
     }
 }
 
@@ -113,7 +83,7 @@ impl ActiveJob {
             return;
         }
         let round = last_certified_round(self.state.completed);
-        if self.checkpoints.permanent_conflict.is_some()
+        if self.checkpoints.missing_charge.is_some()
             || ledger.is_round_charged(&self.hash_hex(), round)
         {
             return;
@@ -125,7 +95,7 @@ impl ActiveJob {
              recover --export FILE`), or write off the budgets (`tributary node budget recover --write-off`)"
         );
         out.push(Output::Note(why.clone()));
-        self.checkpoints.permanent_conflict = Some(why);
+        self.checkpoints.missing_charge = Some(why);
     }
 }
 
@@ -165,27 +135,10 @@ impl Engine {
             return;
         }
         if job.checkpoints.newest == Some((checkpoint.length, checkpoint.head)) {
-            job.checkpoints.length_conflict = None;
             return;
         }
         let conflict = job.checkpoints.conflict(checkpoint);
-        match &conflict {
-            Some(why) => {
-                let is_replaced = job.checkpoints.replaces_entry(checkpoint);
-                let history = &mut job.checkpoints;
-                let stored_conflict = if is_replaced {
-                    &mut history.permanent_conflict
-                } else {
-                    &mut history.length_conflict
-                };
-                stored_conflict.get_or_insert_with(|| why.clone());
-            }
-            None => {
-                job.checkpoints.newest = Some((checkpoint.length, checkpoint.head));
-                job.checkpoints.heads_by_length.insert(checkpoint.length, checkpoint.head);
-                job.checkpoints.length_conflict = None;
-            }
-        }
+        job.checkpoints.newest = Some((checkpoint.length, checkpoint.head));
         out.push(Output::Persist(StateChange::Checkpoint {
             job: job.hash_hex(),
             length: checkpoint.length,
@@ -201,30 +154,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replaced_entry_is_distinguished_from_a_shorter_log() {
+    fn a_log_that_does_not_grow_is_a_conflict_unless_a_restore_is_declared() {
         let stored = |length, head| {
             let (head, signature) = ([head; 32], [0; 64]);
             StoredCheckpoint { length, head, signature, conflict: None }
         };
         let history = CheckpointHistory::from_stored(&[stored(3, 1), stored(5, 2)]);
-        let classify = |length, head| {
-            let checkpoint =
-                Checkpoint { job: [0; 32], length, head: [head; 32], signature: [0; 64] };
-            (history.replaces_entry(&checkpoint), history.conflict(&checkpoint).unwrap_or_default())
-        };
-        for (length, head, is_replaced, expected_message) in [
-            (3, 9, true, "another entry at position 3"),
-            (5, 9, true, "another entry at position 5"),
-            (3, 1, false, "only 3"),
-            (4, 9, false, "only 4"),
-            (5, 2, false, ""),
-            (6, 9, false, ""),
+        for (length, head, has_lost_rounds, is_conflict) in [
+            (3, 1, false, true),
+            (5, 9, false, true),
+            (5, 2, false, false),
+            (6, 9, false, false),
+            (4, 9, true, false),
         ] {
-            let (replaces_entry, text) = classify(length, head);
-            assert!(
-                replaces_entry == is_replaced && text.contains(expected_message),
-                "{length} {head}: {text}"
-            );
+            let (job, head, signature) = ([0; 32], [head; 32], [0; 64]);
+            let checkpoint = Checkpoint { job, length, head, signature, has_lost_rounds };
+            assert_eq!(history.conflict(&checkpoint).is_some(), is_conflict, "{checkpoint:?}");
         }
     }
 }

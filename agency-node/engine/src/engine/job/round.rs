@@ -7,6 +7,7 @@ use tributary_secagg::{
     Digest, Fault, Lanes, NodeOutput, NodePhase, NodeRound, NodeSet, ResultQc, RoundStart,
     RoundView, ServerMessage,
 };
+use tributary_wire::limits::MAX_STATE_CHUNK_BYTES;
 use tributary_wire::session::ReportCode;
 use zeroize::Zeroizing;
 
@@ -50,6 +51,8 @@ pub(in crate::engine) struct RunningAttempt {
     pub(in crate::engine) charged: bool,
     /// The survivors, once the sum is unmasked.
     survivors: Option<NodeSet>,
+    /// The packed sum of an evaluation, once it is unmasked.
+    evaluation_sum: Option<Vec<u8>>,
 }
 
 /// The failure of an attempt: a code for the aggregator and a message for the local log.
@@ -212,6 +215,7 @@ impl ActiveJob {
             uncharged_vector: None,
             charged: false,
             survivors: None,
+            evaluation_sum: None,
         });
         self.send(&commit, out);
         Ok(())
@@ -648,6 +652,7 @@ impl ActiveJob {
     ) -> Result<Vec<NodeOutput>, AttemptFailure> {
         let Some(running) = &self.running else { return Ok(Vec::new()) };
         let summands = Summands { kind: running.attempt_kind, survivors: survivors.len() };
+        let evaluation_sum = running.kind().is_evaluation().then(|| running.operation.pack(&sum));
         let next_state = self
             .job
             .apply_lanes(&self.state, sum, summands)
@@ -661,6 +666,7 @@ impl ActiveJob {
         let Some(running) = &mut self.running else { return Ok(Vec::new()) };
         running.provisional = Some((next_state, hash));
         running.survivors = Some(survivors);
+        running.evaluation_sum = evaluation_sum.filter(|sum| sum.len() <= MAX_STATE_CHUNK_BYTES);
         Ok(running.protocol.acknowledge_result(hash)?)
     }
 
@@ -672,6 +678,7 @@ impl ActiveJob {
     ) -> Result<(), AttemptFailure> {
         let round_and_attempt = self.running.as_ref().map(RunningAttempt::round_and_attempt);
         let survivors = self.running.as_mut().and_then(|r| r.survivors.take());
+        let evaluation_sum = self.running.as_mut().and_then(|r| r.evaluation_sum.take());
         let provisional = self.running.as_mut().and_then(|r| r.provisional.take());
         let Some((next_state, _)) =
             provisional.filter(|(_, hash)| *hash == result_certificate.state_hash)
@@ -688,6 +695,9 @@ impl ActiveJob {
         let client_state = self.settle_client_state();
         let job = self.hash_hex();
         out.push(Output::Persist(StateChange::State { job, state, certificate, client_state }));
+        if let Some(sum) = evaluation_sum {
+            out.push(Output::Persist(StateChange::EvaluationSum { job: self.hash_hex(), sum }));
+        }
         if let (Some((round, attempt)), Some(survivors)) = (round_and_attempt, survivors) {
             let survivors = survivors.iter().map(|node| self.agency_name(node)).collect();
             let job = self.hash_hex();

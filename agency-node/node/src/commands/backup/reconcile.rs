@@ -1,5 +1,5 @@
-//! Brings the budget ledger of a restored database and its decisions up to date, ends its jobs in progress, and audits
-//! the restore.
+//! Brings the budget ledger of a restored database and its decisions up to date, continues or ends its jobs in progress,
+//! and audits the restore.
 
 use std::path::{Path, PathBuf};
 
@@ -16,11 +16,6 @@ use crate::state::ledger_copy::{CopiedDecisions, CopiedLedger, DECISIONS, Ledger
 use crate::state::ledger_head::LedgerHeadError;
 use crate::state::storage::{Storage, StorageError};
 
-/// Why jobs end when a backup is restored: the cause that is stored with each job, and the explanation that is printed
-/// for each job. The restore itself is recorded in the audit log with the outcome "put back".
-const RESTORE_END_REASONS: (&str, &str) =
-    ("a backup was restored", "backups do not contain the job's keys");
-
 /// The source of the ledger entries that were written after the backup.
 pub(super) enum LaterEntries {
     /// The ledger's copy, with its verified content.
@@ -33,7 +28,7 @@ pub(super) enum LaterEntries {
     Unknown,
 }
 
-/// Brings the budget ledger up to date and ends the jobs in progress. Returns `Some(error)` if the ledger lacks entries
+/// Brings the budget ledger up to date and settles the jobs in progress. Returns `Some(error)` if the ledger lacks entries
 /// and their source is unknown. `has_head` states whether the head file exists; without that file, missing entries
 /// cannot be detected.
 pub(super) async fn reconcile(
@@ -121,7 +116,7 @@ async fn reconcile_ledger(
         return Ok(None);
     }
     if !has_head {
-        recover::end_jobs(dir, storage, None, RESTORE_END_REASONS).await?;
+        recover::end_jobs(dir, storage, None, |_| true).await?;
         match later {
             LaterEntries::Export(file) => catch_up_from_export(dir, storage, file).await?,
             _ => write_off_budgets(dir, storage).await?,
@@ -131,7 +126,7 @@ async fn reconcile_ledger(
     match storage.check_ledger_head().await {
         Ok(()) => {
             let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-            recover::end_jobs(dir, storage, Some(&mut ledger), RESTORE_END_REASONS).await?;
+            recover::continue_jobs(dir, storage, &mut ledger).await?;
         }
         Err(error @ StorageError::LedgerHead(LedgerHeadError::Behind { .. })) => match later {
             LaterEntries::Export(file) => recover::recover_from(dir, storage, file).await?,

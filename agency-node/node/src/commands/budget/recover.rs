@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use tributary_daemon::data_dir::restore_marker::{is_database_lost, set_database_aside};
 use tributary_files::with_suffix;
+use tributary_job::Manifest;
 use tributary_ledger::Entry;
 
 use super::ledger::{check_lines, head_text, parse_entries, read_lines, resolve_halt};
@@ -16,18 +17,11 @@ use crate::budget_ledger::{BudgetEntry, BudgetLedger};
 use crate::clock::timestamp;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
-use crate::engine::StateChange;
+use crate::engine::{StateChange, StoredJob, survives_restore};
 use crate::state::halt;
 use crate::state::ledger_copy::{CopiedLedger, CopyProblem, LedgerCopy};
 use crate::state::ledger_head::contains;
 use crate::state::storage::{DurableStore as _, Storage};
-
-/// Why jobs end when the ledger is repaired: the cause that is stored with each job, and the explanation that is
-/// printed.
-const ROLLBACK_END_REASONS: (&str, &str) = (
-    "an older node state was restored",
-    "its keys belong to the node state that was lost in the rollback",
-);
 
 /// The repair method.
 #[derive(Debug, clap::Args)]
@@ -137,8 +131,8 @@ pub(crate) async fn recover_from_copy(
     extend(dir, storage, lines, &source, true).await
 }
 
-/// Appends the entries that `source` has beyond the end of the ledger, and ends the jobs in progress. If the source is
-/// known to have every charge, the unused reservations of all open jobs are freed; otherwise they are charged.
+/// Appends the entries that `source` has beyond the end of the ledger, and settles the jobs in progress. If the source is
+/// known to have every charge, training jobs continue; otherwise every job ends, and its whole reservation is charged.
 async fn extend(
     dir: &DataDir,
     storage: &Storage,
@@ -176,21 +170,17 @@ async fn extend(
     let missing = entries.get(lines.len()..).unwrap_or_default();
     // One transaction holds both, because the head file that it writes makes a later recovery trust the same source.
     let forfeited = if is_complete { Vec::new() } else { forfeit_open_jobs(dir, &mut ledger)? };
+    // The keys go first, because the node can start as soon as the entries are written.
+    storage.erase_job_keys().await?;
     storage.append_all(&[missing, &forfeited].concat()).await?;
-    end_jobs(dir, storage, Some(&mut ledger), ROLLBACK_END_REASONS).await?;
     if is_complete {
-        // Close the jobs that are open only in the restored ledger entries. The node's database is a copy from before
-        // those jobs began, so the database lacks the data to resume them.
-        let open = ledger.accounts().values().flat_map(|account| account.open.keys());
-        for job in open.cloned().collect::<Vec<String>>() {
-            if let Some(entry) = ledger.close(&job, &timestamp(), &dir.identity()?)? {
-                storage.append_all(&[entry]).await?;
-            }
-        }
+        continue_jobs(dir, storage, &mut ledger).await?;
         // Appending writes the head file, but a source that ends where the database does has nothing to append.
         if !entries.is_empty() && storage.ledger_head().read()?.is_none() {
             storage.ledger_head().set(ledger.head())?;
         }
+    } else {
+        end_jobs(dir, storage, Some(&mut ledger), |_| true).await?;
     }
     storage.check_ledger_head().await?;
     println!(
@@ -257,7 +247,7 @@ pub(crate) async fn write_off(dir: &DataDir, storage: &Storage) -> anyhow::Resul
     };
     let entry = ledger.write_off(&lost_head, &timestamp(), &dir.identity()?)?;
     storage.append_all(&[entry]).await?;
-    end_jobs(dir, storage, Some(&mut ledger), ROLLBACK_END_REASONS).await?;
+    end_jobs(dir, storage, Some(&mut ledger), |_| true).await?;
     halt::resolve(storage, None).await?;
     println!(
         "any lost entries up to {} are written off; every budget in this ledger counts as spent. Data about other \
@@ -300,21 +290,55 @@ pub(crate) async fn accept_head(storage: &Storage, head: &str) -> anyhow::Result
     Ok(())
 }
 
-/// Ends the jobs in progress, whose keys and rounds belong to a node state that was lost. With a `ledger`, their unused
-/// reservations are freed. `cause` is stored with each job, and `why` is printed for the operator.
+/// Lets the training jobs continue that are open in `ledger`, which must have every charge. The other jobs end, and
+/// their unused reservations are freed.
+pub(crate) async fn continue_jobs(
+    dir: &DataDir,
+    storage: &Storage,
+    ledger: &mut BudgetLedger,
+) -> anyhow::Result<()> {
+    let accounts = ledger.accounts().values();
+    let open: Vec<_> = accounts.flat_map(|account| account.open.clone()).collect();
+    let must_end = |job: &StoredJob| {
+        let hash = hex::encode(job.hash());
+        open.iter().all(|(other, _)| *other != hash)
+            || !Manifest::from_canonical(&job.manifest).is_ok_and(|job| survives_restore(&job.spec))
+    };
+    end_jobs(dir, storage, Some(&mut *ledger), must_end).await?;
+    for (job, reservation) in &open {
+        let reserved = reservation.remaining_releases().unwrap_or_default().into_keys();
+        let mut kinds = reserved.chain(reservation.attempts.values().map(|attempt| attempt.kind));
+        if kinds.any(|kind| kind.is_query()) {
+            let entry = ledger.close(job, &timestamp(), &dir.identity()?)?;
+            storage.append_all(entry.as_slice()).await?;
+        } else if storage.accepted_job(job).await?.is_none() {
+            println!(
+                "job {job} is newer than the backup, and keeps its reservation. Repeat the registrations and key pins \
+                 that it needs before you start the node. It continues once it is approved again"
+            );
+        } else if !ledger.is_closed(job) {
+            println!("job {job} continues with new keys when the node starts");
+        }
+    }
+    Ok(())
+}
+
+/// Ends the selected jobs in progress, which belong to a node state that was lost. With a `ledger`, their unused
+/// reservations are freed.
 pub(crate) async fn end_jobs(
     dir: &DataDir,
     storage: &Storage,
     mut ledger: Option<&mut BudgetLedger>,
-    (cause, why): (&str, &str),
+    is_selected: impl Fn(&StoredJob) -> bool,
 ) -> anyhow::Result<()> {
-    for job in storage.open_jobs().await? {
+    for job in storage.open_jobs().await?.into_iter().filter(is_selected) {
         let job_hash = hex::encode(job.hash());
         let entry = match &mut ledger {
             Some(ledger) => ledger.close(&job_hash, &timestamp(), &dir.identity()?)?,
             None => None,
         };
-        let outcome = format!("ended because {cause}");
+        let outcome = "ended because an older node state was restored".to_owned();
+        println!("the job in progress was ended here: {job_hash}");
         storage
             .persist(&StateChange::Ended {
                 entry,
@@ -323,7 +347,6 @@ pub(crate) async fn end_jobs(
                 keeps_tensors: job.keeps_tensors(),
             })
             .await?;
-        println!("the job in progress was ended here: {why}");
     }
     Ok(())
 }

@@ -14,6 +14,9 @@ use crate::commands::support::io::{print_json, read_text};
 use crate::data_dir::DataDir;
 use crate::engine::StoredCheckpoint;
 
+/// The kind of the job log entry that stands for rounds which a restore has lost.
+const RECOVERY: &str = "recovery";
+
 /// Lists the stored checkpoints, or checks the job log in the directory `evidence` against them.
 pub(crate) async fn checkpoints(dir: &DataDir, evidence: Option<&Path>) -> anyhow::Result<()> {
     let storage = dir.storage_unchecked().await?;
@@ -22,12 +25,17 @@ pub(crate) async fn checkpoints(dir: &DataDir, evidence: Option<&Path>) -> anyho
         let job = JobHash::from_canonical(manifest.trim_end().as_bytes()).to_string();
         let key = VerifyingKey::from_hex(&dir.config()?.aggregator_key)?;
         let stored = storage.checkpoints(&job).await?;
-        let entries = check_job_log(&folder.join("rounds.jsonl"), &key, &job, &stored)?;
+        let (entries, lost) = check_job_log(&folder.join("rounds.jsonl"), &key, &job, &stored)?;
         println!(
             "the job log of {entries} entries is signed by the aggregator's pinned key and matches all {} checkpoints \
              kept here",
-            stored.len()
+            stored.len() - lost
         );
+        if lost > 0 {
+            println!(
+                "{lost} further checkpoints are of entries that, as the log states, a restore of the aggregator has lost"
+            );
+        }
         return Ok(());
     }
     let jobs = storage.checkpointed_jobs().await?;
@@ -58,27 +66,34 @@ pub(super) async fn print_as_json(dir: &DataDir) -> anyhow::Result<()> {
     print_json(&objects)
 }
 
-/// Checks a job log against the stored checkpoints, and returns its number of entries.
+/// Checks a job log against the stored checkpoints, and returns its number of entries and the number of checkpoints
+/// that it contradicts only after a recovery entry.
 fn check_job_log(
     job_log: &Path,
     key: &VerifyingKey,
     job: &str,
     stored: &[StoredCheckpoint],
-) -> anyhow::Result<u64> {
+) -> anyhow::Result<(u64, usize)> {
     ensure!(
         !stored.is_empty(),
         "no checkpoint of job {job} was kept here: this node was not in that job, or saw no certified round"
     );
     let file = File::open(job_log).with_context(|| format!("reading {}", job_log.display()))?;
-    let mut hashes = Vec::new();
-    verify_lines(BufReader::new(file), &key.0, |entry| hashes.push(entry.hash.clone()))
-        .with_context(|| format!("{}", job_log.display()))?;
+    let (mut hashes, mut first_recovery, mut lost) = (Vec::new(), None, 0);
+    verify_lines(BufReader::new(file), &key.0, |entry| {
+        hashes.push(entry.hash.clone());
+        if entry.kind == RECOVERY {
+            first_recovery.get_or_insert(entry.sequence);
+        }
+    })
+    .with_context(|| format!("{}", job_log.display()))?;
     for stored in stored {
         let at = usize::try_from(stored.length).ok().and_then(|length| length.checked_sub(1));
         let found = at.and_then(|at| hashes.get(at));
         let signed_head = hex::encode(stored.head);
         match found {
             Some(hash) if *hash == signed_head => {}
+            _ if first_recovery.is_some_and(|sequence| sequence < stored.length) => lost += 1,
             Some(hash) => bail!(
                 "the job log was rewritten: the aggregator signed the hash of entry {} as {signed_head}, but in {} it is \
                  {hash}. Keep the checkpoint and the log as proof",
@@ -95,7 +110,7 @@ fn check_job_log(
             ),
         }
     }
-    Ok(hashes.len() as u64)
+    Ok((hashes.len() as u64, lost))
 }
 
 #[cfg(test)]
@@ -131,7 +146,7 @@ mod tests {
                 conflict: None,
             })
             .to_vec();
-        assert_eq!(check_job_log(&path, &key, "j", &stored).unwrap(), 6);
+        assert_eq!(check_job_log(&path, &key, "j", &stored).unwrap(), (6, 0));
         write_job_log(dir.path(), &identity, 5, "a");
         let truncation_error = check_job_log(&path, &key, "j", &stored).unwrap_err().to_string();
         assert!(

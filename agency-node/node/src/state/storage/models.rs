@@ -69,6 +69,16 @@ impl Storage {
         Ok(certificate.flatten())
     }
 
+    /// Returns the published sum of the latest evaluation of a job (hex hash).
+    ///
+    /// # Errors
+    /// Fails on database errors.
+    pub async fn evaluation_sum(&self, job: &str) -> Result<Option<Vec<u8>>, StorageError> {
+        let select = sqlx::query_scalar("SELECT evaluation_sum FROM job WHERE hash = ?").bind(job);
+        let sum: Option<Option<Vec<u8>>> = select.fetch_optional(&self.pool).await?;
+        Ok(sum.flatten())
+    }
+
     /// Returns the stored state of a job (hex hash), from which its model is built.
     ///
     /// # Errors

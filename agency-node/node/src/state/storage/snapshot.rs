@@ -24,4 +24,13 @@ impl Storage {
         pool.close().await;
         if is_intact { Ok(()) } else { Err(StorageError::Corrupt("copy".into())) }
     }
+
+    /// Erases the jobs' key-epoch secrets from a database that is an outdated copy, for the same reason.
+    ///
+    /// # Errors
+    /// Fails on database errors.
+    pub async fn erase_job_keys(&self) -> Result<(), StorageError> {
+        sqlx::query("UPDATE job SET epoch = NULL").execute(&self.pool).await?;
+        Ok(())
+    }
 }

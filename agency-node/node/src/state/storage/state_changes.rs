@@ -66,6 +66,10 @@ pub(super) async fn apply(
                     .await?;
             sqlx::query("UPDATE job SET own = ? WHERE hash = ?").bind(client_bytes).bind(job)
         }
+        StateChange::EvaluationSum { job, sum } => {
+            let update = "UPDATE job SET evaluation_sum = ? WHERE hash = ?";
+            sqlx::query(update).bind(sum.as_slice()).bind(job)
+        }
         StateChange::Checkpoint { job, length, head, signature, conflict } => {
             // A duplicate checkpoint is ignored.
             let insert = "INSERT OR IGNORE INTO checkpoint (job, length, head, signature, conflict) VALUES (?, ?, ?, ?, ?)";

@@ -92,7 +92,9 @@ pub async fn last_round(store: &Store, id: &str) -> Result<Option<u32>, StoreErr
 /// Parses the rounds and their survivors from a job log line. Returns `None` for other kinds of entry. Every agency that
 /// may be in the sums of lost rounds counts as their survivor, because the list of models that used its data must be
 /// complete.
-pub(super) fn parse_round_entry(line: &str) -> Result<Option<(Range<u32>, Vec<String>)>, StoreError> {
+pub(super) fn parse_round_entry(
+    line: &str,
+) -> Result<Option<(Range<u32>, Vec<String>)>, StoreError> {
     let corrupt = |_| StoreError::Corrupt("record.line");
     let entry: Entry = serde_json::from_str(line).map_err(corrupt)?;
     if entry.kind == KIND_RECOVERY {
