@@ -5,7 +5,7 @@ PyTorch is imported when one of these functions needs it.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Optional, Sequence, Union
+from typing import TYPE_CHECKING, Any, Callable, Mapping, Optional, Sequence, Union
 
 from .job import write_job
 from .network import MICROBATCH, Network
@@ -24,28 +24,42 @@ __all__ = ["ExportError", "Network", "export", "group_norm", "load", "write_job"
 
 def export(
     module: nn.Module,
-    example: Union[Tensor, Sequence[Tensor]],
+    example: Union[Mapping[str, Any], Tensor, Sequence[Tensor]],
     picture: Optional[tuple[int, int, int]] = None,
     *,
     text: bool = False,
     intervals: Sequence[float] = (),
-    target: Optional[str] = None,
+    target: Union[str, Sequence[str], None] = None,
+    loss: Optional[Callable[..., Tensor]] = None,
+    loss_bounds: Optional[tuple[float, float]] = None,
+    metrics: Optional[Mapping[str, tuple[Callable[..., Tensor], float, float]]] = None,
+    missing: Optional[Mapping[str, float]] = None,
     microbatch: int = MICROBATCH,
     base: Union[str, os.PathLike[str], None] = None,
 ) -> Network:
     """Converts a module to a job's computation graph, and checks that both give the same outputs.
 
+    If ``example`` is a dictionary, the graph also computes the loss, and the job's features are array columns. If it is a
+    tensor, the job has a label or blocks of columns, and a built-in loss.
+
     Args:
-        module: Maps a batch of records to one logit per class (a single logit for two classes), to the log hazard of
+        module: Any module if ``example`` is a dictionary. Otherwise it maps a batch of records to one logit per class (a single logit for two classes), to the log hazard of
             each interval, or to the values of ``target``.
-        example: One record, as ``forward`` reads it in a batch of one. A record's features fill the inputs in order.
+        example: One made-up record by column name, without a batch dimension. The columns are bound to the arguments of
+            ``forward`` by name. Or tensors with one record, as ``forward`` reads it in a batch of one. A record's features fill the inputs in order.
             Integer inputs index an embedding table: the job needs a block of columns with values from 0 to the table's
             last index.
         picture: Height, width and channels, if the job's columns are pixels in channels-last order, as in an image
             folder. ``forward`` reads ``[1, channels, height, width]``.
         text: Whether integer inputs are text tokens.
         intervals: The end of each time interval, for a time-to-event model.
-        target: The values to predict instead of a label: ``"features"`` for the job's features that are listed after
+        loss: Called as ``loss(module(*inputs), *targets)``, or without a target as ``loss(module(*inputs), *inputs)``.
+            Missing target elements are left out. The default is the squared error, or cross-entropy for integers.
+        loss_bounds: The range to which evaluations clamp a record's loss. By default it is derived from the untrained
+            module's loss on records like the example.
+        metrics: For each name, a function that is called like the loss, and its lowest and highest value.
+        missing: For each input column, the number that replaces a missing element; 0 by default.
+        target: The target column or columns of a dictionary. With tensors, the values to predict instead of a label: ``"features"`` for the job's features that are listed after
             the module's inputs (a regression), or ``"inputs"`` for the module's own inputs (an autoencoder).
         microbatch: The number of records that a node processes at a time. It affects memory use, not the result.
         base: The public model that the module's trained weights came from: its name on the Hugging Face hub, a folder
@@ -62,11 +76,21 @@ def export(
     from .base import find
     from .exporter import exported, whole_tables
     from .modules import fixed_norms
+    from .objective import Objective
+    from .own_loss import exported_with_loss
     from .target import check_options
 
-    check_options(target, text, intervals)
     if not isinstance(module, torch.nn.Module):
         raise TypeError(f"module must be a torch.nn.Module, such as Net() of a class Net, and not {module!r}")
+    if isinstance(example, Mapping):
+        if picture or text or intervals:
+            raise ExportError("`picture`, `text` and `intervals` need tensors as the example, and not a dictionary")
+        objective, known = Objective.bind(module, example, target), None if base is None else find(base, module)
+        with whole_tables(module), fixed_norms(module, known is not None):
+            return exported_with_loss(objective, loss, loss_bounds, metrics or {}, missing or {}, microbatch, known)
+    if loss is not None or loss_bounds or metrics or missing or not (target is None or isinstance(target, str)):
+        raise ExportError('a loss needs named columns: give an example such as {"x": zeros(7), "y": 0.0} and target="y"')
+    check_options(target, text, intervals)
     records = tuple(example) if isinstance(example, (list, tuple)) else (example,)
     if not records or not all(isinstance(record, torch.Tensor) for record in records):
         kind = type(example).__name__

@@ -8,7 +8,7 @@ from typing import Any, Optional
 
 import torch
 
-from .operators import KNOWN, known
+from .operators import KNOWN, known, name_of
 from .refusals import Refused
 from .steps import Operand, Shape, Steps, Value, Weight
 
@@ -18,6 +18,7 @@ def function(f: str, to: Steps, x: Operand, **_: Any) -> Value:
 
 
 FUNCTIONS = "relu sigmoid tanh silu selu hardswish hardsigmoid mish neg abs exp log sqrt rsqrt reciprocal sin cos"
+FUNCTIONS += " floor isnan"
 KNOWN.update({name: partial(function, name) for name in FUNCTIONS.split()})
 KNOWN["logical_not"] = KNOWN["bitwise_not"] = partial(function, "not")
 
@@ -81,9 +82,8 @@ def expm1(to: Steps, x: Operand, **_: Any) -> Value:
 
 
 def combination(f: str, to: Steps, x: Operand, other: Operand, alpha: float = 1, **options: Any) -> Value:
-    if options.get("rounding_mode") is not None:
-        raise Refused("forward() rounds a quotient, which has no gradient: divide without rounding_mode")
-    return to.combine(f, x, other if alpha == 1 else to.combine("mul", other, alpha))
+    made = to.combine(f, x, other if alpha == 1 else to.combine("mul", other, alpha))
+    return KNOWN[options["rounding_mode"]](to, made) if options.get("rounding_mode") else made
 
 
 OPERATORS = "add sub mul div maximum minimum lt le gt ge eq ne"
@@ -124,5 +124,93 @@ def converted(to: Steps, x: Operand, node: torch.fx.Node, **_: Any) -> Value:
     if after == torch.bool and before != torch.bool:
         return to.combine("ne", x, 0)
     if before.is_floating_point and not after.is_floating_point:
-        raise Refused("forward() casts floats to integers, which has no gradient: pass them as integer inputs")
+        return trunc(to, x)
     return to.value(x)
+
+
+@known("_stop_gradient")
+def detach(to: Steps, x: Operand, **_: Any) -> Value:
+    return to.map("detach", x)
+
+
+@known("rand")
+def rand(to: Steps, result: Shape, **_: Any) -> Value:
+    return to.add("random", result or (1,), shape=list(result or (1,)))
+
+
+@known("sign", "sgn")
+def sign(to: Steps, x: Operand, **_: Any) -> Value:
+    return to.combine("sub", to.combine("gt", x, 0), to.combine("lt", x, 0))
+
+
+@known("trunc")
+def trunc(to: Steps, x: Operand, **_: Any) -> Value:
+    return to.combine("mul", sign(to, x), to.map("floor", to.map("abs", x)))
+
+
+@known("ceil")
+def ceil(to: Steps, x: Operand, **_: Any) -> Value:
+    return to.map("neg", to.map("floor", to.map("neg", x)))
+
+
+@known("round")
+def round_to_even(to: Steps, x: Operand, decimals: int = 0, **_: Any) -> Value:
+    raised = to.combine("add", to.combine("mul", x, 10.0**decimals), 0.5)
+    nearest = to.map("floor", raised)
+    is_odd_tie = to.combine("mul", to.combine("eq", nearest, raised), remainder(to, nearest, 2))
+    return to.combine("div", to.combine("sub", nearest, is_odd_tie), 10.0**decimals)
+
+
+@known("floor_divide")
+def floor_divide(to: Steps, x: Operand, other: Operand, **_: Any) -> Value:
+    return to.map("floor", to.combine("div", x, other))
+
+
+@known("remainder")
+def remainder(to: Steps, x: Operand, other: Operand, **_: Any) -> Value:
+    return to.combine("sub", x, to.combine("mul", floor_divide(to, x, other), other))
+
+
+@known("nan_to_num")
+def nan_to_num(to: Steps, x: Operand, nan: Optional[float], **_: Any) -> Value:
+    """A record has no infinite values."""
+    return to.fill(to.value(x), to.map("isnan", x), nan or 0.0)
+
+
+@known("log_sigmoid")
+def log_sigmoid(to: Steps, x: Operand, **_: Any) -> Value:
+    return to.map("neg", to.map("softplus", to.map("neg", x)))
+
+
+@known("xlogy")
+def xlogy(to: Steps, x: Operand, other: Operand, result: Shape, **_: Any) -> Value:
+    safe = to.fill(to.expand(other, result), to.combine("eq", to.value(x), 0), 1.0)
+    return to.combine("mul", to.map("log", safe), x)
+
+
+@known("log2", "log10")
+def log_to_base(to: Steps, x: Operand, node: torch.fx.Node, **_: Any) -> Value:
+    return to.combine("div", to.map("log", x), math.log(2 if name_of(node) == "log2" else 10))
+
+
+@known("lgamma")
+def lgamma(to: Steps, x: Operand, **_: Any) -> Value:
+    """Stirling's series at ``x + 4``, and the recurrence back to a positive ``x``."""
+    z = to.combine("add", x, 4)
+    made = to.combine("sub", to.combine("mul", to.combine("sub", z, 0.5), to.map("log", z)), z)
+    for factor, exponent in ((1 / 12, -1), (-1 / 360, -3), (1 / 1260, -5)):
+        made = to.combine("add", made, to.combine("mul", to.map("pow", z, exponent), factor))
+    for shift in range(4):
+        made = to.combine("sub", made, to.map("log", to.combine("add", x, shift)))
+    return to.combine("add", made, math.log(2 * math.pi) / 2)
+
+
+@known("binary_cross_entropy")
+def binary_cross_entropy(
+    to: Steps, x: Operand, target: Operand, weight: Optional[Operand], reduction: int, result: Shape, **_: Any
+) -> Value:
+    """PyTorch's own decomposition has no finite gradient at the probabilities 0 and 1."""
+    sides = ((x, target), (to.combine("sub", 1, x), to.combine("sub", 1, to.value(target))))
+    terms = [to.combine("mul", to.map("log", to.map("clamp", p, 1e-30)), share) for p, share in sides]
+    loss = to.combine("mul", to.map("neg", to.combine("add", *terms)), 1 if weight is None else weight)
+    return loss if reduction == 0 else KNOWN["mean" if reduction == 1 else "sum"](to, loss, result)

@@ -13,17 +13,17 @@ from torch.overrides import TorchFunctionMode
 from . import refusals
 from .interpreter import answer
 from .network import Network
+from .objective import RECORDS, tensors_of
 from .refusals import Place
+from .substitutes import FixedDraws
 from .target import columns
 from .trace import BATCH_NORM, training
 
-#: Made-up records.
-RECORDS = 3
 #: What rounding may change in an answer, as a share of the largest one.
 ROUNDING = 1e-4
 
 
-def try_once(module: nn.Module, example: Sequence[Tensor]) -> None:
+def try_once(module: nn.Module, example: Sequence[Tensor], any_output: bool = False) -> None:
     """One pass as in training. Errors are the module's own, but for batch norms."""
     names = {part: name for name, part in module.named_modules()}
 
@@ -40,7 +40,7 @@ def try_once(module: nn.Module, example: Sequence[Tensor]) -> None:
     finally:
         for hook in hooks:
             hook.remove()
-    if not isinstance(made, Tensor):
+    if not isinstance(made, Tensor) and not any_output:
         raise Place().error(f"forward() returns a {type(made).__name__}: return only the logits tensor")
 
 
@@ -81,7 +81,7 @@ def answers(module: nn.Module, records: Sequence[Tensor], tensors: Optional[Mapp
     """What a module answers to each record alone, in evaluation; with these ``tensors`` in the place of its own."""
     with training(module, False):
         rows = [_run(module, [value[row : row + 1] for value in records], tensors) for row in range(RECORDS)]
-    return torch.cat([row.reshape(1, -1) for row in rows])
+    return torch.cat([tensors_of(row)[0].reshape(1, -1) for row in rows])
 
 
 def distance(
@@ -96,6 +96,7 @@ def distance(
     The network reads inputs that are ``pictures`` point by point, and not channel by channel as the module does.
     """
     stored = as_stored(records, pictures)
+    records = [value for value, entry in zip(records, network.inputs) if not entry.get("target")]
     with torch.no_grad():
         rows = [answer(network, tensors, [value[row : row + 1] for value in stored]) for row in range(RECORDS)]
     by_steps = torch.cat([row.reshape(1, -1) for row in rows])
@@ -111,7 +112,7 @@ def as_stored(records: Sequence[Tensor], pictures: Sequence[bool]) -> list[Tenso
 
 def same_answers(module: nn.Module, network: Network, records: Sequence[Tensor], pictures: Sequence[bool]) -> None:
     """Refuses steps that answer otherwise than their module; arguments are those of ``distance``."""
-    apart = distance(module, network, _held(module), records, pictures)
+    apart = distance(module, network, held(module), records, pictures)
     if apart > ROUNDING:
         raise Place().error(
             f"the module differs from its exported graph in evaluation mode (by {apart:.2g}): let forward() do the same "
@@ -122,14 +123,14 @@ def same_answers(module: nn.Module, network: Network, records: Sequence[Tensor],
     _same_gradient(module, network, record, as_stored(record, pictures))
 
 
-def _held(module: nn.Module) -> dict[str, Tensor]:
+def held(module: nn.Module) -> dict[str, Tensor]:
     """All that a step can name."""
     return {**dict(module.named_buffers()), **dict(module.named_parameters())}
 
 
 def _same_gradient(module: nn.Module, network: Network, record: Sequence[Tensor], stored: Sequence[Tensor]) -> None:
     """Refuses a module that keeps gradients from parameters: its operations do not show that."""
-    every = _held(module)
+    every = held(module)
     tensors = {name: value for name, value in every.items() if value.requires_grad}
     with training(module, False), torch.enable_grad():
         pair = (_call(module, record), answer(network, every, stored))
@@ -193,8 +194,13 @@ def _run(module: nn.Module, values: Sequence[Tensor], tensors: Optional[Mapping[
 
 def _call(module: nn.Module, values: Sequence[Tensor], tensors: Optional[Mapping[str, Tensor]] = None) -> Any:
     """The answer, without a trace in the module's buffers or in PyTorch's random numbers."""
+    draws = FixedDraws()
+    if len(values[0]) > 1:
+        # The records of a batch get the random numbers that each gets alone.
+        with torch.no_grad(), torch.random.fork_rng(devices=[]), draws:
+            torch.func.functional_call(module, dict(tensors or {}), tuple(value[:1] for value in values))
     buffers = {name: buffer.clone() for name, buffer in module.named_buffers()}
-    with torch.random.fork_rng(devices=[]):
+    with torch.random.fork_rng(devices=[]), FixedDraws(len(values[0]), draws.sizes):
         made = torch.func.functional_call(module, {**buffers, **(tensors or {})}, tuple(values))
     # Models of transformers answer with more than logits.
     return getattr(made, "logits", made)

@@ -53,21 +53,7 @@ def exported(
     base: Optional[Base] = None,
 ) -> Network:
     """The module's network, after all that can be tried here."""
-    if not torch.__version__.startswith(f"{VERSION}."):
-        warnings.warn(f"export was tested with PyTorch {VERSION}, not {torch.__version__}", stacklevel=3)
-    if not any(True for _ in module.parameters()):
-        raise ExportError("the module has no parameters, so there is nothing to learn")
-    half = [name for name, parameter in module.named_parameters() if parameter.dtype != torch.float32]
-    if half:
-        raise ExportError(f"{half[0]} is not in single precision: load the module with dtype=torch.float32")
-    frozen = [name for name, parameter in module.named_parameters() if not parameter.requires_grad]
-    if len(frozen) == len(list(module.parameters())):
-        raise ExportError("every parameter is frozen, so there is nothing to learn")
-    if frozen and base is None:
-        raise ExportError(
-            f"{frozen[0]} is frozen, and a job holds no weights: set requires_grad, or specify in `base` which public "
-            "model it is from"
-        )
+    check_module(module, base)
     known = base.names if base else {}
     given, example = example, tuple(value.detach()[:1] for value in example)
     pictures = [_is_picture(value, picture) for value in example]
@@ -94,20 +80,46 @@ def exported(
     unread = [number for number, _ in enumerate(example) if number not in read]
     if unread:
         raise ExportError(f"forward() does not use its argument {unread[0] + 1}: remove that argument")
-    used = {name for step in steps for field, name in step.items() if field.endswith(("weight", "bias"))}
-    section = {**base.section, "frozen": base.frozen(module, used)} if base else None
-    tensors = _tensors(module, used, known)
+    tensors, section = parts_of(module, steps, base)
     network = Network(_inputs(to, example, text), steps, tensors, intervals, microbatch, target, section)
     if intervals and answer.shape[1] != len(intervals):
         raise ExportError(
             f"forward() returns {answer.shape[1]} outputs, and there are {len(intervals)} intervals: return one output "
             "per interval"
         )
-    _check_size(network)
+    check_size(network)
     records = check.made_up(example, [min(to.tables.get(value, {0})) for value in to.inputs])
     check.see_each_other(module, records)
     check.same_answers(module, network, records, pictures)
     return network
+
+
+def check_module(module: nn.Module, base: Optional[Base]) -> None:
+    """Refuses a module whose parameters a job cannot train."""
+    if not torch.__version__.startswith(f"{VERSION}."):
+        warnings.warn(f"export was tested with PyTorch {VERSION}, not {torch.__version__}", stacklevel=4)
+    if not any(True for _ in module.parameters()):
+        raise ExportError("the module has no parameters, so there is nothing to learn")
+    half = [name for name, parameter in module.named_parameters() if parameter.dtype != torch.float32]
+    if half:
+        raise ExportError(f"{half[0]} is not in single precision: load the module with dtype=torch.float32")
+    frozen = [name for name, parameter in module.named_parameters() if not parameter.requires_grad]
+    if len(frozen) == len(list(module.parameters())):
+        raise ExportError("every parameter is frozen, so there is nothing to learn")
+    if frozen and base is None:
+        raise ExportError(
+            f"{frozen[0]} is frozen, and a job holds no weights: set requires_grad, or specify in `base` which public "
+            "model it is from"
+        )
+
+
+def parts_of(
+    module: nn.Module, steps: list[dict[str, Any]], base: Optional[Base]
+) -> tuple[list[dict[str, Any]], Optional[dict[str, Any]]]:
+    """Returns the job's entries for the trained tensors and for the base."""
+    used = {name for step in steps for field, name in step.items() if field.endswith(("weight", "bias"))}
+    section = {**base.section, "frozen": base.frozen(module, used)} if base else None
+    return _tensors(module, used, base.names if base else {}), section
 
 
 def _is_probability(step: dict[str, Any]) -> bool:
@@ -153,7 +165,7 @@ def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> lis
             f"trained weights are lost: {trained[0]}{others}, {count:,} values in all. A job holds a network without "
             f"weights: {'save the module as it is, and pass that file as' if known else 'specify in'} `base`"
             f"{'' if known else ' which public model they are from'}, or these parameters are trained from scratch",
-            stacklevel=4,
+            stacklevel=5,
         )
     # Trained values may tell of the records that they were trained on, so a job never lists them.
     deliberate = [name for name in fresh if name in constructed or (not trained and is_deliberate(module, name, fresh[name]))]
@@ -185,7 +197,7 @@ def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> lis
     return tensors
 
 
-def _check_size(network: Network) -> None:
+def check_size(network: Network) -> None:
     """What a job may not hold, agencies refuse; here it can be said what makes it large."""
     constants = [step for step in network.steps if step["op"] == "constant"]
     numbers = sum(len(step["values"]) for step in constants)

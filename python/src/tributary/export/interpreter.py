@@ -13,6 +13,7 @@ from torch import Tensor
 from torch.nn import functional
 
 from .network import Network
+from .substitutes import fixed_uniform
 
 #: Leaves a share of a value's numbers out, and makes the others larger; called with the step's number.
 Drop = Callable[[int, Tensor, float], Tensor]
@@ -26,6 +27,13 @@ def answer(
     ``tensors`` are its parameters by name; each input has the shape that the network says. Nothing is left out where
     ``drop`` is not given, as in predictions. Gradients are those of ``torch.autograd``.
     """
+    return values(network, tensors, inputs, drop)[network.loss["prediction"] if network.loss else -1]
+
+
+def values(
+    network: Network, tensors: Mapping[str, Tensor], inputs: Sequence[Tensor], drop: Optional[Drop] = None
+) -> list[Tensor]:
+    """Returns the inputs and each step's output, for the arguments of ``answer``. Random steps give fixed numbers."""
     values = list(inputs)
     # Constants belong where the record is.
     with inputs[0].device:
@@ -35,13 +43,13 @@ def answer(
                 values.append(x if drop is None else drop(number, x, step["share"]))
             else:
                 values.append(STEPS[step["op"]](_read(step, values, tensors)))
-    return values[-1]
+    return values
 
 
 def _read(step: dict[str, Any], values: Sequence[Tensor], tensors: Mapping[str, Tensor]) -> dict[str, Any]:
     """A step with tensors in the place of their numbers and names."""
     read = dict(step)
-    for field in ("x", "y", "q", "k", "v", "mask"):
+    for field in ("x", "y", "q", "k", "v", "mask", "index"):
         if isinstance(step.get(field), int):
             read[field] = values[step[field]]
         elif field in step:
@@ -54,6 +62,8 @@ def _read(step: dict[str, Any], values: Sequence[Tensor], tensors: Mapping[str, 
 def _map(s: dict[str, Any]) -> Any:
     if s["f"] == "not":
         return (s["x"] == 0).float()
+    if s["f"] == "isnan":
+        return s["x"].isnan().float()
     if s["f"] == "gelu_tanh":
         return functional.gelu(s["x"], approximate="tanh")
     function = getattr(torch, s["f"], None) or getattr(functional, s["f"])
@@ -135,7 +145,7 @@ def _recurrent(s: dict[str, Any]) -> Tensor:
             state = (1 - update) * (read[2] + reset * kept[2]).tanh() + update * state
         else:
             state = (read[0] + kept[0]).tanh()
-        states.append(state)
+        states.append(cell if s.get("cell_state") else state)
     return torch.stack(states[::-1] if s.get("backwards") else states, 1)
 
 
@@ -152,6 +162,13 @@ def _resize(s: dict[str, Any]) -> Tensor:
         return functional.interpolate(s["x"], s["to"], mode="bicubic", align_corners=s.get("align_corners", False))
     mode = {1: "linear", 2: "bilinear", 3: "trilinear"}[len(s["to"])]
     return functional.interpolate(s["x"], s["to"], mode=mode, align_corners=s.get("align_corners", False))
+
+
+def _gather(s: dict[str, Any]) -> Tensor:
+    index = s["index"].detach()
+    positions = index.nan_to_num().clamp(0, s["x"].shape[s["dim"]] - 1).floor()
+    made: Tensor = s["x"].gather(s["dim"], positions.long()) * torch.where(positions == index, 1.0, math.nan)
+    return made
 
 
 def _constant(s: dict[str, Any]) -> Tensor:
@@ -182,5 +199,8 @@ STEPS: dict[str, Callable[[dict[str, Any]], Any]] = {
     "matmul": lambda s: s["x"] @ s["y"],
     "fill": _fill,
     "resize": _resize,
+    "random": lambda s: fixed_uniform(math.prod(s["shape"])).reshape(s["shape"]),
+    "gather": _gather,
+    "argsort": lambda s: s["x"].argsort(dim=s["dim"], stable=True).float(),
     "pad": lambda s: functional.pad(s["x"], s["by"], value=s.get("number", 0.0)),
 }

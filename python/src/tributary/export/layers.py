@@ -8,9 +8,9 @@ from typing import Any, Optional, Sequence
 
 import torch
 
+from .indexing import positions, take
 from .operators import KNOWN, known
 from .refusals import Refused
-from .shapes import pick
 from .steps import Operand, Shape, Steps, Value, Weight
 
 
@@ -121,12 +121,9 @@ def embedding(
 ) -> Value:
     if scale_grad_by_freq:
         raise Refused("an embedding's gradients depend on all rows of a batch: leave scale_grad_by_freq out")
-    if isinstance(indices, torch.Tensor):
-        return to.reshape(pick(to, to.value(weight), 0, indices), result)
-    table, x = name("an embedding table", weight), to.value(indices)
-    assert isinstance(weight, Weight)
-    to.choose(x, weight.shape[0])
-    return to.add("embedding", result, x=x, weight=table)
+    if isinstance(indices, Value) and isinstance(weight, Weight) and to.choose(indices, weight.shape[0]):
+        return to.add("embedding", result, x=indices, weight=weight.name)
+    return to.reshape(take(to, to.value(weight), 0, indices), result)
 
 
 @known("scaled_dot_product_attention")
@@ -144,11 +141,6 @@ def attention(
     node: torch.fx.Node,
     **_: Any,
 ) -> Value:
-    if dropout_p > 0:
-        raise Refused(
-            f"attention has internal dropout ({dropout_p:g}), which Tributary does not support: set the dropout of the "
-            "attention alone to 0 (of a TransformerEncoderLayer: `layer.self_attn.dropout = 0.0`)"
-        )
     if enable_gqa:
         raise Refused(
             "attention has fewer key heads than query heads (enable_gqa): repeat the keys and values for each query "
@@ -167,7 +159,18 @@ def attention(
         adds = isinstance(source, torch.fx.Node) and source.meta["val"].dtype != torch.bool
     mask = None if attn_mask is None else to.value(attn_mask)
     q, k, v = to.value(query), to.value(key), to.value(value)
-    return to.add("attention", result, q=q, k=k, v=v, mask=mask, adds_mask=adds, causal=is_causal, scale=scale)
+    if dropout_p == 0:
+        return to.add("attention", result, q=q, k=k, v=v, mask=mask, adds_mask=adds, causal=is_causal, scale=scale)
+    # The step `attention` does not expose the weights that dropout applies to.
+    rank = len(k.shape)
+    scores = to.matmul(q, to.permute(k, [*range(rank - 2), rank - 1, rank - 2]))
+    scores = to.combine("mul", scores, q.shape[-1] ** -0.5 if scale is None else scale)
+    if is_causal:
+        mask, adds = to.combine("ge", positions(to, q.shape[-2], 0, 2), positions(to, k.shape[-2], 1, 2)), False
+    if mask is not None:
+        scores = to.combine("add", scores, mask) if adds else to.fill(scores, to.map("not", mask), -math.inf)
+    weights = to.add("softmax", scores.shape, x=scores, dim=len(scores.shape) - 1)
+    return to.matmul(to.add("dropout", scores.shape, x=weights, share=dropout_p), v)
 
 
 @known("native_dropout", "dropout")

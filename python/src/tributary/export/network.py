@@ -20,7 +20,7 @@ class Network:
 
     #: The graph's inputs, numbered from 0. They take consecutive ranges of a record's features.
     inputs: list[dict[str, Any]]
-    #: The operations on one record. Each produces the next numbered value, and the last produces the output.
+    #: The operations on one record. Each produces the next numbered value. Without `loss`, the last is the output.
     steps: list[dict[str, Any]]
     #: The parameter tensors, in the order of the released file.
     tensors: list[dict[str, Any]]
@@ -32,6 +32,13 @@ class Network:
     target: Optional[str] = None
     #: The file with the pretrained weights, and the list of its frozen tensors.
     base: Optional[dict[str, Any]] = None
+    #: The values that are the prediction, the loss and the metrics, with their bounds.
+    loss: Optional[dict[str, Any]] = None
+
+    @property
+    def columns(self) -> list[str]:
+        """The columns that a network with a ``loss`` reads, in the order in which the job must list its features."""
+        return [entry["column"] for entry in self.inputs if "column" in entry]
 
     @property
     def parameters(self) -> int:
@@ -47,6 +54,8 @@ class Network:
         section.update(steps=self.steps, tensors=self.tensors)
         if self.target:
             section["target"] = self.target
+        if self.loss:
+            section["loss"] = self.loss
         if self.base:
             section["base"] = self.base
         if self.intervals:
@@ -60,6 +69,8 @@ class Network:
         lines = ["[model]", 'family = "graph"']
         if self.target:
             lines.append(f"target = {_toml(self.target)}")
+        if self.loss:
+            lines.append(f"loss = {_toml(self.loss)}")
         if self.microbatch != MICROBATCH:
             lines.append(f"microbatch = {self.microbatch}")
         if self.intervals:

@@ -30,7 +30,7 @@ def recurrent(
     result: Sequence[Any],
     **_: Any,
 ) -> list[Optional[Value]]:
-    """The states at all times, and those at the end; nothing for the cell state of an LSTM."""
+    """The states at all times, those at the end, and an LSTM's cell states at the end."""
     before = hx if isinstance(hx, (list, tuple)) else [hx]
     if not all(isinstance(state, torch.Tensor) and not state.any() for state in before):
         raise Refused(
@@ -41,23 +41,24 @@ def recurrent(
     if len(params) != num_layers * directions * each:
         raise Refused("a recurrent layer projects its state: leave proj_size out, and add a linear layer after it")
     x = to.value(x) if batch_first else to.permute(x, (1, 0, 2))
-    last = []
+    last: list[list[Value]] = [[] for _ in result[1:]]
     for layer in range(num_layers):
         if layer > 0 and dropout > 0:
             x = to.add("dropout", x.shape, x=x, share=dropout)
-        sides = []
+        sides: list[Value] = []
         for backwards in (False, True)[:directions]:
             at = (layer * directions + backwards) * each
             weights = [name("a weight of a recurrent layer", weight) for weight in params[at : at + each]]
             records, times, width = x.shape[0], x.shape[1], result[0][2] // directions
             fields = {**dict(zip(FIELDS, weights)), "backwards": backwards}
-            states = to.add("recurrent", (records, times, width), x=x, kind=kind, **fields)
             end = 0 if backwards else times - 1
-            last.append(to.reshape(to.slice(states, 1, end, end + 1), (1, records, width)))
-            sides.append(states)
+            for is_cell, ends in zip((False, True), last):
+                states = to.add("recurrent", (records, times, width), x=x, kind=kind, **fields, cell_state=is_cell)
+                ends.append(to.reshape(to.slice(states, 1, end, end + 1), (1, records, width)))
+                sides += [] if is_cell else [states]
         x = to.cat(sides, 2)
     states = x if batch_first else to.permute(x, (1, 0, 2))
-    return [states, to.cat(last, 0), *[None] * (len(result) - 2)]
+    return [states, *(to.cat(ends, 0) for ends in last)]
 
 
 KNOWN.update({"lstm": partial(recurrent, "lstm"), "gru": partial(recurrent, "gru")})

@@ -47,6 +47,7 @@ def of_node(node: fx.Node) -> Place:
     """Where an exported operation comes from."""
     path = [name for name, _ in node.meta.get("nn_module_stack", {}).values()]
     calls = [call for call in CALL.finditer(node.meta.get("stack_trace") or "") if not _is_torch(call["file"])]
+    calls = [call for call in calls if not call["file"].startswith(OWN)]
     line = _line(calls[-1]["file"], int(calls[-1]["line"]), calls[-1]["code"]) if calls else ""
     return Place(path[-1] if path else "", line)
 
@@ -67,12 +68,18 @@ def _of_frames(module: nn.Module, frames: Iterable[tuple[FrameType, int]]) -> Pl
     def is_own(call: tuple[FrameType, int]) -> bool:
         return call[0].f_code.co_filename.startswith(OWN)
 
+    frames = (call for call in frames if not _intercepts(call[0].f_code.co_filename))
     within = list(takewhile(lambda call: not is_own(call), dropwhile(is_own, frames)))
     names = {id(part): name for name, part in module.named_modules()}
     parts = [names[id(frame.f_locals["self"])] for frame, _ in within if id(frame.f_locals.get("self")) in names]
     calls = [(frame.f_code.co_filename, number) for frame, number in within]
     lines = [_line(file, number, linecache.getline(file, number)) for file, number in calls if not _is_torch(file)]
     return Place(parts[0] if parts else "", lines[0] if lines else "")
+
+
+def _intercepts(file: str) -> bool:
+    """Whether a file's code runs between a module and the PyTorch functions that it calls."""
+    return file == str(Path(OWN, "substitutes.py"))
 
 
 def _line(file: str, number: int, code: str) -> str:

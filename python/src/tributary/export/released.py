@@ -28,10 +28,10 @@ def refuse_another(module: nn.Module, section: Optional[Mapping[str, Any]], stat
     if not section or "steps" not in section:
         return
     target, base = section.get("target"), section.get("base")
-    network = Network(section["inputs"], section["steps"], section["tensors"], target=target, base=base)
+    network = Network(section["inputs"], section["steps"], section["tensors"], target=target, base=base, loss=section.get("loss"))
     tensors, found = _tensors(module, state), []
     # A released model does not say which of its inputs were a `picture`.
-    pictures = {tuple(entry["shape"]) for entry in network.inputs if len(entry["shape"]) == 4}
+    pictures = {tuple(entry["shape"]) for entry in network.inputs if len(entry["shape"]) == 4 and not network.loss}
     for picture in [None, *sorted(pictures)]:
         try:
             found.append(_distance(module, network, tensors, picture))

@@ -111,12 +111,6 @@ def with_part(
     return to.cat([*sides, src, *([to.slice(x, dim, last, x.shape[dim])] if last < x.shape[dim] else [])], dim)
 
 
-@known("index_select")
-def index_select(to: Steps, x: Operand, dim: int, index: Operand, **_: Any) -> Value:
-    x = to.value(x)
-    return pick(to, x, dim % len(x.shape), index)
-
-
 @known("flip")
 def flip(to: Steps, x: Operand, dims: Sequence[int], **_: Any) -> Value:
     x = to.value(x)
@@ -125,18 +119,8 @@ def flip(to: Steps, x: Operand, dims: Sequence[int], **_: Any) -> Value:
     return x
 
 
-@known("index")
-def index(to: Steps, x: Operand, indices: Sequence[Optional[Operand]], result: Shape, **_: Any) -> Value:
-    named = [(dim, entry) for dim, entry in enumerate(indices) if entry is not None]
-    if len(named) != 1:
-        raise Refused("forward() uses several index lists at once: index along one dimension after the other")
-    return to.reshape(pick(to, to.value(x), *named[0]), result)
-
-
-def pick(to: Steps, x: Value, dim: int, positions: Operand) -> Value:
+def pick(to: Steps, x: Value, dim: int, positions: torch.Tensor) -> Value:
     """Positions that are the same for all records, one after the other."""
-    if not isinstance(positions, torch.Tensor):
-        raise Refused("a shape depends on the record: multiply by a mask instead")
     if positions.dtype == torch.bool:
         if positions.dim() > 1:
             raise Refused("forward() indexes with a mask over several dimensions: reshape to one dimension first")
@@ -163,15 +147,8 @@ REDUCTIONS = {"mean": "mean", "sum": "sum", "amax": "max", "amin": "min"}
 KNOWN.update({name: partial(reduction, f) for name, f in REDUCTIONS.items()})
 
 
-def extreme(
-    f: str, to: Steps, x: Operand, result: Any, dim: Dims = None, other: Optional[Operand] = None, **_: Any
-) -> Any:
-    if other is not None:
-        return to.combine(f"{f}imum", x, other)
-    return reduction(f, to, x, result) if dim is None else [reduction(f, to, x, result[0], dim), None]
-
-
-KNOWN.update({f: partial(extreme, f) for f in ("max", "min")})
+for _name, _f in (("any", "max"), ("all", "min")):
+    KNOWN[_name] = partial(lambda f, to, x, **rest: reduction(f, to, to.combine("ne", x, 0), **rest), _f)
 
 
 def variance(
@@ -190,7 +167,7 @@ def variance(
     less = float(unbiased) if correction is None else correction
     x = to.reduce("variance", x, dims)
     x = x if less == 0 else to.combine("mul", x, count / (count - less))
-    return to.reshape(to.map("sqrt", x) if root else x, result)
+    return to.reshape(safe_root(to, x) if root else x, result)
 
 
 KNOWN.update({"var": partial(variance, False), "std": partial(variance, True)})
@@ -198,10 +175,16 @@ KNOWN.update({"var": partial(variance, False), "std": partial(variance, True)})
 
 @known("linalg_vector_norm")
 def length(to: Steps, x: Operand, ord: float, result: Shape, dim: Dims = None, **_: Any) -> Value:
+    if ord == 1:
+        return reduction("sum", to, to.map("abs", x), result, dim)
     if ord != 2:
-        raise Refused(f"forward() takes a norm of order {ord}: only order 2 is supported")
-    # The root of zero has no gradient.
-    return to.map("sqrt", to.map("clamp", reduction("sum", to, to.map("pow", x, 2), result, dim), 1e-24))
+        raise Refused(f"forward() takes a norm of order {ord}: only orders 1 and 2 are supported")
+    return safe_root(to, reduction("sum", to, to.map("pow", x, 2), result, dim))
+
+
+def safe_root(to: Steps, x: Value) -> Value:
+    """The square root with a gradient of zero at zero, as PyTorch's norms and standard deviations have it."""
+    return to.map("sqrt", to.map("clamp", x, 1e-24))
 
 
 @known("logsumexp")

@@ -54,6 +54,8 @@ class Steps:
         self.inputs = [Value(number, shape) for number, shape in enumerate(inputs)]
         self._steps: list[dict[str, Any]] = []
         self._seen: dict[str, Value] = {}
+        #: Values that later steps must read, and not bypass.
+        self.kept: set[Value] = set()
         #: Values that choose rows, with the inputs that they come from.
         self._rows = {value: {value} for value, chooses in zip(self.inputs, choose) if chooses}
         #: How many rows the tables have that an input chooses from.
@@ -64,13 +66,13 @@ class Steps:
         step: dict[str, Any] = {"op": op}
         step.update({key: value for key, value in fields.items() if value is not None and value is not False})
         step = {key: value for key, value in step.items() if value != []}
-        # The same step twice is one, but each dropout draws for itself.
+        # The same step twice is one, but each dropout and random step draws for itself.
         key = repr((step, tuple(shape)))
-        if op != "dropout" and key in self._seen:
+        if op not in ("dropout", "random") and key in self._seen:
             return self._seen[key]
         self._steps.append(step)
         made = self._seen[key] = Value(len(self.inputs) + len(self._steps) - 1, tuple(shape))
-        read = _values(list(step.values()))
+        read = operands(list(step.values()))
         if op != "embedding" and any(value in self._rows for value in read):
             if op not in MOVES or not all(value in self._rows for value in read):
                 raise Refused(
@@ -86,23 +88,20 @@ class Steps:
         """The step that gives a value; empty for an input."""
         return self._steps[value.number - len(self.inputs)] if value.number >= len(self.inputs) else {}
 
-    def choose(self, x: Value, count: int) -> None:
-        """Notes that a value chooses from a table of so many rows."""
-        if x not in self._rows:
-            raise Refused(
-                "an embedding index is computed: pass the index to forward() as an input, and use it unchanged"
-            )
-        for source in self._rows[x]:
+    def choose(self, x: Value, count: int) -> bool:
+        """Notes that a value chooses from a table of so many rows. Returns false unless it holds an index input."""
+        for source in self._rows.get(x, ()):
             self.tables[source].add(count)
+        return x in self._rows
 
-    def finish(self, answer: Value) -> tuple[list[dict[str, Any]], set[int]]:
-        """All steps that lead to the answer, with the numbers of the values they read; and the inputs that do."""
-        needed, open_ = set(), [answer]
+    def finish(self, *answers: Value) -> tuple[list[dict[str, Any]], dict[int, int]]:
+        """Returns the steps that lead to the answers, and the new number of each value that does, by its old number."""
+        needed, open_ = set(), list(answers)
         while open_:
             value = open_.pop()
             if value.number not in needed:
                 needed.add(value.number)
-                open_ += _values(list(self.step(value).values()))
+                open_ += operands(list(self.step(value).values()))
         steps = [number for number in sorted(needed) if number >= len(self.inputs)]
         numbers = {old: new for new, old in enumerate([*range(len(self.inputs)), *steps])}
 
@@ -112,7 +111,8 @@ class Steps:
             return [stored(entry) for entry in field] if isinstance(field, (list, tuple)) else field
 
         kept = [self._steps[number - len(self.inputs)] for number in steps]
-        return [{key: stored(field) for key, field in step.items()} for step in kept], needed
+        renumbered = [{key: stored(field) for key, field in step.items()} for step in kept]
+        return renumbered, {old: numbers[old] for old in needed}
 
     def value(self, operand: Operand) -> Value:
         """An operand as a value: parameters and constants take a step of their own."""
@@ -137,6 +137,10 @@ class Steps:
     def combine(self, f: str, x: Operand, y: Operand) -> Value:
         """Two operands, at least one of them no number; their shapes are made to fit."""
         left, right = _number(x, y), _number(y, x)
+        if right is not None and math.isinf(right):
+            # A job holds only finite numbers, and no value of a record exceeds this one.
+            right = math.copysign(torch.finfo(torch.float32).max, right)
+            f = {"eq": "ge" if right > 0 else "le", "ne": "lt" if right > 0 else "gt"}.get(f, f)
         if right is not None:
             x = self.value(x)
             return self.add("combine", x.shape, x=x, f=f, number=right)
@@ -161,7 +165,7 @@ class Steps:
         x = self.value(x)
         # A job knows no value without dimensions.
         shape = tuple(shape) or (1,)
-        if self.step(x).get("op") == "reshape":
+        if self.step(x).get("op") == "reshape" and x not in self.kept:
             x = self.step(x)["x"]
         return x if x.shape == shape else self.add("reshape", shape, x=x, to=list(shape))
 
@@ -189,7 +193,7 @@ class Steps:
         return self.add("cat", [*parts[0].shape[:dim], size, *parts[0].shape[dim + 1 :]], x=parts, dim=dim)
 
     def expand(self, x: Operand, shape: Sequence[int]) -> Value:
-        x = self.value(x)
+        x, shape = self.value(x), tuple(shape) or (1,)
         x = self.reshape(x, [1] * (len(shape) - len(x.shape)) + list(x.shape))
         return x if x.shape == tuple(shape) else self.add("expand", shape, x=x, to=list(shape))
 
@@ -204,10 +208,10 @@ class Steps:
         return self.add("matmul", [*before, x.shape[-2], y.shape[-1]], x=x, y=y)
 
 
-def _values(field: Any) -> list[Value]:
+def operands(field: Any) -> list[Value]:
     """The values in a step's field."""
     if isinstance(field, list):
-        return [value for entry in field for value in _values(entry)]
+        return [value for entry in field for value in operands(entry)]
     return [field] if isinstance(field, Value) else []
 
 

@@ -17,21 +17,26 @@ from torch.export.graph_signature import InputKind, OutputKind
 from torch.fx.node import map_arg
 from torch.nn.utils.rnn import PackedSequence
 
-from . import arithmetic, layers, recurrent, refusals, shapes, windows
+from . import arithmetic, fourier, indexing, layers, recurrent, refusals, shapes, windows
 from .operators import KNOWN, call, name_of, shapes_of
 from .refusals import ExportError, Place, Refused
 from .steps import Steps, Value, Weight
+from .substitutes import Tracing
 
 if TYPE_CHECKING:
     from types import TracebackType
 
 # They fill `KNOWN`.
-_ = (arithmetic, layers, recurrent, shapes, windows)
+_ = (arithmetic, indexing, layers, recurrent, shapes, windows)
 
 #: What becomes of a module whose operations ask for a number of a record.
 READS_VALUES = ("item", "_local_scalar_dense", "nonzero", "sym_size", "_assert_scalar", "masked_select", "unique")
 #: Tensors that have the shape of another one, and nothing of its numbers.
-LIKE = ("zeros_like", "ones_like", "full_like", "new_zeros", "new_ones", "new_full")
+LIKE = ("zeros_like", "ones_like", "full_like", "new_zeros", "new_ones", "new_full", "empty_like", "new_empty")
+#: Operators whose result differs between records, whatever their operands are.
+DRAWS = ("rand", "dropout", "native_dropout")
+#: Operators with which a module looks for missing elements.
+NAN_TESTS = ("isnan", "isfinite", "nan_to_num", "nanmean", "nansum")
 BAG = (
     "forward() uses nn.EmbeddingBag, which concatenates a batch's texts: give each record its own row of tokens, and take "
     "nn.Embedding and mean(1), or sum(1)"
@@ -58,47 +63,88 @@ def steps_of(
 
     Tensors without a gradient are constants, unless they are ``known`` in a base's file. Inputs that are ``pictures`` come point by point, and not channel by channel as the module reads them.
     """
-    with _quiet(), training(module, True):
-        program = _exported(module, example)
-    every = [*module.named_parameters(remove_duplicate=False), *module.named_buffers(remove_duplicate=False)]
-    names = {id(tensor): name for name, tensor in reversed(every)}
-    first = {name: names[id(tensor)] for name, tensor in every}
-    depends: set[fx.Node] = set()
     stored = [value.permute(0, 2, 3, 1) if is_picture else value for value, is_picture in zip(example, pictures)]
     to = Steps((tuple(value.shape) for value in stored), (not value.is_floating_point() for value in stored))
-    inputs = iter(to.permute(x, (0, 3, 1, 2)) if is_picture else x for x, is_picture in zip(to.inputs, pictures))
-    values: dict[fx.Node, Any] = {}
-    held = {**program.state_dict, **program.constants}
-    specs = {spec.arg.name: spec for spec in program.graph_signature.input_specs}
+    inputs = [to.permute(x, (0, 3, 1, 2)) if is_picture else x for x, is_picture in zip(to.inputs, pictures)]
+    return to, _answer(to, Program(module, example).add_steps(to, inputs, known), any_shape)
+
+
+class Program:
+    """The operations of a module on one record. Its first ``trained`` arguments depend on trained parameters."""
+
+    def __init__(
+        self, module: nn.Module, example: tuple[torch.Tensor, ...], marks_detach: bool = False, trained: int = 0
+    ) -> None:
+        self._module = module
+        with _quiet(), training(module, True):
+            with Tracing(marks_detach).during(module):
+                program = _exported(module, example)
+            #: The positions of the arguments in which the module looks for missing elements itself.
+            self.handles_gaps = _tested_for_nan(program, trained)
+            self._program = _decomposed(program)
+
+    def add_steps(
+        self, to: Steps, arguments: Sequence[Value], known: Mapping[str, str], owner: Optional[nn.Module] = None
+    ) -> list[Any]:
+        """Adds the steps, and returns the outputs. A loss may read the parameters of its ``owner``."""
+        module, program, inputs = self._module, self._program, iter(arguments)
+        every = [*module.named_parameters(remove_duplicate=False), *module.named_buffers(remove_duplicate=False)]
+        names = {id(tensor): name for name, tensor in reversed(every)}
+        first = {name: names[id(tensor)] for name, tensor in every}
+        owned = {value.data_ptr(): name for name, value in (owner or module).named_parameters() if value.requires_grad}
+        depends: set[fx.Node] = set()
+        values: dict[fx.Node, Any] = {}
+        held = {**program.state_dict, **program.constants}
+        specs = {spec.arg.name: spec for spec in program.graph_signature.input_specs}
+        for node in program.graph.nodes:
+            if node.op == "placeholder":
+                kind, name = specs[node.name].kind, str(specs[node.name].target)
+                shape = tuple(node.meta["val"].shape) or (1,)
+                if kind == InputKind.USER_INPUT:
+                    values[node] = next(inputs)
+                elif first.get(name, name) in known or (kind == InputKind.PARAMETER and held[name].requires_grad):
+                    values[node] = Weight(first.get(name, name), shape)
+                elif owner is not None and held[name].data_ptr() in owned:
+                    values[node] = Weight(owned[held[name].data_ptr()], shape)
+                elif kind == InputKind.PARAMETER and node.users and owner is None:
+                    raise ExportError(
+                        f"{name} is frozen, and its values are not in the file of `base`: unfreeze it, or save the "
+                        "module as it is (safetensors.torch.save_model) and pass that file as `base`"
+                    )
+                else:
+                    values[node] = held[name].detach()
+                if kind == InputKind.USER_INPUT or held[name].requires_grad:
+                    depends.add(node)
+            elif node.op == "call_function":
+                if depends.intersection(node.all_input_nodes) or name_of(node) in DRAWS:
+                    depends.add(node)
+                try:
+                    values[node] = _operation(to, node, values)
+                except Refused as problem:
+                    fixed = None if node in depends else _without_records(node, held, specs, {})
+                    if fixed is None:
+                        raise refusals.of_node(node).error(*problem.args) from None
+                    values[node] = fixed
+        results = zip(program.graph_signature.output_specs, program.graph.output_node().args[0])  # type: ignore[arg-type]
+        return [values[node] for spec, node in results if spec.kind == OutputKind.USER_OUTPUT and isinstance(node, fx.Node)]
+
+
+def _tested_for_nan(program: ExportedProgram, trained: int) -> set[int]:
+    """Returns the positions of the arguments that reach a test for NaN before they meet a trained value."""
+    positions = {name: at for at, name in enumerate(program.graph_signature.user_inputs) if at >= trained}
+    # The source -1 stands for any trained value.
+    sources: dict[fx.Node, set[int]] = {}
+    tested: set[int] = set()
     for node in program.graph.nodes:
         if node.op == "placeholder":
-            kind, name = specs[node.name].kind, str(specs[node.name].target)
-            if kind == InputKind.USER_INPUT:
-                values[node] = next(inputs)
-            elif first.get(name, name) in known or (kind == InputKind.PARAMETER and held[name].requires_grad):
-                values[node] = Weight(first.get(name, name), tuple(node.meta["val"].shape) or (1,))
-            elif kind == InputKind.PARAMETER and node.users:
-                raise ExportError(
-                    f"{name} is frozen, and its values are not in the file of `base`: unfreeze it, or save the module as "
-                    "it is (safetensors.torch.save_model) and pass that file as `base`"
-                )
-            else:
-                values[node] = held[name].detach()
-            if kind == InputKind.USER_INPUT or held[name].requires_grad:
-                depends.add(node)
-        elif node.op == "call_function":
-            if depends.intersection(node.all_input_nodes):
-                depends.add(node)
-            try:
-                values[node] = _operation(to, node, values)
-            except Refused as problem:
-                fixed = None if node in depends else _without_records(node, held, specs, {})
-                if fixed is None:
-                    raise refusals.of_node(node).error(*problem.args) from None
-                values[node] = fixed
-    outputs = [spec.arg.name for spec in program.graph_signature.output_specs if spec.kind == OutputKind.USER_OUTPUT]
-    answers = [node for node in program.graph.nodes if node.name in outputs]
-    return to, _answer(to, [values[node] for node in answers], any_shape)
+            is_source = node.name in (*program.graph_signature.user_inputs, *program.graph_signature.inputs_to_parameters)
+            sources[node] = {positions.get(node.name, -1)} if is_source else set()
+            continue
+        sources[node] = set().union(*(sources[operand] for operand in node.all_input_nodes))
+        name = name_of(node)
+        if (name in NAN_TESTS or (name in ("eq", "ne") and node.args[0] is node.args[1])) and -1 not in sources[node]:
+            tested |= sources[node]
+    return tested
 
 
 def _without_records(
@@ -118,9 +164,11 @@ def _without_records(
 
 
 def _exported(module: nn.Module, example: tuple[torch.Tensor, ...]) -> ExportedProgram:
-    """The operations, larger ones whole where they are known, and otherwise as PyTorch takes them apart."""
+    """The operations as the module calls them."""
     try:
-        program: ExportedProgram = torch.export.export(module, example, strict=False).run_decompositions({})
+        return torch.export.export(module, example, strict=False).run_decompositions({})
+    except ExportError:
+        raise
     except Exception as error:
         place, text = refusals.of_error(module, error.__traceback__), str(error)
         if "data-dependent" in text:
@@ -130,6 +178,10 @@ def _exported(module: nn.Module, example: tuple[torch.Tensor, ...]) -> ExportedP
         if "numpy" in text:
             raise place.error("forward() computes outside PyTorch: replace NumPy functions with torch functions") from None
         raise place.error(f"torch.export cannot read forward(): {[*text.splitlines(), ''][0]}") from error
+
+
+def _decomposed(program: ExportedProgram) -> ExportedProgram:
+    """The operations, larger ones whole where they are known, and otherwise as PyTorch takes them apart."""
     changed = program.graph_signature.buffers_to_mutate
     while True:
         for node in program.graph.nodes:
@@ -152,7 +204,7 @@ def _unknown(graph: fx.Graph) -> set[Any]:
     """Operators without steps, but for those that give the same for all records."""
     depends: set[fx.Node] = set()
     for node in graph.nodes:
-        if node.op == "placeholder" or (name_of(node) not in LIKE and depends.intersection(node.all_input_nodes)):
+        if node.op == "placeholder" or name_of(node) in DRAWS or (name_of(node) not in LIKE and depends.intersection(node.all_input_nodes)):
             depends.add(node)
     called = {node.target for node in depends if name_of(node) not in KNOWN}
     return {target for target in called if isinstance(target, torch._ops.OpOverload)}
@@ -175,7 +227,7 @@ def _refuse(node: fx.Node, changed: Mapping[str, str]) -> None:
         raise place.error("a tensor's shape or a Python scalar depends on the record: multiply by a mask instead")
     is_random = isinstance(node.target, torch._ops.OpOverload) and torch.Tag.nondeterministic_seeded in node.target.tags
     if is_random and name not in KNOWN:
-        raise place.error("forward() draws random numbers: only nn.Dropout is supported, which drops single elements")
+        raise place.error(f"forward() draws random numbers with {name}: derive them from torch.rand or torch.randn")
 
 
 def _operation(to: Steps, node: fx.Node, values: dict[fx.Node, Any]) -> Any:
@@ -185,13 +237,17 @@ def _operation(to: Steps, node: fx.Node, values: dict[fx.Node, Any]) -> Any:
     name = name_of(node)
     if name == "<built-in function getitem>":
         if args[0][args[1]] is None:
-            raise Refused("forward() uses indices of maxima, or the cell state of an LSTM, which a job cannot express")
+            raise Refused("forward() uses the positions of pooled maxima, or a dropout's mask, which a job cannot express")
         return args[0][args[1]]
     if name.startswith("_assert"):
         return None
+    if name in ("empty_like", "new_empty", "empty"):
+        return torch.zeros(shapes_of(node), dtype=node.meta["val"].dtype)
     if name in LIKE:
-        args = [torch.empty(shapes_of(node), device=node.meta["val"].device), *args[1:]]
-    if not any(isinstance(read, (Value, Weight)) for read in _flat([args, kwargs])):
+        args = [torch.empty(shapes_of(node), device=node.meta["val"].device, dtype=node.meta["val"].dtype), *args[1:]]
+    if any(isinstance(read, fourier.Complex) for read in _flat([args, kwargs])):
+        return fourier.complex_operation(to, node, args, kwargs)
+    if name not in DRAWS and not any(isinstance(read, (Value, Weight)) for read in _flat([args, kwargs])):
         assert isinstance(node.target, torch._ops.OpOverload)
         return node.target(*args, **kwargs)
     if name not in KNOWN:

@@ -114,9 +114,11 @@ KNOWN["upsample_bicubic2d"] = partial(resize, "cubic")
 
 @known("constant_pad_nd")
 def constant_pad(to: Steps, x: Operand, pad: Sequence[int], value: float, **_: Any) -> Value:
-    if min(pad) < 0:
-        raise Refused("padding is negative: slice instead")
-    return surround(to, to.value(x), pad, float(value))
+    x = to.value(x)
+    # Negative padding crops.
+    for dim, before, after in zip(reversed(range(len(x.shape))), pad[::2], pad[1::2]):
+        x = to.slice(x, dim, max(-before, 0), x.shape[dim] - max(-after, 0))
+    return surround(to, x, [max(size, 0) for size in pad], float(value)) if max(pad) > 0 else x
 
 
 def surround(to: Steps, x: Value, by: Sequence[int], number: float = 0.0) -> Value:

@@ -1,0 +1,116 @@
+"""Refuses a loss that couples records, because a job computes and clips the gradient of each record on its own."""
+
+from __future__ import annotations
+
+import warnings
+from dataclasses import dataclass
+from typing import Any, Optional, Sequence
+
+import torch
+from torch import Tensor
+from torch.overrides import TorchFunctionMode
+
+from . import check, refusals
+from .objective import RECORDS, Objective, Score
+from .refusals import Place
+from .substitutes import FixedDraws
+from .trace import training
+
+#: Functions that relate the records of a batch to each other, if they reduce over them.
+STATISTICS = ("var", "std", "cov", "corrcoef", "median", "matmul", "mm", "einsum", "logsumexp", "max", "min", "amax")
+#: The least cosine between a batch's gradient and the sum of its records' gradients, for a loss that only pools sums.
+MIN_COSINE = 0.5
+
+
+@dataclass(frozen=True)
+class Pass:
+    """The result of running a module and its loss on some records, with fixed random numbers and without dropout."""
+
+    output: Any
+    loss: Tensor
+    gradients: Sequence[Optional[Tensor]]
+    #: The name, number of elements, absolute sum and place of each differentiable intermediate result.
+    calls: list[tuple[str, int, float, Place]]
+    #: The size of each random draw.
+    draws: list[int]
+
+    def flat_gradient(self) -> Tensor:
+        parts = [gradient.reshape(-1) for gradient in self.gradients if gradient is not None]
+        return torch.cat(parts) if parts else torch.zeros(1)
+
+
+def run(objective: Objective, loss: Score, records: Sequence[Tensor], draws: Optional[list[int]] = None) -> Pass:
+    """Runs the module and a loss or metric. ``draws`` are those of a pass over one record."""
+    module = objective.module
+    fixed, watch = FixedDraws(len(records[0]), draws), _Watch(module)
+    with training(module, False), torch.enable_grad():
+        with fixed, watch:
+            output = module(*(value.clone() for value in records[: objective.input_count]))
+            value = objective.score(loss, output, records)
+        trained = [parameter for parameter in module.parameters() if parameter.requires_grad]
+        gradients = torch.autograd.grad(value, trained, allow_unused=True) if value.requires_grad else [None] * len(trained)
+    return Pass(output, value.detach(), gradients, watch.calls, fixed.sizes)
+
+
+def check_records_are_separate(objective: Objective, loss: Score, alone: Sequence[Pass]) -> None:
+    """Compares a batch with its records ``alone``. A loss that only divides sums over the batch gets a warning."""
+    try:
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")
+            batch = run(objective, loss, objective.made_up(), alone[0].draws)
+    except Exception:  # noqa: BLE001
+        # Code that takes one record at a time cannot couple any.
+        return
+    losses, gradient = sum(each.loss for each in alone), torch.stack([each.flat_gradient() for each in alone]).sum(0)
+    together = batch.flat_gradient()
+    scale = together.abs().max().clamp(min=1e-30)
+    for divisor in (RECORDS, 1):
+        has_same_loss = check.difference(batch.loss, torch.as_tensor(losses / divisor)) <= check.ROUNDING
+        if has_same_loss and check.difference(together / scale, gradient / divisor / scale) <= 10 * check.ROUNDING:
+            return
+    reason, place = _first_coupling(batch, alone)
+    if not reason and not (together.shape == gradient.shape and torch.cosine_similarity(together, gradient, 0) > MIN_COSINE):
+        reason = "a record alone does not have the gradient that it has in a batch"
+    if reason:
+        raise place.error(
+            f"the loss couples the records of a batch: {reason}. Each record's gradient is clipped on its own, so a loss "
+            "cannot compare records, as contrastive, ranking and Cox losses do. Reduce only over a record's own "
+            "dimensions, and give the output and the target the same shape"
+        )
+    warnings.warn(
+        "the loss of a batch is not the mean of its records' losses, as when it divides sums over the whole batch. A job "
+        "computes the loss of each record on its own; reduce over each record's dimensions first to get the same in PyTorch",
+        stacklevel=4,
+    )
+
+
+def _first_coupling(batch: Pass, alone: Sequence[Pass]) -> tuple[str, Place]:
+    """Returns the first intermediate result that shows a coupling, or no reason."""
+    for (name, count, total, place), *singles in zip(batch.calls, *(each.calls for each in alone)):
+        if any(single[0] != name for single in singles):
+            break
+        own_count, own_totals = singles[0][1], torch.tensor([single[2] for single in singles])
+        if count > RECORDS * own_count:
+            return f"{name} gives a value for each pair of records", place
+        if count == RECORDS * own_count and check.difference(own_totals.sum(), torch.tensor(total)) > check.ROUNDING:
+            return f"a record's result of {name} depends on the other records", place
+        if count == own_count and name in STATISTICS and check.difference(own_totals[0], torch.tensor(total)) > check.ROUNDING:
+            return f"{name} is taken over the records", place
+    return "", Place()
+
+
+class _Watch(TorchFunctionMode):
+    """Records the calls of a pass."""
+
+    def __init__(self, module: torch.nn.Module) -> None:
+        super().__init__()
+        self.calls: list[tuple[str, int, float, Place]] = []
+        self._module = module
+
+    def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
+        made = func(*args, **(kwargs or {}))
+        first = made[0] if isinstance(made, tuple) and made else made
+        if isinstance(first, Tensor) and first.requires_grad:
+            name = getattr(func, "__name__", "a call").strip("_")
+            self.calls.append((name, first.numel(), first.detach().abs().sum().item(), refusals.of_call(self._module)))
+        return made

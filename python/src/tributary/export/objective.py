@@ -1,0 +1,160 @@
+"""A module with its loss: binds columns to their arguments, and runs both on made-up records."""
+
+from __future__ import annotations
+
+import inspect
+import math
+from dataclasses import dataclass
+from typing import Any, Callable, Mapping, Optional, Sequence, Union
+
+import torch
+from torch import Tensor, nn
+from torch.nn import functional
+from torch.utils import _pytree as pytree
+
+from .refusals import ExportError
+
+#: A loss or a metric, called with the module's output and the targets.
+Score = Callable[..., Tensor]
+#: The number of made-up records.
+RECORDS = 3
+
+
+@dataclass(frozen=True)
+class Objective:
+    """A module, and one record in a batch of one: the columns that ``forward`` reads, and then the targets."""
+
+    module: nn.Module
+    columns: dict[str, Tensor]
+    input_count: int
+
+    @classmethod
+    def bind(cls, module: nn.Module, example: Mapping[str, Any], target: Union[str, Sequence[str], None]) -> Objective:
+        """Orders the example's columns as ``forward`` takes them."""
+        targets = [target] if isinstance(target, str) else list(target or ())
+        for name in targets:
+            if name not in example:
+                raise ExportError(f"the target {name!r} is not a column of the example: choose from {list(example)}")
+        inputs = [name for name in example if name not in targets]
+        if not inputs:
+            raise ExportError("every column is a target: to reconstruct the inputs, leave `target` out")
+        signature = inspect.signature(module.forward)
+        arguments = list(signature.parameters)
+        if set(inputs) == set(arguments[: len(inputs)]):
+            inputs = arguments[: len(inputs)]
+        elif not _accepts(module.forward, len(inputs)) or (len(inputs) > 1 and set(inputs) & set(arguments)):
+            raise ExportError(
+                f"the columns {inputs} do not match the arguments of forward(), {arguments}: name the columns after "
+                "its first arguments, and list all others in `target`"
+            )
+        return cls(module, {name: _record(name, example[name]) for name in [*inputs, *targets]}, len(inputs))
+
+    def compared(self, score: Score) -> range:
+        """Returns the positions of the columns that a loss or metric receives after the module's output."""
+        wanted = range(self.input_count, len(self.columns)) or range(self.input_count)
+        if _accepts(score, 1 + len(wanted)):
+            return wanted
+        if len(self.columns) == self.input_count:
+            # A self-supervised loss may need only the first inputs, or none.
+            for count in reversed(wanted):
+                if _accepts(score, 1 + count):
+                    return range(count)
+        names = ", ".join(list(self.columns)[position] for position in wanted)
+        raise ExportError(f"the loss and the metrics must accept the arguments (output, {names})")
+
+    def score(self, score: Score, output: Any, records: Sequence[Tensor]) -> Tensor:
+        """Returns a loss or metric as one number."""
+        return mean_of(score(output, *(records[position] for position in self.compared(score))))
+
+    def made_up(self) -> list[Tensor]:
+        """Returns records within the example's range, or between 0 and 1 where the example is constant."""
+        generator, records = torch.Generator().manual_seed(1), []
+        for value in self.columns.values():
+            shape, numbers = (RECORDS, *value.shape[1:]), value[value.isfinite()]
+            if value.is_floating_point():
+                low, high = (numbers.min().item(), numbers.max().item()) if len(numbers) else (0.0, 0.0)
+                if low == high:
+                    low, high = (0.0, 1.0) if 0 <= low <= 1 else (low / 2, low)
+                records.append(low + (high - low) * torch.rand(shape, generator=generator))
+            else:
+                choices = torch.cat([numbers, torch.tensor([0, 1]).to(value.dtype)]).unique()
+                records.append(choices[torch.randint(len(choices), shape, generator=generator)])
+        return records
+
+
+def tensors_of(output: Any) -> list[Tensor]:
+    """Returns the tensors in a module's output. The first is the prediction."""
+    return [leaf for leaf in pytree.tree_leaves(output) if isinstance(leaf, Tensor)]
+
+
+def mean_of(score: Any) -> Tensor:
+    """Reduces the result of a loss or metric to one number."""
+    if not isinstance(score, Tensor):
+        raise ExportError(f"a loss or metric returns a {type(score).__name__}: return a tensor, without .item()")
+    return score.float() if score.dim() == 0 else score.float().mean()
+
+
+def default_loss(output: Any, target: Tensor) -> Tensor:
+    """Squared error for a floating-point target, and cross-entropy for classes."""
+    prediction = tensors_of(output)[0]
+    if prediction.numel() == target.numel():
+        loss = functional.mse_loss if target.is_floating_point() else functional.binary_cross_entropy_with_logits
+        return loss(prediction.reshape(target.shape), target.float())
+    if not target.is_floating_point() and prediction.shape[:1] + prediction.shape[2:] == target.shape:
+        return functional.cross_entropy(prediction, target.long())
+    raise ExportError(
+        f"the module returns the shape {list(prediction.shape[1:])} for a record whose target has the shape "
+        f"{list(target.shape[1:])}: pass a `loss` that compares them. Classes must be integers"
+    )
+
+
+def propose_bounds(objective: Objective, loss: Score, outputs: Sequence[Any]) -> tuple[float, float]:
+    """Returns bounds for a record's loss: twice the untrained module's, rounded up to a power of two.
+
+    The lower bound is 0, unless the loss becomes negative when the ``outputs`` for the made-up records are optimised.
+    """
+    seen: list[list[float]] = []
+    for row, output in enumerate(outputs):
+        record = [value[row : row + 1] for value in objective.made_up()]
+        output = pytree.tree_map_only(Tensor, lambda x: x.detach().clone().requires_grad_(x.is_floating_point()), output)
+        free = [tensor for tensor in tensors_of(output) if tensor.requires_grad]
+        # A module that computes its own loss has a single output, which could be lowered without limit.
+        steps = 40 if objective.compared(loss) else 1
+        seen.append([])
+        for step in range(steps):
+            try:
+                value = objective.score(loss, output, record)
+                gradients = torch.autograd.grad(value, free, allow_unused=True, materialize_grads=True)
+            except (RuntimeError, ValueError):
+                # The outputs have left the domain of the loss.
+                break
+            seen[-1].append(value.item())
+            for tensor, gradient in zip(free, gradients):
+                tensor.data -= 0.5 * 0.9**step * gradient.sign()
+    first = [abs(values[0]) for values in seen if values and math.isfinite(values[0])]
+    bound = 2.0 ** math.ceil(math.log2(2 * max(first, default=0) or 1))
+    is_negative = any(value < -1e-4 * bound for values in seen for value in values)
+    return (-max(bound, 4.0), max(bound, 4.0)) if is_negative else (0.0, bound)
+
+
+def _accepts(function: Callable[..., Any], count: int) -> bool:
+    try:
+        inspect.signature(function.forward if isinstance(function, nn.Module) else function).bind(*[None] * count)
+    except TypeError:
+        return False
+    except ValueError:
+        # Built-in functions have no signature.
+        return True
+    return True
+
+
+def _record(name: str, value: Any) -> Tensor:
+    """Converts one record's value to a batch of one, in the type that the module receives."""
+    try:
+        tensor = value.detach().cpu() if isinstance(value, Tensor) else torch.tensor(value)
+    except (TypeError, ValueError, RuntimeError) as problem:
+        raise ExportError(f"the example's column {name!r} is not a number or a numeric array: {problem}") from None
+    if tensor.is_complex() or tensor.numel() == 0:
+        raise ExportError(f"the example's column {name!r} is empty or complex: give real numbers")
+    kind: Optional[torch.dtype] = torch.float32 if tensor.is_floating_point() else torch.int64
+    return tensor.to(torch.bool if tensor.dtype == torch.bool else kind)[None]
