@@ -102,7 +102,7 @@ def _add_score(
     example = [*tensors_of(output), *(record[position] for position in compared)]
     program = Program(_Scoring(score, output), tuple(value.detach().clone() for value in example), True, len(outputs))
     targets = [to.inputs[position] for position in compared]
-    masked = [target for at, target in enumerate(targets, len(outputs)) if at not in program.handles_gaps]
+    masked = [target for at, target in enumerate(targets, len(outputs)) if at in program.uses - program.handles_gaps]
     to.masks = {}
     to.masks = {target: to.map("isnan", target) for target in masked}
     prediction = to.mask_like(outputs[0], masked[0]) if len(masked) == len(targets) == 1 else outputs[0]
@@ -116,6 +116,12 @@ def _compare(
     """Refuses a graph whose prediction, loss, metrics or gradient differ from PyTorch's."""
     module, section = objective.module, network.loss or {}
     trained = {name: parameter for name, parameter in module.named_parameters() if parameter.requires_grad}
+    loss_steps = network.steps[: section["value"] - len(network.inputs) + 1]
+    if not own.draws and any(step["op"] == "random" for step in loss_steps):
+        raise ExportError(
+            "forward() draws random numbers only in training, so an evaluation would measure another loss: random masks "
+            "must be drawn in both modes"
+        )
     for name, gradient in zip(trained, own.gradients):
         if gradient is None:
             raise ExportError(f"the loss has no gradient for the parameter {name}: remove detach() and no_grad(), or drop it")
@@ -136,8 +142,8 @@ def _compare(
         if apart > 10 * check.ROUNDING and bool(left.isfinite().all()):
             raise Place().error(
                 f"{what} differs from the exported graph's in evaluation mode (by {apart:.2g}): let forward() do the same "
-                "in training and in evaluation, except for dropout; random masks must be drawn in both. If it already "
-                "does, please report this as a bug in Tributary"
+                "in training and in evaluation, except for dropout. If it already does, "
+                "please report this as a bug in Tributary"
             )
 
 

@@ -141,14 +141,14 @@ class Tracing(Substitutes):
         if is_constant and func in CONVERSIONS:
             return self._real(func, args, kwargs)
         made = super().__torch_function__(TRACEABLE.get(func, func), types, args, kwargs)
-        if not isinstance(made, Tensor):
-            if func is Tensor.__setitem__:
-                self._constants.pop(id(args[0]), None)
-            return made
         if is_constant:
-            self._constants[id(made)] = (made, self._real(func, args, kwargs))
+            pairs = zip(pytree.tree_leaves(made), pytree.tree_leaves(self._real(func, args, kwargs)))
+            self._constants.update({id(traced): (traced, real) for traced, real in pairs if isinstance(traced, Tensor)})
             return made
-        self._constants.pop(id(made), None)
+        # A constant may have been changed in place.
+        self._constants.pop(id(args[0] if func is Tensor.__setitem__ else made), None)
+        if not isinstance(made, Tensor):
+            return made
         is_blocked = func in (Tensor.detach, torch.detach) or not torch.is_grad_enabled()
         return stop_gradient(made) if self._marks_detach and is_blocked and made.is_floating_point() else made
 

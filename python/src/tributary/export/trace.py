@@ -82,6 +82,9 @@ class Program:
             #: The positions of the arguments in which the module looks for missing elements itself.
             self.handles_gaps = _tested_for_nan(program, trained)
             self._program = _decomposed(program)
+        read = {node.name for node in program.graph.nodes if node.users}
+        #: The positions of the arguments that the module uses.
+        self.uses = {at for at, name in enumerate(program.graph_signature.user_inputs) if name in read}
 
     def add_steps(
         self, to: Steps, arguments: Sequence[Value], known: Mapping[str, str], owner: Optional[nn.Module] = None
