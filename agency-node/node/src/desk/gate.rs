@@ -122,11 +122,11 @@ pub async fn gate(State(desk): State<Arc<Desk>>, request: Request, next: Next) -
     };
     let session = desk.sessions.find(request.headers()).filter(is_admitted);
     let address = request.uri().path().to_owned();
-    let response = match admit(desk, session.as_ref(), request).await {
+    let response = match admit(desk.clone(), session.as_ref(), request).await {
         Ok(request) => next.run(request).await,
         Err(problem) => problem.into_response(),
     };
-    apply_layout(session.as_ref(), &address, response)
+    apply_layout(&desk, session.as_ref(), &address, response)
 }
 
 async fn admit(
@@ -194,14 +194,14 @@ async fn admit(
 
 /// Wraps page content in the site layout. Style sheets and redirects pass through unchanged.
 fn apply_layout(
+    desk: &Desk,
     session: Option<&Session<SessionOwner>>,
     address: &str,
     mut response: Response,
 ) -> Response {
     let Some(content) = response.extensions_mut().remove::<PageContent>() else { return response };
-    // The name under which the audit log records this user's actions.
     let steward = session.and_then(|session| session.user.as_deref());
-    let name = steward.map_or_else(audit::describe_account, |steward| steward.name.clone());
+    let name = desk.steward_name(steward).unwrap_or_else(audit::describe_account);
     let passkey_link = steward.map(|_| ("Passkey", passkey::PAGE));
     let sections: Vec<_> = SECTIONS.into_iter().chain(passkey_link).collect();
     let page = Page {

@@ -14,6 +14,7 @@ pub(crate) mod service;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -33,6 +34,7 @@ use zeroize::Zeroizing;
 
 use self::link::Link;
 use self::service::{Service, Steward};
+use crate::approval::steward_key::KeyFile;
 use crate::config::DeskConfig;
 use crate::data_dir::DataDir;
 
@@ -63,6 +65,8 @@ struct Desk {
     audit_verifier: tokio::sync::Mutex<audit_verifier::AuditVerifier>,
     /// How the tables fit their cards.
     fits: fit_cache::FitCache,
+    /// The identifiers of the forms with which an approval was signed, so that reloading the result signs nothing.
+    signed_forms: tokio::sync::Mutex<BTreeSet<String>>,
 }
 
 /// The owner of a browser session: a steward in service mode, or `None` for the user of a local desk's one-time link.
@@ -96,7 +100,16 @@ impl Desk {
             authentication,
             audit_verifier: Default::default(),
             fits: Default::default(),
+            signed_forms: Default::default(),
         })
+    }
+
+    /// Returns the name of the steward who is signed in, or whose key the desk was opened with.
+    fn steward_name(&self, signed_in: Option<&Steward>) -> Option<String> {
+        match signed_in {
+            Some(steward) => Some(steward.name.clone()),
+            None => KeyFile::inspect(self.key.as_deref()?).ok().map(|key| key.name),
+        }
     }
 
     /// Returns the sign-in service, or a "not found" page if the desk runs locally.

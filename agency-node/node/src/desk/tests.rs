@@ -438,6 +438,27 @@ async fn request_page_shows_given_and_missing_approvals() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn desk_greets_the_steward_and_reloading_an_approval_signs_nothing() {
+    let (root, dir, job) = node_with_pending_job().await;
+    let key = root.path().join("steward.key");
+    register(&load_context(&dir).await, "jane").await.save(&key, None).unwrap();
+    let site = DeskClient::enter(&dir, Some(key)).await;
+    let address = format!("/requests/{job}");
+    let page = site.get(&address).await;
+    assert!(page.contains("Signed in as jane"), "{page}");
+    let hidden = |name: &'static str| {
+        let after = page.split(&format!("name=\"{name}\" value=\"")).nth(1).unwrap();
+        (name, after.split('"').next().unwrap())
+    };
+    let form = [("what", "approve"), ("valid", "7d"), hidden("version"), hidden("shown")];
+    let audit_length = async || dir.storage().await.unwrap().audit_lines().await.unwrap().len();
+    assert!(site.form(&address, &form).await.contains("<h1>Approved"));
+    let before = audit_length().await;
+    assert!(site.form(&address, &form).await.contains("Nothing was signed again"));
+    assert_eq!(audit_length().await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn approval_from_a_page_loaded_before_a_refusal_is_rejected() {
     let (root, dir, job) = node_with_pending_job().await;
     let jane = register(&load_context(&dir).await, "jane").await;

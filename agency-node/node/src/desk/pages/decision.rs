@@ -81,6 +81,9 @@ pub struct DecisionForm {
     /// The digest from `last_refusal` at the time when the page was rendered.
     #[serde(default)]
     before: String,
+    /// Identifies one rendering of the approval form.
+    #[serde(default)]
+    shown: String,
     #[serde(default, deserialize_with = "secret")]
     passphrase: Zeroizing<String>,
 }
@@ -169,6 +172,7 @@ fn approval_form(
     let fields = html! {
         input type="hidden" name="what" value="approve";
         input type="hidden" name="before" value=(last_refusal(context, hash));
+        input type="hidden" name="shown" value=(time::OffsetDateTime::now_utc().unix_timestamp_nanos());
         (validity_field(max_days))
         @if let Some(study) = subject.study.filter(|study| !study.charter) {
             (whole_study_field(context, study))
@@ -342,8 +346,14 @@ pub async fn decide(
                 return ask_for_passkey(&desk_request, &context, &hash, &decision_form).await;
             }
             "approve" => {
+                let mut signed_forms = desk_request.desk.signed_forms.lock().await;
+                if signed_forms.contains(&decision_form.shown) {
+                    let text = "This form was submitted before, and its approval was recorded then";
+                    return Ok(confirmation_page("Nothing was signed again", &hash, text, None));
+                }
                 let ApprovalReceipt { summary, note } =
                     sign(&desk_request, &context, &hash, &decision_form).await?;
+                signed_forms.extend(Some(decision_form.shown.clone()).filter(|id| !id.is_empty()));
                 ("Approved", summary, note)
             }
             what @ ("deny" | "revoke" | "take-back") => {
@@ -418,10 +428,7 @@ async fn dataset_of(context: &CommandContext, hash: &str) -> anyhow::Result<Stri
 
 /// The steward who is signed in, or whose key the desk was opened with.
 fn current_steward(desk_request: &DeskRequest) -> Option<String> {
-    if let Some(steward) = &desk_request.steward {
-        return Some(steward.name.clone());
-    }
-    KeyFile::inspect(desk_request.desk.key.as_deref()?).ok().map(|key| key.name)
+    desk_request.desk.steward_name(desk_request.steward.as_deref())
 }
 
 /// Returns the actor for the audit log. A refusal needs no signature, so the steward is the one named by the sign-in or

@@ -4,8 +4,10 @@ use std::time::{Duration, SystemTime};
 
 use axum::Extension;
 use maud::{Markup, html};
-use tributary_render::{Tile, Tone, badge, message, tiles};
+use tributary_job::Manifest;
+use tributary_render::{Tile, Tone, badge, folded, message, progress, tiles};
 use tributary_transport::pki::certificate;
+use tributary_wire::summary::Cause;
 
 use super::{PageResult, RequestContext, run_blocking, without_command_hint};
 use crate::budget_ledger::format_share;
@@ -29,10 +31,22 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
         let config = dir.config().map_err(failure_page)?;
         let overview = load_overview(dir).await;
         let main = html! {
+            (standing(&daemon, &config.agency))
             @if let Ok(overview) = &overview { (summary_tiles(overview)) }
-            (attention_section(&daemon, &overview, renewal_warning(dir, &config)))
-            @for [_, running, spent] in overview.iter().map(Overview::sections) { (running.for_page()) (spent.for_page()) }
-            (node_section(dir, &config, &daemon).for_page())
+            div.review {
+                div {
+                    (attention_section(&daemon, &overview, renewal_warning(dir, &config)))
+                    @if let Ok(overview) = &overview { (jobs_section(overview, &config.agency)) }
+                }
+                @if let Ok(overview) = &overview { (budget_section(overview)) }
+            }
+            section {
+                h2 { "Details" }
+                (node_section(dir, &config, &daemon).folded())
+                @if let Some(refusal) = overview.as_ref().ok().and_then(|loaded| loaded.last_refusal_text.as_ref()) {
+                    (folded("Last refusal", &html! { p { (message(refusal)) } }))
+                }
+            }
         };
         Ok(PageContent::new("Overview", main))
     })
@@ -45,6 +59,79 @@ async fn load_overview(dir: &DataDir) -> anyhow::Result<Overview> {
         request.why = without_command_hint(&request.why);
     }
     Ok(overview)
+}
+
+/// Renders the line below the title: whether the node can work.
+fn standing(daemon: &Daemon, agency: &str) -> Markup {
+    let (tone, state) = match daemon {
+        Daemon::Running(status) if status.connected => (Tone::Success, "connected"),
+        Daemon::Running(_) => (Tone::Failure, "not connected"),
+        Daemon::Down(_) => (Tone::Failure, "not running"),
+    };
+    html! { p.standing { (badge(tone, state)) " The node of " strong { (agency) } } }
+}
+
+/// Renders the jobs in progress, each with its summary.
+fn jobs_section(overview: &Overview, agency: &str) -> Markup {
+    let item = |job: &Manifest| {
+        let summary = overview.summary_of(job);
+        let (tone, state) = match summary {
+            Some(it) if it.needs(agency) => (Tone::Failure, "needs this agency"),
+            Some(it) if it.stands_still => (Tone::Waiting, "stands still"),
+            Some(it)
+                if it
+                    .waits
+                    .iter()
+                    .any(|wait| wait.cause == Cause::Held || !wait.agencies.is_empty()) =>
+            {
+                (Tone::Waiting, "waiting")
+            }
+            _ => (Tone::Busy, "in progress"),
+        };
+        let address = job.hash().map(|hash| format!("/requests/{hash}")).unwrap_or_default();
+        html! {
+            (badge(tone, state)) " " a href=(address) { (job.identifier()) }
+            p.note { "On " (job.spec.dataset) ": " (job.spec.purpose()) }
+            @if let Some(summary) = summary {
+                (progress(&summary.describe_round(), summary.round.into(), summary.rounds.into()))
+                @let facts = summary.facts();
+                @if !facts.is_empty() {
+                    dl { @for (label, text) in facts { dt { (label) } dd { (message(&text)) } } }
+                }
+            }
+        }
+    };
+    let jobs: Vec<_> = overview.jobs.iter().chain(&overview.queries).map(item).collect();
+    html! {
+        section {
+            h2 { "Running here" }
+            @if jobs.is_empty() { p { "No job is in progress." } } @else { ul.items { @for job in &jobs { li { (job) } } } }
+        }
+    }
+}
+
+/// Renders how much of each dataset's privacy budget is used.
+fn budget_section(overview: &Overview) -> Markup {
+    html! {
+        section {
+            h2 { "Privacy budget" }
+            ul.items {
+                @for dataset in &overview.datasets {
+                    li {
+                        strong { (dataset.row.name) } " "
+                        @if dataset.withdrawn.is_some() { (badge(Tone::Plain, "withdrawn")) }
+                        @else if dataset.retired.is_some() { (badge(Tone::Plain, "retired")) }
+                        @match &dataset.budget {
+                            Some(budget) if budget.unprotected => p.problem { "Exact sums were released, so the privacy loss is unbounded." },
+                            Some(budget) => (progress(&budget.describe_shares(), budget.share, 1.0)),
+                            None => p.note { "No budget is registered." },
+                        }
+                    }
+                }
+            }
+            p { a href="/budget" { "Spending by day and by job" } }
+        }
+    }
 }
 
 /// Renders all pending requests and problems, starting with the requests that need a decision. It takes the place of
@@ -78,6 +165,7 @@ fn attention_section(
         Err(problem) => problems.push(format!("{problem:#}")),
     }
     problems.extend(extra_problem);
+    let summaries = overview.as_ref().ok().map(|loaded| &loaded.summaries);
     let request = |for_steward: bool, badge_text: &'static str| {
         requests().filter(move |request| request.for_steward == for_steward).map(move |request| {
             html! {
@@ -87,6 +175,10 @@ fn attention_section(
                     (request.label)
                 }
                 p.note { @if !request.dataset.is_empty() { "On " (request.dataset) ": " } (message(&request.why)) }
+                @if let Some(summary) = summaries.and_then(|all| all.get(&request.job)) {
+                    @for wait in &summary.waits { p.note { "The job waits for " (wait.describe()) "." } }
+                    @if let Some(hold) = summary.describe_hold() { p.note { "Held " (hold) "." } }
+                }
             }
         })
     };
