@@ -72,6 +72,16 @@ groups:
             Notify a data steward. `tributary node study list` shows the requests, and `tributary node desk` opens the web
             interface for approving them.
 
+      # The metric is briefly 0 while a failing round is tried again.
+      - alert: TributaryNodeJobBlocked
+        expr: max_over_time(tributary_node_jobs_blocked_here[5m]) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: "A job stands still for all its agencies until somebody at this agency acts"
+          description: >-
+            `tributary node status` says what the job waits for and who must act. The job then continues by itself.
+
       # Renewal is due when a third of the lifetime remains (ten days by default). Lower this threshold for a shorter
       # lifetime.
       - alert: TributaryNodeCertificateEnds

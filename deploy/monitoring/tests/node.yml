@@ -151,6 +151,25 @@ tests:
       - {eval_time: 1400m, alertname: TributaryNodeRequestWaits, exp_alerts: []}
       - {eval_time: 1445m, alertname: TributaryNodeRequestWaits, exp_alerts: []}
 
+  - name: "TributaryNodeJobBlocked fires: half an hour"
+    interval: 1m
+    input_series:
+      - series: tributary_node_jobs_blocked_here{job="tributary-node",instance="a"}
+        values: "1x10 0 1x20"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryNodeJobBlocked",alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{job="tributary-node",instance="a",severity="warning"}', value: 1}
+
+  - name: "TributaryNodeJobBlocked is silent: ten minutes"
+    interval: 1m
+    input_series:
+      - series: tributary_node_jobs_blocked_here{job="tributary-node",instance="a"}
+        values: "1x10 0x20"
+    alert_rule_test:
+      - {eval_time: 22m, alertname: TributaryNodeJobBlocked, exp_alerts: []}
+
   - name: "TributaryNodeCertificateEnds fires: six days"
     interval: 1m
     input_series:

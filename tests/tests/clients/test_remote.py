@@ -172,6 +172,12 @@ class Remote(unittest.TestCase):
         job = self.plain.fit("visits", target="back", epsilon=1, rounds=3)
         self.assertRaises(TimeoutError, job.wait, 0.2)
         self.assertIn(job.id, self.plain.jobs(state="open")["id"].tolist())
+        job.hold()
+        self.assertEqual(job.status()["summary"]["waits"], [{"cause": "held", "agencies": []}])
+        self.assertIn("who must act: the job's submitter", job.status()["summary_text"])
+        self.assertRaisesRegex(tributary.FederationError, "has not ended", job.continue_, without=["a", "b"])
+        job.resume()
+        self.assertFalse(job.status()["held"])
         job.cancel()
         self.assertRaisesRegex(tributary.FederationError, "cancel", job.wait, 120)
 

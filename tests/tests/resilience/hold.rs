@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, expect_words};
-use tributary_tests::{Federation, SHORT_TIMEOUT, eventually};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
@@ -53,6 +53,48 @@ fn job_outlasts_a_late_steward_an_outage_and_a_restart() {
     federation.aggregator.wait_until_done(&job);
     let mut verify = Command::new(binaries::path(Program::Simulate));
     call(verify.arg("verify").arg("--run").arg(federation.export(&job))).ok();
+}
+
+#[test]
+fn everybody_sees_the_same_summary_of_a_job_that_a_faulty_policy_holds() {
+    let mut federation = impatient_federation(&AGENCIES[..3]);
+    federation.serve_nodes();
+    let (aggregator, [north, _, south]) = (&federation.aggregator, &federation.nodes[..]) else {
+        panic!("three nodes");
+    };
+    let job = aggregator.submit(&federation.job(ROUNDS));
+    aggregator.wait_until(&job, "estimated", SHORT_TIMEOUT, |status| {
+        status["summary"]["remaining_seconds"].is_u64()
+    });
+    south.edit("policy.toml", |text| format!("{text}\nmax_round =\n"));
+    wait_until_held_for(&federation, &job, "south");
+    let status = aggregator.status(&job);
+    let (summary, hash) = (&status["summary"], status["hash"].as_str().unwrap());
+    assert_eq!(summary["waits"], json!([{"cause": "policy-invalid", "agencies": ["south"]}]));
+    eventually("another agency has the summary", SHORT_TIMEOUT, || {
+        let text = north.call(&["status", "--json"]).ok();
+        let shown: Value = serde_json::from_str(&text).unwrap();
+        if shown["summaries"][hash] == *summary { Ok(()) } else { Err(text) }
+    });
+    let words = ["a valid policy file at south", "the node's operator at south"];
+    for outcome in [
+        aggregator.call(&["job", "status", &job]),
+        north.call(&["status"]),
+        north.call(&["job", "show"]),
+    ] {
+        expect_words("the status", &outcome.ok(), &words);
+    }
+    for doctor in [aggregator.call(&["doctor"]), north.call(&["doctor"])] {
+        expect_words("doctor", &doctor.stdout, &["stands still", "policy file"]);
+    }
+    let holds = |node: &Node| node.audit().iter().filter(|entry| entry.kind == "job-held").count();
+    eventually("the awaited agency is notified", SHORT_TIMEOUT, || {
+        if holds(south) == 1 { Ok(()) } else { Err(holds(south)) }
+    });
+    assert_eq!(holds(north), 0);
+
+    south.edit("policy.toml", |text| text.replace("max_round =\n", ""));
+    assert_eq!(aggregator.wait_until_done(&job)["summary"]["stands_still"], false);
 }
 
 #[test]

@@ -14,11 +14,13 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Unit;
+use tributary_daemon::job_gauges::JobGauges;
 use tributary_daemon::metrics::{MetricSet, gauge_value};
 use tributary_daemon::monitoring::MonitoringSource;
 use tributary_daemon::notifications::FollowMetrics;
 use tributary_transport::pki::certificate::{leaf_from_pem, validity};
 use tributary_wire::session::{FromNode, ToNode};
+use tributary_wire::summary::JobProgress;
 
 use crate::engine::{Engine, Output, StateChange};
 use crate::monitoring::status_file::StatusFile;
@@ -71,6 +73,8 @@ pub struct Metrics {
     skew: Gauge,
     resident: Gauge,
     requests_waiting: Gauge,
+    job_status: JobGauges,
+    jobs_blocked: Gauge,
     /// Metrics of the `[[follow]]` notification targets.
     pub follow: FollowMetrics,
 }
@@ -158,6 +162,11 @@ impl Metrics {
                 Gauge::default(),
             ),
             resident: set.register_bytes("process_resident_memory", "Memory used by this process"),
+            job_status: JobGauges::new(&mut set),
+            jobs_blocked: set.register(
+                "jobs_blocked_here",
+                "Training jobs that stand still until somebody at this agency acts",
+            ),
             follow: FollowMetrics::new(&mut set),
             set,
         }
@@ -182,6 +191,16 @@ impl Metrics {
     pub fn set_offline(&self, reason: &str) {
         self.lock_observed().offline = Some(reason.to_owned());
         self.status_file.offline(reason);
+        self.set_job_summaries(Vec::new(), "");
+    }
+
+    /// Records the aggregator's summaries of the unfinished jobs. `agency` is this node's agency.
+    pub fn set_job_summaries(&self, jobs: Vec<JobProgress>, agency: &str) {
+        let blocked =
+            jobs.iter().filter(|job| job.summary.stands_still && job.summary.needs(agency));
+        self.jobs_blocked.set(gauge_value(Some(blocked.count() as u64)));
+        self.job_status.set(&jobs);
+        self.status_file.jobs(jobs);
     }
 
     /// Records the state of the download of a pretrained model, if a job waits for one.

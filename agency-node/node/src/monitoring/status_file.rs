@@ -14,6 +14,7 @@ use tributary_wire::limits::MAX_TRAINING_JOBS;
 use tributary_wire::session::{
     FromNode, JobDecision, JobReply, RefusalCode, RefusalDetail, ToNode,
 };
+use tributary_wire::summary::JobProgress;
 
 use crate::clock::timestamp;
 use crate::engine::{Engine, Output};
@@ -42,6 +43,8 @@ pub struct DaemonStatus {
     pub waits: Option<String>,
     /// The problem with the policy file and its remedy, if any.
     pub policy: Option<String>,
+    /// The aggregator's summaries of the training jobs that are in progress or waiting here.
+    pub jobs: Vec<JobProgress>,
 }
 
 impl DaemonStatus {
@@ -113,6 +116,11 @@ impl StatusFile {
     /// Records the problem with the policy file, if any.
     pub fn policy(&self, problem: Option<&str>) {
         self.change(|state| state.status.policy = problem.map(str::to_owned));
+    }
+
+    /// Records the aggregator's summaries of the jobs.
+    pub fn jobs(&self, jobs: Vec<JobProgress>) {
+        self.change(|state| state.status.jobs = jobs);
     }
 
     /// Records the state of the download of a pretrained model, which replaces other reasons for waiting.

@@ -6,6 +6,7 @@
 
 mod copy_wait;
 mod delivery;
+mod job_status;
 mod log_targets;
 mod node;
 
@@ -156,7 +157,7 @@ async fn maintain_session(
     config: &Config,
     engine: &mut Engine,
     (storage, operator): (&Storage, &mut OperatorState),
-    (metrics, stop): (&Metrics, &mut ShutdownSignal),
+    (metrics, stop): (&Arc<Metrics>, &mut ShutdownSignal),
 ) -> anyhow::Result<LoopExit> {
     let _notifications = NotificationTasks::start(dir, config, storage, &metrics.follow).await?;
     let heartbeat = Duration::from_secs(config.heartbeat_seconds);
@@ -206,6 +207,8 @@ async fn maintain_session(
                 match renewal {
                     Some(renewal) => {
                         let _delivery = delivery::start(channel.clone(), dir, config, storage)?;
+                        let _status =
+                            job_status::start(channel.clone(), &config.agency, storage, metrics);
                         let (engine, operator, certificate_renewed) =
                             (&mut *engine, &mut *operator, renewal.renewed());
                         let resources = SessionResources {

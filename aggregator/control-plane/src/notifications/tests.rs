@@ -4,14 +4,18 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
+use tributary_coordinator::Progress;
 use tributary_daemon::notifications::Sender;
+use tributary_job::catalogue::card_digest;
 use tributary_secagg::Identity;
-use tributary_store::{Commit, JobState, Offer, StoredAnswer};
+use tributary_store::{Commit, JobState, Offer, SignedCard, StoredAnswer};
 use tributary_wire::Text;
 use tributary_wire::control::{MailChange, ProjectChange};
+use tributary_wire::reasons::PauseReason;
 
 use super::*;
-use crate::fixtures::catalogue::store_with_agency;
+use crate::fixtures::catalogue::{published_card, store_with_agency};
+use crate::fixtures::fairness::JOB;
 use crate::fixtures::projects::{ADA, EVE, actor, apply_change, create};
 use crate::fixtures::studies::FILE;
 
@@ -25,6 +29,8 @@ struct Mailbox {
 struct Fixture {
     _dir: tempfile::TempDir,
     store: Store,
+    /// The signing key of the agency `nih`.
+    key: Identity,
     config: Config,
     mailbox: Arc<Mutex<Mailbox>>,
 }
@@ -53,7 +59,8 @@ fn serve(listener: &TcpListener, mailbox: &Mutex<Mailbox>) {
 
 impl Fixture {
     async fn new() -> Self {
-        let (dir, store) = store_with_agency(&Identity::generate().unwrap()).await;
+        let key = Identity::generate().unwrap();
+        let (dir, store) = store_with_agency(&key).await;
         let offer = |dataset: &str| Offer { dataset: dataset.into(), records: 300, card: None };
         store.put_offers("nih", &["flights", "toy"].map(offer)).await.unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -64,7 +71,7 @@ impl Fixture {
         let mailbox = Arc::<Mutex<Mailbox>>::default();
         let received = mailbox.clone();
         std::thread::spawn(move || serve(&listener, &received));
-        Self { _dir: dir, store, config: Config::parse(&settings).unwrap(), mailbox }
+        Self { _dir: dir, store, key, config: Config::parse(&settings).unwrap(), mailbox }
     }
 
     /// Runs one pass of notification collection and of mail delivery, and returns the emails that the mock server has
@@ -186,4 +193,47 @@ async fn removed_member_gets_no_notifications_about_the_project() {
     assert_eq!(fixture.deliver_mail().await, [""; 0]);
     assert_eq!(fixture.inbox_texts(ADA).await, [""; 0]);
     assert!(fixture.store.members_with_mail_due().await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn contact_of_the_awaited_agency_is_mailed_once_without_the_jobs_name() {
+    let fixture = Fixture::new().await;
+    let store = &fixture.store;
+    let (text, signature) = published_card(&fixture.key, "nih", "toy");
+    let hash = card_digest(&text).0;
+    let offer = Offer { dataset: "toy".into(), records: 300, card: Some(hash) };
+    store.put_offers("nih", &[offer]).await.unwrap();
+    let card = SignedCard { text: String::from_utf8(text).unwrap(), signature };
+    assert!(store.put_card("nih", "toy", &hash, &card).await.unwrap());
+    for (id, awaited, expected_mail_count) in [("secret-1", "va", 0), ("secret-2", "nih", 1)] {
+        let agencies = vec![awaited.to_owned()];
+        let progress = Progress {
+            pause: Some(PauseReason::TooFewAgencies { agencies: agencies.clone() }),
+            held_since: Some(5),
+            missing: agencies,
+            rounds: 9,
+            ..Progress::default()
+        };
+        let commit = Commit {
+            state: Some((JobState::Training, String::new())),
+            progress: Some(serde_json::to_string(&progress).unwrap()),
+            ..Commit::default()
+        };
+        store.submit(id, "toy", JOB, ADA, 1, None).await.unwrap();
+        store.commit(id, &commit).await.unwrap();
+        // The second pass stands for a restart.
+        for expected_mail_count in [expected_mail_count, 0] {
+            holds::collect(store, &fixture.config, &mut BTreeSet::new()).await.unwrap();
+            let delivered = fixture.deliver_mail().await;
+            assert_eq!(delivered.len(), expected_mail_count, "{delivered:?}");
+            for mail in delivered {
+                assert!(
+                    mail.contains("To: data@nih.example") && !mail.contains("secret"),
+                    "{mail}"
+                );
+                assert!(mail.replace('\n', " ").contains("nih to connect"), "{mail}");
+            }
+        }
+    }
+    assert_eq!(fixture.inbox_texts(ADA).await.len(), 2);
 }

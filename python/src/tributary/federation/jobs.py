@@ -43,7 +43,11 @@ class Job(ABC):
 
     @abstractmethod
     def status(self) -> dict[str, Any]:
-        """The job's current status, with ``state``, ``kind``, ``round``, ``rounds`` and ``reason``."""
+        """The job's current status, with ``state``, ``kind``, ``round``, ``rounds`` and ``reason``.
+
+        A job at an aggregator also has ``summary``, with the remaining time, what the job waits for and who must act.
+        ``summary_text`` says the same in one line.
+        """
 
     @abstractmethod
     def cancel(self) -> None:
@@ -110,14 +114,5 @@ def _activity(status: Mapping[str, Any]) -> str:
     """What a job does or waits for, for the progress bar."""
     if status["state"] in FINAL_STATES:
         return str(status["state"])
-    deferring = ", ".join(
-        deferral["agency"] for deferral in status.get("deferrals", [])
-    )
-    return str(
-        status["reason"]
-        or (
-            f"waiting for {deferring}"
-            if deferring
-            else status.get("step") or status["state"]
-        )
-    )
+    # A simulation has no summary.
+    return str(status["reason"] or status.get("summary_text") or status.get("step") or status["state"])

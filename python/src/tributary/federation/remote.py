@@ -228,6 +228,26 @@ class RemoteJob(Job):
     def cancel(self) -> None:
         self._federation._run("job cancel", {}, [self.id])
 
+    def hold(self) -> None:
+        """Pauses the job after its running attempt, until :meth:`resume`. The job keeps its approvals."""
+        self._federation._run("job hold", {}, [self.id])
+
+    def resume(self) -> None:
+        """Undoes :meth:`hold`."""
+        self._federation._run("job resume", {}, [self.id])
+
+    def continue_(self, *, without: str | Sequence[str] = ()) -> RemoteJob:
+        """Submits the rest of a training job that has failed or was cancelled, and returns the new job.
+
+        The new job starts from the last certified model, and has the remaining agencies, rounds and epsilon.
+
+        Args:
+            without: Further agencies to leave out, for example because they will not return.
+        """
+        agencies = [without] if isinstance(without, str) else list(without)
+        submitted = self._federation._run("job continue", {"without": agencies}, [self.id])
+        return RemoteJob(self._federation, submitted.last_line())
+
     def model(self) -> TrainedModel:
         """Returns the newest certified model of a training job that has ended, even if it failed or was cancelled."""
         folder = temporary_folder()

@@ -10,6 +10,7 @@ use tributary_arguments::Output;
 use super::{DataDirArg, ListingArgs};
 use crate::budget_ledger::BudgetLedger;
 use crate::clock::timestamp;
+use crate::commands::status::daemon::Daemon;
 use crate::commands::support::context::{self, MIN_HASH_PREFIX};
 use crate::commands::support::io::print_json;
 use crate::commands::support::names::names_job;
@@ -76,14 +77,17 @@ async fn show(dir: &DataDir, output: Output) -> anyhow::Result<()> {
         return Ok(());
     }
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    let daemon = Daemon::probe(dir)?;
     if output.is_json() {
-        return print_json(&jobs.iter().map(|job| job_json(job, &ledger)).collect::<Vec<_>>());
+        return print_json(
+            &jobs.iter().map(|job| job_json(job, &ledger, &daemon)).collect::<Vec<_>>(),
+        );
     }
-    jobs.iter().for_each(|job| show_job(job, &ledger));
+    jobs.iter().for_each(|job| show_job(job, &ledger, &daemon));
     Ok(())
 }
 
-fn job_json(job: &StoredJob, ledger: &BudgetLedger) -> Value {
+fn job_json(job: &StoredJob, ledger: &BudgetLedger, daemon: &Daemon) -> Value {
     let hash = hex::encode(job.hash());
     let manifest = tributary_job::Manifest::from_canonical(&job.manifest).ok();
     let identifier = manifest.as_ref().map(|manifest| manifest.identifier().to_owned());
@@ -102,13 +106,17 @@ fn job_json(job: &StoredJob, ledger: &BudgetLedger) -> Value {
     json!({
         "hash": hash, "identifier": identifier, "name": spec.as_ref().map(|spec| &spec.name),
         "purpose": spec.as_ref().map(|spec| spec.purpose()), "budgets": budgets,
+        "summary": daemon.job_summary(job),
     })
 }
 
-fn show_job(job: &StoredJob, ledger: &BudgetLedger) {
+fn show_job(job: &StoredJob, ledger: &BudgetLedger, daemon: &Daemon) {
     let hex = hex::encode(job.hash());
     println!("{}", describe_job(job));
     println!("  hash {hex}");
+    if let Some(summary) = daemon.job_summary(job) {
+        println!("  {}", summary.describe());
+    }
     for (dataset, account) in ledger.accounts() {
         let Some(open) = account.open.get(&hex) else { continue };
         let uploads = open.attempts.len();

@@ -6,8 +6,11 @@
 use anyhow::bail;
 use tributary_arguments::Wait;
 use tributary_daemon::waiting::{Progress, wait_until};
+use tributary_job::Job;
+use tributary_wire::summary::{JobProgress, JobSummary};
 
 use crate::data_dir::DataDir;
+use crate::engine::StoredJob;
 use crate::monitoring::status_file::DaemonStatus;
 use crate::state::{disk, lock};
 
@@ -33,6 +36,29 @@ impl Daemon {
             ),
             other => Self::Down(other),
         })
+    }
+
+    /// Returns the aggregator's current reports on this node's training jobs.
+    pub(crate) fn jobs(&self) -> &[JobProgress] {
+        match self {
+            Self::Running(status) if status.connected => &status.jobs,
+            _ => &[],
+        }
+    }
+
+    /// Returns the summary of a training job in progress. Without a report from the aggregator, it has only the round
+    /// that this node has reached.
+    pub(crate) fn job_summary(&self, job: &StoredJob) -> Option<JobSummary> {
+        let hash = hex::encode(job.hash());
+        if let Some(report) = self.jobs().iter().find(|report| report.hash == hash) {
+            return Some(report.summary.clone());
+        }
+        let planned = Job::from_canonical(&job.manifest).ok().filter(|_| !job.is_query())?;
+        let round = match &job.state {
+            Some((state, _)) => planned.plan().read_state(state).ok()?.completed,
+            None => 0,
+        };
+        Some(JobSummary { round, rounds: planned.plan().rounds, ..JobSummary::default() })
     }
 
     /// Returns a one-line summary for the operator.

@@ -57,6 +57,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
             "datasets": data,
             "job": overview.jobs.first().map(|job| &job.spec.name),
             "jobs": overview.jobs.iter().map(|job| &job.spec.name).collect::<Vec<_>>(),
+            "summaries": overview.summaries,
             "question": overview.queries.first().map(|job| &job.spec.name),
             "requests_waiting": overview.for_steward(),
             "waiting": overview.requests,

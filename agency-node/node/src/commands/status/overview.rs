@@ -1,10 +1,14 @@
 //! Collects a node's status from its files, for `tributary node status` and the home page of the desk (the stewards'
 //! web interface). This module prints nothing.
 
+use std::collections::BTreeMap;
+
 use tributary_data::records::Extent;
 use tributary_job::Manifest;
 use tributary_ledger::Entry;
+use tributary_wire::summary::JobSummary;
 
+use super::daemon::Daemon;
 use super::waiting::{self, PendingRequest};
 use crate::budget_ledger::{BudgetLedger, BudgetStatus};
 use crate::commands::support::context::CommandContext;
@@ -25,6 +29,8 @@ pub(crate) struct Overview {
     pub(crate) unlisted: Vec<String>,
     /// Training jobs in progress.
     pub(crate) jobs: Vec<Manifest>,
+    /// The summaries of the training jobs that are in progress or waiting, by hex hash.
+    pub(crate) summaries: BTreeMap<String, JobSummary>,
     /// Queries in progress.
     pub(crate) queries: Vec<Manifest>,
     /// Jobs and studies that are waiting for a data steward's decision or for their start.
@@ -76,6 +82,12 @@ impl Overview {
             checkpoint_conflicts
                 .extend(newest.map(|why| format!("job {}: {why}", job.identifier())));
         }
+        let daemon = Daemon::probe(dir)?;
+        let reported = daemon.jobs().iter().map(|job| (job.hash.clone(), job.summary.clone()));
+        let in_progress = hashes.iter().zip(&open);
+        let in_progress =
+            in_progress.filter_map(|(hash, job)| Some((hash.clone(), daemon.job_summary(job)?)));
+        let summaries = reported.chain(in_progress).collect();
         let (open_queries, jobs) = manifests.into_iter().partition(|job| job.spec.is_query());
         let refused = last_refusal(storage).await?;
         let policy = dir.policy(config);
@@ -98,6 +110,7 @@ impl Overview {
             unlisted: datasets.iter().filter_map(unlisted).collect(),
             datasets,
             jobs,
+            summaries,
             queries: open_queries,
             requests,
             roster,

@@ -1,11 +1,12 @@
-//! Renders a node's status, for both `tributary node status` and the home page of the desk (the stewards' web
-//! interface).
+//! Renders a node's status, for `tributary node status`. The home page of the desk (the stewards' web interface) shows
+//! the same problems and the same section on the node.
 
 use tributary_job::Manifest;
 use tributary_render::{Section, Table, Text};
 use tributary_secagg::VerifyingKey;
 use tributary_transport::NodeCredentials;
 use tributary_transport::pki::certificate;
+use tributary_wire::summary::JobSummary;
 
 use super::overview::{DatasetState, Overview};
 use super::waiting::PendingRequest;
@@ -48,8 +49,13 @@ impl Overview {
     }
 
     /// Renders the pending requests, running jobs and spent budgets.
-    pub(crate) fn sections(&self) -> [Section; 3] {
+    pub(super) fn sections(&self) -> [Section; 3] {
         [self.pending_section(), self.running_section(), self.budget_section()]
+    }
+
+    /// Returns the summary of a training job in progress.
+    pub(crate) fn summary_of(&self, job: &Manifest) -> Option<&JobSummary> {
+        self.summaries.get(&job.hash().ok()?.to_string())
     }
 
     /// Returns the name and hash prefix of each job and study that awaits a data steward's decision.
@@ -76,19 +82,20 @@ impl Overview {
     }
 
     fn running_section(&self) -> Section {
-        let job = |job: &Manifest| {
-            let address = job.hash().map(|hash| format!("/requests/{hash}")).unwrap_or_default();
-            Text::link(&format!("in job {}: {}", job.identifier(), job.spec.purpose()), address)
-        };
-        Section::new("Running")
-            .paragraphs(self.jobs.is_empty().then_some("no job is in progress"))
-            .paragraphs(self.jobs.iter().chain(&self.queries).map(job))
-            .paragraphs(
-                self.roster.map(|setting| format!("keys of other agencies: roster = {setting:?}")),
-            )
-            .paragraphs(
-                self.last_refusal_text.iter().map(|refused| format!("last refusal: {refused}")),
-            )
+        let mut section = Section::new("Running")
+            .paragraphs(self.jobs.is_empty().then_some("no job is in progress"));
+        for job in self.jobs.iter().chain(&self.queries) {
+            section =
+                section.paragraph(format!("in job {}: {}", job.identifier(), job.spec.purpose()));
+            if let Some(summary) = self.summary_of(job) {
+                section = section.facts(
+                    [("progress", summary.describe_round())].into_iter().chain(summary.facts()),
+                );
+            }
+        }
+        section.paragraphs(
+            self.last_refusal_text.iter().map(|refused| format!("last refusal: {refused}")),
+        )
     }
 
     fn budget_section(&self) -> Section {

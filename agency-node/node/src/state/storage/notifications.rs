@@ -1,6 +1,8 @@
 //! Tracks which approval requests need a data steward's decision (the `asked` column), and for which of them the hook,
 //! the configured command that notifies stewards, has run (the `told` column).
 
+use std::collections::BTreeSet;
+
 use hex::FromHex as _;
 use tributary_wire::limits::MAX_WAITING_JOBS;
 
@@ -98,6 +100,17 @@ impl Storage {
             <[u8; 32]>::from_hex(&text).map_err(corrupt)
         };
         rows.into_iter().map(hash).collect()
+    }
+
+    /// Returns the hex hashes of the jobs that are in progress or waiting.
+    ///
+    /// # Errors
+    /// Fails on database errors.
+    pub async fn unfinished_jobs(&self) -> Result<BTreeSet<String>, StorageError> {
+        let select = sqlx::query_scalar("SELECT hash FROM job WHERE outcome IS NULL");
+        let open: Vec<String> = select.fetch_all(&self.pool).await?;
+        let waiting = self.waiting_jobs().await?;
+        Ok(waiting.into_iter().map(hex::encode).chain(open).collect())
     }
 }
 

@@ -16,6 +16,7 @@ use std::path::Path;
 use tributary_daemon::data_dir::restore_marker::RestoreMarker;
 use tributary_daemon::doctor::{DoctorOptions, Report};
 use tributary_process::shell::quoted;
+use tributary_wire::summary::JobProgress;
 
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::DataDirArg;
@@ -153,9 +154,24 @@ impl NodeDiagnostics<'_> {
         }
     }
 
+    /// Reports the jobs that stand still. One that needs somebody at this agency is a problem.
+    fn check_jobs(&self, report: &mut Report, jobs: &[JobProgress]) {
+        for JobProgress { id, summary, .. } in jobs.iter().filter(|job| job.summary.stands_still) {
+            let message = format!("job {id} stands still at {}", summary.describe());
+            let finding = if summary.needs(&self.config.agency) {
+                report.problem("job", message, self.command("status"))
+            } else {
+                report.note("job", message)
+            };
+            finding.with_subject(id);
+        }
+    }
+
     fn check_daemon(&self, report: &mut Report) {
         match Daemon::probe(self.dir) {
-            Ok(Daemon::Running(DaemonStatus { connected: true, .. })) => {}
+            Ok(Daemon::Running(DaemonStatus { connected: true, jobs, .. })) => {
+                self.check_jobs(report, &jobs);
+            }
             Ok(daemon @ Daemon::Down(_)) => {
                 report.problem("daemon", daemon.summary(), self.command("serve"));
             }
