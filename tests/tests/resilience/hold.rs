@@ -142,9 +142,7 @@ fn agencies_leave_a_held_job_and_one_command_finishes_it_within_the_plan() {
 fn job_outlasts_a_refresh_and_lends_its_slots_while_it_is_held() {
     let mut federation = Federation::enrolled(&AGENCIES[..3]);
     for node in &federation.nodes {
-        node.edit("policy.toml", |text| {
-            text.replace("max_training_jobs = 2", "max_training_jobs = 1")
-        });
+        node.edit("policy.toml", |text| format!("max_training_jobs = 1\n{text}"));
     }
     federation.serve_nodes();
     let aggregator = &federation.aggregator;
