@@ -7,6 +7,9 @@ use anyhow::{Context, Result};
 use serde::Deserialize;
 use serde_json::Value;
 
+/// The `attempt_kind` of a round whose entry was lost in a restore. Any of its attempts may have been certified.
+pub const LOST: &str = "lost";
+
 /// A certified round in the job log.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Round {
@@ -33,6 +36,18 @@ pub fn rounds(job_log: &str) -> Result<Vec<Round>> {
                 serde_json::from_value(body)
                     .context("an entry of the job log is not a valid round")?,
             );
+        } else if entry["kind"] == "recovery" {
+            let number =
+                |key: &str| entry["body"][key].as_u64().context("a recovery lacks its rounds");
+            for round in number("first_round")?..number("completed")? {
+                let (attempt_kind, survivors) = (LOST.to_owned(), Vec::new());
+                out.push(Round {
+                    round: u32::try_from(round)?,
+                    attempt: u16::MAX,
+                    attempt_kind,
+                    survivors,
+                });
+            }
         }
     }
     Ok(out)
@@ -77,6 +92,11 @@ impl BudgetLedger {
     /// Returns the number of charges for a job.
     pub fn attempts(&self, job: &str) -> u64 {
         self.charges.iter().filter(|(j, ..)| j == job).count() as u64
+    }
+
+    /// Whether any attempt at a job's round has a charge.
+    pub fn has_charged(&self, job: &str, round: u32) -> bool {
+        self.charges.iter().any(|(j, r, _)| j == job && *r == round)
     }
 
     /// Returns descriptions of a job's overcharges (duplicate or impossible charges) and undercharges (missing

@@ -84,8 +84,8 @@ pub(super) struct Agency {
     pub(super) process: Option<Process>,
     /// The node's program, which an upgrade replaces.
     pub(super) program: PathBuf,
-    /// Whether the data steward's approvals also cover later versions of the table.
-    pub(super) approves_any_version: bool,
+    /// Whether the data steward approves a study as a whole, which also covers later versions of the table.
+    pub(super) approves_whole_study: bool,
     name: &'static str,
     purpose: Purpose,
     /// The folder with the table, the stewards' keys, the backup and the ledger's copy, which survive the data directory.
@@ -129,7 +129,7 @@ impl Agency {
             ledger: LedgerTotals::default(),
             process: None,
             program: program.to_owned(),
-            approves_any_version: false,
+            approves_whole_study: false,
             name,
             purpose,
             home: work.join(format!("{name}-{key}")),
@@ -270,18 +270,25 @@ impl Agency {
     /// because another agency has refused it.
     pub(super) fn approve_requests(&self) -> Result<u32> {
         let waiting = || -> Result<Vec<String>> {
-            let requests: Vec<Value> = serde_json::from_str(&self.call("study list --json")?)?;
-            let waiting = requests.iter().filter(|request| request["state"] == "waits");
-            Ok(waiting.filter_map(|request| request["job"].as_str().map(str::to_owned)).collect())
+            let mut requests: Vec<Value> = serde_json::from_str(&self.call("study list --json")?)?;
+            requests.retain(|request| request["state"] == "waits");
+            let options = if self.approves_whole_study { " --whole-study" } else { "" };
+            // A job that waits for its study needs no approval of its own.
+            if let Some(study) = requests.iter().find(|request| request["kind"] == "study") {
+                return Ok(Vec::from_iter(
+                    study["job"].as_str().map(|hash| format!("{hash}{options}")),
+                ));
+            }
+            Ok(requests
+                .iter()
+                .filter_map(|request| request["job"].as_str().map(str::to_owned))
+                .collect())
         };
-        let versions = if self.approves_any_version { "--any-version" } else { "" };
         let mut approved = 0;
-        for hash in waiting()? {
-            match self
-                .call(&format!("study approve {hash} --key {}.key {versions}", self.steward()))
-            {
+        for request in waiting()? {
+            match self.call(&format!("study approve {request} --key {}.key", self.steward())) {
                 Ok(_) => approved += 1,
-                Err(error) if waiting()?.contains(&hash) => return Err(error),
+                Err(error) if waiting()?.contains(&request) => return Err(error),
                 Err(_) => {}
             }
         }

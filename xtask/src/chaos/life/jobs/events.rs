@@ -76,7 +76,7 @@ impl Event {
             }
             Self::LateSteward => {
                 let is_bound =
-                    |name: &&str| !training.federation.agencies[name].approves_any_version;
+                    |name: &&str| !training.federation.agencies[name].approves_whole_study;
                 let name = agencies.into_iter().find(is_bound).context("no approval can lapse")?;
                 training.late_steward = Some(name);
                 refresh(training, name, rng)?;
@@ -179,7 +179,7 @@ fn outlast_limits(training: &mut Training) -> Result<()> {
 fn refresh(training: &mut Training, name: &'static str, rng: &mut ChaosRng) -> Result<()> {
     let agency = training.federation.agency(name)?;
     agency.edit_table([Edit::Append, Edit::Change, Edit::Delete][rng.below(3) as usize], rng)?;
-    if !agency.approves_any_version {
+    if !agency.approves_whole_study {
         training.may_need_approval.insert(name);
     }
     Ok(())

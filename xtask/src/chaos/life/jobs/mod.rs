@@ -22,6 +22,7 @@ use self::training::Training;
 use super::agency::Purpose;
 use super::federation::Federation;
 use crate::chaos::draw::ChaosRng;
+use crate::chaos::ledgers::LOST;
 
 /// The fewest events that must fall within a job.
 const MIN_EVENTS: usize = 5;
@@ -70,6 +71,8 @@ struct JobSummary {
     rounds: usize,
     /// The rounds that left the model unchanged or unmeasured.
     empty_rounds: usize,
+    /// The rounds that a restored aggregator took over from the agencies.
+    recovered_rounds: usize,
     /// The first violation, which ends the job's run.
     violation: Option<String>,
 }
@@ -189,9 +192,10 @@ impl Run<'_> {
         }
         training.events_left = 0;
         training.wait_until("done", |_| false)?;
-        let rounds = outcome::check(&mut training)?;
+        let rounds = outcome::check(&mut training, needed)?;
         summary.rounds = rounds.len();
-        summary.empty_rounds = rounds.iter().filter(|round| round.attempt_kind == "empty").count();
+        let count = |kind: &str| rounds.iter().filter(|round| round.attempt_kind == kind).count();
+        (summary.empty_rounds, summary.recovered_rounds) = (count("empty"), count(LOST));
         ensure!(
             summary.events.len() >= MIN_EVENTS,
             "only {:?} fell within the job",

@@ -6,15 +6,15 @@ use serde_json::Value;
 use tributary_flights::files;
 
 use super::training::{EPSILON, Training, as_researcher, simulate};
-use crate::chaos::ledgers::{self, BudgetLedger, Round};
+use crate::chaos::ledgers::{self, BudgetLedger, LOST, Round};
 use crate::chaos::life::agency::{DATASET, PATIENCE};
 use crate::chaos::life::ledger::{ROUNDING, check_within_plan};
 
 /// The files of a release that must be the same at the aggregator and at every agency.
 const SHARED_FILES: [&str; 2] = ["model.safetensors", "privacy-statement.json"];
 
-/// Runs all checks, and returns the job's certified rounds.
-pub(super) fn check(training: &mut Training) -> Result<Vec<Round>> {
+/// Runs all checks, and returns the job's certified rounds. Each sum has at least `min_survivors` agencies.
+pub(super) fn check(training: &mut Training, min_survivors: usize) -> Result<Vec<Round>> {
     let status = training.status()?;
     ensure!(status.round == status.rounds, "the job has ended early: {}", status.reason);
     let hash = status.hash.as_deref().context("the job has no hash")?;
@@ -27,6 +27,7 @@ pub(super) fn check(training: &mut Training) -> Result<Vec<Round>> {
     let rounds = ledgers::rounds(&files::read_text(&evidence.join("rounds.jsonl"))?)?;
 
     federation.check_ledgers()?;
+    let mut all_ledgers = Vec::new();
     for (name, agency) in &federation.agencies {
         agency
             .call(&format!("model export {id} --out release/ --timeout {}s", PATIENCE.as_secs()))?;
@@ -36,7 +37,9 @@ pub(super) fn check(training: &mut Training) -> Result<Vec<Round>> {
             ensure!(own? == central?, "{name} holds another {file} than the aggregator");
         }
         let export = agency.call("budget export")?;
-        let (overcharges, undercharges) = BudgetLedger::parse(&export)?.check(name, hash, &rounds);
+        let ledger = BudgetLedger::parse(&export)?;
+        let (overcharges, undercharges) = ledger.check(name, hash, &rounds);
+        all_ledgers.push(ledger);
         let findings = [overcharges, undercharges].concat();
         ensure!(findings.is_empty(), "wrong charges: {}", findings.join("; "));
         check_within_plan(&export, EPSILON).with_context(|| format!("the ledger of {name}"))?;
@@ -45,5 +48,11 @@ pub(super) fn check(training: &mut Training) -> Result<Vec<Round>> {
         let is_within = spent.as_f64().is_some_and(|spent| spent <= reserved * (1.0 + ROUNDING));
         ensure!(is_within, "{name} has spent epsilon {spent}, but had reserved {reserved}");
     }
+    for lost in rounds.iter().filter(|round| round.attempt_kind == LOST) {
+        let charged =
+            all_ledgers.iter().filter(|ledger| ledger.has_charged(hash, lost.round)).count();
+        ensure!(charged >= min_survivors, "only {charged} ledgers have round {}", lost.round);
+    }
+    ensure!(rounds.len() == status.rounds as usize, "the job log has {} rounds", rounds.len());
     Ok(rounds)
 }

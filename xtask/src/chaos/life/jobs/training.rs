@@ -91,7 +91,7 @@ impl Status {
 }
 
 impl Training {
-    /// Backs up the nodes, and drafts and submits the job. The limits are shortened only if the programs are current,
+    /// Backs up the nodes, and drafts and submits the job, often within a study. The limits are shortened only if the programs are current,
     /// because they end a job in earlier releases.
     pub(super) fn submit(
         mut federation: Federation,
@@ -104,10 +104,11 @@ impl Training {
             shorten_limits(&federation)?;
             federation.restart_aggregator(Stop::Clean)?;
         }
+        let has_study = is_current && rng.below(2) == 0;
         for (position, agency) in
             rng.shuffled(federation.agencies.values_mut()).into_iter().enumerate()
         {
-            agency.approves_any_version = position < 2;
+            agency.approves_whole_study = has_study && position < 2;
             agency.back_up()?;
         }
         let (work, is_language) = (&federation.work, purpose == Purpose::LanguageModel);
@@ -122,7 +123,14 @@ impl Training {
             simulate(&federation, "resolve job.toml --out pinned.toml")?;
             files::rename(&work.join("pinned.toml"), &work.join("job.toml"))?;
         }
-        let output = as_researcher(&federation, "job submit job.toml")?;
+        let mut submit = "job submit job.toml".to_owned();
+        if has_study {
+            let request = format!(
+                "study request --dataset {DATASET} --purpose Readmission --epsilon {EPSILON}"
+            );
+            submit += &format!(" --study {}", as_researcher(&federation, &request)?);
+        }
+        let output = as_researcher(&federation, &submit)?;
         let id = output.lines().last().context("`job submit` printed nothing")?.to_owned();
         let may_need_approval = federation.agencies.keys().copied().collect();
         let reserved = BTreeMap::new();
