@@ -25,6 +25,7 @@ use.
 
 from typing import TYPE_CHECKING, Any
 
+from ._arrays import write_table
 from ._messages import SimulatedPrivacyWarning, TributaryWarning
 from ._program import SimulationError
 from .adapting import Adapted, adapt
@@ -71,6 +72,7 @@ __all__ = [
     "sweep",
     "tune",
     "write_job",
+    "write_table",
 ]
 
 

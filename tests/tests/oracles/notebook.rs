@@ -34,6 +34,11 @@ fn fit_takes_the_tables_of_other_libraries() {
 }
 
 #[test]
+fn arrays_are_read_as_numpy_and_arrow_wrote_them() {
+    run_python_tests(&["test_arrays.py"]);
+}
+
+#[test]
 fn archives_workbooks_and_fixed_width_text_are_read_as_by_pandas() {
     run_python_tests(&["test_files.py"]);
 }

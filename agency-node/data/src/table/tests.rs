@@ -183,3 +183,32 @@ fn vectors_are_scaled_and_rows_without_a_usable_one_are_counted() {
     assert!(error.contains("\"v\" is not a list of 5 finite numbers"), "{error}");
     assert!(crate::Dataset::read_tolerant(text.as_bytes(), &spec(5)).unwrap().0.is_empty());
 }
+
+#[test]
+fn a_wrong_shape_stops_a_local_reader_and_costs_a_node_one_row() {
+    let array = |column: &str, shape: &[u32]| FeatureSpec::Array {
+        column: column.into(),
+        shape: shape.to_vec(),
+        min: -1.0,
+        max: 300.0,
+    };
+    let features = vec![array("a", &[2, 2]), array("n", &[])];
+    let spec = DataSpec { features, ..DataSpec::default() };
+    let text = "a,n\n[[1 2] [nan 999]],7\n[[41 42 43] [44 45 46]],1\n,2\n[-5 inf 0.5 4],\n";
+    let error = crate::Dataset::read_csv(text.as_bytes(), &spec).unwrap_err().to_string();
+    assert!(
+        error.contains("line 3") && error.contains("[2, 3]") && error.contains("[2, 2]"),
+        "{error}"
+    );
+    assert!(!error.contains("41"), "{error}");
+    let (data, skipped) = crate::Dataset::read_tolerant(text.as_bytes(), &spec).unwrap();
+    assert_eq!((skipped.invalid_vectors, skipped.missing_vectors, skipped.bad_numbers), (1, 1, 1));
+    assert_eq!((data.len(), data.clamped()), (2, &[2, 0][..]));
+    let mut inputs = Vec::new();
+    data.features(
+        &[0, 1],
+        &tributary_job::Normalisation { mean: Vec::new(), inverse_sd: Vec::new() },
+        &mut inputs,
+    );
+    assert_eq!(format!("{inputs:?}"), "[1.0, 2.0, NaN, 300.0, 7.0, -1.0, NaN, 0.5, 4.0, NaN]");
+}

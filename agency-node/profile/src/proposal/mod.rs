@@ -7,10 +7,12 @@ mod notes;
 mod tests;
 mod values;
 
+use std::collections::BTreeMap;
+
 use tributary_data::DataError;
 use tributary_data::source::Table;
 use tributary_job::catalogue::{
-    CategoryCard, Codebook, ColumnCard, DateCard, MAX_VALUES, NumberCard,
+    ArrayCard, CategoryCard, Codebook, ColumnCard, DateCard, MAX_VALUES, NumberCard,
 };
 use tributary_value::calendar::Moment;
 
@@ -51,6 +53,8 @@ pub struct Proposals {
     pub codebook: Codebook,
     /// The readings that the table's owner should check.
     pub notes: Vec<Note>,
+    /// The proposed columns of lists as a network reads them, also those that `codebook` describes as vectors.
+    pub arrays: BTreeMap<String, ArrayCard>,
 }
 
 /// Completes `described` by a proposal for each of `columns` to which it gives no type. `table` must apply `described`.
@@ -64,13 +68,15 @@ pub fn propose_codebook(
 ) -> Result<Proposals, DataError> {
     let is_open = |name: &&String| described.column(name).is_none_or(|(_, card)| !card.has_type());
     let names: Vec<String> = columns.iter().filter(is_open).cloned().collect();
-    let mut proposals = Proposals { codebook: described.clone(), notes: Vec::new() };
+    let mut proposals =
+        Proposals { codebook: described.clone(), notes: Vec::new(), arrays: BTreeMap::new() };
     for (name, profile) in names.iter().zip(survey(table, &names, DistinctLimits::CARD)?.columns) {
         let listed = described.column(name);
         let proposal =
             profile.propose(name, Purpose::Card).completing(listed.map(|(_, card)| card));
         let name = listed.map_or(name.as_str(), |(listed, _)| listed);
         proposals.codebook.columns.insert(name.to_owned(), proposal.card);
+        proposals.arrays.extend(profile.array().map(|array| (name.to_owned(), array)));
         proposals.notes.extend(proposal.notes);
     }
     Ok(proposals)

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use tributary_data::DataError;
 use tributary_data::source::{Row, Table};
 use tributary_job::catalogue::{ArrayCard, ColumnCard, MAX_VALUES, VectorCard};
-use tributary_job::spec::{MAX_INPUTS, count_elements};
+use tributary_job::spec::MAX_INPUTS;
 
 pub(crate) use self::dates::Dates;
 pub use self::profiler::Profiler;
@@ -156,24 +156,36 @@ impl Profile {
         });
     }
 
-    /// Describes the column as vectors, if at least three quarters of its values are lists of finite numbers of one
-    /// length, or else as arrays, if as many have one shape.
+    /// Describes the column as vectors, if its usual values are lists of finite numbers, or else as arrays.
     pub(crate) fn wide_card(&self) -> Option<ColumnCard> {
-        let ((shape, _), _) = self.shapes.iter().max_by_key(|(_, cells)| **cells)?;
-        let cells = |is_finite| self.shapes.get(&(shape.clone(), is_finite)).copied().unwrap_or(0);
-        let is_usual = |cells: u64| 4 * cells >= 3 * (self.cells + self.vector_arrays);
-        let length = count_elements(shape);
-        if shape.len() == 1 && is_usual(cells(true)) && length <= MAX_INPUTS {
-            let vector = Some(VectorCard { length: length as u32, ..VectorCard::default() });
-            return (length >= MIN_VECTOR_LENGTH)
-                .then(|| ColumnCard { vector, ..ColumnCard::default() });
+        let array = self.array()?;
+        let complete = self.shapes.get(&(array.shape.clone(), true));
+        match array.shape[..] {
+            [length]
+                if length as usize <= MAX_INPUTS && complete.is_some_and(|n| self.is_usual(*n)) =>
+            {
+                let vector = Some(VectorCard { length, ..VectorCard::default() });
+                (length as usize >= MIN_VECTOR_LENGTH)
+                    .then(|| ColumnCard { vector, ..ColumnCard::default() })
+            }
+            _ => Some(ColumnCard { array: Some(array), ..ColumnCard::default() }),
         }
+    }
+
+    /// Describes the column as arrays, if its usual values have one shape.
+    pub(crate) fn array(&self) -> Option<ArrayCard> {
+        let ((shape, _), _) = self.shapes.iter().max_by_key(|(_, cells)| **cells)?;
+        let cells = self.shapes.iter().filter(|((other, _), _)| other == shape).map(|(_, n)| n);
         // The shortest decimal form keeps 0.1 from becoming 0.10000000149.
         let widen = |bound: f32| bound.to_string().parse().ok().filter(|_| bound.is_finite());
         let (min, max): (f64, f64) = (widen(self.element_range.0)?, widen(self.element_range.1)?);
         let max = if max > min { max } else { min + min.abs().max(1.0) };
-        let array = Some(ArrayCard { shape: shape.clone(), min, max });
-        is_usual(cells(true) + cells(false)).then(|| ColumnCard { array, ..ColumnCard::default() })
+        self.is_usual(cells.sum()).then(|| ArrayCard { shape: shape.clone(), min, max })
+    }
+
+    /// Whether this many cells are at least three quarters of the column's values.
+    fn is_usual(&self, cells: u64) -> bool {
+        4 * cells >= 3 * (self.cells + self.vector_arrays)
     }
 
     /// Returns the distinct texts of each merged table, in the order of merging, unless a table has too many.

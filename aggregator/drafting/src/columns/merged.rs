@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tributary_job::catalogue::{CategoryCard, ColumnCard, DateCard, NumberCard};
+use tributary_job::catalogue::{ArrayCard, CategoryCard, ColumnCard, DateCard, NumberCard};
 use tributary_value::calendar::Moment;
 use tributary_value::matching::{ValueIndex, exact_number};
 use tributary_value::spellings::merge_value_lists;
@@ -68,7 +68,8 @@ impl MergedColumn {
         if self.card.is_wide() {
             let ColumnCard { array, vector, picture, .. } = &self.card;
             let differs = |own: &&Description| {
-                own.card.array != *array
+                own.card.array.as_ref().map(|own| &own.shape)
+                    != array.as_ref().map(|all| &all.shape)
                     || own.card.vector != *vector
                     || own.card.picture != *picture
             };
@@ -157,7 +158,14 @@ impl MergedColumn {
             let mut cards = column.descriptions.iter().map(|own| &own.card);
             if let Some(wide) = cards.find(|card| card.is_wide()) {
                 (column.card.vector, column.card.picture) = (wide.vector.clone(), wide.picture);
-                column.card.array.clone_from(&wide.array);
+                let arrays = column.descriptions.iter().filter_map(|own| own.card.array.clone());
+                column.card.array = arrays
+                    .reduce(|all, own| ArrayCard {
+                        min: all.min.min(own.min),
+                        max: all.max.max(own.max),
+                        ..all
+                    })
+                    .filter(|_| wide.array.is_some());
             }
         }
         column

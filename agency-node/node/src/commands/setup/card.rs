@@ -8,7 +8,9 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use toml::{Table, Value};
-use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard, DateCard, NumberCard};
+use tributary_job::catalogue::{
+    ArrayCard, CategoryCard, Codebook, ColumnCard, DateCard, NumberCard,
+};
 use tributary_profile::propose_codebook;
 
 use super::Steps;
@@ -141,12 +143,13 @@ fn prompt_for_card(
     let proposals =
         records.open_mapped().and_then(|mut table| propose_codebook(&mut table, &stated, &columns));
     // The types are only hints, so a column that cannot be read does not stop the prompts.
-    let proposed = proposals.map(|proposals| proposals.codebook).unwrap_or_default();
+    let (proposed, arrays) = proposals.map(|all| (all.codebook, all.arrays)).unwrap_or_default();
     for name in columns {
         if described.column(&name).is_some() {
             continue;
         }
         let stated = stated.column(&name).map(|(_, card)| card.clone()).unwrap_or_default();
+        let shape = arrays.get(&name).map(|array| &array.shape);
         let hint = match (stated.describe_range(), proposed.column(&name)) {
             (range, _) if !range.is_empty() => {
                 format!(" (`file` takes the file's own description: {range})")
@@ -154,12 +157,20 @@ fn prompt_for_card(
             (_, Some((_, ColumnCard { number: Some(_), .. }))) => " (numbers)".to_owned(),
             (_, Some((_, ColumnCard { date: Some(_), .. }))) => " (dates)".to_owned(),
             (_, Some((_, ColumnCard { category: Some(_), .. }))) => " (values)".to_owned(),
-            _ => String::new(),
+            _ => shape
+                .map(|shape| format!(" (arrays of shape {shape:?}: give bounds)"))
+                .unwrap_or_default(),
         };
         let question = format!("Column {}{hint}", name.escape_debug());
         let answer =
             interview.ask(terminal, &question, |answer| parse_column_answer(answer, &stated))?;
-        described.columns.extend(answer.map(|column| (name, column)));
+        let Some(mut column) = answer else { continue };
+        if let Some(shape) = shape
+            && let Some(NumberCard { min, max, .. }) = column.number.take()
+        {
+            column.array = Some(ArrayCard { shape: shape.clone(), min, max });
+        }
+        described.columns.insert(name, column);
     }
     let terms = table([("permission", permission)]);
     card.extend(table([("contact", contact.into()), ("terms", terms.into())]));
