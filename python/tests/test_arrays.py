@@ -47,7 +47,7 @@ class Arrays(unittest.TestCase):
     def read(self, table):
         """The cells of a table by column, from the CSV copy that the programs make of it."""
         copy = self.root / f"{table}.csv"
-        command = [_program.find(), "catalogue", "tables", table, "--data", self.site.parent, "--pool", copy]
+        command = [_program.find(), "tributary", "catalogue", "tables", table, "--data", self.site.parent, "--pool", copy]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         if done.returncode:
             raise RuntimeError(done.stderr)

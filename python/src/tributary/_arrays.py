@@ -150,7 +150,7 @@ class _Encoder:
         import numpy
 
         if is_missing(cell):
-            return numpy.ma.masked_all(self.shape, self.dtype)
+            return numpy.ma.array(numpy.zeros(self.shape, self.dtype), mask=True)
         array, place = _to_numpy(cell), f"record {row} of column {self.name!r}"
         if array.shape != self.shape:
             raise ValueError(f"{place} has the shape {array.shape}, but the first has {self.shape}: pad, crop or remove it")
