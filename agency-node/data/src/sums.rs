@@ -11,6 +11,14 @@ pub const MICROBATCH: usize = 256;
 /// memory and the length of addition chains grow more slowly than the table.
 pub const SUM_GROUP_ROWS: usize = 16 * MICROBATCH;
 
+/// Returns how many rows a trainer receives at once, if the arrays of each have this many elements. The result is a power
+/// of two, and no smaller than a network's default microbatch, so that the trainer adds no padding.
+#[must_use]
+pub fn rows_per_call(array_elements: usize) -> usize {
+    const ELEMENTS_PER_CALL: usize = 1 << 24;
+    1 << (ELEMENTS_PER_CALL / array_elements.max(1)).clamp(32, SUM_GROUP_ROWS).ilog2()
+}
+
 /// Maximum number of records in one call of a trainer.
 pub const MAX_RECORDS: usize = 1 << 26;
 

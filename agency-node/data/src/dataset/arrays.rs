@@ -3,6 +3,8 @@
 
 use half::f16;
 
+use super::Dataset;
+
 /// Elements per chunk, unless one record has more.
 const ELEMENTS_PER_CHUNK: usize = 1 << 16;
 
@@ -31,6 +33,14 @@ struct Whole<T> {
     /// The code of a missing element, if there is any.
     missing: Option<T>,
     codes: Vec<T>,
+}
+
+impl Dataset {
+    /// Returns how many rows to pass to a trainer at once: see [`rows_per_call`](crate::sums::rows_per_call).
+    #[must_use]
+    pub fn rows_per_call(&self) -> usize {
+        crate::sums::rows_per_call(self.arrays.iter().map(Arrays::width).sum())
+    }
 }
 
 impl Arrays {

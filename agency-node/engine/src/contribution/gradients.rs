@@ -95,32 +95,40 @@ pub(super) fn sum_chunks(
     let (mut non_finite, mut unclipped, mut units) = (0, 0, 0);
     let mut features = Vec::new();
     for chunk in chunks {
-        data.features(&chunk.rows, &state.normalisation, &mut features);
-        let mut labels = data.training_targets(&chunk.rows, &state.normalisation);
-        if let Some(label) = point.label {
-            labels.fill(label);
+        let mut chunk_sum = None;
+        for part in chunk.split(data.rows_per_call()) {
+            data.features(&part.rows, &state.normalisation, &mut features);
+            let mut labels = data.training_targets(&part.rows, &state.normalisation);
+            if let Some(label) = point.label {
+                labels.fill(label);
+            }
+            let rows = Rows::new(&features, data.input_width())?;
+            let batch = match &part.lengths {
+                None => Batch::new(rows, &labels),
+                Some(lengths) => Batch::with_units(rows, &labels, lengths),
+            };
+            let batch = batch?.with_centre(point.centre.as_ref());
+            let clipped = trainer.clipped_gradient_sum(&point.parameters, &batch, clip_norm)?;
+            if clipped.sum.len() != trainer.sum_len() {
+                return Err(ContributionError::GradientLength);
+            }
+            add_to(&mut chunk_sum, clipped.sum);
+            non_finite += clipped.non_finite;
+            unclipped += clipped.unclipped;
+            units += part.unit_count();
         }
-        let rows = Rows::new(&features, data.input_width())?;
-        let batch = match &chunk.lengths {
-            None => Batch::new(rows, &labels),
-            Some(lengths) => Batch::with_units(rows, &labels, lengths),
-        };
-        let batch = batch?.with_centre(point.centre.as_ref());
-        let clipped = trainer.clipped_gradient_sum(&point.parameters, &batch, clip_norm)?;
-        if clipped.sum.len() != trainer.sum_len() {
-            return Err(ContributionError::GradientLength);
-        }
-        match &mut total {
-            Some(total) => total.iter_mut().zip(&clipped.sum).for_each(|(sum, term)| *sum += term),
-            None => total = Some(clipped.sum),
-        }
-        non_finite += clipped.non_finite;
-        unclipped += clipped.unclipped;
-        units += chunk.unit_count();
+        chunk_sum.into_iter().for_each(|sum| add_to(&mut total, sum));
     }
     let values = total.unwrap_or_else(|| vec![0.0; trainer.sum_len()]);
     let sum = BoundedSum::trust_gradients(values, clip_norm, unclipped, units);
     Ok(LocalSum { non_finite, ..sum.into() })
+}
+
+fn add_to(total: &mut Option<Vec<f64>>, terms: Vec<f64>) {
+    match total {
+        Some(total) => total.iter_mut().zip(&terms).for_each(|(sum, term)| *sum += term),
+        None => *total = Some(terms),
+    }
 }
 
 /// A chunk of complete privacy units that are held in memory together.
@@ -133,6 +141,22 @@ pub(super) struct UnitChunk {
 impl UnitChunk {
     fn unit_count(&self) -> usize {
         self.lengths.as_ref().map_or(self.rows.len(), Vec::len)
+    }
+
+    /// Splits the chunk into parts of at most `max_rows` rows, or of a microbatch if units have several rows.
+    ///
+    /// `table_float_error` still holds if the parts are added up first. It allows any order for units of one row, and
+    /// for others 64 additions after a microbatch's sum, of which the parts and their microbatches take at most 36.
+    fn split(self, max_rows: usize) -> Vec<Self> {
+        match self.lengths {
+            _ if self.rows.len() <= max_rows => vec![self],
+            None => self
+                .rows
+                .chunks(max_rows)
+                .map(|rows| Self { rows: rows.to_vec(), lengths: None })
+                .collect(),
+            Some(_) => group_units(self.unit_rows(), max_rows.max(MICROBATCH)),
+        }
     }
 
     /// Returns the row indices of each privacy unit.
@@ -194,11 +218,15 @@ pub(super) fn draw_chunks(
 }
 
 fn chunk_persons(units: impl Iterator<Item = impl AsRef<[u32]>>) -> Vec<UnitChunk> {
+    group_units(units, SUM_GROUP_ROWS)
+}
+
+fn group_units(units: impl Iterator<Item = impl AsRef<[u32]>>, max_rows: usize) -> Vec<UnitChunk> {
     let mut out: Vec<(Vec<u32>, Vec<u32>)> = Vec::new();
     for unit in units {
         let person_rows = unit.as_ref();
         match out.last_mut() {
-            Some((rows, lengths)) if rows.len() + person_rows.len() <= SUM_GROUP_ROWS => {
+            Some((rows, lengths)) if rows.len() + person_rows.len() <= max_rows => {
                 rows.extend_from_slice(person_rows);
                 lengths.push(person_rows.len() as u32);
             }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use tributary_data::sums::{MICROBATCH, rows_per_call};
 use tributary_job::Job;
 use tributary_job::evaluation::Keep;
 use tributary_job::family::Memory;
@@ -26,6 +27,9 @@ const BYTES_PER_CELL: u64 = 8;
 
 /// Bytes per element of an array. It is an upper bound, because the type of the elements is not public.
 const BYTES_PER_ELEMENT: u64 = 4;
+
+/// Copies of the rows in one call to the trainer: the node's, the message, the trainer's and its tensors.
+const COPIES_OF_A_CALL: u64 = 4;
 
 /// Approximate multiply-adds per second of one thread.
 const MULTIPLY_ADDS_PER_SECOND: f64 = 4e9;
@@ -100,7 +104,11 @@ pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
     let personalised_parameters =
         plan.personal.as_ref().map_or(0, |personal| personal.personalised().total() as u64);
     let vector_bytes = (coordinates + personalised_parameters).saturating_mul(bytes_per_coordinate);
-    let elements = (spec.data.array_elements() as u64).saturating_mul(declared_records);
+    let min_rows = spec.data.person_column.as_ref().map_or(1, |_| MICROBATCH);
+    let call_rows = rows_per_call(spec.data.array_elements()).max(min_rows) as u64;
+    let array_rows =
+        declared_records.saturating_add(COPIES_OF_A_CALL * call_rows.min(declared_records));
+    let elements = (spec.data.array_elements() as u64).saturating_mul(array_rows);
     let table_bytes = cells
         .saturating_mul(BYTES_PER_CELL)
         .saturating_add(elements.saturating_mul(BYTES_PER_ELEMENT));

@@ -122,13 +122,17 @@ pub fn train_corrected(
         }
     }
     let mut state = OptimiserState::new(settings.optimiser, parameters.len());
+    let rows_in_memory = sources
+        .iter()
+        .map(|source| source.dataset.rows_per_call())
+        .fold(MAX_ROWS_IN_MEMORY, usize::min);
     let (mut inputs, mut rows, mut labels) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..epochs {
         shuffle(&mut order, &mut rng);
         for step in order.chunks(batch).take(steps_left.unwrap_or(usize::MAX)) {
             let mut total = vec![0.0; parameters.len()];
             // A large batch is copied into the input buffer in parts.
-            for group in step.chunks(MAX_ROWS_IN_MEMORY) {
+            for group in step.chunks(rows_in_memory) {
                 gather(sources, norm, group, (&mut rows, &mut inputs, &mut labels));
                 let batch = Batch::new(Rows::new(&inputs, inputs.len() / group.len())?, &labels)?;
                 let sum = trainer.gradient_sum(&parameters, &batch)?;

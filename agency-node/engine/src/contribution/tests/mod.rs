@@ -163,6 +163,35 @@ fn rounds_draw_all_windows_of_a_long_text_equally_often_whatever_the_other_texts
 }
 
 #[test]
+fn large_arrays_reach_the_trainer_in_parts_with_the_same_sum() {
+    let (width, records) = (1 << 18, 70);
+    let array =
+        FeatureSpec::Array { column: "x".into(), shape: vec![width as u32], min: 0.0, max: 9.0 };
+    let spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![array]);
+    let line = |i: usize| format!("[{} {}],{}\n", i % 10, "0 ".repeat(width - 1), i % 2);
+    let text = format!("x,y\n{}", (0..records).map(line).collect::<String>());
+    let data = Dataset::read_csv(text.as_bytes(), &spec).unwrap();
+    let model = ModelSpec::Mlp(family::Mlp { hidden: Vec::new() });
+    let layout = ParameterLayout::from_model(&model, width, 1);
+    let (state, operation) = (ModelState::initial(&layout, 0, 7), operation(&layout));
+    let mut trainer = RecordingTrainer(ReferenceTrainer::new(&model, width, 1), Vec::new());
+    let mut sum = |units: std::ops::Range<u32>| {
+        let sum = clipped_gradients(
+            &operation,
+            None,
+            &data,
+            &mut trainer,
+            &state,
+            &Vec::from_iter(units),
+        );
+        sum.unwrap().sum.into_values()[0]
+    };
+    let (whole, halves) = (sum(0..70), sum(0..35) + sum(35..70));
+    assert!(whole.abs() > 1e-3 && (whole - halves).abs() < 1e-8, "{whole} {halves}");
+    assert_eq!(trainer.1, [64, 6, 35, 35]);
+}
+
+#[test]
 fn large_batch_is_chunked_and_gives_the_same_sum() {
     let numeric = FeatureSpec::numeric("x", 0.0, 1000.0, Transform::Identity);
     let spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);

@@ -145,7 +145,7 @@ pub fn predict(
     }
     let mut probabilities = Vec::with_capacity(rows.len());
     let mut inputs = Vec::new();
-    for chunk in rows.chunks(CHUNK) {
+    for chunk in rows.chunks(CHUNK.min(dataset.rows_per_call())) {
         dataset.features(chunk, normalisation, &mut inputs);
         let view = Rows::new(&inputs, dataset.input_width())?;
         probabilities.extend(trainer.predict(parameters, view)?);
