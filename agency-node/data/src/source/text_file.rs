@@ -90,7 +90,7 @@ pub(super) fn open_text(
 /// # Errors
 /// If the file cannot be opened, or has several tables of which none can be selected automatically.
 pub fn detected_part(path: &Path, options: &ReadOptions) -> Result<String, DataError> {
-    if !path.is_file() || options.format == Format::Parquet {
+    if !path.is_file() || matches!(options.format, Format::Parquet | Format::Numpy) {
         return Ok(String::new());
     }
     let (key, name) = match Container::detect(path)? {
