@@ -44,6 +44,8 @@ pub struct JobOptions {
     pub columns: Vec<String>,
     /// Options for fine-tuning a language model.
     pub tuning: TuningOptions,
+    /// The text of the section `[model]` of a researcher's own network, which names its columns itself.
+    pub network: Option<String>,
 }
 
 /// The options of a job that fine-tunes a pretrained language model.

@@ -7,6 +7,7 @@
 
 mod classifier;
 mod labels;
+mod network;
 mod options;
 mod prediction;
 mod sites;
@@ -143,10 +144,13 @@ fn draft(
     job: &JobOptions,
     ask: Ask<'_>,
 ) -> Result<DraftContents, SimulationError> {
-    with_source(options, job, &NumberColumns::every(), |source| match options.base {
-        Some(_) if is_classifier(job) => classifier::draft(source, ask),
-        Some(_) => tuning::draft(source),
-        None => prediction::draft(source, ask),
+    with_source(options, job, &NumberColumns::every(), |source| {
+        match (&options.network, &options.base) {
+            (Some(model), _) => network::draft(source, model),
+            (None, Some(_)) if is_classifier(job) => classifier::draft(source, ask),
+            (None, Some(_)) => tuning::draft(source),
+            (None, None) => prediction::draft(source, ask),
+        }
     })
 }
 
@@ -185,6 +189,7 @@ impl DraftContents {
                 ),
                 &draft.settings,
             ),
+            Task::Network(draft) => ("trains your network".to_owned(), &draft.settings),
             Task::Tuning(draft) => (
                 format!("tunes {}", source.options.base.as_ref().unwrap_or(&draft.base)),
                 &draft.settings,

@@ -18,8 +18,15 @@ pub struct Options {
     pub table: PathBuf,
     /// The column to predict. With a language model as --base, the column of texts, answers or conversations to fine-tune
     /// on. With --base, --target may be omitted if the column has a conventional name: `text`, `messages` or `label`.
-    #[arg(long, value_name = "COLUMN", required_unless_present = "base")]
+    #[arg(long, value_name = "COLUMN", required_unless_present_any = ["base", "network"])]
     pub target: Option<String>,
+    /// Train your own network: FILE has the text that `tributary.export(...).to_toml()` returns in Python for a module and
+    /// its loss. The network names the columns that it reads.
+    #[arg(long, value_name = "FILE", value_parser = |path: &str| std::fs::read_to_string(path), conflicts_with_all = [
+        "target", "base", "duration", "exposure", "positive", "kind", "family", "keep", "keep_all", "ignore", "category",
+        "number",
+    ])]
+    pub network: Option<String>,
     /// The pretrained model: its name on the Hugging Face hub, or the local folder that contains it. A language model is
     /// fine-tuned, and an encoder of texts or pictures gets a classifier. With this option, TABLE may also be a folder of
     /// documents. MODEL may also be the folder of an earlier run or release, whose model is then trained further.
@@ -130,6 +137,7 @@ impl Options {
             category: self.category.clone(),
             number: self.number.clone(),
             columns: Vec::new(),
+            network: self.network.clone(),
             tuning: TuningOptions {
                 base: self.base.as_ref().map(absolute),
                 is_encoder: false,

@@ -24,8 +24,14 @@ pub struct JobOptions {
     pub dataset: String,
     /// The column to predict. With a language model as --base, the column of texts, answers or conversations to fine-tune
     /// on. With --base, --target may be omitted if the column has a conventional name: `text`, `messages` or `label`.
-    #[arg(long, value_name = "COLUMN", required_unless_present = "base")]
+    #[arg(long, value_name = "COLUMN", required_unless_present_any = ["base", "network"])]
     pub target: Option<String>,
+    /// Train your own network: FILE has the text that `tributary.export(...).to_toml()` returns in Python for a module and
+    /// its loss. The network names the columns that it reads.
+    #[arg(long, value_name = "FILE", value_parser = |path: &str| std::fs::read_to_string(path), conflicts_with_all = [
+        "target", "base", "duration", "exposure", "positive", "kind", "family", "keep", "keep_all", "ignore", "category",
+    ])]
+    pub network: Option<String>,
     /// The column with each record's follow-up time. The --target column then states whether an event occurred, and the
     /// model learns the time to that event.
     #[arg(long, value_name = "COLUMN")]
@@ -148,6 +154,7 @@ impl From<JobOptions> for DraftRequest {
                 keep_all: options.keep_all,
                 ignore: options.ignore,
                 category: options.category,
+                network: options.network,
                 tuning: tributary_drafting::TuningOptions {
                     base,
                     is_encoder: false,

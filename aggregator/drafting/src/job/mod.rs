@@ -7,6 +7,7 @@ mod features;
 mod intervals;
 mod label;
 mod layout;
+mod network;
 mod prediction;
 mod target;
 #[cfg(test)]
@@ -21,6 +22,7 @@ pub use self::classifier::{ClassifierDraft, EncoderInput};
 pub use self::defaults::{default_delta, sanitise_name};
 pub use self::features::Input;
 pub use self::layout::{is_classifier, text_column};
+pub use self::network::{NetworkDraft, network_columns};
 pub use self::prediction::{DEFAULT_FAMILY, Draft, EpsilonTarget, FAMILIES};
 pub use self::target::Target;
 pub use self::tuning::{Texts, TuningDraft};
@@ -57,6 +59,8 @@ pub enum Task {
     Tuning(TuningDraft),
     /// A classifier on a frozen encoder.
     Classifier(ClassifierDraft),
+    /// A researcher's own network.
+    Network(NetworkDraft),
 }
 
 /// A drafted job, with the choices that were made for the user.
@@ -83,7 +87,9 @@ pub fn draft_job(
     let names: Vec<&str> = columns.iter().map(MergedColumn::name).collect();
     let options = options.resolve(&names, columns.person())?;
     let person = options.person.clone();
-    let (task, mut notes) = if options.tuning.base.is_some() && is_classifier(&options) {
+    let (task, mut notes) = if let Some(model) = &options.network {
+        (Task::Network(network::derive(model, columns, hints, &options, settings)?), Vec::new())
+    } else if options.tuning.base.is_some() && is_classifier(&options) {
         let (draft, decisions) = classifier::derive(columns, hints, &options, settings, ask)?;
         (Task::Classifier(draft), decisions)
     } else if let Some(base) = options.tuning.base.clone() {
@@ -143,7 +149,17 @@ impl DraftedJob {
             Task::Prediction(draft) => draft.to_toml(),
             Task::Tuning(draft) => Ok(draft.to_toml()),
             Task::Classifier(draft) => Ok(draft.to_toml()),
+            Task::Network(draft) => draft.to_toml(),
         }
+    }
+
+    /// Changes the job's epsilon.
+    pub fn set_epsilon(&mut self, epsilon: Option<f64>) {
+        let (Task::Prediction(Draft { settings, .. })
+        | Task::Tuning(TuningDraft { settings, .. })
+        | Task::Classifier(ClassifierDraft { settings, .. })
+        | Task::Network(NetworkDraft { settings, .. })) = &mut self.task;
+        settings.epsilon = epsilon;
     }
 
     /// Returns the choices to report to the user, which include every column that the job leaves out.
@@ -157,6 +173,9 @@ impl DraftedJob {
                 (&draft.left_out, draft.settings.epsilon.and(draft.bounds_from.warning()))
             }
             Task::Tuning(draft) => (&draft.left_out, None),
+            Task::Network(draft) => {
+                (&Vec::new(), draft.settings.epsilon.and(draft.bounds_from.warning()))
+            }
         };
         // The report, the model card and `job submit` give the whole warning.
         let text = "Bounds and category values come from the table, so they are not covered by epsilon \

@@ -242,3 +242,37 @@ fn vectors_are_read_by_a_regression_if_all_cards_describe_them_alike() {
         );
     }
 }
+
+#[test]
+fn a_network_reads_its_columns_in_its_own_order_within_all_agencies_bounds() {
+    let network = r#"[model]
+        family = "graph"
+        inputs = [{ shape = [1, 2], column = "scan" }, { shape = [1], column = "class", target = true }]
+        steps = [{ op = "linear", x = 0, weight = "w" }]
+        tensors = [{ name = "w", shape = [1, 2], initial = { fill = 0.0 } }]
+        loss = { value = 2, prediction = 2, min = 0.0, max = 1.0 }
+    "#;
+    let options = JobOptions { network: Some(network.into()), ..JobOptions::default() };
+    let card = |max: u32, classes: &str| {
+        format!(
+            "class = {{ category = {{ values = {classes} }} }}\n\
+             scan = {{ array = {{ shape = [2], min = 0, max = {max} }} }}\n"
+        )
+    };
+    let (narrow, wide) = (card(255, "['0', '2']"), card(4095, "['0', '2']"));
+    let job = spec(&draft([&narrow, &wide, &narrow], &options).unwrap());
+    let array = |column: &str, shape: &[u32], max| tributary_job::spec::FeatureSpec::Array {
+        column: column.into(),
+        shape: shape.into(),
+        min: 0.0,
+        max,
+    };
+    assert_eq!(job.data.features, [array("scan", &[2], 4095.0), array("class", &[], 2.0)]);
+
+    let words = card(255, "['cat', 'dog']");
+    assert!(
+        draft([&words; 3].map(String::as_str), &options).unwrap_err().contains("numbers from 0")
+    );
+    assert!(draft([&narrow, &narrow, TARGET], &options).unwrap_err().contains("card of c"));
+    assert!(network_columns("[model]\nfamily = 'trees'").unwrap_err().contains("--network"));
+}

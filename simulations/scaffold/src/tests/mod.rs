@@ -48,6 +48,7 @@ fn options(table: &Path, target: &str) -> Options {
     Options {
         table: table.to_owned(),
         target: Some(target.to_owned()),
+        network: None,
         base: None,
         prompt: None,
         context: None,

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_drafting::{DEFAULT_FAMILY, Draft, EpsilonTarget, Reason};
+use tributary_drafting::{DEFAULT_FAMILY, DraftedJob, EpsilonTarget, Reason, Task};
 use tributary_job::catalogue::Limits;
 use tributary_job::spec::{PLACEHOLDER_RECORDS, SecureAggregationSpec};
 use tributary_job::{JobSpec, Operation, Plan};
@@ -124,7 +124,7 @@ impl<'a> AdjustableSettings<'a> {
 
     /// Adjusts the draft until no further adjustment helps, and returns the job or the agencies that would still refuse
     /// it.
-    pub(super) fn fit(mut self, draft: &mut Draft) -> Result<Attempt, String> {
+    pub(super) fn fit(mut self, draft: &mut DraftedJob) -> Result<Attempt, String> {
         let mut text = self.render(draft)?;
         if self.limits.is_empty()
             && self.allowances.is_empty()
@@ -136,7 +136,7 @@ impl<'a> AdjustableSettings<'a> {
         let mut notes = self.keep_to_study_columns(draft, &text)?;
         let mut findings = Vec::new();
         for _ in 0..MAX_ADJUSTMENTS {
-            draft.settings.epsilon = self.epsilon;
+            draft.set_epsilon(self.epsilon);
             text = self.render(draft)?;
             let (spec, plan) = self.plan(&text)?;
             self.check_study_operations(&plan)?;
@@ -225,6 +225,7 @@ impl<'a> AdjustableSettings<'a> {
         }
         if self.request.family.is_none()
             && self.request.options.tuning.base.is_none()
+            && self.request.options.network.is_none()
             && self.family() != DEFAULT_FAMILY
         {
             notes.push(format!(
@@ -255,7 +256,7 @@ impl<'a> AdjustableSettings<'a> {
         notes
     }
 
-    fn render(&self, draft: &Draft) -> Result<String, String> {
+    fn render(&self, draft: &DraftedJob) -> Result<String, String> {
         let mut text = self.complete(&draft.to_toml().map_err(|error| error.to_string())?);
         let Some(evaluations) = self.evaluation() else { return Ok(text) };
         let (spec, declared_records) = self.resolve_spec(&text)?;
@@ -324,17 +325,25 @@ impl<'a> AdjustableSettings<'a> {
 
     /// Removes from the draft the features whose columns the study does not cover. Returns a warning if the job still
     /// needs such a column.
-    fn keep_to_study_columns(&self, draft: &mut Draft, text: &str) -> Result<Vec<String>, String> {
+    fn keep_to_study_columns(
+        &self,
+        job: &mut DraftedJob,
+        text: &str,
+    ) -> Result<Vec<String>, String> {
         let Some(status) = self.scope.named_study() else { return Ok(Vec::new()) };
-        let mut uncovered = status.study.uncovered_columns(&parse(text)?, draft.person.as_deref());
+        let spec = parse(text)?;
+        let mut uncovered =
+            status.study.uncovered_columns(&spec, spec.data.person_column.as_deref());
         let short_hash = status.short_hash();
-        uncovered.retain(|column| {
-            !draft.leave_out(column, Reason::OutsideStudy(short_hash.to_string()))
-        });
-        if draft.inputs.is_empty() {
-            return Err(format!(
-                "study {short_hash} covers no feature column: request access to more columns"
-            ));
+        if let Task::Prediction(draft) = &mut job.task {
+            uncovered.retain(|column| {
+                !draft.leave_out(column, Reason::OutsideStudy(short_hash.to_string()))
+            });
+            if draft.inputs.is_empty() {
+                return Err(format!(
+                    "study {short_hash} covers no feature column: request access to more columns"
+                ));
+            }
         }
         let warning = |column| {
             format!(

@@ -299,7 +299,7 @@ fn attempt(
             });
             (text, [fitting.notes(), warnings].concat())
         }
-        Task::Prediction(draft) => match fitting.fit(draft)? {
+        Task::Prediction(_) | Task::Network(_) => match fitting.fit(&mut job)? {
             Attempt::Fits(text, fitting_notes) => (text, fitting_notes),
             refused @ Attempt::RefusedBy(_) => return Ok(refused),
         },

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use tributary_drafting::columns::Columns;
-use tributary_drafting::{find_name, text_column};
+use tributary_drafting::{find_name, network_columns, text_column};
 use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_settings::nearest::nearest;
 
@@ -50,9 +50,10 @@ pub(super) fn participants<'a>(
     let mut omitted: Vec<OmittedAgency> = without_card
         .map(|entry| OmittedAgency::new(entry.agency(), "it publishes no card"))
         .collect();
-    let target = match &request.options.target {
-        Some(target) => target.clone(),
-        None => text_column(&merge_cards(&members), &request.options)?,
+    let needed = match (&request.options.network, &request.options.target) {
+        (Some(model), _) => network_columns(model)?,
+        (None, Some(target)) => vec![target.clone()],
+        (None, None) => vec![text_column(&merge_cards(&members), &request.options)?],
     };
     let mut exclude =
         |members: &mut Vec<Member<'a>>, reason: &dyn Fn(&Entry, &DatasetCard) -> Option<String>| {
@@ -63,7 +64,10 @@ pub(super) fn participants<'a>(
             });
         };
     exclude(&mut members, &|entry, card| {
-        missing_target(card, &target).or_else(|| refusal_reasons.get(entry.agency()).cloned())
+        needed
+            .iter()
+            .find_map(|column| missing_target(card, column))
+            .or_else(|| refusal_reasons.get(entry.agency()).cloned())
     });
     if disconnected == Disconnected::LeftOut {
         let why = format!("{NOT_CONNECTED}; if you name it with --agencies, the job waits for it");
@@ -88,7 +92,8 @@ pub(super) fn participants<'a>(
     let available: Vec<Available<'_>> = members.iter().map(|(entry, _)| (*entry).into()).collect();
     if has_shortage(&available) {
         return Err(format!(
-            "too few agencies describe the column {target:?} and would accept the job: {}",
+            "too few agencies describe the column {:?} and would accept the job: {}",
+            needed.join(", "),
             describe_shortage(&request.dataset, &available, &omitted)
         ));
     }

@@ -1,0 +1,112 @@
+//! Drafts the job of a researcher's own network, whose inputs name the columns that they read.
+//!
+//! The network comes from `tributary.export`, and is copied into the job unchanged.
+
+use toml::{Table, Value};
+use tributary_decisions::{JobOptions, TableHints};
+use tributary_job::JobSpec;
+use tributary_job::catalogue::ColumnCard;
+use tributary_job::spec::{BoundsFrom, FeatureSpec, SpecError};
+
+use super::prediction::{TABLE_BOUNDS_COMMENT, feature_to_toml, privacy_section, quoted};
+use super::{JobSettings, shared_card};
+use crate::columns::Columns;
+
+/// The contents of the job file.
+#[derive(Debug, Clone)]
+pub struct NetworkDraft {
+    /// The settings that do not depend on the columns.
+    pub settings: JobSettings,
+    /// The text of the section `[model]`.
+    pub model: String,
+    /// One array for each input of the network.
+    pub features: Vec<FeatureSpec>,
+    /// The source of the arrays' bounds.
+    pub bounds_from: BoundsFrom,
+    /// The column that identifies persons, if the privacy unit is a person.
+    pub person: Option<String>,
+}
+
+/// Returns the columns that the inputs of a network read, in order. `model` is the text of a section `[model]`.
+///
+/// # Errors
+/// If the text is anything else, or an input names no column.
+pub fn network_columns(model: &str) -> Result<Vec<String>, String> {
+    let file = model.parse::<Table>().ok().filter(|file| file.len() == 1);
+    let inputs = file.as_ref().and_then(|file| file.get("model")?.get("inputs")?.as_array());
+    let column = |input: &Value| Some(input.get("column")?.as_str()?.to_owned());
+    let columns: Option<Vec<String>> = inputs.and_then(|all| all.iter().map(column).collect());
+    columns.filter(|columns| !columns.is_empty()).ok_or_else(|| {
+        "--network needs a file with the text of `tributary.export(module, {COLUMN: example, ...}).to_toml()`".to_owned()
+    })
+}
+
+/// Derives the features from the cards. The options must be resolved.
+///
+/// # Errors
+/// If the cards do not describe a column of the network as numbers with bounds.
+pub(super) fn derive(
+    model: &str,
+    columns: &Columns,
+    hints: &TableHints,
+    options: &JobOptions,
+    settings: JobSettings,
+) -> Result<NetworkDraft, String> {
+    let (mut features, mut is_from_table) = (Vec::new(), hints.is_card_from_records);
+    for name in network_columns(model)? {
+        let problem = |problem: &str| format!("the network reads column {name:?}: {problem}");
+        let column = columns.find(&name).ok_or_else(|| problem("no dataset card describes it"))?;
+        if let Some(reason) = options.exclusion(column.name()) {
+            return Err(problem(&format!("it {reason}")));
+        }
+        let card = shared_card(column, hints).map_err(|reason| problem(&reason))?;
+        let feature = card.array_feature(&name).or_else(|| numeral_feature(&name, card));
+        features.push(feature.ok_or_else(|| {
+            problem("its card must describe an `array` or a `number` with bounds. Classes must be numbers from 0")
+        })?);
+        is_from_table |= hints.is_proposed(column.name());
+    }
+    let bounds_from = if is_from_table { BoundsFrom::Table } else { BoundsFrom::Public };
+    let (model, person) = (model.to_owned(), options.person.clone());
+    Ok(NetworkDraft { settings, model, features, bounds_from, person })
+}
+
+/// Reads a category whose values are all numbers, such as the indices of classes, as those numbers.
+fn numeral_feature(column: &str, card: &ColumnCard) -> Option<FeatureSpec> {
+    let values = card.category.as_ref()?.values.iter().map(|value| value.trim().parse().ok());
+    let values: Vec<f64> = values.collect::<Option<_>>()?;
+    let (min, max) =
+        (values.iter().copied().reduce(f64::min)?, values.into_iter().reduce(f64::max)?);
+    Some(FeatureSpec::Array { column: column.to_owned(), shape: Vec::new(), min, max })
+}
+
+impl NetworkDraft {
+    /// Generates the job file.
+    ///
+    /// # Errors
+    /// If the result is not a valid job.
+    pub fn to_toml(&self) -> Result<String, SpecError> {
+        let Self { settings, model, .. } = self;
+        let columns: Vec<&str> = self.features.iter().map(FeatureSpec::name).collect();
+        let description = format!("Trains a custom network on {}", columns.join(", "));
+        let description = description.chars().filter(|c| tributary_job::spec::is_printable(*c));
+        let mut data = String::new();
+        data.extend(self.person.iter().map(|name| format!("person_column = {}\n", quoted(name))));
+        if self.bounds_from == BoundsFrom::Table {
+            data += &format!("{TABLE_BOUNDS_COMMENT}\nbounds_from = \"table\"\n");
+        }
+        data += "features = [\n";
+        data.extend(
+            self.features.iter().map(|feature| format!("  {},\n", feature_to_toml(feature))),
+        );
+        let text = format!(
+            "# {}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n\n{model}\n{}\n[data]\n{data}]\n",
+            settings.origin,
+            quoted(&description.take(200).collect::<String>()),
+            Value::from(settings.agencies.clone()),
+            privacy_section(settings, self.person.is_some()),
+            dataset = quoted(&settings.dataset),
+        );
+        JobSpec::from_toml(&text).map(|_| text)
+    }
+}
