@@ -16,6 +16,7 @@ SHORTCUTS = {
     "intervals": "model.intervals",
     "trees_per_round": "model.trees_per_round",
     "learning_rate": "training.learning_rate",
+    "weight_decay": "training.weight_decay",
     "clip_norm": "privacy.clip_norm",
     "delta": "privacy.delta",
     "sampling_rate": "privacy.sampling_rate",

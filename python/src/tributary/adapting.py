@@ -14,6 +14,7 @@ from ._program import call
 from ._progress import Display, display
 from ._scenario import AnyPath, temporary_folder
 from ._texts import texts_file
+from .fitting import adapt_network
 
 CARD_JSON = "model-card.json"
 #: How the ``format`` on an adapted model's card begins.
@@ -82,11 +83,15 @@ def adapt(
     seed: int | None = None,
     out: AnyPath | None = None,
     progress: bool = True,
+    head: Any = None,
     **more: Any,
-) -> Adapted:
+) -> Any:
     """Trains a tuned language model further on one agency's texts, on this machine and without noise.
 
-    Validation texts end the training. ``model.adapt(data)`` calls this function.
+    Validation texts end the training. ``model.adapt(data)`` calls this function. It returns an ``Adapted``.
+
+    If ``model`` is a custom network, ``head`` is a module that contains its weights. The call then is
+    ``fit(data, model=head, base=model, epsilon=None, ...)``, takes the other arguments of ``fit``, and returns its result.
 
     Args:
         model: The result of ``tune``, the model of a real job, or the folder of a run, an export or a release.
@@ -104,6 +109,11 @@ def adapt(
     Raises:
         SimulationError: If the model cannot be adapted, or the texts lack its columns or are too few.
     """
+    if head is not None:
+        if validation is not None or passes is not None:
+            raise TypeError("validation and passes apply to language models: give a head's number of rounds instead")
+        shared = {"test": test, "learning_rate": learning_rate, "seed": seed, "out": out, "progress": progress}
+        return adapt_network(model, data, head=head, **shared, **more)
     folder = temporary_folder() if out is None else Path(out).expanduser()
     shown = display(progress)
     shown.on_warning = None

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Mapping, Optional, Sequence, Union
 
-from . import _scenario, _scores, _settings, _training
+from . import _network_data, _scenario, _scores, _settings, _training
+from ._arrays import _is_dataset
 from ._frames import cell_text, is_missing
 from ._given import Given
+from ._networks import Program
 from ._prediction import with_names
 from ._scenario import GIVEN, AnyPath
 from .results import Run
@@ -18,6 +21,7 @@ if TYPE_CHECKING:
 
     import numpy
     from numpy.typing import NDArray
+    from torch import nn
 
     from ._prediction import Table
 
@@ -41,6 +45,8 @@ class Fitted:
     decisions: tuple[dict[str, Any], ...] = ()
     #: The column names that an array to predict may stand for.
     _layouts: tuple[tuple[str, ...], ...] = ()
+    #: For a custom network, a trained copy of the ``torch.nn.Module``, in evaluation mode.
+    module: Optional[nn.Module] = None
 
     def __repr__(self) -> str:
         return f"<fitted by a simulated federation: {self.run.folder}>"
@@ -65,7 +71,7 @@ class Fitted:
         return self.run._path(f"{GIVEN}/job.toml")
 
     def predict(self, table: Table, **more: Any) -> NDArray[Any]:
-        """Returns the most probable label of each row, or the predicted value of a regression.
+        """Returns the most probable label of each row, the predicted value of a regression, or a custom network's output.
 
         Arguments are those of ``Model.predict``. An array must have the columns that ``fit`` was given, with or without
         the target. The label of a row without a usable text or vector is ``None``.
@@ -90,6 +96,10 @@ class Fitted:
         of ``predict``.
         """
         return _scores.score(self.run.model, self._named(table), y, self.classes_, more)
+
+    def adapt(self, data: Any, **options: Any) -> Fitted:
+        """Trains a ``head`` on a custom network with one agency's records and no noise, as ``tributary.adapt`` does."""
+        return adapt_network(self, data, **options)
 
     def save(self, folder: AnyPath) -> Path:
         """Writes the model, without any row of the table, for ``load_model`` and ``tributary predict --model``."""
@@ -116,7 +126,7 @@ class Fitted:
         return self.run.model.to_xgboost(self._named(table), **more)
 
     def _answers(self, table: Table, options: Mapping[str, Any]) -> NDArray[numpy.float32]:
-        return self.run.model.predict(self._named(table), **options)
+        return self.run.model.predict(self._named(table) if self.module is None else table, **options)
 
     def _named(self, table: Table) -> Table:
         return with_names(self.run.model._with_column(table), [*self._layouts, self.run.model.columns])
@@ -124,8 +134,9 @@ class Fitted:
 
 def fit(
     table: Table,
-    target: Any,
+    target: Any = None,
     *,
+    model: Optional[nn.Module] = None,
     duration: Any = None,
     site: Any = None,
     person: Any = None,
@@ -172,6 +183,11 @@ def fit(
         target: The column to predict: a binary or multiclass label, a number, or a count. With a table in memory,
             ``target``, ``duration``, ``site``, ``person`` and ``exposure`` may each be a sequence with one value per
             row instead of a column name.
+        model: Your own ``torch.nn.Module``, which stays unchanged; the result's ``module`` is a trained copy. The table may
+            then hold arrays: a dictionary of them, a PyTorch ``Dataset``, or a ``.npy``, ``.npz`` or Parquet file. ``target``
+            may be several columns or, for a self-supervised network, none. The further arguments are ``loss``, ``metrics``,
+            ``loss_bounds``, ``microbatch`` and ``base``, as in ``export``; ``inputs``, the columns that ``forward`` reads, if
+            they are ambiguous; ``bounds``, such as ``{"scan": (0, 255)}``; and ``test``, the held-out records.
         duration: The column with each row's follow-up time, if the target is an event indicator. The model then
             predicts the probability of the event.
         site: The column that identifies each row's agency. By default, rows are split randomly among five agencies.
@@ -208,7 +224,7 @@ def fit(
         out: Results folder; files of an earlier run in it are replaced, but model objects that earlier calls returned
             are unaffected. The default is a temporary folder. The subfolder ``from-python`` contains the job file.
         progress: Whether to show progress and notes. Decisions and warnings are always shown.
-        more: The settings ``depth``, ``learning_rate``, ``trees_per_round``, ``hidden``, ``intervals``, ``clip_norm``,
+        more: The settings ``depth``, ``learning_rate``, ``weight_decay``, ``trees_per_round``, ``hidden``, ``intervals``, ``clip_norm``,
             ``delta``, ``sampling_rate``, ``max_records_per_person`` and ``test_share``, and options of ``tributary run``,
             such as ``rounds=200``. Other libraries' names for these work too, such as ``max_depth``, ``n_estimators``,
             ``num_boost_round`` or ``max_iter`` (rounds), ``eta``, ``hidden_layer_sizes`` and ``test_size``.
@@ -222,10 +238,17 @@ def fit(
     if seed is not None and random_state is not None:
         raise TypeError("seed and random_state are the same setting: give one of them")
     roles = {"target": target, "duration": duration, "site": site, "person": person, "exposure": exposure}
+    part = {"sheet": sheet, "member": member, "layout": layout, "lines_above": lines_above, "positions": positions}
+    formats = {"delimiter": delimiter, "decimal": decimal, "encoding": encoding, "skip_rows": skip_rows, **part}
+    folder, program, network = _scenario.folder(out), None, None
+    if model is not None:
+        program, table, network, held_out = _prepare_network(model, table, roles, more, folder / GIVEN, formats)
+        settings, more = {**held_out, **(settings or {})}, {"no_comparisons": True, **more}
+    elif target is None:
+        raise TypeError("fit needs a target, unless model is a self-supervised network")
     given = Given(table, roles)
     if given.columns and (delimiter or encoding):
         raise TypeError("delimiter and encoding describe a file, and this table is in memory: leave them out")
-    part = {"sheet": sheet, "member": member, "layout": layout, "lines_above": lines_above, "positions": positions}
     if given.columns and any(value is not None for value in part.values()):
         raise TypeError(f"{', '.join(part)} describe a file, and this table is in memory: leave them out")
     changes, more = _settings.split(more, settings)
@@ -237,14 +260,44 @@ def fit(
         **given.roles,
         **given.column_options(choices, infers_kind=kind is None and exposure is None),
         **{name: given.label_text(value) for name, value in (("positive", positive), ("event", event))},
-        "kind": kind, "family": family, "keep_all": keep_all, "missing": _texts(missing), "delimiter": delimiter,
-        "decimal": decimal, "encoding": encoding, "timezone": timezone, "skip_rows": skip_rows, **part,
+        "kind": kind, "family": family, "keep_all": keep_all, "missing": _texts(missing), "timezone": timezone,
+        "network": network, **formats,
     }
-    folder = _scenario.folder(out)
     drafted = _training.draft(given.file(folder / GIVEN / "table.csv", encoding), folder / GIVEN, epsilon, options, changes)
     decisions = _training.show_decisions(drafted + given.numeral_decisions(options))
     run = run_draft(folder, more, progress, fit)
+    if program:
+        module = program.load(folder)
+        # Reading the model keeps copies of the files beside it, which a later run may replace.
+        _ = run.model
+        return Fitted(run, None, decisions, module=module)
     return Fitted(run, _classes(run, given), decisions, given.layouts)
+
+
+def adapt_network(base: Any, data: Any, *, head: nn.Module, **options: Any) -> Fitted:
+    """Trains a module that contains the weights of ``base`` on one agency's records, without differential privacy."""
+    return fit(data, model=head, base=base, epsilon=None, **options)
+
+
+def _prepare_network(
+    module: nn.Module, data: Any, roles: dict[str, Any], more: dict[str, Any], folder: Path, formats: Mapping[str, Any]
+) -> tuple[Program, Path, Path, dict[str, Any]]:
+    """Returns the program, the files of its records and its network, and the setting for held-out records.
+
+    It removes the target from ``roles``, and the network's arguments from ``more``.
+    """
+    data = _network_data.name_roles(data, roles)
+    program, bounds, test = Program.take(module, roles.pop("target"), more), more.pop("bounds", None), more.pop("test", None)
+    table, columns = _network_data.as_file(data, folder / "table.parquet", bounds, formats)
+    if _is_dataset(data) and [*columns] == ["x", "y"] and not program.inputs:
+        # A dataset of pairs holds inputs and targets.
+        program.targets = program.targets or ["y"]
+    columns = {name: column for name, column in columns.items() if name not in roles.values()}
+    network = program.write(columns, folder / "network.toml", is_ordered=not isinstance(data, (str, os.PathLike)))
+    if test is None:
+        return program, table, network, {}
+    held_out, _ = _network_data.as_file(_network_data.name_roles(test, {}), folder / "test.parquet", None, formats)
+    return program, table, network, {"partition.test": str(held_out.absolute())}
 
 
 def _texts(values: Any) -> list[str]:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Optional, Union
 
 from . import _prediction, _scores
+from ._arrays import write_table
 from ._frames import has_names, library_of
 from ._units import scales
 
@@ -28,6 +29,9 @@ TYPES = {"F64": "<f8", "F32": "<f4", "F16": "<f2", "I64": "<i8", "I32": "<i4", "
 
 #: The format's limit on the size of a header.
 MAX_HEADER_BYTES = 100_000_000
+
+#: The file beside a custom network that has the weights of the earlier job's model on which it builds.
+BASE_FILE = "base.safetensors"
 
 #: The parts of a date column that a feature can read.
 DATE_PARTS = ("decimal_year", "month", "weekday", "hour")
@@ -54,6 +58,8 @@ class Model:
     @property
     def columns(self) -> list[str]:
         """The names of the columns that the model reads, in order. A date column is listed once."""
+        if "loss" in self.description["model"]:
+            return [entry["column"] for entry in self.description["model"]["inputs"] if not entry.get("target")]
         text = self.description["data"].get("text", {})
         return list(dict.fromkeys([*self._sources(), *(text[key] for key in ("column", "pair") if key in text)]))
 
@@ -79,9 +85,9 @@ class Model:
         Raises:
             SimulationError: If the prediction command fails.
         """
-        rows = self._call(table, more)
         if "loss" in self.description["model"]:
-            return rows
+            return self._predict_arrays(table, more)
+        rows = self._call(table, more)
         return rows[:, 0] if rows.shape[1] == 1 else rows
 
     def score(self, table: Table, y: Any = None, **more: Any) -> float:
@@ -169,7 +175,8 @@ class Model:
             raise ValueError(f"{target} holds the results of another run: give another folder")
         check_holds_no_pretrained_model(target)
         target.mkdir(parents=True, exist_ok=True)
-        (target / "summary.json").unlink(missing_ok=True)
+        for name in ("summary.json", BASE_FILE):
+            (target / name).unlink(missing_ok=True)
         for name, saved in {**copies, model.name: content}.items():
             (target / name).write_bytes(saved)
         return target
@@ -193,6 +200,17 @@ class Model:
     def _call(self, table: Table, options: dict[str, Any], quiet: bool = False) -> NDArray[numpy.float32]:
         path, named = self._file(), _prediction.with_names(self._with_column(table), [self.columns])
         return _prediction.predict(path, self._copies or {}, named, options, quiet)
+
+    def _predict_arrays(self, data: Any, options: dict[str, Any]) -> NDArray[numpy.float32]:
+        """The output of a network with its own loss. If it reads one column, a bare array is that column."""
+        if hasattr(data, "ndim") and not hasattr(data, "columns"):
+            data = {self.columns[0]: data} if len(self.columns) == 1 else _prediction.with_names(data, [self.columns])
+        with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
+            if not isinstance(data, (str, os.PathLike)):
+                file = Path(folder, "table.parquet")
+                write_table(data, file)
+                data = file
+            return self._call(data, options)
 
     def _with_column(self, table: Table) -> Table:
         """Turns a plain sequence of texts or vectors into a table, if the model reads one such column."""
@@ -253,9 +271,10 @@ def load_model(path: Union[str, os.PathLike[str]]) -> Model:
         raise ValueError(f"{path} is not a safetensors file that this module reads: {problem!r}") from problem
     prefix = "tributary."
     description = {name[len(prefix) :]: _value(text) for name, text in metadata.items() if name.startswith(prefix)}
-    # The summary says how the run's tables were written.
-    summary = Path(path).with_name("summary.json")
-    copies = {summary.name: summary.read_bytes()} if summary.is_file() else {}
+    # The summary says how the run's tables were written. A later stage of a network needs the card, and the base if it has one.
+    is_network = isinstance(description.get("model"), dict) and "steps" in description["model"]
+    neighbours = map(Path(path).with_name, ["summary.json", *(["model-card.json", BASE_FILE] if is_network else [])])
+    copies = {file.name: file.read_bytes() for file in neighbours if file.is_file()}
     return Model(tensors, description, Path(path), {**copies, Path(path).name: content})
 
 

@@ -15,6 +15,8 @@ from typing import Any, Iterator, Mapping, Optional, Union
 import torch
 from torch import Tensor, nn
 
+from .._scenario import temporary_folder
+from ..model import MAX_HEADER_BYTES, Model, load_model
 from .refusals import ExportError
 
 #: A model in one file, as Hugging Face's software writes it.
@@ -23,6 +25,8 @@ WEIGHTS = "model.safetensors"
 ONE_FILE = 'To save a module as one file, use safetensors.torch.save_model(module, "model.safetensors")'
 #: A model and its commit in a path of the usual cache.
 COMMIT = re.compile(r"/models--([^/]+)/snapshots/([0-9a-f]{40})/")
+#: A copy of each released network that has been loaded into a module, by the contents of its tensors.
+_RELEASES: dict[bytes, Path] = {}
 
 
 @dataclass(frozen=True)
@@ -78,6 +82,28 @@ def find(base: Union[str, os.PathLike[str]], module: nn.Module) -> Base:
         section.update({"licence": licence} if licence else {})
     section["file"] = {"name": path.name, "bytes": path.stat().st_size, "sha256": _sha256(path)}
     return Base(section, names)
+
+
+def remember(model: Model, state: Mapping[str, Tensor]) -> None:
+    """Records where a released network's trained tensors came from, so that a later job lists it as a stage."""
+    folder = model.save(temporary_folder())
+    _RELEASES.update((_content(state[name]), folder) for name in model.tensors if len(state[name].unique()) > 1)
+
+
+def find_stage(module: nn.Module, base: Any) -> Optional[Path]:
+    """Returns a copy of the file of the earlier job's model that ``base`` is, or else that the module has weights of."""
+    if base is None:
+        folders = {_RELEASES.get(_content(tensor)) for tensor in module.parameters()}
+        models = {model.description["job_hash"]: model for model in map(load_model, filter(None, folders))}
+    elif hasattr(base, "save"):
+        models = {"": load_model(base.save(temporary_folder()))}
+    elif Path(base).expanduser().exists() and b'"tributary.job_hash"' in _header(_path(base)):
+        models = {"": load_model(_path(base))}
+    else:
+        return None
+    if len(models) > 1 or any("base" in model.description["model"] for model in models.values()):
+        raise ExportError("a network can build on only one earlier model, which must not have a base of its own")
+    return next((model.save(temporary_folder()) / WEIGHTS for model in models.values()), None)
 
 
 def complete(
@@ -139,6 +165,11 @@ def _read(path: Path) -> Iterator[tuple[str, Tensor]]:
                 yield name, file.get_tensor(name)
     except SafetensorError as problem:
         raise ExportError(f"{path} is not a safetensors file ({problem}). {ONE_FILE}") from problem
+
+
+def _header(path: Path) -> bytes:
+    with path.open("rb") as file:
+        return file.read(min(int.from_bytes(file.read(8), "little"), MAX_HEADER_BYTES))
 
 
 def _content(tensor: Tensor) -> bytes:

@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Iterator, Union
 from torch import nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
-from ..model import Model, load_model
+from .._scenario import temporary_folder
+from ..model import BASE_FILE, Model, load_model
 from ..results import Run
-from .base import complete
+from .base import complete, remember
 from .released import refuse_another
 
 if TYPE_CHECKING:
@@ -67,6 +68,8 @@ def loaded(
     """The module with a released model's parameters, in evaluation. It stays as it was if they do not fit."""
     model = file.model if isinstance(file, Run) else file if isinstance(file, Model) else load_model(file)
     section = model.description.get("model")
+    if base is None and section and section.get("base") and BASE_FILE in (model._copies or {}):
+        base = model.save(temporary_folder()) / BASE_FILE
     state = complete(section or {}, model.state_dict(), base)
     own = module.state_dict()
     parameters = dict(module.named_parameters(remove_duplicate=False))
@@ -84,4 +87,6 @@ def loaded(
         raise ValueError(f"this released model does not match {type(module).__name__}: {told}")
     refuse_another(module, section, state)
     module.load_state_dict(state, strict=False)
+    if section and "steps" in section and model.path:
+        remember(model, state)
     return module.eval()

@@ -89,14 +89,14 @@ def _dataset_row(entry: Entry) -> dict[str, Any]:
 
 
 def _column_row(name: str, agency: str, card: Mapping[str, Any]) -> dict[str, Any]:
-    number, date = card.get("number", {}), card.get("date", {})
+    number, date = card.get("number") or card.get("array", {}), card.get("date", {})
     return {
         "column": name,
         "agency": agency,
         "type": next(
             (
                 kind
-                for kind in ("number", "date", "category", "hidden")
+                for kind in ("number", "array", "date", "category", "hidden")
                 if card.get(kind)
             ),
             "other",

@@ -124,7 +124,7 @@ class LocalJob(Job):
         output = self._read_log(without_progress(notes=False))
         if output.last("summary"):
             print_summary(output)
-        return TrainedModel(self.id, self.folder / RESULTS)
+        return TrainedModel(self.id, self.folder / RESULTS, self._program)
 
     def _read_log(self, shown: Display) -> Output:
         output = Output()

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Union, overload
 
 from .. import _settings
+from .._networks import Program, columns_of_cards
 from .._scenario import AnyPath, temporary_folder
 from ..tuning import label_text
 from . import _command
@@ -32,6 +33,10 @@ from .synthetic import Measurement, Synthetic
 if TYPE_CHECKING:
     import pandas
     from typing_extensions import Self
+
+
+#: The column or columns that a job learns.
+Target = Union[str, Sequence[str], None]
 
 
 class Default(Enum):
@@ -367,17 +372,18 @@ class Federation(ABC):
 
     @overload
     def fit(
-        self, table: str, target: str, *, plan: Literal[False] = False, **options: Any
+        self, table: str, target: Target = None, *, plan: Literal[False] = False, **options: Any
     ) -> Job: ...
     @overload
     def fit(
-        self, table: str, target: str, *, plan: Literal[True], **options: Any
+        self, table: str, target: Target = None, *, plan: Literal[True], **options: Any
     ) -> Plan: ...
     def fit(
         self,
         table: str,
-        target: str,
+        target: Target = None,
         *,
+        model: Any = None,
         epsilon: Epsilon = DEFAULT,
         settings: Mapping[str, Any] | None = None,
         plan: bool = False,
@@ -387,14 +393,25 @@ class Federation(ABC):
 
         Args:
             table: The dataset's name.
-            target: The column to predict.
+            target: The column to predict. A custom network may have several, or none.
+            model: Your own ``torch.nn.Module``, with ``loss``, ``metrics`` and ``inputs`` as in ``tributary.fit``. The
+                dataset cards give the shapes and bounds. The ``module`` of the job's model is a trained copy.
             epsilon: The privacy cost to each agency; ``None`` for no differential privacy.
             settings: Any keys of the job file, such as ``{"evaluation.every": 5}``.
             plan: Whether to return the job file and its privacy cost instead.
             options: Those of ``tributary job new``, such as ``family``, ``ignore``, ``positive``, ``duration`` and
                 ``person``; and the settings that ``tributary.fit`` takes by name, such as ``rounds`` and ``depth``.
-                With ``base``, the call is that of ``tune``.
+                With ``base`` and no ``model``, the call is that of ``tune``.
         """
+        if model is not None:
+            program, cards = Program.take(model, target, options), [entry.get("card") or {} for entry in self._entries(table)]
+            persons = [options.get("person"), *(card.get("person") for card in cards)]
+            columns = columns_of_cards((card.get("columns", {}) for card in cards), persons)
+            options["network"] = program.write(columns, temporary_folder() / "network.toml")
+            job = self._train(table, options, epsilon, {}, settings, plan)
+            if isinstance(job, Job):
+                job._program = program
+            return job
         if options.get("base") is not None:
             tuning: Callable[..., Job | Plan] = self.tune
             return tuning(table, target=target, epsilon=epsilon, settings=settings, plan=plan, **options)

@@ -179,8 +179,9 @@ class LocalFederation(Federation):
                     table, (job.folder / "job.toml").read_text(encoding="utf-8")
                 )
             _command.run("check-config", {}, [job.folder / "scenario.toml"])
-            purpose = f"Tunes {options['base']}" if "base" in options else f"Predicts {options['target']}"
-            job.start(table, purpose, {"no_comparisons": "base" in options})
+            purpose = f"Tunes {options['base']}" if "base" in options else f"Predicts {options.get('target')}"
+            purpose = "Trains a custom network" if "network" in options else purpose
+            job.start(table, purpose, {"no_comparisons": "base" in options or "network" in options})
             return job
         finally:
             if not (job.folder / RECORD).exists():

@@ -6,6 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
+from .._networks import Program
 from .._progress import Display, display
 from ._command import FederationError, comeback_hint
 from ._tables import TEXT, TIMESTAMP, frame
@@ -37,6 +38,8 @@ class Job(ABC):
         #: The job's identifier. For a job at an aggregator, the ``tributary job`` commands accept it too.
         self.id = id
         self._progress = progress
+        #: The module that the job trains, if this process has started the job.
+        self._program: Program | None = None
 
     def __repr__(self) -> str:
         return f"<job {self.id}>"

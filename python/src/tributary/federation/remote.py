@@ -255,7 +255,7 @@ class RemoteJob(Job):
             self._federation._run(
                 "model export", {"out": folder / "model.safetensors"}, [self.id]
             )
-            return TrainedModel(self.id, folder)
+            return TrainedModel(self.id, folder, self._program)
         except BaseException:
             shutil.rmtree(folder, ignore_errors=True)
             raise

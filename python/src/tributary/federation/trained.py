@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
 from .._language_model import Prompt, generate_text, save_merged
+from .._networks import Program
 from .._scenario import AnyPath, temporary_folder
 from .._scores import most_probable
-from ..adapting import Adapted, adapt
+from ..adapting import adapt
 from ..model import check_holds_no_pretrained_model, load_model
 
 if TYPE_CHECKING:
@@ -29,7 +30,9 @@ _FOLDERS: WeakKeyDictionary[TrainedModel, Path] = WeakKeyDictionary()
 class TrainedModel:
     """The model that a training job's ``wait()`` returns. It holds its files in memory, and can be pickled."""
 
-    def __init__(self, job: str, folder: Path) -> None:
+    def __init__(self, job: str, folder: Path, program: Program | None = None) -> None:
+        #: For a custom network, a trained copy of the module. Without ``fit``'s job, use ``tributary.load(Net(), model)``.
+        self.module = program.load(folder) if program else None
         #: The identifier of the job that trained it.
         self.job = job
         #: The model loaded from the job's files: its parameters, its input columns and its description.
@@ -122,8 +125,8 @@ class TrainedModel:
         """Returns a tuned language model's answer, or the continuation of a text, as ``Tuned.generate`` does."""
         return generate_text(Path(self), prompt, max_new_tokens, temperature, seed)
 
-    def adapt(self, data: Any, **options: Any) -> Adapted:
-        """Trains a tuned language model further on this agency's own texts, without noise, as ``tributary.adapt`` does."""
+    def adapt(self, data: Any, **options: Any) -> Any:
+        """Trains a language model further, or a ``head`` on a network, on this agency's records without noise, as ``tributary.adapt`` does."""
         return adapt(self, data, **options)
 
     def save(self, folder: AnyPath, *, merged: bool = False) -> Path:

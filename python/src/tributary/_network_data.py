@@ -1,0 +1,58 @@
+"""The records that ``fit`` is given for a custom network, as a file and the description of its columns."""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+from collections.abc import Mapping, MutableMapping
+from pathlib import Path
+from typing import Any
+
+from ._arrays import ArrayColumn, has_arrays, write_table
+from ._cards import card_path
+from ._networks import columns_of_cards
+from ._program import call
+from ._progress import without_progress
+from ._scenario import table_file
+
+
+def name_roles(data: Any, roles: MutableMapping[str, Any]) -> Any:
+    """Returns the data with a column for each role whose values were given, and puts the columns' names into ``roles``.
+
+    A single array is the column ``x``, and its target ``y``.
+    """
+    data = {"x": data} if hasattr(data, "ndim") and not hasattr(data, "columns") else data
+    for role, values in roles.items():
+        is_list_of_names = role == "target" and isinstance(values, (list, tuple)) and all(isinstance(name, str) for name in values)
+        if values is None or isinstance(values, str) or is_list_of_names:
+            continue
+        name = "y" if role == "target" else role
+        if not hasattr(data, "keys") or name in data:
+            raise TypeError(f"with these data, {role} must be the name of a column")
+        data, roles[role] = {**data, name: values}, name
+    return data
+
+
+def as_file(data: Any, path: Path, bounds: Any, formats: Mapping[str, Any]) -> tuple[Path, dict[str, ArrayColumn]]:
+    """Returns the records' file, which is ``path`` for records in memory, and its columns of numbers or arrays."""
+    is_file = isinstance(data, (str, os.PathLike))
+    if not is_file or (bounds and has_arrays(data)):
+        # An earlier call may have left the card of another table in this folder.
+        card_path(path).unlink(missing_ok=True)
+        return path, write_table(data, path, bounds=bounds)
+    file = table_file(data, path, formats.get("encoding")).absolute()
+    if not file.exists():
+        raise FileNotFoundError(f"there is no file {file}")
+    if bounds:
+        raise TypeError(f"bounds describes records in memory: state those of this file in {card_path(file)}")
+    # The catalogue reads folders of agencies, so the file and its card become those of one agency.
+    with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
+        agency = Path(folder, "table")
+        agency.mkdir()
+        for source in filter(Path.exists, [file, card_path(file)]):
+            (agency / source.name).symlink_to(source)
+        name = card_path(file).name.removesuffix(".card.toml")
+        options = {**formats, "data": folder, "json": True, "progress": None}
+        tables = json.loads(call("catalogue tables", Path(name), None, options, without_progress(notes=False)).text)
+    return file, columns_of_cards((table["columns"] for table in tables), ())

@@ -1,0 +1,183 @@
+"""From a PyTorch module, its loss and the description of a dataset to the network of a job.
+
+``fit`` and federations share this module. The export sees only made-up records within the columns' bounds.
+"""
+
+from __future__ import annotations
+
+import copy
+import inspect
+import itertools
+import re
+from collections.abc import (
+    Callable,
+    Iterable,
+    Iterator,
+    Mapping,
+    MutableMapping,
+    Sequence,
+)
+from dataclasses import dataclass, field, fields
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from ._arrays import ArrayColumn
+from ._progress import Display
+from .export import Network, export, load
+from .model import BASE_FILE, load_model
+
+if TYPE_CHECKING:
+    from torch import Tensor, nn
+
+#: PyTorch's words for a tensor that should have held integers or booleans.
+WRONG_TYPE = re.compile(r"\blong|bool|integer|scalar type|indices", re.IGNORECASE)
+#: The combinations of types that are tried at most.
+MAX_TRIALS = 27
+
+
+@dataclass
+class Program:
+    """A researcher's module, and the arguments of ``fit`` that say how it learns."""
+
+    module: nn.Module
+    targets: list[str]
+    loss: Callable[..., Tensor] | None = None
+    metrics: Mapping[str, Any] | None = None
+    inputs: str | Sequence[str] | None = None
+    base: Any = None
+    loss_bounds: tuple[float, float] | None = None
+    microbatch: int | None = None
+    #: A copy of the released model of an earlier job, if that is the base.
+    _stage: Path | None = field(default=None, init=False)
+
+    @classmethod
+    def take(cls, module: Any, target: Any, arguments: MutableMapping[str, Any]) -> Program:
+        """Removes the program's arguments from those of a call. The caller's module is never changed."""
+        if isinstance(module, type) or not hasattr(module, "named_parameters"):
+            raise TypeError(f"model must be a torch.nn.Module, such as Net() of a class Net, and not {module!r}")
+        own = {each.name: arguments.pop(each.name, None) for each in fields(cls)[2:] if each.init}
+        return cls(copy.deepcopy(module).cpu(), _listed(target), **own)
+
+    def write(self, columns: Mapping[str, ArrayColumn], path: Path, *, is_ordered: bool = False) -> Path:
+        """Exports the network for a dataset's numeric columns, and writes the file that ``--network`` takes.
+
+        ``is_ordered`` says that the user chose the order of the columns, which can then stand for that of the arguments.
+        """
+        from .export.base import find_stage
+
+        inputs = _listed(self.inputs) or self._choose_inputs(columns, is_ordered)
+        for name in [*inputs, *self.targets]:
+            if name not in columns:
+                raise ValueError(
+                    f"{name!r} is not among the columns of numbers or arrays, {[*columns]}. Classes must be numbers from 0"
+                )
+        learned = f"learns {', '.join(self.targets)}" if self.targets else "has no target"
+        unused = [name for name in columns if name not in inputs and name not in self.targets]
+        Display().say(f"The network reads {', '.join(inputs)} and {learned}." + f" It does not use {', '.join(unused)}." * bool(unused))
+        self._stage = find_stage(self.module, self.base)
+        network = self._export({name: columns[name] for name in [*inputs, *self.targets]})
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(network.to_toml(), encoding="utf-8")
+        return path
+
+    def load(self, folder: Path) -> nn.Module:
+        """Returns the trained module for the model in a folder, and puts the earlier stage's weights beside that model."""
+        if self._stage:
+            (folder / BASE_FILE).write_bytes(self._stage.read_bytes())
+        return load(copy.deepcopy(self.module), load_model(folder))
+
+    def _choose_inputs(self, columns: Mapping[str, ArrayColumn], is_ordered: bool) -> list[str]:
+        arguments, free = _arguments(self.module), [name for name in columns if name not in self.targets]
+        if arguments and all(name in free for name in arguments):
+            return arguments
+        arrays = [name for name in free if columns[name].shape]
+        for choice in (free, arrays):
+            if len(choice) == len(arguments) and (is_ordered or len(choice) == 1):
+                return choice
+        if len(arguments) == 1 and free and not arrays and is_ordered:
+            return free
+        raise ValueError(f"forward() takes {arguments}, and the data have {free}: list its columns in order with inputs=[...]")
+
+    def _export(self, columns: Mapping[str, ArrayColumn]) -> Network:
+        """Exports with floats, and with booleans or integers for those columns that PyTorch does not accept as floats."""
+        module, loss, metrics = self.module, self.loss, dict(self.metrics or {})
+        inputs = [name for name in columns if name not in self.targets]
+        if len(_arguments(module)) == 1 < len(inputs) and not any(columns[name].shape for name in inputs):
+            module, loss, metrics = _with_stacked_columns(module, loss, metrics, bool(self.targets))
+        options: dict[str, Any] = {"microbatch": self.microbatch} if self.microbatch else {}
+        options.update(target=self.targets, loss=loss, metrics=metrics, loss_bounds=self.loss_bounds, base=self._stage or self.base)
+        errors: list[Exception] = []
+        for example in itertools.islice(_examples(columns, [] if self.loss else self.targets), MAX_TRIALS):
+            try:
+                return export(module, example, **options)
+            except Exception as error:
+                if not WRONG_TYPE.search(str(error)):
+                    raise
+                errors.append(error)
+        raise errors[0]
+
+
+def columns_of_cards(cards: Iterable[Mapping[str, Any]], ignored: Sequence[Any]) -> dict[str, ArrayColumn]:
+    """The columns of numbers or arrays, as the first card that has each describes it."""
+    found: dict[str, ArrayColumn] = {}
+    for name, card in itertools.chain.from_iterable(columns.items() for columns in cards):
+        levels = card.get("category", {}).get("values", [])
+        if name in found or name in ignored:
+            continue
+        if "vector" in card:
+            found[name] = ArrayColumn((card["vector"]["length"],), -1.0, 1.0, "float32")
+        elif kind := card.get("array") or card.get("number"):
+            dtype = "int64" if kind.get("whole") else "float32"
+            found[name] = ArrayColumn(tuple(kind.get("shape", ())), kind["min"], kind["max"], dtype)
+        elif levels and all(map(str.isdigit, levels)):
+            found[name] = ArrayColumn((), min(map(int, levels)), max(map(int, levels)), "int64")
+    return found
+
+
+def _examples(columns: Mapping[str, ArrayColumn], typed: Sequence[str]) -> Iterator[dict[str, Tensor]]:
+    """Made-up records, by increasing number of columns that are not floats. Those in ``typed`` begin with their own type."""
+    import torch
+
+    generator, variants = torch.Generator().manual_seed(1), []
+    for name, column in columns.items():
+        values = column.min + (column.max - column.min) * torch.rand(column.shape, generator=generator)
+        whole = [values.round().bool()] * ((column.min, column.max) == (0, 1)) + [values.round().long()]
+        if name in typed and not column.dtype.startswith("float"):
+            variants.append([whole[-1], values])
+        else:
+            variants.append([values, *whole] if column.min % 1 == column.max % 1 == 0 else [values])
+    for count in range(len(variants) + 1):
+        for changed in itertools.combinations(range(len(variants)), count):
+            chosen = (each[1:] if at in changed else each[:1] for at, each in enumerate(variants))
+            yield from (dict(zip(columns, record)) for record in itertools.product(*chosen))
+
+
+def _with_stacked_columns(module: nn.Module, loss: Any, metrics: Mapping[str, Any], has_target: bool) -> tuple[Any, Any, Any]:
+    """A module, loss and metrics that take separate columns of numbers, in place of one matrix of these columns."""
+    import torch
+
+    class Stacked(type(module)):  # type: ignore[misc]
+        def forward(self, *columns: Tensor) -> Any:
+            return super().forward(torch.stack(columns, 1))
+
+    def stacked(score: Any) -> Any:
+        if len(_arguments(score)) == 1:
+            return score
+        return lambda output, *columns: score(output, torch.stack(columns, 1))
+
+    module = copy.copy(module)
+    module.__class__ = Stacked
+    if has_target:
+        return module, loss, metrics
+    metrics = {name: (stacked(score), *bounds) for name, (score, *bounds) in metrics.items()}
+    return module, stacked(loss or torch.nn.functional.mse_loss), metrics
+
+
+def _arguments(function: Any) -> list[str]:
+    """The names of the arguments that a function or a module's ``forward`` needs."""
+    parameters = inspect.signature(getattr(function, "forward", function)).parameters.values()
+    return [each.name for each in parameters if each.default is each.empty and each.kind <= each.POSITIONAL_OR_KEYWORD]
+
+
+def _listed(names: str | Sequence[str] | None) -> list[str]:
+    return [names] if isinstance(names, str) else list(names or ())
