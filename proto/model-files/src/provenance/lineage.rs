@@ -40,6 +40,10 @@ pub struct Lineage {
     pub datasets: Vec<DatasetUse>,
     /// The terms that the model inherits from all its training datasets.
     pub terms: InheritedTerms,
+    /// The hashes of the jobs that trained the weights of the job's base, oldest first, as its submitter has stated them.
+    /// Their datasets and terms are in their own lineages.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub base_jobs: Vec<String>,
     /// Lineages of the predecessor jobs, newest first. The list is flat: their own `earlier` is empty.
     #[serde(default, rename = "from", with = "super::predecessors")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -164,6 +168,7 @@ impl Lineage {
             rounds: model_rounds,
             datasets: manifest.roster.iter().map(dataset).collect(),
             terms: InheritedTerms::default(),
+            base_jobs: spec.base_stages.iter().map(|stage| stage.job_hash.clone()).collect(),
             earlier: predecessor.map(Self::into_jobs).unwrap_or_default(),
         };
         lineage.terms = lineage.inherited_terms(&lineage.earlier);

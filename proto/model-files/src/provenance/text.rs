@@ -30,7 +30,11 @@ impl Lineage {
                 ("job", format!("{}, {} {rounds}", job.job, job.rounds)),
                 ("hash", job.job_hash.clone()),
             ];
-            let section = Section::new(title).facts(facts.into_iter().chain(terms));
+            let bases = job.base_jobs.iter().map(|hash| {
+                let hash = printable(hash);
+                ("base", format!("the model of job {hash}; see its lineage for further datasets, terms and withdrawals"))
+            });
+            let section = Section::new(title).facts(facts.into_iter().chain(bases).chain(terms));
             section.table(job.table()).warn(job.withdrawal_warning())
         };
         self.jobs_with_predecessors().enumerate().map(section).collect()
