@@ -1,58 +1,144 @@
-"""Runs what the guide says about a model of one's own, with small settings: ``python test_own_model.py``.
+"""Trains modules with ``fit``, and runs the guide to custom networks: ``python test_own_model.py``.
 
 Takes the same program as ``test_run.py``, with ``tributary-trainer`` beside it. Needs PyTorch.
 """
 
-import importlib.util
+import contextlib
+import io
+import json
 import os
+import pickle
 import random
+import subprocess
+import sys
 import tempfile
 import unittest
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-GUIDES = ROOT / "docs"
-#: What makes it small.
-SMALLER = {"seeds=10": "seeds=2", "[0.5, 1, 2, 4, 8]": "[1, 8], 'rounds': 2", '"records": 3000': '"records": 300'}
+import numpy
+import pandas
+import torch
+import tributary
+from torch import nn
+from torch.nn import functional
+
+GUIDES = Path(__file__).resolve().parents[2] / "docs"
+GUIDE, REFERENCE = "train/network.md", "reference/training/fitting-networks.md"
+QUICK = {"epsilon": None, "rounds": 40, "progress": False}
 
 
-def code(page, title, language):
-    """What stands in a section of a guide in this language, piece by piece."""
-    section = ("\n" + (GUIDES / page).read_text(encoding="utf-8")).split(f"\n{title}\n")[1].split("\n## ")[0]
-    return [piece.split("```")[0] for piece in section.split(f"```{language}\n")[1:]]
+def code(page, title, language="python"):
+    """The first block of code in this language in a section of a page."""
+    section = (GUIDES / page).read_text(encoding="utf-8").split(f"\n{title}\n")[1].split("\n## ")[0]
+    return section.split(f"```{language}\n")[1].split("```")[0]
 
 
-@unittest.skipUnless(importlib.util.find_spec("torch"), "PyTorch is not installed")
+def stages(folder):
+    return json.loads(Path(folder, "model-card.json").read_text(encoding="utf-8"))["stages"]["jobs"]
+
+
 class OwnModel(unittest.TestCase):
     def setUp(self):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.addCleanup(os.chdir, os.getcwd())
         os.chdir(folder.name)
+        os.environ["XDG_CACHE_HOME"], cache = folder.name, os.environ.get("XDG_CACHE_HOME", "")
+        self.addCleanup(os.environ.__setitem__, "XDG_CACHE_HOME", cache)
+        self.shared_cache = {**os.environ, "XDG_CACHE_HOME": cache}
+        torch.manual_seed(0)
+        self.x = numpy.random.default_rng(0).normal(size=(600, 4)).astype("float32")
+        self.classes = self.x[:, :3].argmax(1)
 
-    def test_the_guide_leads_to_its_curve(self):
-        story, names = code("train/network.md", "# Train your own network", "python")[0], {}
-        for usual, small in SMALLER.items():
-            self.assertIn(usual, story)
-            story = story.replace(usual, small)
-        os.symlink(ROOT / "simulations", "simulations")
-        exec(story, names)
-        self.assertTrue(Path("residual.png").is_file())
+    def test_the_guide_pretrains_an_encoder_and_adds_a_head(self):
+        title = "## Pre-train an encoder, and add a head"
+        command, script, names = code(GUIDE, title, "sh").split(), code(GUIDE, title), {}
+        subprocess.run([sys.executable, "-m", *command], check=True, env=self.shared_cache)
+        self.assertLess(len(script.splitlines()), 40)
+        with contextlib.redirect_stdout(io.StringIO()) as printed:
+            exec(script, names)
+        wet, dry = map(float, printed.getvalue().split("dry periods:\n")[1].split()[:2])
+        self.assertGreater(wet, 2 * dry)
+        epsilons = [stage["guarantee"]["epsilon"] for stage in stages(names["model"].save("head"))]
+        numpy.testing.assert_allclose(epsilons, [2, 2], atol=0.2)
+        # The saved folder needs no other file.
+        numpy.testing.assert_array_equal(tributary.load_model("head").predict(names["test"]["hours"]), names["logits"])
+
+        exec(code(GUIDE, "## At real agencies"), names)
+        self.assertEqual([stage["mode"] for stage in stages(names["own"].save("own"))], ["record", "none"])
+
+    def test_every_form_of_the_records_gives_the_same_model(self):
+        net, x, y = nn.Linear(4, 3), self.x, self.classes
+        before = net.weight.detach().clone()
+        numpy.savez("records.npz", x=x, y=y)
+        accuracy = {"accuracy": (lambda output, y: (output.argmax(1) == y).float().mean(), 0, 1)}
+        options = {"model": net, "loss": functional.cross_entropy, "metrics": accuracy, **QUICK}
+        model = tributary.fit({"x": x, "y": y}, "y", **options)
+        self.assertGreater(model.run.summary["metrics"]["accuracy"], 0.85)
+        self.assertTrue(torch.equal(net.weight, before))
+        outputs = model.module(torch.from_numpy(x)).detach().numpy()
+        numpy.testing.assert_allclose(pickle.loads(pickle.dumps(model)).predict(x), outputs, atol=1e-5)
+        for data, target in [
+            (x, y),
+            (torch.utils.data.TensorDataset(torch.from_numpy(x), torch.from_numpy(y)), None),
+            (pandas.DataFrame({"x": list(x), "y": y}), "y"),
+            ("records.npz", "y"),
+        ]:
+            with self.subTest(type(data).__name__):
+                numpy.testing.assert_allclose(tributary.fit(data, target, **options).predict(x), outputs, atol=1e-4)
+
+    def test_columns_of_numbers_fill_one_argument(self):
+        frame = pandas.DataFrame(self.x, columns=[*"dcba"]).assign(ill=self.x[:, 0] > 0, clinic=["north", "east", "west"] * 200)
+        model = tributary.fit(frame, "ill", site="clinic", model=nn.Linear(4, 1), **QUICK)
+        logits = model.predict(frame[[*"abcd"]])
+        self.assertGreater(((logits[:, 0] > 0) == frame["ill"]).mean(), 0.9)
+        numpy.testing.assert_allclose(logits, model.module(torch.from_numpy(self.x)).detach(), atol=1e-5)
+
+    def test_copied_weights_are_still_a_stage(self):
+        first = tributary.fit(self.x, model=nn.Linear(4, 4), epsilon=3, rounds=3, out="results", progress=False)
+        head = nn.Sequential(nn.Linear(4, 4), nn.Linear(4, 3))
+        head[0].load_state_dict(first.module.state_dict())
+        second = tributary.fit(self.x, self.classes, model=head, epsilon=1, rounds=3, out="results", progress=False)
+        self.assertEqual([round(stage["guarantee"]["epsilon"]) for stage in stages("results")], [3, 1])
+        with self.assertRaisesRegex(tributary.ExportError, "only one earlier model"):
+            tributary.fit(self.x, self.classes, model=second.module)
+
+    def test_unclear_columns_are_refused(self):
+        data = {"scan": self.x, "noise": self.x, "animal": ["cat", "dog"] * 300, "class": self.classes}
+        with self.assertRaisesRegex(ValueError, r"inputs=\["):
+            tributary.fit(data, "class", model=nn.Linear(4, 3))
+        with self.assertRaisesRegex(ValueError, "numbers from 0"):
+            tributary.fit(data, "animal", model=nn.Linear(4, 2), inputs="scan")
+        with self.assertRaisesRegex(TypeError, r"such as Net\(\)"):
+            tributary.fit(data, "class", model=nn.Linear)
+
+    def test_a_sweep_varies_the_job_of_fit(self):
+        script = code(REFERENCE, "## Job files and sweeps")
+        names = {"tributary": tributary, "x": self.x, "y": self.classes, "net": nn.Linear(4, 3)}
+        exec(script.replace("seeds=10", "seeds=2").replace("[0.5, 1, 2, 4, 8]", "[1, 8], 'rounds': 2"), names)
+        self.assertTrue(Path("loss.png").is_file())
         self.assertEqual(list(names["sweep"].table["seeds"]), [2, 2])
 
-    def test_the_guide_leads_from_a_table_to_a_model(self):
-        job, chance, names = code("reference/training/jobs.md", "# Jobs", "toml")[0], random.Random(1), {}
+    def test_a_job_with_a_label_takes_a_network(self):
+        job = (GUIDES / "reference/training/jobs.md").read_text(encoding="utf-8").split("```toml\n")[1].split("```")[0]
         Path("visits-job.toml").write_text(job.replace("[data]", "[training]\nrounds = 2\n\n[data]"), encoding="utf-8")
-        wards, answers = ["surgery", "medicine"], ["yes", "no"]
+        chance, wards, answers, names = random.Random(1), ["surgery", "medicine"], ["yes", "no"], {}
         rows = [f"{chance.randrange(100)},{chance.choice(wards)},{chance.choice(answers)}\n" for _ in range(600)]
         Path("visits.csv").write_text("age,ward,back\n" + "".join(rows), encoding="utf-8")
-        story = code("train/network.md", "## Train on your own table", "python")[0]
         # Comparisons take ten times as long as the run, and `simulations/simulator/tests/families.rs` has those of such a network.
-        self.assertIn('"results")', story)
-        story = story.replace('"results")', '"results", no_comparisons=True)')
-        exec("import tributary\nfrom torch import nn, zeros\n" + story, names)
+        script = code(REFERENCE, "## Jobs with a label").replace('"results")', '"results", no_comparisons=True)')
+        exec("import tributary\nfrom torch import nn, zeros\n" + script, names)
         self.assertEqual(names["run"].summary["training_rounds"], 2)
         self.assertEqual(len(names["run"].model.inputs("visits.csv")), len(rows))
+
+    def test_the_benchmark_compares_every_network_with_opacus(self):
+        script = GUIDES.parent / "benchmarks/training/networks.py"
+        command = [sys.executable, script, "--records=300", "--seeds=1", "--rounds=2"]
+        lines = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.splitlines()
+        runs = [json.loads(line) for line in lines if line.startswith("{")]
+        self.assertEqual(len(runs), 5)
+        for run in runs:
+            self.assertTrue(all(0 <= run[system] < 2 and run[f"{system}_seconds"] > 0 for system in ("tributary", "opacus")), run)
 
 
 if __name__ == "__main__":

@@ -36,6 +36,7 @@ fn released_packages_run_on_glibc_2_28() {
     let mut install = python::environment(&folder.join("venv")).unwrap();
     call_within(install.args(["--no-index", "--no-deps"]).arg(wheel), TIMEOUT).ok();
     assert_programs_are_installed(&folder.join("venv/bin"));
+    assert!(folder.join("venv/bin/tributary-trainer").is_file());
     run_demo(&with_oldest_glibc(&folder.join("venv/bin"), &["tributary"]), folder);
 
     let unpacked = folder.join("unpacked");
@@ -57,7 +58,7 @@ fn released_packages_run_on_glibc_2_28() {
 
 #[test]
 #[ignore = "slow: builds optimised programs"]
-fn installation_from_a_git_url_runs_the_demo() {
+fn installation_from_a_git_url_runs_the_demo_and_with_torch_a_network() {
     let clone = root().canonicalize().unwrap();
     if !(has_tool("python3", &["-m", "pip", "--version"])
         && has_tool("git", &["-C", clone.to_str().unwrap(), "rev-parse"]))
@@ -72,6 +73,27 @@ fn installation_from_a_git_url_runs_the_demo() {
     let bin = folder.path().join("venv/bin");
     assert_programs_are_installed(&bin);
     run_demo(&bin, folder.path());
+
+    let python = |code: &str| {
+        let mut python = Command::new(bin.join("python3"));
+        call_within(
+            python
+                .args(["-c", code])
+                .current_dir(&folder)
+                .env_remove("LIBTORCH")
+                .env_remove("LD_LIBRARY_PATH"),
+            TIMEOUT,
+        )
+    };
+    assert!(python("import torch").stderr.contains("No module named 'torch'"));
+    // The extra adds only other packages, so pip does not build this one again.
+    let mut extra = python::environment(&folder.path().join("venv")).unwrap();
+    call_within(extra.args(["--no-cache-dir", "tributary-federated[torch]"]), TIMEOUT).ok();
+    let fit = "import torch, tributary; x = torch.randn(600, 3); \
+        model = tributary.fit(x, x[:, :1], model=torch.nn.Linear(3, 1), epsilon=4); \
+        print(model.module.weight[0, 0].item())";
+    let weight: f64 = python(fit).last_line().parse().unwrap();
+    assert!((weight - 1.0).abs() < 0.3, "{weight}");
 }
 
 /// Returns a folder of scripts that start the programs in `bin` with only the loader and libraries of glibc 2.28.
