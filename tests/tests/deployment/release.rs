@@ -58,7 +58,7 @@ fn released_packages_run_on_glibc_2_28() {
 
 #[test]
 #[ignore = "slow: builds optimised programs"]
-fn installation_from_a_git_url_runs_the_demo_and_with_torch_a_network() {
+fn installation_from_a_git_url_runs_the_demo() {
     let clone = root().canonicalize().unwrap();
     if !(has_tool("python3", &["-m", "pip", "--version"])
         && has_tool("git", &["-C", clone.to_str().unwrap(), "rev-parse"]))
