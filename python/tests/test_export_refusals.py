@@ -68,7 +68,7 @@ class Centred(Net):
 
 class Noisy(Net):
     def forward(self, x):
-        return self.head(x + torch.randn_like(x))
+        return self.head(x + torch.poisson(x))
 
 
 class Leaving(Net):
@@ -78,7 +78,7 @@ class Leaving(Net):
 
 class Sorting(Net):
     def forward(self, x):
-        return self.head(x.topk(4).values)
+        return self.head(x.cummax(1).values)
 
 
 class Attending(Net):
@@ -108,11 +108,6 @@ class Mapping(Net):
         return self.head(x).unsqueeze(0)
 
 
-class Choosing(Net):
-    def forward(self, x):
-        return self.head(self.table((x > 0).long()).flatten(1))
-
-
 class Shared(Net):
     def forward(self, rows):
         return self.head(torch.cat([self.small(rows[:, 0]), self.large(rows[:, 1])], 1))
@@ -137,11 +132,6 @@ class Masking(Net):
 class Weighing(Net):
     def forward(self, words):
         return self.head((self.table(words) * self.count(words).softmax(1)).sum(1))
-
-
-class Ending(Net):
-    def forward(self, x):
-        return self.head(self.lstm(x)[1][1][-1])
 
 
 ROW, IMAGE, WORDS = torch.rand(1, 4), torch.rand(1, 4, 3, 3), torch.rand(1, 3, 4)
@@ -182,15 +172,14 @@ class Refusals(unittest.TestCase):
         self.check(Centred(), ROW, "records in a batch affect each other's outputs (by 0.", "own dimensions", "x - x.mean(0)")
 
     def test_random_numbers(self):
-        self.check(Noisy(), ROW, "draws random numbers: only nn.Dropout is supported", "torch.randn_like(x)")
-        self.check(Images(norm=nn.Dropout2d(0.2)), IMAGE, "only nn.Dropout is supported", "in norm")
+        self.check(Noisy(), ROW, "draws random numbers with poisson: derive them from torch.rand", "torch.poisson(x)")
 
     def test_leaving_pytorch(self):
         self.check(Leaving(), ROW, "computes outside PyTorch: replace NumPy functions with torch functions", "numpy.sort")
 
     def test_unknown_operators(self):
-        unknown = "uses aten.topk.default, which Tributary does not support"
-        self.check(Sorting(), ROW, unknown, "x.topk(4)", "supported operators: abs, ")
+        unknown = "uses aten.cummax.default, which Tributary does not support"
+        self.check(Sorting(), ROW, unknown, "x.cummax(1)", "supported operators: abs, ")
 
     def test_the_guide_lists_what_is_known(self):
         guide = (Path(__file__).parents[2] / "docs/reference/training/networks.md").read_text(encoding="utf-8")
@@ -200,21 +189,13 @@ class Refusals(unittest.TestCase):
 
     def test_dropout_within_attention(self):
         layer = nn.TransformerEncoderLayer(4, 2, 8, dropout=0.1, batch_first=True)
-        told = "attention has internal dropout (0.1)"
-        self.check(Attending(layer=layer), WORDS, told, "in layer.self_attn", "self_attn.dropout = 0.0")
-        layer.self_attn.dropout = 0.0
         network = tributary.export(Attending(layer=layer), WORDS)
-        self.assertEqual([step["share"] for step in network.steps if step["op"] == "dropout"], [0.1] * 3)
+        self.assertEqual([step["share"] for step in network.steps if step["op"] == "dropout"], [0.1] * 4)
 
     def test_tables_that_no_input_fills(self):
-        told = "an embedding index is computed: pass the index to forward()"
-        self.check(Choosing(table=nn.Embedding(2, 1)), ROW, told, "in table")
         shared = Shared(small=nn.Embedding(3, 2), large=nn.Embedding(5, 2))
         told = "argument 1 of forward() indexes embeddings of 3 and 5 rows"
         self.check(shared, torch.zeros(1, 2, dtype=torch.long), told)
-
-    def test_states_that_no_step_gives(self):
-        self.check(Ending(lstm=nn.LSTM(4, 4, batch_first=True)), WORDS, "the cell state of an LSTM", "in lstm")
 
     def test_texts_of_several_lengths(self):
         table, words = nn.Embedding(9, 4), torch.tensor([[3, 1, 0, 0]])

@@ -30,6 +30,12 @@ fn exported_networks_compute_what_pytorch_computes() {
 
 #[test]
 #[ignore = "slow: it needs PyTorch"]
+fn own_losses_train_as_in_pytorch() {
+    run(&["test_export_losses.py", "test_export_updates.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
 fn the_transformers_trainer_agrees_with_peft() {
     run(&["tuning/test_transformers_trainer.py"]);
 }

@@ -101,6 +101,7 @@ impl Builder {
             texts: None,
             category_coverage: vec![CategoryCoverage::default(); category_count],
             clamped: vec![0; spec.features.len() + usize::from(spec.label.is_number())],
+            missing: vec![0; spec.features.len()],
             cell_hashes: ChunkedRows::new(usize::from(hashes_cells)),
             split_secret: spec.secret_split.then(SplitSecret::for_simulation),
             split_keys: OnceLock::new(),
@@ -170,6 +171,11 @@ impl Builder {
         }
         for column_index in &cells.clamped {
             if let Some(count) = data.clamped.get_mut(*column_index as usize) {
+                *count += 1;
+            }
+        }
+        for feature in &cells.missing {
+            if let Some(count) = data.missing.get_mut(*feature as usize) {
                 *count += 1;
             }
         }

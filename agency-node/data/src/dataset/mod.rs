@@ -63,6 +63,8 @@ pub struct Dataset {
     category_coverage: Vec<CategoryCoverage>,
     /// The number of out-of-bounds cells of each feature, followed by that of the label if the label is numeric.
     clamped: Vec<u64>,
+    /// Number of empty cells for each numeric feature and block.
+    missing: Vec<u64>,
     /// For each record, a hash of cells that are not retained: its person's identifier or, for a text under a secret
     /// split, its whole row. Other records have none.
     cell_hashes: ChunkedRows<u32>,
@@ -155,10 +157,9 @@ impl Dataset {
         &self.clamped
     }
 
-    /// Counts the records in which a feature is missing. `numeric` is its index among the standardised features.
-    pub fn count_missing(&self, numeric: usize) -> usize {
-        let cell = |row: usize| self.numerics.row(row).get(numeric);
-        (0..self.len()).filter(|row| cell(*row).is_some_and(|u| u.is_nan())).count()
+    /// Returns the number of empty cells that were replaced by a number, for each feature in specification order.
+    pub fn missing(&self) -> &[u64] {
+        &self.missing
     }
 
     /// Returns the grouping of records by person, or `None` if the job's data specification has no person column.

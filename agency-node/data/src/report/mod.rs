@@ -201,11 +201,15 @@ impl Report {
         Ok(report)
     }
 
-    /// Marks the columns that the job's model uses as training targets.
+    /// Marks the columns whose missing cells the job's model learns as imputed values. An array's missing
+    /// elements are not imputed.
     #[must_use]
     pub fn with_job_targets(mut self, spec: &JobSpec) -> Self {
-        let columns = self.columns.iter_mut().zip(spec.target_feature_mask());
-        columns.for_each(|(column, is_target)| column.is_target = is_target);
+        let columns =
+            self.columns.iter_mut().zip(spec.target_feature_mask()).zip(&spec.data.features);
+        columns.for_each(|((column, is_target), feature)| {
+            column.is_target = is_target && !feature.is_array()
+        });
         self
     }
 

@@ -32,6 +32,8 @@ pub(crate) struct TypedRow {
     pub unlisted: Vec<u32>,
     /// The feature index of each clamped cell. The label has the index after the last feature.
     pub clamped: Vec<u32>,
+    /// The feature index of each empty numeric cell.
+    pub missing: Vec<u32>,
     /// The changes to the row other than unlisted and clamped cells.
     pub changes: Vec<RowOutcome>,
     /// The row's group index for each sensitive attribute.

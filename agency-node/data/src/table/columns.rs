@@ -237,12 +237,16 @@ impl<'a> Columns<'a> {
             out.person.extend_from_slice(row.cell(at).text(&mut scratch));
         }
         let (clamped, mut bad_numbers) = (&mut out.clamped, BadNumbers::default());
-        let changes = &mut out.changes;
+        let (changes, missing) = (&mut out.changes, &mut out.missing);
         clamped.clear();
+        missing.clear();
         changes.clear();
         let mut number =
             |numeric_column: &NumericColumn, column| match row.number(numeric_column.at) {
-                Number::Missing => None,
+                Number::Missing => {
+                    missing.push(numeric_column.feature);
+                    None
+                }
                 Number::Finite(value) => {
                     if !numeric_column.scale.contains(value) {
                         clamped.push(numeric_column.feature);

@@ -17,8 +17,8 @@ from torch.export.graph_signature import InputKind, OutputKind
 from torch.fx.node import map_arg
 from torch.nn.utils.rnn import PackedSequence
 
-from . import arithmetic, fourier, indexing, layers, recurrent, refusals, shapes, windows
-from .operators import KNOWN, call, name_of, shapes_of
+from . import refusals
+from .operators import KNOWN, arithmetic, call, fourier, indexing, layers, name_of, recurrent, shapes, shapes_of, windows
 from .refusals import ExportError, Place, Refused
 from .steps import Steps, Value, Weight
 from .substitutes import Tracing

@@ -258,26 +258,26 @@ impl Tables {
         warnings
     }
 
-    /// Returns warnings about standardised columns that the model predicts (as a regression or autoencoder does) and
-    /// that have many missing cells.
+    /// Returns warnings about columns that the model predicts (as a regression or autoencoder does) and that have many
+    /// imputed cells.
     fn missing_target_warnings(&self, job: &JobSpec) -> Vec<String> {
         let features = job.data.features.iter().zip(job.target_feature_mask());
-        let standardised = features.filter(|(feature, _)| feature.is_standardised());
-        let columns = job.data.standardised().zip(standardised.map(|(_, is_target)| is_target));
         let mut warnings = Vec::new();
-        for (at, (column, _)) in columns.enumerate().filter(|(_, (_, is_target))| *is_target) {
+        for (at, (feature, _)) in features.enumerate().filter(|(_, (_, is_target))| *is_target) {
             let (mut missing, mut cells, mut agencies) = (0, 0, Vec::new());
             for (agency, data) in &self.silos {
-                let count = data.count_missing(at);
-                if count as f64 >= MISSING_TARGET_SHARE * data.len().max(1) as f64 {
+                let count = data.missing().get(at).copied().unwrap_or_default();
+                let agency_cells = data.len().max(1) * feature.width();
+                if count as f64 >= MISSING_TARGET_SHARE * agency_cells as f64 {
                     agencies.push(agency.as_str());
-                    (missing, cells) = (missing + count, cells + data.len());
+                    (missing, cells) = (missing + count, cells + agency_cells);
                 }
             }
             if missing > 0 {
+                let column = feature.name();
                 warnings.push(format!(
-                    "{}: {:.0} % of {column} is missing, and the model learns to predict the mean for those cells: \
-                     leave such rows out",
+                    "{}: {:.0} % of {column} is missing, and the model learns the imputed value as the target of those \
+                     cells: use a feature of the kind \"array\" and a network with its own loss, which leaves them out",
                     join_truncated(agencies, ", "),
                     100.0 * missing as f64 / cells as f64
                 ));

@@ -72,7 +72,7 @@ fn there_is_a_sample_for_every_step() {
     let samples = samples();
     let steps = samples.iter().flat_map(|sample| &sample.model.steps);
     let covered_steps: std::collections::BTreeSet<&str> = steps.map(|step| step.name()).collect();
-    // The samples cover every step type except dropout, which has its own tests.
+    // The samples cover every step type except dropout, random, gather and argsort, which have their own tests.
     assert_eq!(covered_steps.len(), 22, "{covered_steps:?}");
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::shapes::element_count;
 use super::{Graph, InputKind, Step, Value, size};
-use crate::data::DataSpec;
+use crate::data::{DataSpec, FeatureSpec};
 use crate::validation::{SpecError, check_line, require};
 
 /// Maximum number of metrics. They share the signal of an evaluation round, so each one makes the others less precise.
@@ -200,7 +200,9 @@ impl Graph {
                 let feature =
                     features.iter().find(|(at, _)| *at == start).map(|(_, feature)| feature);
                 let fits = feature.is_some_and(|feature| {
-                    feature.name() == column && feature.width() as u64 == width
+                    feature.name() == column
+                        && feature.width() as u64 == width
+                        && has_shape(feature, &input.shape)
                 });
                 let problem = format!(
                     "input {number} reads the column {column:?} with the shape {:?}: list a feature of that name and \
@@ -215,5 +217,76 @@ impl Graph {
             "the inputs and targets take {start} values per record, but the data has {end}"
         );
         require(start == end, "model.inputs", problem)
+    }
+}
+
+/// Whether an array has this shape, apart from dimensions of size 1. Other features have no shape to contradict it.
+fn has_shape(feature: &FeatureSpec, wanted: &[u32]) -> bool {
+    let FeatureSpec::Array { shape, .. } = feature else { return true };
+    shape.iter().filter(|size| **size != 1).eq(wanted.iter().filter(|size| **size != 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::spec::JobSpec;
+
+    const JOB: &str = r#"
+name = "own-loss"
+description = "A network with its own loss."
+agencies = ["a", "b", "c", "d", "e"]
+dataset = "grids"
+
+[data]
+features = [
+  { kind = "array", column = "grid", shape = [2, 3], min = 0, max = 1 },
+  { kind = "array", column = "level", shape = [], min = 0, max = 1 },
+]
+
+[model]
+family = "graph"
+inputs = [{ shape = [1, 2, 3], column = "grid" }, { shape = [1], column = "level", target = true }]
+steps = [
+  { op = "linear", x = 0, weight = "w" },
+  { op = "combine", x = 2, f = "sub", y = 1 },
+  { op = "reduce", x = 3, f = "variance", dims = [1] },
+  { op = "reduce", x = 3, f = "max", dims = [1] },
+]
+tensors = [{ name = "w", shape = [1, 3], initial = { fill = 0.0 } }]
+loss = { value = 4, prediction = 2, min = 0, max = 2, metrics = [{ name = "worst", value = 5, min = -1, max = 1 }] }
+
+[privacy]
+mode = "none"
+
+[training]
+rounds = 2
+learning_rate = 0.5
+weight_decay = 0.1
+"#;
+
+    #[test]
+    fn a_loss_must_fit_its_graph_and_its_columns() {
+        let check = |text: &str| {
+            let job = JobSpec::from_toml(text).map_err(|error| error.to_string())?;
+            job.validate().map_err(|error| error.to_string())
+        };
+        check(JOB).unwrap();
+        for (from, to, expected) in [
+            ("prediction = 2", "prediction = 3", "depends on a target"),
+            ("prediction = 2", "prediction = 9", "there is no value 9"),
+            (
+                "f = \"variance\", dims = [1]",
+                "f = \"variance\", dims = [0]",
+                "must have one element",
+            ),
+            ("min = -1, max = 1", "min = 1, max = 1", "the bounds 1 and 1 are invalid"),
+            ("name = \"worst\"", "name = \"\"", "is empty or is listed twice"),
+            ("column = \"grid\" }", "column = \"grid\", target = true }", "and then the targets"),
+            ("column = \"grid\" }", "column = \"scan\" }", "reads the column \"scan\""),
+            ("shape = [2, 3], min", "shape = [3, 2], min", "with the shape [2, 3]"),
+            ("weight_decay = 0.1", "weight_decay = 2.0", "training.weight_decay"),
+        ] {
+            let error = check(&JOB.replace(from, to)).unwrap_err();
+            assert!(error.contains(expected), "{to}: {error}");
+        }
     }
 }

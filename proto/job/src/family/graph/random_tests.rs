@@ -42,6 +42,9 @@ fn every_step() -> Graph {
         { "op": "reduce", "x": 23, "f": "mean", "dims": [1] },
         { "op": "dropout", "x": 24, "share": 0.5 },
         { "op": "reshape", "x": 25, "to": [1, 9] },
+        { "op": "random", "shape": [1, 9] },
+        { "op": "argsort", "x": 27, "dim": 1 },
+        { "op": "gather", "x": 26, "dim": 1, "index": 28 },
     ]);
     let tensors: &[(&str, &[u32])] = &[
         ("conv", &[4, 4, 3, 3]),
@@ -69,10 +72,10 @@ fn network_with_every_step_kind_validates() {
     network.validate().unwrap();
     assert_eq!(network.shapes().unwrap().last().unwrap(), &[1, 9]);
     let kinds: BTreeSet<&str> = network.steps.iter().map(Step::name).collect();
-    assert_eq!(kinds.len(), 23);
+    assert_eq!(kinds.len(), 26);
     let expected = "1 convolution, 1 norm, 1 pooling, 1 linear map, 1 recurrent layer, 1 embedding, 1 learned value, \
                  1 constant, 1 attention, 1 product of values; functions: leaky_relu, resize, pad, add, fill, softmax, \
-                 mean, dropout; graph ";
+                 mean, dropout, random, argsort, gather; graph ";
     assert!(network.describe(9).contains(expected), "{}", network.describe(9));
     let json = serde_json::to_value(&network.steps).unwrap();
     for (step, json) in network.steps.iter().zip(json.as_array().unwrap()) {

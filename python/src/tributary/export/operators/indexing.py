@@ -8,10 +8,10 @@ from typing import Any, Optional, Sequence
 
 import torch
 
-from .operators import KNOWN, known
-from .refusals import Refused
+from . import KNOWN, known
+from ..refusals import Refused
 from .shapes import pick
-from .steps import Operand, Shape, Steps, Value
+from ..steps import Operand, Shape, Steps, Value
 
 
 def positions(to: Steps, size: int, dim: int, rank: int) -> Value:

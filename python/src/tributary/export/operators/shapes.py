@@ -8,9 +8,9 @@ from typing import Any, Optional, Sequence, Union
 
 import torch
 
-from .operators import KNOWN, known
-from .refusals import Refused
-from .steps import Operand, Shape, Steps, Value, Weight
+from . import KNOWN, known
+from ..refusals import Refused
+from ..steps import Operand, Shape, Steps, Value, Weight
 
 Dims = Union[int, Sequence[int], None]
 

@@ -10,10 +10,10 @@ from typing import Any, Optional, Sequence, Union
 import torch
 
 from .indexing import positions, times_matrix
-from .operators import KNOWN, call, name_of
-from .refusals import Refused
+from . import KNOWN, call, name_of
+from ..refusals import Refused
 from .shapes import safe_root
-from .steps import Operand, Shape, Steps, Value
+from ..steps import Operand, Shape, Steps, Value
 
 #: The product of two positions must be exact in single precision.
 MAX_LENGTH = 4096

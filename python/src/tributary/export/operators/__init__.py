@@ -1,4 +1,4 @@
-"""Finds the steps of an operator of PyTorch. What each operator is, ``arithmetic``, ``shapes`` and ``layers`` say."""
+"""Finds the steps of an operator of PyTorch. What each operator is, the modules of this package say."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any, Callable, Sequence
 
 import torch
 
-from .steps import Shape, Steps
+from ..steps import Shape, Steps
 
 #: Adds an operator's steps. It gets the arguments by the names in the operator's schema, but `x` for `self` and
 #: `input`; with `result`, the shape of what it gives (or a list of them), and `node`, the exported operation.

@@ -9,9 +9,9 @@ from typing import Any, Optional, Sequence
 import torch
 
 from .indexing import positions, take
-from .operators import KNOWN, known
-from .refusals import Refused
-from .steps import Operand, Shape, Steps, Value, Weight
+from . import KNOWN, known
+from ..refusals import Refused
+from ..steps import Operand, Shape, Steps, Value, Weight
 
 
 def name(what: str, operand: Optional[Operand]) -> Optional[str]:

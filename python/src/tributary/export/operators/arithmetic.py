@@ -8,9 +8,9 @@ from typing import Any, Optional
 
 import torch
 
-from .operators import KNOWN, known, name_of
-from .refusals import Refused
-from .steps import Operand, Shape, Steps, Value, Weight
+from . import KNOWN, known, name_of
+from ..refusals import Refused
+from ..steps import Operand, Shape, Steps, Value, Weight
 
 
 def function(f: str, to: Steps, x: Operand, **_: Any) -> Value:

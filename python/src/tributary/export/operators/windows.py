@@ -6,9 +6,9 @@ from functools import partial
 from typing import Any, Optional, Sequence, Union
 
 from .layers import name
-from .operators import KNOWN, known
-from .refusals import Refused
-from .steps import Operand, Shape, Steps, Value, Weight
+from . import KNOWN, known
+from ..refusals import Refused
+from ..steps import Operand, Shape, Steps, Value, Weight
 
 #: One number for each dimension, or one for all.
 Sizes = Union[int, Sequence[int]]

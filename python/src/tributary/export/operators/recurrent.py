@@ -8,9 +8,9 @@ from typing import Any, Optional, Sequence, Union
 import torch
 
 from .layers import name
-from .operators import KNOWN
-from .refusals import Refused
-from .steps import Operand, Steps, Value
+from . import KNOWN
+from ..refusals import Refused
+from ..steps import Operand, Steps, Value
 
 #: In the order in which PyTorch lists them.
 FIELDS = ("input_weight", "state_weight", "input_bias", "state_bias")

@@ -1,0 +1,65 @@
+//! Tests of networks with their own loss: gaps, invalid positions and random numbers stay within their record.
+
+use serde_json::json;
+use tributary_data::Assets;
+use tributary_job::family::graph::Graph;
+use tributary_training::{Rows, Trainer};
+
+use super::super::GraphTrainer;
+use super::{clipped_sum_of_rows, distance, norm};
+
+const PARAMETERS: [f32; 9] = [0.3, -0.7, 0.2, 0.9, 0.1, -0.4, 0.5, 0.6, -0.8];
+
+/// Shuffles a linear layer's three outputs, and selects one by the target. Its square is the loss, unless the target is
+/// missing.
+fn trainer() -> GraphTrainer {
+    let model: Graph = serde_json::from_value(json!({
+        "inputs": [{ "shape": [1, 3] }, { "shape": [1, 1], "target": true }],
+        "steps": [
+            { "op": "linear", "x": 0, "weight": "w" },
+            { "op": "random", "shape": [1, 3] },
+            { "op": "argsort", "x": 3, "dim": 1 },
+            { "op": "gather", "x": 2, "dim": 1, "index": 4 },
+            { "op": "map", "x": 1, "f": "isnan" },
+            { "op": "fill", "x": 1, "mask": 6, "number": 0.0 },
+            { "op": "gather", "x": 5, "dim": 1, "index": 7 },
+            { "op": "fill", "x": 8, "mask": 6, "number": 0.0 },
+            { "op": "map", "x": 9, "f": "pow", "with": [2.0] },
+        ],
+        "tensors": [{ "name": "w", "shape": [3, 3], "initial": { "fill": 0.0 } }],
+        "loss": { "value": 10, "prediction": 5, "min": 0.0, "max": 8.0 },
+    }))
+    .unwrap();
+    GraphTrainer::new(&model, 4, 0, &Assets::none()).unwrap()
+}
+
+#[test]
+fn missing_targets_and_invalid_positions_affect_only_their_own_record() {
+    let (mut trainer, record) = (trainer(), [0.5, -1.0, 2.0, 1.0]);
+    let (alone, _) = clipped_sum_of_rows(&mut trainer, &PARAMETERS, &record, &[0.0], 0.5);
+    assert!(norm(&alone) > 0.1);
+    for (target, skipped) in [(f32::NAN, 0), (3.0, 1), (-1.0, 1), (0.5, 1), (1e30, 1)] {
+        let other = [1.0, 2.0, 3.0, target];
+        for rows in [[record, other], [other, record]] {
+            let found =
+                clipped_sum_of_rows(&mut trainer, &PARAMETERS, rows.as_flattened(), &[0.0; 2], 0.5);
+            assert!(distance(&found.0, &alone) == 0.0 && found.1 == skipped, "{target}: {found:?}");
+        }
+    }
+}
+
+#[test]
+fn random_steps_are_active_and_repeatable_in_evaluation() {
+    // Each record's three outputs are in the ratio 3 : 9 : 5, so its loss shows which of them was selected.
+    let rows: Vec<f32> = (1..=300u16).flat_map(|i| [f32::from(i) / 300.0, 0.0, 0.0, 0.0]).collect();
+    let mut trainer = trainer();
+    let mut evaluate = || trainer.window_losses(&PARAMETERS, Rows::new(&rows, 4).unwrap()).unwrap();
+    let losses = evaluate();
+    assert_eq!(losses, evaluate());
+    for weight in [0.3, 0.9, 0.5] {
+        let records = losses.iter().zip(rows.iter().step_by(4));
+        let selected =
+            records.filter(|(loss, x)| (loss.nats.sqrt() / f64::from(**x) - weight).abs() < 1e-3);
+        assert!((70..130).contains(&selected.count()), "{weight}");
+    }
+}
