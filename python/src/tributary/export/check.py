@@ -180,7 +180,9 @@ def _first_mixed(module: nn.Module, records: Sequence[Tensor]) -> Place:
     for count, watch in ((RECORDS, among_others), (1, by_itself)):
         with training(module, False), watch:
             _run(module, [value[:count] for value in records])
-    for (several, together, place), (one, alone, _) in zip(among_others.calls, by_itself.calls):
+    # A batch's calls follow those of a pass over its first record.
+    batch_calls = among_others.calls[-len(by_itself.calls) :]
+    for (several, together, place), (one, alone, _) in zip(batch_calls, by_itself.calls):
         if several == (RECORDS, *one[1:]) and one[0] == 1 and difference(together[:1], alone) > ROUNDING:
             return place
     return Place()
