@@ -5,10 +5,9 @@ import unittest
 import warnings
 
 import torch
+import tributary
 from torch import nn
 from torch.nn import functional
-
-import tributary
 from tributary.export.interpreter import values
 
 torch.set_num_threads(1)
@@ -88,6 +87,8 @@ MORE_LOSSES = {
     "margins": ((3,), nn.MultiLabelSoftMarginLoss(), flags(3)),
     "hinge": ((3,), nn.MultiMarginLoss(), classes()),
     "counts": ((3,), lambda out, y: (out.exp() + y + 1).lgamma() - out * y, numbers(3)),
+    "log cosh": ((3,), lambda out, y: (out - y).cosh().log() + out.sinh(), numbers(3)),
+    "likelihood": ((3,), lambda out, y: -torch.distributions.Normal(out, out.exp()).log_prob(y), numbers(3)),
     "two tasks": ((2,), two_tasks, numbers(2)),
 }
 
@@ -130,7 +131,7 @@ DRAWS = {
     "noise": lambda h, x: h + torch.randn_like(h) + torch.empty_like(h).uniform_(-1, 1),
     "shuffle": lambda h, x: h.gather(1, torch.rand(len(h), 12).argsort(1)) + h[:, torch.randperm(12)],
     "coins": lambda h, x: h * torch.bernoulli(torch.full_like(h, 0.3)) * torch.randint(1, 4, (len(h), 1)),
-    "sample": lambda h, x: torch.distributions.Normal(h, 1.0, validate_args=False).rsample(),
+    "sample": lambda h, x: torch.distributions.Normal(h, 1.0).rsample(),
 }
 
 
@@ -286,6 +287,7 @@ class Refusals(Case):
             "for each pair of records": contrastive,
             "logcumsumexp depends on the other records": cox,
             "var is taken over the records": lambda out, y: quantile(out, y) - 0.1 * out.var(0, correction=0).sum(),
+            "roll depends on the other records": lambda out, y: functional.triplet_margin_loss(out, y, out.roll(1, 0)),
             "the same shape": lambda out, y: ((out[:, :1] - y[:, 0]) ** 2).mean(),
         }
         for reason, loss in cases.items():

@@ -10,12 +10,18 @@ from pathlib import Path
 import pyarrow
 import pyarrow.parquet
 import torch
+import tributary
 from safetensors.torch import save_model
-from test_export_losses import LOSSES, OPERATIONS, Applying, layered_modules, shaped, squares
+from test_export_losses import (
+    LOSSES,
+    OPERATIONS,
+    Applying,
+    layered_modules,
+    shaped,
+    squares,
+)
 from torch import nn
 from torch.nn.utils import parameters_to_vector, vector_to_parameters
-
-import tributary
 
 RECORDS, ROUNDS, RATE = 30, 3, 0.5
 

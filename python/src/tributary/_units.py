@@ -6,7 +6,10 @@ In this direction only: the program computes inputs from cells.
 from __future__ import annotations
 
 import math
-from typing import Any, Iterator, Mapping, NamedTuple, Optional
+from typing import TYPE_CHECKING, Any, Iterator, Mapping, NamedTuple, Optional
+
+if TYPE_CHECKING:
+    from numpy.typing import NDArray
 
 
 class Scale(NamedTuple):
@@ -36,3 +39,21 @@ def scales(description: Mapping[str, Any]) -> Iterator[Optional[Scale]]:
         mean, inverse_sd = next(standard) if feature.get("scaling", "standard") == "standard" else (0, 1)
         half = (high - low) / 2
         yield Scale(feature["column"], low + half * (1 + mean), half / inverse_sd, log)
+
+
+def in_column_order(network: Mapping[str, Any], answers: NDArray[Any]) -> NDArray[Any]:
+    """Reorders an autoencoder's outputs ``[rows, ..]``: its module has a picture's channels first, and its columns last."""
+    import numpy
+
+    rows, parts, end = answers.reshape(len(answers), -1), [], 0
+    permutations = [(step["x"], step["to"]) for step in network.get("steps", []) if step["op"] == "permute"]
+    restores_pictures = any(order == [0, 2, 3, 1] for _, order in permutations)
+    for number, entry in enumerate(network["inputs"]):
+        shape = tuple(entry["shape"][1:])
+        start, end = end, end + math.prod(shape)
+        parts.append(rows[:, start:end])
+        # A module that permutes its input itself has the same steps, but returns the columns' shape.
+        is_as_stored = answers.shape[1:] == shape and len(set(shape)) > 1
+        if restores_pictures and (number, [0, 3, 1, 2]) in permutations and not is_as_stored:
+            parts[-1] = parts[-1].reshape(-1, shape[2], *shape[:2]).transpose(0, 2, 3, 1).reshape(len(rows), -1)
+    return numpy.concatenate([*parts, rows[:, end:]], 1)

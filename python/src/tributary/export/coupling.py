@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import warnings
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Optional, Sequence
+from typing import Any, NamedTuple
 
 import torch
 from torch import Tensor
@@ -22,15 +23,24 @@ STATISTICS = ("var", "std", "cov", "corrcoef", "median", "matmul", "mm", "einsum
 MIN_COSINE = 0.5
 
 
+class Call(NamedTuple):
+    """A differentiable intermediate result."""
+
+    name: str
+    elements: int
+    #: The sum of the absolute values for each position of the first dimension.
+    sums: Tensor
+    place: Place
+
+
 @dataclass(frozen=True)
 class Pass:
     """The result of running a module and its loss on some records, with fixed random numbers and without dropout."""
 
     output: Any
     loss: Tensor
-    gradients: Sequence[Optional[Tensor]]
-    #: The name, number of elements, absolute sum and place of each differentiable intermediate result.
-    calls: list[tuple[str, int, float, Place]]
+    gradients: Sequence[Tensor | None]
+    calls: list[Call]
     #: The size of each random draw.
     draws: list[int]
 
@@ -39,7 +49,7 @@ class Pass:
         return torch.cat(parts) if parts else torch.zeros(1)
 
 
-def run(objective: Objective, loss: Score, records: Sequence[Tensor], draws: Optional[list[int]] = None) -> Pass:
+def run(objective: Objective, loss: Score, records: Sequence[Tensor], draws: list[int] | None = None) -> Pass:
     """Runs the module and a loss or metric. ``draws`` are those of a pass over one record."""
     module = objective.module
     fixed, watch = FixedDraws(len(records[0]), draws), _Watch(module)
@@ -86,31 +96,36 @@ def check_records_are_separate(objective: Objective, loss: Score, alone: Sequenc
 
 def _first_coupling(batch: Pass, alone: Sequence[Pass]) -> tuple[str, Place]:
     """Returns the first intermediate result that shows a coupling, or no reason."""
-    for (name, count, total, place), *singles in zip(batch.calls, *(each.calls for each in alone)):
-        if any(single[0] != name for single in singles):
+    for (name, elements, sums, place), *singles in zip(batch.calls, *(each.calls for each in alone)):
+        if any(single.name != name for single in singles):
             break
-        own_count, own_totals = singles[0][1], torch.tensor([single[2] for single in singles])
-        if count > RECORDS * own_count:
+        own = singles[0]
+        if elements > RECORDS * own.elements:
             return f"{name} gives a value for each pair of records", place
-        if count == RECORDS * own_count and check.difference(own_totals.sum(), torch.tensor(total)) > check.ROUNDING:
-            return f"a record's result of {name} depends on the other records", place
-        if count == own_count and name in STATISTICS and check.difference(own_totals[0], torch.tensor(total)) > check.ROUNDING:
+        if elements == RECORDS * own.elements:
+            separate = torch.cat([single.sums for single in singles])
+            # Unless the records are along the first dimension, only the totals correspond.
+            pair = (separate, sums) if len(sums) == len(separate) == RECORDS else (separate.sum(), sums.sum())
+            if check.difference(*pair) > check.ROUNDING:
+                return f"a record's result of {name} depends on the other records", place
+        elif name in STATISTICS and check.difference(own.sums, sums) > check.ROUNDING:
             return f"{name} is taken over the records", place
     return "", Place()
 
 
-class _Watch(TorchFunctionMode):
+class _Watch(TorchFunctionMode):  # type: ignore[misc]
     """Records the calls of a pass."""
 
     def __init__(self, module: torch.nn.Module) -> None:
         super().__init__()
-        self.calls: list[tuple[str, int, float, Place]] = []
+        self.calls: list[Call] = []
         self._module = module
 
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         made = func(*args, **(kwargs or {}))
         first = made[0] if isinstance(made, tuple) and made else made
-        if isinstance(first, Tensor) and first.requires_grad:
+        if isinstance(first, Tensor) and first.requires_grad and first.numel():
             name = getattr(func, "__name__", "a call").strip("_")
-            self.calls.append((name, first.numel(), first.detach().abs().sum().item(), refusals.of_call(self._module)))
+            sums = first.detach().abs().reshape(len(first) if first.dim() else 1, -1).sum(1)
+            self.calls.append(Call(name, first.numel(), sums, refusals.of_call(self._module)))
         return made

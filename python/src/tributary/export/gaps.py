@@ -10,7 +10,8 @@ from __future__ import annotations
 import contextlib
 import functools
 import math
-from typing import Any, Iterable, Iterator, Optional, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Optional
 
 from .steps import MOVES, Shape, Steps, Value, operands
 
@@ -130,7 +131,7 @@ def _adds_up(operator: str, masked_operands: int, shape: Sequence[int]) -> bool:
     return math.prod(shape) == 1 and (operator == "add" or (operator == "sub" and masked_operands == 2))
 
 
-def _aligned(target: Shape, prediction: Shape) -> Optional[Shape]:
+def _aligned(target: Shape, prediction: Shape) -> Shape | None:
     """Returns the shape in which a target broadcasts to a prediction that may have a further dimension for classes."""
 
     def sizes(shape: Shape) -> list[int]:

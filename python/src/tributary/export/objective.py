@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import inspect
 import math
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Callable, Mapping, Optional, Sequence, Union
+from typing import Any, Callable
 
 import torch
 from torch import Tensor, nn
@@ -29,7 +30,7 @@ class Objective:
     input_count: int
 
     @classmethod
-    def bind(cls, module: nn.Module, example: Mapping[str, Any], target: Union[str, Sequence[str], None]) -> Objective:
+    def bind(cls, module: nn.Module, example: Mapping[str, Any], target: str | Sequence[str] | None) -> Objective:
         """Orders the example's columns as ``forward`` takes them."""
         targets = [target] if isinstance(target, str) else list(target or ())
         for name in targets:
@@ -116,7 +117,7 @@ def propose_bounds(objective: Objective, loss: Score, outputs: Sequence[Any]) ->
     seen: list[list[float]] = []
     for row, output in enumerate(outputs):
         record = [value[row : row + 1] for value in objective.made_up()]
-        output = pytree.tree_map_only(Tensor, lambda x: x.detach().clone().requires_grad_(x.is_floating_point()), output)
+        output = pytree.tree_map_only(Tensor, lambda x: x.detach().clone().requires_grad_(x.requires_grad), output)
         free = [tensor for tensor in tensors_of(output) if tensor.requires_grad]
         # A module that computes its own loss has a single output, which could be lowered without limit.
         steps = 40 if objective.compared(loss) else 1
@@ -156,5 +157,5 @@ def _record(name: str, value: Any) -> Tensor:
         raise ExportError(f"the example's column {name!r} is not a number or a numeric array: {problem}") from None
     if tensor.is_complex() or tensor.numel() == 0:
         raise ExportError(f"the example's column {name!r} is empty or complex: give real numbers")
-    kind: Optional[torch.dtype] = torch.float32 if tensor.is_floating_point() else torch.int64
+    kind: torch.dtype | None = torch.float32 if tensor.is_floating_point() else torch.int64
     return tensor.to(torch.bool if tensor.dtype == torch.bool else kind)[None]

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from typing import Any, Mapping, Optional, Sequence
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 import torch
 from torch import Tensor, nn
@@ -15,7 +16,15 @@ from .exporter import check_module, check_size, parts_of
 from .gaps import MaskedSteps
 from .interpreter import values
 from .network import Network
-from .objective import RECORDS, Objective, Score, default_loss, mean_of, propose_bounds, tensors_of
+from .objective import (
+    RECORDS,
+    Objective,
+    Score,
+    default_loss,
+    mean_of,
+    propose_bounds,
+    tensors_of,
+)
 from .refusals import ExportError, Place
 from .steps import Value
 from .trace import Program
@@ -28,12 +37,12 @@ MAX_METRICS = 8
 
 def exported_with_loss(
     objective: Objective,
-    loss: Optional[Score],
-    bounds: Optional[tuple[float, float]],
+    loss: Score | None,
+    bounds: tuple[float, float] | None,
     metrics: Mapping[str, Metric],
     missing: Mapping[str, float],
     microbatch: int,
-    base: Optional[Base],
+    base: Base | None,
 ) -> Network:
     """Returns the network of a module and its loss, after checking it against PyTorch."""
     module, count, loss = objective.module, objective.input_count, loss or default_loss
@@ -79,7 +88,7 @@ def exported_with_loss(
     return network
 
 
-class _Scoring(nn.Module):
+class _Scoring(nn.Module):  # type: ignore[misc]
     """A loss or metric as a module of the tensors in an output like ``output``, followed by the compared columns."""
 
     def __init__(self, score: Score, output: Any) -> None:
@@ -150,7 +159,7 @@ def _compare(
 def _check_options(
     objective: Objective,
     loss: Score,
-    bounds: Optional[tuple[float, float]],
+    bounds: tuple[float, float] | None,
     metrics: Mapping[str, Metric],
     missing: Mapping[str, float],
 ) -> None:

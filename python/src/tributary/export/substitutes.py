@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import math
-from typing import Any, Callable, Iterator, Optional
+from collections.abc import Iterator
+from typing import Any, Callable
+from unittest import mock
 
 import torch
 from torch import Tensor, nn
@@ -17,7 +19,7 @@ from torch.utils._python_dispatch import _disable_current_modes
 CONVERSIONS = (Tensor.tolist, Tensor.item, Tensor.__bool__, Tensor.__int__, Tensor.__index__, Tensor.__float__)
 
 
-@torch.library.custom_op("tributary::_stop_gradient", mutates_args=())
+@torch.library.custom_op("tributary::_stop_gradient", mutates_args=())  # type: ignore[untyped-decorator]
 def stop_gradient(x: Tensor) -> Tensor:
     """Marks a ``detach`` in a traced program, which would otherwise not show it."""
     return x.clone()
@@ -31,7 +33,7 @@ def fixed_uniform(count: int) -> Tensor:
     return torch.rand(count, generator=torch.Generator().manual_seed(count))
 
 
-class Substitutes(TorchFunctionMode):
+class Substitutes(TorchFunctionMode):  # type: ignore[misc]
     """Expresses all random draws by ``uniform``, and keeps class weights from cancelling out for a single record."""
 
     def __init__(self, records: int = 1) -> None:
@@ -45,7 +47,7 @@ class Substitutes(TorchFunctionMode):
         kwargs, name = kwargs or {}, getattr(func, "__name__", "")
         if func in (functional.cross_entropy, functional.nll_loss) and self._cancels_weights(args, kwargs):
             return func(*args, **{**kwargs, "reduction": "none"}).mean()
-        draw: Optional[Callable[..., Tensor]] = getattr(self, f"_draw_{name.rstrip('_')}", None)
+        draw: Callable[..., Tensor] | None = getattr(self, f"_draw_{name.rstrip('_')}", None)
         if draw is None or isinstance(func, torch._ops.OpOverload):
             return func(*args, **kwargs)
         if name.endswith("_"):
@@ -99,7 +101,7 @@ class Substitutes(TorchFunctionMode):
 class FixedDraws(Substitutes):
     """Gives every record the same random numbers. ``sizes`` lists those of a pass over one record, and is filled by it."""
 
-    def __init__(self, records: int = 1, sizes: Optional[list[int]] = None) -> None:
+    def __init__(self, records: int = 1, sizes: list[int] | None = None) -> None:
         super().__init__(records)
         self.sizes: list[int] = []
         self._single = iter(sizes or [])
@@ -125,12 +127,14 @@ class Tracing(Substitutes):
         """Activates the replacements within the module's calls, and not in the code that traces it."""
 
         def enter(*_: Any) -> None:
-            self.__enter__()  # type: ignore[no-untyped-call]
+            self.__enter__()
 
         def leave(*_: Any) -> None:
-            self.__exit__(None, None, None)  # type: ignore[no-untyped-call]
+            self.__exit__(None, None, None)
 
-        with module.register_forward_pre_hook(enter), module.register_forward_hook(leave, always_call=True):
+        # A distribution's test of its arguments is data-dependent control flow.
+        unvalidated = mock.patch.object(torch.distributions.Distribution, "_validate_args", False)
+        with module.register_forward_pre_hook(enter), module.register_forward_hook(leave, always_call=True), unvalidated:
             yield
 
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
@@ -154,7 +158,7 @@ class Tracing(Substitutes):
 
     def _real(self, func: Any, args: Any, kwargs: Any) -> Any:
         args, kwargs = pytree.tree_map_only(Tensor, lambda tensor: self._constants[id(tensor)][1], (args, kwargs))
-        with _disable_current_modes(), torch._C.DisableTorchFunction():  # type: ignore[no-untyped-call]
+        with _disable_current_modes(), torch._C.DisableTorchFunction():
             return func(*args, **kwargs)
 
 

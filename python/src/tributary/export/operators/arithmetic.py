@@ -188,6 +188,12 @@ def xlogy(to: Steps, x: Operand, other: Operand, result: Shape, **_: Any) -> Val
     return to.combine("mul", to.map("log", safe), x)
 
 
+@known("cosh", "sinh")
+def hyperbolic(to: Steps, x: Operand, node: torch.fx.Node, **_: Any) -> Value:
+    f = "add" if name_of(node) == "cosh" else "sub"
+    return to.combine("div", to.combine(f, to.map("exp", x), to.map("exp", to.map("neg", x))), 2)
+
+
 @known("log2", "log10")
 def log_to_base(to: Steps, x: Operand, node: torch.fx.Node, **_: Any) -> Value:
     return to.combine("div", to.map("log", x), math.log(2 if name_of(node) == "log2" else 10))

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Optional, Sequence, Union
+from typing import Any, Union
 
 import torch
 
-from .indexing import positions, times_matrix
-from . import KNOWN, call, name_of
 from ..refusals import Refused
-from .shapes import safe_root
 from ..steps import Operand, Shape, Steps, Value
+from . import KNOWN, call, name_of
+from .indexing import positions, times_matrix
+from .shapes import safe_root
 
 #: The product of two positions must be exact in single precision.
 MAX_LENGTH = 4096
@@ -59,16 +60,16 @@ def transform(
     is_inverse: bool,
     to: Steps,
     x: Number,
-    dim: Union[int, Sequence[int], None],
-    norm: Optional[str],
+    dim: int | Sequence[int] | None,
+    norm: str | None,
     result: Shape,
-    n: Optional[int] = None,
-    s: Optional[Sequence[int]] = None,
+    n: int | None = None,
+    s: Sequence[int] | None = None,
     **_: Any,
-) -> Union[Complex, Value]:
+) -> Complex | Value:
     """Transforms one dimension after the other. A real transform keeps half of the frequencies of the last one."""
     dims = [dim] if isinstance(dim, int) else list(dim or range(-len(s or result), 0))
-    given = dict(zip(dims, s or [n] * len(dims)))
+    given = dict(zip(dims, s or [n or 0] * len(dims)))
     real, imag = _parts(to, x)
     for at in dims if is_inverse else dims[::-1]:
         is_half, axis = is_real and at == dims[-1], at % len(result)

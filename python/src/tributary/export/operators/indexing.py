@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from functools import partial
-from typing import Any, Optional, Sequence
+from typing import Any
 
 import torch
 
-from . import KNOWN, known
 from ..refusals import Refused
+from ..steps import Operand, Shape, Steps, Value, Weight
+from . import KNOWN, known
 from .shapes import pick
-from ..steps import Operand, Shape, Steps, Value
 
 
 def positions(to: Steps, size: int, dim: int, rank: int) -> Value:
@@ -30,8 +31,8 @@ def gather(to: Steps, x: Operand, dim: int, index: Operand, **_: Any) -> Value:
 
 def take(to: Steps, x: Value, dim: int, index: Operand) -> Value:
     """Returns the slices of ``x`` along ``dim`` that the elements of ``index`` name."""
-    if isinstance(index, torch.Tensor):
-        return pick(to, x, dim, index)
+    if not isinstance(index, (Value, Weight)):
+        return pick(to, x, dim, torch.as_tensor(index))
     index = to.value(index)
     count = math.prod(index.shape)
     index = to.reshape(index, [count if at == dim else 1 for at in range(len(x.shape))])
@@ -46,7 +47,7 @@ def index_select(to: Steps, x: Operand, dim: int, index: Operand, **_: Any) -> V
 
 @known("index")
 def index(
-    to: Steps, x: Operand, indices: Sequence[Optional[Operand]], result: Shape, node: Any, **_: Any
+    to: Steps, x: Operand, indices: Sequence[Operand | None], result: Shape, node: Any, **_: Any
 ) -> Value:
     x, named = to.value(x), [(dim, entry) for dim, entry in enumerate(indices) if entry is not None]
     first, last = named[0][0], named[-1][0]
@@ -67,7 +68,7 @@ def index(
 
 @known("scatter")
 def scatter(
-    to: Steps, x: Operand, dim: int, index: Operand, src: Optional[Operand] = None, value: Operand = 0, **options: Any
+    to: Steps, x: Operand, dim: int, index: Operand, src: Operand | None = None, value: Operand = 0, **options: Any
 ) -> Value:
     """Compares each position with each index. Of several elements for one position, the last is written."""
     x, index = to.value(x), to.value(index)
@@ -110,7 +111,7 @@ def topk(to: Steps, x: Operand, k: int, dim: int, largest: bool, **_: Any) -> li
     return [gather(to, x, dim, order), order]
 
 
-def position_of_extreme(largest: bool, to: Steps, x: Operand, dim: Optional[int], result: Shape, **_: Any) -> Value:
+def position_of_extreme(largest: bool, to: Steps, x: Operand, dim: int | None, result: Shape, **_: Any) -> Value:
     x = to.value(x)
     x = to.reshape(x, [math.prod(x.shape)]) if dim is None else x
     return to.reshape(topk(to, x, 1, dim or 0, largest)[1], result)
@@ -120,7 +121,7 @@ KNOWN.update(argmax=partial(position_of_extreme, True), argmin=partial(position_
 
 
 def extreme(
-    f: str, to: Steps, x: Operand, result: Any, dim: Optional[int] = None, other: Optional[Operand] = None, **_: Any
+    f: str, to: Steps, x: Operand, result: Any, dim: int | None = None, other: Operand | None = None, **_: Any
 ) -> Any:
     if other is not None:
         return to.combine(f"{f}imum", x, other)
