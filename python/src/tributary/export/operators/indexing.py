@@ -36,7 +36,8 @@ def take(to: Steps, x: Value, dim: int, index: Operand) -> Value:
     index = to.value(index)
     count = math.prod(index.shape)
     index = to.reshape(index, [count if at == dim else 1 for at in range(len(x.shape))])
-    return gather(to, x, dim, to.expand(index, [*x.shape[:dim], count, *x.shape[dim + 1 :]]))
+    taken: Value = gather(to, x, dim, to.expand(index, [*x.shape[:dim], count, *x.shape[dim + 1 :]]))
+    return taken
 
 
 @known("index_select")
