@@ -66,6 +66,10 @@ class Predictions(unittest.TestCase):
         self.assertEqual(list(told), ["x1", "x2"])
         numpy.testing.assert_allclose(told["x1"], rows["x1"].clip(-4, 4), atol=1e-5)
         numpy.testing.assert_allclose(told["x2"], rows["x2"].clip(0, 4), atol=1e-5)
+        steps = [{"op": "permute", "x": 0, "to": [0, 3, 1, 2]}, {"op": "permute", "x": 1, "to": [0, 2, 3, 1]}]
+        colour = learning(target="inputs", inputs=[{"shape": [1, 1, 2, 3]}], steps=steps)
+        colour.description["data"] = {"features": [{"kind": "block", "prefix": "p", "count": 6, "min": 0, "max": 1}]}
+        self.assertEqual(colour.numbers(numpy.arange(6).reshape(1, 3, 1, 2)).values.tolist(), [[0, 2, 4, 1, 3, 5]])
         signal = {"kind": "block", "prefix": "s", "count": 3, "min": 10, "max": 20}
         forecast = learning(target="features", inputs=[{"shape": [1, 6]}])
         forecast.description["data"] = {"features": [*FEATURES, signal]}

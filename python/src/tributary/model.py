@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Optional, Union
 from . import _prediction, _scores
 from ._arrays import write_table
 from ._frames import has_names, library_of
-from ._units import scales
+from ._units import in_column_order, scales
 
 if TYPE_CHECKING:
     import numpy
@@ -149,11 +149,14 @@ class Model:
         import pandas
 
         network = self.description["model"]
+        if "loss" in network:
+            raise ValueError("a network with its own loss already computes in the units of its columns: use predict()")
         if "target" not in network:
             raise ValueError("this model predicts a label, not numeric columns: use predict()")
         read = sum(math.prod(value["shape"]) for value in network["inputs"])
         learned = list(scales(self.description))[read if network["target"] == "features" else 0 :]
         array = numpy.asarray(answers.detach().cpu() if hasattr(answers, "detach") else answers, "float64")
+        array = in_column_order(network, array) if network["target"] == "inputs" else array
         told = {}
         for scale, column in zip(learned, array.reshape(len(array), len(learned)).T):
             if scale:
