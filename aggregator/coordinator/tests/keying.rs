@@ -79,7 +79,9 @@ fn an_agency_that_leaves_again_and_again_does_not_keep_the_others_from_beginning
     assert_eq!(count_departures(&f), 4);
     assert_done(&mut f);
     assert_eq!(f.entries(KIND_EPOCH)[0]["epoch"], 4);
-    assert_eq!(names(&f.entries(KIND_ROUND)[0]["cohort"]), ["a", "b", "c", "e"]);
+    // Agency `d` has stayed by then, so it gets keys in the next epoch.
+    assert_eq!(f.entries(KIND_EPOCH)[1]["epoch"], 5);
+    assert_eq!(names(&f.entries(KIND_ROUND)[0]["cohort"]), ["a", "b", "c", "d", "e"]);
     assert_eq!(count_departures(&f), 4);
 }
 

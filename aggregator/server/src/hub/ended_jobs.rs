@@ -92,7 +92,7 @@ impl Hub {
                     _ = frames.try_send(job_end_frame(resume.job))
                 }
                 Some(_) => {}
-                None if self.is_lost(resume.identifier.as_ref()).await? => {
+                None if is_lost(&self.store, resume.identifier.as_ref()).await? => {
                     tracing::warn!(%agency, job = %hex::encode(resume.job), "{LOST_JOB}");
                     let (job, text) = (resume.job, Text::clipped(LOST_JOB));
                     let end = JobEnd { job, outcome: JobOutcome::Stopped, text, certificate: None };
@@ -108,14 +108,6 @@ impl Hub {
             }
         }
         Ok(())
-    }
-
-    /// Whether a job whose hash is unknown can never run. A job that was still queued in the backup can, because it gets
-    /// the same manifest again. Older nodes report no identifier.
-    async fn is_lost(&self, identifier: Option<&Text>) -> Result<bool, StoreError> {
-        let Some(identifier) = identifier else { return Ok(false) };
-        let job = self.store.job(&identifier.to_string()).await?;
-        Ok(job.is_none_or(|job| matches!(job.state, JobState::Done | JobState::Failed)))
     }
 
     /// Notifies a node of the end of jobs that still await approval at that node. A job that is not in the store does
@@ -135,6 +127,14 @@ impl Hub {
         }
         Ok(())
     }
+}
+
+/// Whether a job whose hash is unknown can never run. A job that was still queued in the backup can, because it gets
+/// the same manifest again. Older nodes report no identifier.
+async fn is_lost(store: &Store, identifier: Option<&Text>) -> Result<bool, StoreError> {
+    let Some(identifier) = identifier else { return Ok(false) };
+    let job = store.job(&identifier.to_string()).await?;
+    Ok(job.is_none_or(|job| matches!(job.state, JobState::Done | JobState::Failed)))
 }
 
 #[cfg(test)]
