@@ -1,20 +1,24 @@
-//! Tests of restoring backups. A restored aggregator resumes its job if nothing was lost, and waits for an operator to
-//! restore the newest database if the agencies are at a later round. A node is restored with or without its newest
-//! budget ledger. No differentially private release is ever repeated.
+//! Tests of restoring backups. A training job continues after a restore of the aggregator, of a node that has its whole
+//! budget ledger, or of both. No differentially private release is ever repeated.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::process::Command;
 
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::{Outcome, call};
 use tributary_tests::{Aggregator, Federation, SHORT_TIMEOUT};
 
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
 /// The smallest roster for a job without dropouts.
 const MIN_AGENCIES: [&str; 3] = ["north", "east", "south"];
+
+/// Enough rounds that a job is still running after a few restores.
+const ROUNDS: u32 = 120;
 
 /// Deletes the aggregator's database and restores a backup. Returns the command's output.
 fn restore(aggregator: &Aggregator, file: &Path) -> String {
@@ -27,29 +31,37 @@ fn restore(aggregator: &Aggregator, file: &Path) -> String {
     aggregator.call(&["backup", "restore", file.to_str().unwrap()]).ok()
 }
 
-/// Saves the aggregator's current database in a separate folder.
-fn save_database(federation: &Federation) -> std::path::PathBuf {
-    let folder = federation.root().join("newest");
-    fs::create_dir(&folder).unwrap();
-    for name in ["aggregator.db", "aggregator.db-wal", "aggregator.db-shm"] {
-        let path = federation.aggregator.dir().join(name);
-        if path.exists() {
-            fs::copy(path, folder.join(name)).unwrap();
-        }
-    }
-    folder
+/// Restores the aggregator from a backup while it runs, as after the loss of its database.
+fn crash_and_restore(federation: &mut Federation, file: &Path) {
+    federation.aggregator.kill();
+    restore(&federation.aggregator, file);
+    federation.aggregator.serve();
 }
 
-/// Replaces the aggregator's database by the copy that `save_database` made.
-fn reinstate_database(federation: &Federation, folder: &Path) {
-    for name in ["aggregator.db", "aggregator.db-wal", "aggregator.db-shm"] {
-        let (from, to) = (folder.join(name), federation.aggregator.dir().join(name));
-        if to.exists() {
-            fs::remove_file(&to).unwrap();
-        }
-        if from.exists() {
-            fs::copy(from, to).unwrap();
-        }
+/// Waits until a job has certified three more rounds.
+fn wait_for_progress(federation: &Federation, job: &str) {
+    let round = federation.aggregator.status(job)["round"].as_u64().unwrap();
+    federation.aggregator.wait_for_round(job, round + 3);
+}
+
+/// Runs `verify` on a folder of evidence.
+fn verify(evidence: &Path) -> Outcome {
+    let mut verify = Command::new(binaries::path(Program::Simulate));
+    call(verify.arg("verify").arg("--run").arg(evidence))
+}
+
+/// Asserts that every ledger records every round of the only job, has paid for no training round twice, and has no
+/// reservation left.
+fn expect_each_round_paid_once(federation: &Federation) {
+    for node in &federation.nodes {
+        node.settled_budget("toy");
+        let entries = node.ledger_entries();
+        let charges = entries.iter().map(|entry| &entry.body["charge"]);
+        let paid = charges.filter(|charge| charge["kind"] == "training" && charge["empty"] != true);
+        let paid: Vec<_> = paid.map(|charge| charge["round"].as_u64().unwrap()).collect();
+        assert!(paid.is_sorted_by(|a, b| a < b), "{}: {paid:?}", node.agency());
+        let rounds: BTreeSet<_> = node.charges().into_iter().map(|(_, round, _)| round).collect();
+        assert!((0..=u64::from(ROUNDS)).all(|round| rounds.contains(&round)), "{rounds:?}");
     }
 }
 
@@ -99,95 +111,115 @@ fn job_resumes_after_restoring_an_up_to_date_backup() {
 }
 
 #[test]
-fn stale_aggregator_backup_pauses_the_job_without_repeating_a_release() {
+fn job_continues_from_any_backup_of_the_aggregator_without_repeating_a_release() {
     let mut federation = Federation::start(&MIN_AGENCIES);
-    let job = federation.aggregator.submit(&federation.job(400));
+    federation.node("south").terminate();
+    let text = federation.job(ROUNDS).to_toml() + "\n[evaluation]\nholdout = 0.2\n";
+    let job = federation.aggregator.try_submit(&text).last_line();
+    let queued = backup(&federation, "queued.tar", &[]);
+    federation.node("south").serve();
     federation.aggregator.wait_for_round(&job, 4);
-    // Take a backup while all daemons run.
-    let file = backup(&federation, "older.tar", &["--with-keys"]);
-    let backup_round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
-    federation.aggregator.wait_for_round(&job, backup_round + 4);
-    federation.aggregator.kill();
-    let charges_before: Vec<_> = federation.nodes.iter().map(|node| node.charges()).collect();
-    let newest = save_database(&federation);
-
-    let output = restore(&federation.aggregator, &file);
-    // " at 20" matches the start of the year in the backup's timestamp.
-    for words in [" at 20", "In that case it waits", "or cancel the job"] {
-        assert!(output.contains(words), "{output}");
+    let running = backup(&federation, "running.tar", &[]);
+    for file in [&running, &queued] {
+        wait_for_progress(&federation, &job);
+        let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
+        crash_and_restore(&mut federation, file);
+        federation.aggregator.wait_for_round(&job, round + 1);
     }
-    federation.aggregator.serve();
-    let is_paused = |s: &serde_json::Value| {
-        s["step"].as_str().is_some_and(|step| step.contains("restored from a backup"))
+    federation.aggregator.wait_until_done(&job);
+    federation.wait_for_delivery(&job);
+    expect_each_round_paid_once(&federation);
+    let evidence = federation.export(&job);
+    assert!(verify(&evidence).ok().contains("restored    rounds 0 to "));
+    let check = ["job", "checkpoints", "--evidence", evidence.to_str().unwrap()];
+    assert!(federation.nodes[0].call(&check).ok().contains("a restore of the aggregator has lost"));
+    fs::remove_dir_all(evidence).unwrap();
+
+    // The job has ended at the nodes, which return its last state and the sum of its evaluation.
+    let export_model = |federation: &Federation, name: &str| {
+        let out = federation.root().join(name);
+        federation
+            .aggregator
+            .call(&["model", "release", &job, "--out", out.to_str().unwrap()])
+            .ok();
+        fs::read(out.join("model.safetensors")).unwrap()
     };
-    federation.aggregator.wait_until(&job, "paused", SHORT_TIMEOUT, is_paused);
-    let status = federation.aggregator.status(&job);
-    let reason = status["step"].as_str().unwrap();
-    for words in [
-        "released twice",
-        "restore the newest aggregator.db",
-        "submit it again",
-        "Agencies that are ahead:",
-    ] {
-        assert!(reason.contains(words), "{reason}");
-    }
-    // No agency has sent another vector.
-    for (node, charges_before) in federation.nodes.iter().zip(&charges_before) {
-        assert_eq!(node.charges(), *charges_before, "{}", node.agency());
-    }
-    // With the newest database restored, the job resumes where it stopped.
-    federation.aggregator.kill();
-    reinstate_database(&federation, &newest);
-    federation.aggregator.serve();
-    federation.aggregator.wait_for_round(&job, backup_round + 8);
-    expect_no_double_charge(&federation);
+    let model = export_model(&federation, "before");
+    crash_and_restore(&mut federation, &running);
+    federation.aggregator.wait_until_done(&job);
+    assert!(export_model(&federation, "after") == model);
+    let evidence = federation.export(&job);
+    verify(&evidence).ok();
+    let state = evidence.join(format!("sums/{ROUNDS:04}.bin"));
+    let mut bytes = fs::read(&state).unwrap();
+    bytes[24] ^= 1;
+    fs::write(&state, bytes).unwrap();
+    verify(&evidence).refused(&["lost rounds", "different state"]);
 
-    // If the newest database is lost, the operator cancels the job, which frees the agencies for the next one.
-    federation.aggregator.kill();
-    restore(&federation.aggregator, &file);
-    federation.aggregator.serve();
-    federation.aggregator.wait_until(&job, "paused", SHORT_TIMEOUT, is_paused);
-    federation.aggregator.call(&["job", "cancel", &job]).ok();
-    federation.aggregator.wait_until_failed(&job);
+    // A job that the backup does not know ends, and frees its reservations.
+    let unknown = federation.aggregator.submit(&federation.job(400));
+    federation.aggregator.wait_for_round(&unknown, 2);
+    crash_and_restore(&mut federation, &running);
     for node in &federation.nodes {
         node.settled_budget("toy");
     }
-    let next = federation.aggregator.submit(&federation.job(2));
-    federation.aggregator.wait_until_done(&next);
-    // The agencies hold the aggregator's signed checkpoint, which proves that the job log was once longer.
-    let evidence = federation.export(&job);
-    let checkpoint_check =
-        federation.nodes[0].call(&["job", "checkpoints", "--evidence", evidence.to_str().unwrap()]);
-    let output = checkpoint_check.refused(&["the aggregator signed"]);
-    assert!(output.contains("truncated") || output.contains("rewritten"), "{output}");
-    let complete_evidence = federation.export(&next);
-    // There is one checkpoint for each of the three rounds (one for statistics and two for training) and one for the
-    // end of the job. Poll for them, because the aggregator records the end before the agencies learn of it.
-    let deadline = Instant::now() + SHORT_TIMEOUT;
-    loop {
-        let args = ["job", "checkpoints", "--evidence", complete_evidence.to_str().unwrap()];
-        let output = federation.nodes[0].call(&args).ok();
-        if output.contains("matches all 4 checkpoints") {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{output}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    expect_no_double_charge(&federation);
 }
 
 #[test]
 fn node_restored_with_its_newest_ledger_repeats_no_release() {
+    let mut federation = Federation::enrolled(&MIN_AGENCIES);
+    let root = federation.root().to_owned();
+    let path = |name: &str| root.join(name).to_str().unwrap().to_owned();
+    let back_up_south = |federation: &Federation, name: &str| {
+        federation.nodes[2].call(&["backup", "create", "--with-keys", "--out", &path(name)]).ok();
+    };
+    let lose_and_restore_south = |federation: &mut Federation, name: &str| {
+        let south = federation.node("south");
+        south.kill();
+        let (dir, lost) = (south.dir().to_owned(), root.join(format!("lost-{name}")));
+        fs::rename(&dir, &lost).unwrap();
+        let output = south.call(&["backup", "restore", &path(name)]).ok();
+        fs::copy(lost.join("toy.csv"), dir.join("toy.csv")).unwrap();
+        south.serve();
+        output
+    };
+    federation.nodes[2].call(&["budget", "copy", &path("copy")]).ok();
+    back_up_south(&federation, "before.tar");
+    federation.serve_nodes();
+    let job = federation.aggregator.submit(&federation.job(ROUNDS));
+    federation.aggregator.wait_for_round(&job, 3);
+    back_up_south(&federation, "during.tar");
+    let central = backup(&federation, "central.tar", &[]);
+    wait_for_progress(&federation, &job);
+    // The job needs all three agencies, so any progress shows that the restored one takes part.
+    let output = lose_and_restore_south(&mut federation, "during.tar");
+    assert!(output.contains("continues with new keys"), "{output}");
+    wait_for_progress(&federation, &job);
+
+    // Both are restored together, the node from a backup that is older than the job.
+    federation.aggregator.kill();
+    let output = lose_and_restore_south(&mut federation, "before.tar");
+    assert!(output.contains("is newer than the backup"), "{output}");
+    restore(&federation.aggregator, &central);
+    federation.aggregator.serve();
+    federation.aggregator.wait_until_done(&job);
+    federation.wait_for_delivery(&job);
+    verify(&federation.export(&job)).ok();
+    expect_each_round_paid_once(&federation);
+    expect_no_double_charge(&federation);
+}
+
+#[test]
+fn node_restored_without_proof_of_its_last_charge_leaves_the_job() {
     let mut federation = Federation::start(&AGENCIES);
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 3);
     let path_in_root = |name: &str| federation.root().join(name).to_str().unwrap().to_owned();
     let (file, ledger_export, lost) =
         (path_in_root("isle.tar"), path_in_root("book.jsonl"), path_in_root("lost"));
-    // Take a backup while the node runs.
-    let isle = federation.node("isle");
-    isle.call(&["backup", "create", "--with-keys", "--out", &file]).ok();
-    let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
-    federation.aggregator.wait_for_round(&job, round + 4);
+    federation.node("isle").call(&["backup", "create", "--with-keys", "--out", &file]).ok();
+    wait_for_progress(&federation, &job);
     let isle = federation.node("isle");
     isle.kill();
     fs::write(&ledger_export, isle.call(&["budget", "export"]).ok()).unwrap();
@@ -201,12 +233,10 @@ fn node_restored_with_its_newest_ledger_repeats_no_release() {
     assert!(output.contains("the job in progress was ended here"), "{output}");
     assert!(output.contains(" at 20"), "the output must give the backup's date: {output}");
     fs::copy(Path::new(&lost).join("toy.csv"), dir.join("toy.csv")).unwrap();
-    assert_eq!(isle.charges(), charges_before);
     isle.serve();
     isle.wait_for_session();
     // The other agencies continue, and this node sends nothing more for that job.
-    let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
-    federation.aggregator.wait_for_round(&job, round + 5);
+    wait_for_progress(&federation, &job);
     assert_eq!(federation.node("isle").charges(), charges_before);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_over(&job);

@@ -158,11 +158,22 @@ fn select_jobs(
 
 async fn abandon(dir: &DataDir, name_or_prefix: Option<&str>) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
+    let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    // Only the ledger knows a job that is newer than a restored backup.
+    if let Some(hash) = name_or_prefix
+        && storage.accepted_job(hash).await?.is_none()
+        && let Some(entry) = ledger.close(hash, &timestamp(), &dir.identity()?)?
+    {
+        storage.append_all(&[entry]).await?;
+        let outcome = format!("job {hash} has ended at this node");
+        println!("{outcome}; its charges remain");
+        return context::record_event(&storage, &context::command_event("job abandon", outcome))
+            .await;
+    }
     let jobs = select_jobs(storage.open_jobs().await?, name_or_prefix)?;
     if jobs.is_empty() {
         println!("no job is in progress; nothing to abandon");
     }
-    let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
     for job in jobs {
         let hex = hex::encode(job.hash());
         let entry = ledger.close(&hex, &timestamp(), &dir.identity()?)?;
