@@ -473,12 +473,13 @@ impl Federation {
                     let (node, job) = (&self.nodes[usize::from(n.0)], self.job.hash().0);
                     let mut state = node.state.clone();
                     state.parameters[0] += f32::from(u8::from(node.alters_state));
-                    let certificate = node.certificate.as_ref().unwrap().encode();
-                    for chunk in StateChunk::split(job, 0, &state.encode().into(), &certificate) {
-                        let held =
-                            HeldState { job, chunk: Some(chunk), evaluation_sum: Vec::new() };
-                        self.queue.push_back(Event::HeldState(n, held));
-                    }
+                    // The states of these tests fit into one chunk.
+                    let chunk = node.certificate.as_ref().and_then(|certificate| {
+                        StateChunk::split(job, 0, &state.encode().into(), &certificate.encode())
+                            .next()
+                    });
+                    let held = HeldState { job, chunk, evaluation_sum: Vec::new() };
+                    self.queue.push_back(Event::HeldState(n, held));
                 }
                 Effect::Start(n) => {
                     let first = self.job.first_state(self.start.clone()).unwrap();
