@@ -16,6 +16,9 @@ use crate::jobs::status::JobStatus;
 use crate::unix_now;
 use crate::view::View;
 
+/// Ends each notification.
+const OUTLOOK: &str = "The job keeps its approvals, and then continues by itself";
+
 /// Creates the notifications about held jobs. `handled` has the identifiers of those that this process has created, which
 /// spares the store a write at each poll.
 pub(super) async fn collect(
@@ -42,8 +45,8 @@ async fn notify(store: &Store, config: &Config, job: &str, id: &str) -> Result<(
     let view = View::unrestricted(store);
     let Some(stored) = view.job(job).await? else { return Ok(()) };
     let (status, submitter) = (JobStatus::from_job(&stored), &stored.submitter);
-    let summary = status.summary();
-    if summary.held_since.is_none() {
+    let mut summary = status.summary();
+    if summary.held_since.take().is_none() {
         return Ok(());
     }
     let to_submitter = Notification {
@@ -53,7 +56,7 @@ async fn notify(store: &Store, config: &Config, job: &str, id: &str) -> Result<(
         kind: "job-held".to_owned(),
         subject: job.to_owned(),
         project: store.project_of(job).await?.unwrap_or_default(),
-        text: format!("Your job {job} is held at {}", summary.describe()),
+        text: format!("Your job {job} is held at {}. {OUTLOOK}", summary.describe()),
         dataset: status.dataset.clone(),
         mail_due: config.mail.is_some(),
         ..Notification::default()
@@ -75,7 +78,7 @@ async fn notify(store: &Store, config: &Config, job: &str, id: &str) -> Result<(
             id: format!("{id}-{agency}"),
             member: format!("{CONTACT_PREFIX}{}", card.contact.email),
             text: format!(
-                "Job {} on {} is held at {own_part}",
+                "Job {} on {} is held at {own_part}. {OUTLOOK}",
                 status.short_hash(),
                 status.dataset
             ),

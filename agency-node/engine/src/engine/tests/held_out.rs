@@ -117,7 +117,7 @@ fn withheld_records_are_not_in_the_sum() {
     let job = format!("{}noise_multiplier = 4.0\n", job_with_evaluation());
     let table = format!("x,y\n{}", "1,0\n".repeat(2000));
     let evaluated_records = |version: &str| {
-        let (tables, newest) = (vec![table.clone(); 5], tributary_job::MANIFEST_VERSION);
+        let (tables, newest) = (vec![table.clone(); 5], tributary_job::version::MANIFEST_VERSION);
         let federation = Federation::with_declared_records(2000, &job, tables, newest);
         let mut run = Run::after_rounds(federation.accepted(), 2);
         run.restart_with(version, &table);

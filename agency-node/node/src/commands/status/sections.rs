@@ -38,7 +38,10 @@ pub(crate) fn node_section(dir: &DataDir, config: &Config, daemon: &Daemon) -> S
 impl Overview {
     /// Returns the problems that need the attention of the node's operator.
     pub(crate) fn problems(&self) -> Vec<String> {
-        let no_policy = self.policy_problem.iter().map(|why| format!("no job can run here: {why}"));
+        let no_policy = self
+            .policy_problem
+            .iter()
+            .map(|why| format!("no job can run here until the policy is valid: {why}"));
         let mut all: Vec<String> = no_policy.chain(self.checkpoint_conflicts.clone()).collect();
         all.extend(self.unlisted.iter().cloned());
         for DatasetState { row, problem, excess_rows: excess_warning, .. } in &self.datasets {

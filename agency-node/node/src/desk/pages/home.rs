@@ -142,10 +142,13 @@ fn attention_section(
     extra_problem: Option<String>,
 ) -> Markup {
     let requests = || overview.iter().flat_map(|loaded| &loaded.requests);
-    let mut problems: Vec<String> =
-        daemon.check_health().err().iter().map(|e| format!("{e:#}")).collect();
+    // The overview reports a faulty policy itself, so the daemon's two messages about it are left out.
+    let repeats_policy = overview.as_ref().is_ok_and(|loaded| loaded.policy_problem.is_some())
+        && matches!(daemon, Daemon::Running(status) if status.connected);
+    let unhealthy = daemon.check_health().err().filter(|_| !repeats_policy);
+    let mut problems: Vec<String> = unhealthy.iter().map(|e| format!("{e:#}")).collect();
     let mut waits: Vec<String> = Vec::new();
-    if let Daemon::Running(status) = daemon {
+    if let (Daemon::Running(status), false) = (daemon, repeats_policy) {
         let idle_reason = status.waits.iter().filter(|waits| *waits != NOTHING_TO_DO);
         // Skip the daemon's idle reason if it only repeats the reason of a listed request.
         let is_new =
@@ -251,11 +254,15 @@ fn summary_tiles(overview: &Overview) -> Markup {
 
 #[cfg(test)]
 mod tests {
+    use tributary_wire::summary::Wait;
+
     use super::*;
     use crate::commands::requests::decide::{approve, record_refusal};
     use crate::commands::support::context::CommandContext;
+    use crate::engine::StateChange;
     use crate::fixtures::steward::{node_with_pending_job, offer, register};
     use crate::monitoring::status_file::DaemonStatus;
+    use crate::state::storage::DurableStore as _;
 
     fn daemon(waits: &str) -> Daemon {
         let waits = Some(waits.to_owned());
@@ -265,6 +272,25 @@ mod tests {
     /// Renders the section for a daemon that reports no problem.
     async fn render_attention(dir: &DataDir) -> String {
         attention_section(&daemon(NOTHING_TO_DO), &load_overview(dir).await, None).into_string()
+    }
+
+    #[tokio::test]
+    async fn running_job_shows_its_summary_and_whether_it_needs_this_agency() {
+        let (_root, dir, job) = node_with_pending_job().await;
+        let storage = dir.storage().await.unwrap();
+        let manifest = storage.requests().await.unwrap().remove(0).manifest;
+        let accepted = StateChange::Accepted { entry: None, job: job.clone(), manifest };
+        storage.persist(&accepted).await.unwrap();
+        let mut overview = load_overview(&dir).await.unwrap();
+        let page = jobs_section(&overview, "nih").into_string();
+        assert!(page.contains("in progress") && page.contains("round 0 of 4"), "{page}");
+        let summary = overview.summaries.get_mut(&job).unwrap();
+        summary.waits.push(Wait { cause: Cause::ModelMissing, agencies: vec!["nih".into()] });
+        summary.stands_still = true;
+        for (agency, state) in [("nih", "needs this agency"), ("va", "stands still")] {
+            let page = jobs_section(&overview, agency).into_string();
+            assert!(page.contains(state) && page.contains("nih to fetch the"), "{page}");
+        }
     }
 
     #[tokio::test]
