@@ -36,6 +36,12 @@ fn own_losses_train_as_in_pytorch() {
 
 #[test]
 #[ignore = "slow: it needs PyTorch"]
+fn simulations_report_what_networks_learned() {
+    run(&["test_export_runs.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
 fn the_transformers_trainer_agrees_with_peft() {
     run(&["tuning/test_transformers_trainer.py"]);
 }
