@@ -1,9 +1,11 @@
 """Simulations of exported networks: what they report, and what their models predict. Needs torch, pyarrow and the programs."""
 
+import contextlib
+import io
 import json
+import shutil
 import tempfile
 import unittest
-import warnings
 from pathlib import Path
 
 import numpy
@@ -37,10 +39,9 @@ class Runs(unittest.TestCase):
         """Returns the run, and the text of its warnings."""
         job = {"name": "j", "description": "A test.", "agencies": list("abc"), "dataset": "d", "privacy": privacy, **job}
         scenario = {"job": job, "seed": 1, "partition": {"table": table, "test": table, **(partition or {})}}
-        with warnings.catch_warnings(record=True) as heard:
-            warnings.simplefilter("always")
+        with contextlib.redirect_stderr(io.StringIO()) as said:
             run = tributary.simulate(scenario, self.folder / "out", progress=False, no_comparisons=True)
-        return run, " ".join(str(warning.message) for warning in heard)
+        return run, said.getvalue()
 
     def test_an_own_loss_is_reported_beside_a_constant_and_predicts_arrays(self):
         x = self.random.random((3000, 6)).astype("float32")
@@ -53,7 +54,8 @@ class Runs(unittest.TestCase):
         metrics = {"distance": (nn.functional.l1_loss, 0, 1)}
         network = tributary.export(module, example, target="y", loss=nn.functional.mse_loss, loss_bounds=(0, 0.5), metrics=metrics)
         features = [{"kind": "array", "column": name, "shape": list(v.shape), "min": 0, "max": 1} for name, v in example.items()]
-        run, said = self.simulate(str(table), model=network.to_dict(), data={"features": features}, evaluation={"holdout": 0.3})
+        job = {"model": network.to_dict(), "data": {"features": features}, "evaluation": {"holdout": 0.3}}
+        run, said = self.simulate(str(table), partition={"test": str(shutil.copy(table, self.folder / "test.parquet"))}, **job)
         self.assertNotIn("constant", said)
 
         predicted = run.model.predict(inputs)
@@ -77,7 +79,7 @@ class Runs(unittest.TestCase):
         x = self.random.random((900, 4))
         network = tributary.export(nn.Linear(4, 2), torch.rand(1, 4), target="features")
         days = {"kind": "numeric", "column": "days", "min": 0, "max": 90, "transform": "log1p"}
-        table = {**columns("x", x), "y0": (40 * x[:, 0]).tolist(), "days": (80 * x[:, 1]).tolist()}
+        table = {**columns("x", x), "y0": self.random.uniform(0, 40, 900).tolist(), "days": self.random.uniform(0, 80, 900).tolist()}
         data = {"features": [block("x", 4), block("y", 1, 50), days]}
         run, said = self.simulate(table, model=network.to_dict(), data=data, training={"rounds": 2, "learning_rate": 1e-4})
         self.assertIn("worse than a constant prediction", said)
