@@ -161,7 +161,7 @@ fn evaluate_survival(
     normalisation: &Normalisation,
 ) -> Result<Evaluation, TrainerError> {
     let (mut total, mut risks, mut inputs) = (EventLosses::default(), Vec::new(), Vec::new());
-    for chunk in rows.chunks(CHUNK) {
+    for chunk in rows.chunks(CHUNK.min(dataset.rows_per_call())) {
         dataset.features(chunk, normalisation, &mut inputs);
         let labels = dataset.labels(chunk);
         let batch = Batch::new(Rows::new(&inputs, dataset.input_width())?, &labels)?;
@@ -192,7 +192,7 @@ fn evaluate_tokens(
             windows.iter().filter(|value| **value != PADDING).count()
         });
     }
-    for part in rows.chunks(rows_per_part.clamp(1, CHUNK)) {
+    for part in rows.chunks(rows_per_part.clamp(1, CHUNK).min(dataset.rows_per_call())) {
         dataset.features(part, normalisation, &mut windows);
         let view = Rows::new(&windows, dataset.input_width())?;
         for TokenLosses { nats, tokens, correct } in
