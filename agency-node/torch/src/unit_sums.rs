@@ -24,8 +24,9 @@ use crate::private::{
 };
 use crate::workers::{fold, sum_vectors};
 
-/// A pass without gradients keeps few activations, so this many microbatches fit into the memory of one in training.
-const MICROBATCHES_PER_INFERENCE: usize = 4;
+/// With batching, a pass may exceed the microbatch while it has at most this many activations, and at most this many rows.
+/// The time of a small network goes to starting its operations, whatever the number of rows.
+const BATCHED_PASS: (usize, usize) = (1 << 20, 256);
 
 /// A network with its parameters.
 #[derive(Debug)]
@@ -37,6 +38,8 @@ pub struct TrainerCore<N> {
     batching: BatchingSpec,
     /// See [`Trainer::allow_batching`](tributary_training::Trainer::allow_batching).
     pub(crate) may_batch: bool,
+    /// Number of activations of one row, if it is known.
+    pub(crate) row_activations: Option<usize>,
 }
 
 /// Metadata that determines how a network's rows are batched.
@@ -71,7 +74,14 @@ impl<N: Network> TrainerCore<N> {
         }
         let configured = crate::compute::settings().microbatch;
         let microbatch = configured.unwrap_or(batching_spec.microbatch as usize).max(1);
-        Ok(Self { network, parameters, microbatch, batching: batching_spec, may_batch: false })
+        Ok(Self {
+            network,
+            parameters,
+            microbatch,
+            batching: batching_spec,
+            may_batch: false,
+            row_activations: None,
+        })
     }
 
     /// As [`Network::cache`].
@@ -106,7 +116,7 @@ impl<N: Network> TrainerCore<N> {
         inputs: &Inputs,
         forward: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<Tensor, PerSampleError> + Sync,
     ) -> Result<Vec<Vec<f32>>, TrainerError> {
-        let size = if self.may_batch { self.microbatch * MICROBATCHES_PER_INFERENCE } else { 1 };
+        let size = if self.may_batch { self.batched_rows(inputs) } else { 1 };
         let groups = self.infer_groups(inputs, size, |network, tape, inputs| {
             let values = forward(network, tape, inputs)?;
             let (_, width) = values.size2()?;
@@ -153,6 +163,7 @@ impl<N: Network> TrainerCore<N> {
         // is not needed.
         let microbatch = match inputs.units() {
             Some(_) => self.microbatch,
+            None if self.may_batch => self.batched_rows(inputs),
             None => self.private_microbatch(probe)?,
         };
         clipped_sum(&self.network, &self.parameters, inputs, clip_norm, microbatch)
@@ -210,6 +221,14 @@ impl<N: Network> TrainerCore<N> {
             added.map_err(crate::backend_error)?;
         }
         no_grad(|| self.parameters.add_scaled(&mut sums, factor)).map_err(crate::backend_error)
+    }
+
+    /// Returns the rows per pass if batching is allowed. The passes are of about equal size, so that little padding is needed.
+    fn batched_rows(&self, inputs: &Inputs) -> usize {
+        let (activations, rows) = BATCHED_PASS;
+        let fitting = self.row_activations.map_or(0, |row| (activations / row.max(1)).min(rows));
+        let passes = inputs.len().div_ceil(fitting.max(self.microbatch)).max(1);
+        inputs.len().div_ceil(passes).max(1)
     }
 
     /// Returns the microbatch size for per-record clipping: at most the configured size, or 1 if this machine's kernels

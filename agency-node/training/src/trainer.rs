@@ -85,7 +85,7 @@ pub trait Trainer: Send {
     /// Sets whether calls add records to the cache. By default they do. Reads are always enabled.
     fn allow_cache_writes(&mut self, _allowed: bool) {}
 
-    /// Lets a custom network score several rows together. The last bits of a row's results then depend on the other rows,
+    /// Lets a custom network compute any number of rows together. The last bits of a row's results then depend on the other rows,
     /// so a node never allows this.
     fn allow_batching(&mut self, _allowed: bool) {}
 

@@ -193,8 +193,8 @@ fn make_with(
             program(Library::Libtorch, assets.folder())
         })?;
         // A frozen base runs one record at a time in any case.
-        let network = model.0.family().custom_network();
-        trainer.allow_batching(may_batch && network.is_some_and(|network| network.base.is_none()));
+        let network = model.0.family().custom_network().filter(|network| network.base.is_none());
+        trainer.allow_batching(may_batch && network.is_some() && !has_own_microbatch());
         return Ok(trainer);
     };
     let mut network = transformers::network(model, &machine.compute, assets, None)?;
@@ -203,6 +203,12 @@ fn make_with(
     }
     let trainer = RemoteTrainer::open_network(program(TRANSFORMERS, assets.folder()), network);
     Ok(Box::new(trainer.map_err(|error| error.to_string())?))
+}
+
+/// Whether the user has chosen how many rows trainers compute at a time.
+fn has_own_microbatch() -> bool {
+    let programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
+    programs.as_ref().is_some_and(|programs| programs.compute.microbatch.is_some())
 }
 
 /// Creates a trainer that uses all cores. The results of the built-in trainer do not depend on the thread count.

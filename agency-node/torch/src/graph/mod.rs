@@ -109,7 +109,10 @@ impl GraphTrainer {
             // because the interpreter pads each record's values to whole blocks.
             row_size_divisor: 0,
         };
-        let core = TrainerCore::new(network, parameters, batching, &model.layout(inputs, outputs))?;
+        let row_activations = Some(network.row_activations());
+        let mut core =
+            TrainerCore::new(network, parameters, batching, &model.layout(inputs, outputs))?;
+        core.row_activations = row_activations;
         Ok(Self { core, family })
     }
 }

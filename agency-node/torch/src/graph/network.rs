@@ -98,6 +98,11 @@ impl Interpreter {
         self.graph.steps.iter().any(|step| matches!(step, Step::Dropout(_) | Step::Random(_)))
     }
 
+    /// Number of elements of all values of one record.
+    pub(super) fn row_activations(&self) -> usize {
+        self.shapes.iter().map(|shape| shape.iter().product::<i64>() as usize).sum()
+    }
+
     /// Number of outputs per record.
     pub(super) fn outputs(&self) -> i64 {
         self.shapes.get(self.graph.prediction_value()).map_or(0, |shape| shape.iter().product())

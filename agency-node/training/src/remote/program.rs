@@ -354,6 +354,8 @@ pub fn exec_trainer(compute: &Compute) -> String {
 fn command(path: &Path, compute: &Compute, libtorch: Option<&Libtorch>) -> Command {
     let mut command = Command::new(path);
     command.env_clear().env("OMP_NUM_THREADS", "1");
+    // By default, glibc returns a microbatch's memory to the system, and takes a page fault for each page of the next one.
+    command.env("MALLOC_MMAP_THRESHOLD_", "33554432").env("MALLOC_TRIM_THRESHOLD_", "134217728");
     for name in INHERITED_VARIABLES {
         if let Some(value) = std::env::var_os(name) {
             command.env(name, value);

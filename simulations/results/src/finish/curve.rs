@@ -11,11 +11,13 @@ const EARLY_ROUNDS: [u32; 5] = [1, 2, 3, 5, 8];
 /// Number of learning curve points for a pretrained model, as `[text generation, classification]`. There are few
 /// because each evaluation costs as much as several training rounds.
 const PRETRAINED_POINTS: [u32; 2] = [4, 10];
+/// The same for a custom network. The second half of the curve still has enough points for the test of a trend.
+const NETWORK_POINTS: u32 = 14;
 
 /// The evaluation schedule of a learning curve.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CurveSchedule {
-    /// The number of points that replaces `POINTS` for a pretrained model, which is slow to evaluate.
+    /// The number of points that replaces `POINTS` for a model that is slow to evaluate.
     reduced_points: Option<u32>,
 }
 
@@ -27,6 +29,7 @@ impl CurveSchedule {
             ModelSpec::Encoder(Encoder { base: Some(_), .. }) | ModelSpec::Transformers(_) => {
                 Some(classification_points)
             }
+            ModelSpec::Graph(_) => Some(NETWORK_POINTS),
             _ => None,
         };
         Self { reduced_points }

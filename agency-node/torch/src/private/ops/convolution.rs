@@ -117,11 +117,13 @@ fn windows(
             windows = windows.f_slice(-1, None::<i64>, None::<i64>, *dilation)?;
         }
     }
-    // The shape is now `[B * n, channels, L.., kernel..]`. Move the position dimensions before the channels.
+    // The shape is now `[B * n, channels, L.., kernel..]`. Copy it with the positions last, because a copy whose
+    // innermost dimension is that of a small kernel is slow.
     let dims = kernel_sizes.len() as i64;
-    let order = [0].into_iter().chain(2..2 + dims).chain([1]).chain(2 + dims..2 + 2 * dims);
-    let width = channels * kernel_sizes.iter().product::<i64>();
-    Ok(windows.f_permute(order.collect::<Vec<_>>())?.f_reshape([rows, -1, width])?)
+    let order = [0, 1].into_iter().chain(2 + dims..2 + 2 * dims).chain(2..2 + dims);
+    let (images, width) = (rows * size[1], channels * kernel_sizes.iter().product::<i64>());
+    let windows = windows.f_permute(order.collect::<Vec<_>>())?.f_reshape([images, width, -1])?;
+    Ok(windows.f_transpose(1, 2)?.f_reshape([rows, -1, width])?)
 }
 
 fn shape_error(values: &Tensor) -> PerSampleError {
