@@ -38,8 +38,10 @@ class Updates(unittest.TestCase):
             save_model(module, f"{folder}/model.safetensors")
             example = {name: values[0].nan_to_num() for name, values in columns.items()}
             network = tributary.export(module, example, target=list(columns)[1:], loss=loss, base=folder)
-            table = Path(folder, "table.parquet")
-            pyarrow.parquet.write_table(pyarrow.table({name: values.tolist() for name, values in columns.items()}), table)
+            partition = {part: f"{folder}/{part}.parquet" for part in ("table", "test")}
+            for path, rows in zip(partition.values(), (RECORDS, 6)):
+                table = pyarrow.table({name: values[:rows].tolist() for name, values in columns.items()})
+                pyarrow.parquet.write_table(table, path)
             features = [
                 {"kind": "array", "column": name, "shape": list(values.shape[1:]), "min": 0, "max": 9}
                 for name, values in columns.items()
@@ -54,7 +56,7 @@ class Updates(unittest.TestCase):
                 "privacy": {"mode": "none", "clip_norm": clip},
                 "training": {"rounds": ROUNDS, "learning_rate": RATE, "weight_decay": decay},
             }
-            scenario = {"job": job, "seed": 1, "partition": {"table": str(table), "test": str(table)}}
+            scenario = {"job": job, "seed": 1, "partition": partition}
             run = tributary.simulate(scenario, Path(folder, "run"), progress=False, no_comparisons=True)
             return tributary.load(module, run)
 
