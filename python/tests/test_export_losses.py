@@ -285,7 +285,7 @@ class Refusals(Case):
 
         cases = {
             "for each pair of records": contrastive,
-            "logcumsumexp depends on the other records": cox,
+            "getitem depends on the other records": cox,
             "var is taken over the records": lambda out, y: quantile(out, y) - 0.1 * out.var(0, correction=0).sum(),
             "roll depends on the other records": lambda out, y: functional.triplet_margin_loss(out, y, out.roll(1, 0)),
             "the same shape": lambda out, y: ((out[:, :1] - y[:, 0]) ** 2).mean(),
