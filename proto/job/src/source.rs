@@ -138,6 +138,7 @@ impl Withheld {
     pub fn warnings(job: &Job, rounds: u32, sources: &[SignedSource]) -> Vec<String> {
         let in_force = sources.iter().filter(|source| source.from_round < rounds);
         let statements: Vec<_> = in_force.filter_map(|source| source.verify_in(job).ok()).collect();
+        let decisions = describe_decisions(job);
         let warning = |withheld: Self| {
             let marked =
                 statements.iter().filter(|s| s.dataset_version.ends_with(withheld.marker()));
@@ -145,7 +146,7 @@ impl Withheld {
             (count > 0).then(|| {
                 format!(
                     "The table changed during the job at {count} of {} agencies. While it differed, they sent only noise \
-                     in {}, so the job's metrics leave out their records and are less precise. `tributary evaluate` \
+                     in {}, so the job's metrics leave out their records and are less precise.{decisions} `tributary evaluate` \
                      measures the model on the current tables.",
                     job.manifest().roster.len(),
                     withheld.rounds()
@@ -154,6 +155,20 @@ impl Withheld {
         };
         Self::ALL.into_iter().filter_map(warning).collect()
     }
+}
+
+/// Returns the sentences on the job's decisions that rest on its held-out records.
+fn describe_decisions(job: &Job) -> String {
+    let mut text = String::new();
+    if job.spec().evaluation.is_some_and(|evaluation| evaluation.every.is_some()) {
+        text += " Evaluations before and after the change are not comparable, so early stopping and the choice of the \
+                 best model are unreliable.";
+    }
+    if job.spec().fairness.is_some() {
+        text +=
+            " The fairness results say nothing about their records, even if the gate has passed.";
+    }
+    text
 }
 
 impl SourceStatement {

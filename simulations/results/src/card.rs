@@ -87,10 +87,14 @@ pub fn check_figures(
     // cannot be recomputed, so take them from the stored card.
     let stated_fairness =
         stated.get("fairness").and_then(|value| serde_json::from_value(value.clone()).ok());
-    let sources = tributary_evidence::sources(run, replayed)?;
-    let mut derived = build(replayed)?
-        .with_sources(&replayed.job, &sources)
-        .with_stated_fairness(stated_fairness);
+    let mut derived = build(replayed)?.with_stated_fairness(stated_fairness);
+    // An older aggregator does not warn of withheld records.
+    let stated_warnings = stated.get("row_warnings").and_then(Value::as_array).map_or(0, Vec::len);
+    if replayed.job.plan().main().version.warns_of_withheld_records()
+        || stated_warnings > derived.row_warnings.len()
+    {
+        derived = derived.with_sources(&replayed.job, &tributary_evidence::sources(run, replayed)?);
+    }
     // Software that used manifest version 12 or earlier wrote cards without calibration metrics. Cards of jobs with a
     // later manifest version must include them.
     let may_be_older = replayed.job.manifest().version <= Version::TWELVE.number();

@@ -34,9 +34,9 @@ use std::sync::Arc;
 
 use tributary_data::Dataset;
 use tributary_dp::{DpError, SecretRng};
-use tributary_job::Manifest;
 use tributary_job::query::{Grid, QuerySpec};
 use tributary_job::spec::DataSpec;
+use tributary_job::{Job, Manifest};
 use tributary_ledger::Entry;
 use tributary_secagg::{Identity, ServerMessage, Upload, VerifyingKey};
 use tributary_wire::Text;
@@ -492,7 +492,9 @@ impl Engine {
     }
 
     fn restore_job(&mut self, stored: &StoredJob) -> Result<(), error::RestoreError> {
-        let mut job = ActiveJob::restore(&self.setup, stored)?;
+        let planned = Job::from_canonical(&stored.manifest)?;
+        self.free_memory_for(&planned);
+        let mut job = ActiveJob::restore(&self.setup, planned, stored)?;
         job.prepare_noise(&self.setup.randomness);
         self.postponed_queries.extend(self.jobs.add(job));
         self.recheck_policy();

@@ -124,7 +124,7 @@ impl Version {
         self >= Self::FIFTEEN
     }
 
-    /// Whether a card warns that agencies withheld their records after their tables changed.
+    /// Whether every aggregator that can run the job warns in its card that agencies withheld their records.
     #[must_use]
     pub fn warns_of_withheld_records(self) -> bool {
         self >= Self::FIFTEEN

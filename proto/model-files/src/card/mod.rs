@@ -327,10 +327,7 @@ impl ModelCard {
     /// Adds the warnings that follow from the source statements of the card's job, oldest first.
     #[must_use]
     pub fn with_sources(mut self, job: &Job, sources: &[SignedSource]) -> Self {
-        if job.plan().main().version.warns_of_withheld_records() {
-            let rounds = self.training.secure_rounds;
-            self.row_warnings.extend(Withheld::warnings(job, rounds, sources));
-        }
+        self.row_warnings.extend(Withheld::warnings(job, self.training.secure_rounds, sources));
         self
     }
 

@@ -10,6 +10,7 @@ use tributary_wire::session::JobOffer;
 use super::deferral::Deferral;
 use crate::engine::input::JobInput;
 use crate::engine::{ActiveJob, Engine, Output};
+use crate::policy::resources;
 
 impl ActiveJob {
     /// Whether the job's records and trainer are in memory.
@@ -35,6 +36,22 @@ impl Engine {
             held.input = JobInput::Unloaded;
             let (held, name) = (&held.manifest().spec.name, &job.spec().name);
             out.push(Output::Note(format!("the held job {held} lends its slot to job {name}")));
+        }
+    }
+
+    /// Unloads the oldest jobs until a stored job fits into the policy's memory beside the others. A restart forgets
+    /// which jobs had lent their memory.
+    pub(crate) fn free_memory_for(&mut self, job: &Job) {
+        if job.spec().is_query() {
+            return;
+        }
+        let policy = &self.setup.policy;
+        let mut needed_mib = resources::peak_memory_mib(job, policy);
+        for other in self.jobs.training.iter_mut().rev().filter(|other| other.is_loaded()) {
+            needed_mib = needed_mib.saturating_add(resources::peak_memory_mib(&other.job, policy));
+            if needed_mib > policy.max_memory_mib {
+                other.input = JobInput::Unloaded;
+            }
         }
     }
 

@@ -13,8 +13,8 @@ pub(in crate::engine) struct CachedVector {
     pub(in crate::engine) seed: [u8; 32],
     /// The round.
     pub(in crate::engine) round: u32,
-    /// The dataset version from which the vector was computed. Another version would give a different vector, which
-    /// must not be sent.
+    /// The dataset version from which the vector was computed. After a change of the dataset, the vector is used
+    /// only if it has been charged.
     pub(in crate::engine) dataset_version: String,
     /// The vector's bit-packed elements before masking.
     pub(in crate::engine) lanes: Zeroizing<Vec<u8>>,
@@ -60,12 +60,24 @@ mod tests {
         };
         let [first, second] = &vectors(&federation)[..] else { panic!("expected two uploads") };
         assert_eq!(first, second);
-        // Once the dataset's version changes too, the cached vector is not reused, and no different vector may be sent
-        // in this round.
+        // The node also resends the vector after it has read another version of the dataset.
+        *federation.versions[0].lock().unwrap() = Ok("v2".into());
         federation.engines[0].jobs.training[0].dataset_version = "v2".into();
-        federation.attempt(2, &epoch_facts, full_cohort);
+        federation.attempt(2, &epoch_facts, full_cohort.clone());
+        assert_eq!(federation.reports, []);
+        assert_eq!(vectors(&federation)[2], *first);
+    }
+
+    #[test]
+    fn restarted_node_sends_no_other_vector_in_a_repeated_round() {
+        let mut federation = Federation::new(&job_without_noise()).accepted();
+        let (epoch_facts, full_cohort) = (federation.agree_keys(1), NodeSet::full(5));
+        federation.attempt(0, &epoch_facts, full_cohort.clone());
+        federation.change_table(0, "x,y\n8,1\n7,0\n");
+        federation.restart(0);
+        federation.attempt(1, &epoch_facts, full_cohort);
         assert!(federation.reports.contains(&(0, ReportCode::AttemptSpent)));
         assert!(federation.notes.iter().any(|note| note.contains("submitted again")));
-        assert_eq!(vectors(&federation).len(), 2);
+        assert_eq!(charges(&federation.ledger_entries(0)).len(), 1);
     }
 }

@@ -131,6 +131,8 @@ impl ActiveJob {
         setup: &EngineSetup,
         hidden_columns: &[String],
     ) -> Result<(), Deferral> {
+        // An attempt decides at its start whether it may read the table, so it cannot continue on another.
+        self.running = None;
         let (_, source) = resolve_participation(setup, &self.job)?;
         self.dataset_version = self.input.reload(setup, source, &self.job, hidden_columns)?;
         self.identify_table(&setup.identity);
@@ -138,8 +140,11 @@ impl ActiveJob {
     }
 
     /// Restores a job from what the node's database holds about it.
-    pub(super) fn restore(setup: &EngineSetup, stored: &StoredJob) -> Result<Self, RestoreError> {
-        let job = Job::from_canonical(&stored.manifest)?;
+    pub(super) fn restore(
+        setup: &EngineSetup,
+        job: Job,
+        stored: &StoredJob,
+    ) -> Result<Self, RestoreError> {
         // A query's columns were checked against the dataset card when it was accepted, and are checked again before
         // each of its rounds.
         let mut job = Self::prepare(setup, job, None, &[]).map_err(RestoreError::Unavailable)?;

@@ -87,15 +87,16 @@ impl NoisePool {
         self.cached = Some(vector);
     }
 
-    /// Returns the cached vector if it was computed from this seed and dataset version.
+    /// Returns the cached vector if it was computed from this seed and, if one is given, from this dataset version.
     pub(in crate::engine) fn cached(
         &self,
         seed: &[u8; 32],
-        dataset_version: &str,
+        dataset_version: Option<&str>,
     ) -> Option<&CachedVector> {
-        self.cached
-            .as_ref()
-            .filter(|cached| cached.seed == *seed && cached.dataset_version == dataset_version)
+        self.cached.as_ref().filter(|cached| {
+            cached.seed == *seed
+                && dataset_version.is_none_or(|version| cached.dataset_version == version)
+        })
     }
 
     /// Drops the cached vector once its round is completed. `completed` is the number of completed rounds, and

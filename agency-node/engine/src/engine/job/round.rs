@@ -45,6 +45,8 @@ pub(in crate::engine) struct RunningAttempt {
     vector_digest: String,
     /// The new vector of an analysis that resends its vectors, until it is charged.
     uncharged_vector: Option<NoisyVector>,
+    /// Whether an earlier attempt of the round has been charged.
+    repeats_upload: bool,
     /// Whether the attempt reads no record; see [`ActiveJob::withholds_records`].
     withholds_records: bool,
     /// Whether the attempt has been charged.
@@ -202,6 +204,7 @@ impl ActiveJob {
             filled.map_err(training_failed)?;
         }
         self.running = Some(RunningAttempt {
+            repeats_upload: ledger.is_round_charged(&self.hash_hex(), round),
             withholds_records: self.withholds_records(ledger, operation.operation),
             protocol,
             round,
@@ -409,8 +412,10 @@ impl ActiveJob {
             None => seeds.generator(&self.job.hash(), setup).map_err(training_failed)?,
         };
         let Some(running) = &mut self.running else { return Ok(Lanes::from(Vec::<u32>::new())) };
+        // A vector that may have been sent is the only one that this round can use, even if the table has changed.
+        let required_version = (!running.repeats_upload).then_some(self.dataset_version.as_str());
         if let Some(cached) =
-            round_seed.and_then(|seed| self.noise_pool.cached(&seed, &self.dataset_version))
+            round_seed.and_then(|seed| self.noise_pool.cached(&seed, required_version))
             && let Some(lanes) = running.operation.unpack(&cached.lanes)
         {
             out.push(Output::Note("the round is repeated; the same vector is sent again".into()));
