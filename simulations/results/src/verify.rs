@@ -229,6 +229,12 @@ impl fmt::Display for Verdict {
         }
         if let Some(remark) = job_log.remark_on_lost_rounds() {
             writeln!(f, "restored    {remark}")?;
+            if self.sources == 0 {
+                writeln!(
+                    f,
+                    "            the source statements, which name the terms of use, are lost too"
+                )?;
+            }
         }
         if plan.stops_early(state) {
             writeln!(

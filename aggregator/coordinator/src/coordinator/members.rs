@@ -209,8 +209,8 @@ impl Coordinator {
 
     /// Maps each agency that is not taking part to the reason. Agencies that are merely disconnected are omitted.
     pub(super) fn non_participants(&self) -> BTreeMap<String, String> {
-        // Before the first key agreement no node has keys, so missing keys are not reported.
-        let has_keys = self.epoch_facts.is_some();
+        // Until a key agreement is complete no node has keys, so missing keys are not reported.
+        let has_keys = !self.epoch_members().is_empty();
         let why = |(i, member): (usize, &Member)| {
             let node = NodeIndex(i as u16);
             if let Some(why) = &member.excluded {
