@@ -258,7 +258,7 @@ fn node_detects_its_rollback_from_the_certificate_and_releases_nothing() {
     let dir = federation.node("isle").dir().to_owned();
     let copy = federation.root().join("yesterday");
     let cp = |from: &Path, to: &Path| {
-        let status = std::process::Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap();
+        let status = Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap();
         assert!(status.success());
     };
     cp(&dir, &copy);
