@@ -112,14 +112,15 @@ impl JobLog {
     /// A sentence on the lost rounds for readers of the job's results; `None` if there are none.
     #[must_use]
     pub fn remark_on_lost_rounds(&self) -> Option<String> {
-        let range = |lost: &RecoveryEntry| {
-            format!("{} to {}", lost.first_round, lost.completed.saturating_sub(1))
+        let range = |lost: &RecoveryEntry| match lost.completed.saturating_sub(1) {
+            last if last == lost.first_round => format!("round {last}"),
+            last => format!("rounds {} to {last}", lost.first_round),
         };
         let ranges: Vec<String> = self.recoveries.iter().map(range).collect();
         (!ranges.is_empty()).then(|| {
             format!(
-                "rounds {} cannot be recomputed, because a restore of the aggregator lost their sums and log entries; \
-                 a quorum of agencies has certified the state after them",
+                "{} cannot be recomputed, because a restore of the aggregator lost the sums and log entries; \
+                 a quorum of agencies has certified the resulting state",
                 ranges.join(" and ")
             )
         })

@@ -231,8 +231,8 @@ async fn old_backup_and_the_copy_restore_every_charge_and_the_copy_continues() {
     restore(&file, &target, None, &from_copy(&folder)).await.unwrap();
     let restored = DataDir::open(&target).unwrap();
     let after = status(&restored).await;
-    assert!(!after.written_off && after.share < before.share, "the unused reservation is freed");
-    assert_eq!((after.spent, after.committed), (before.spent, before.spent));
+    assert!(!after.written_off && after.spent < after.committed, "the job keeps its reservation");
+    assert_eq!((after.spent, after.committed), (before.spent, before.committed));
     // The backup predates the setting.
     let storage = restored.storage().await.unwrap();
     storage.update_copy().await.unwrap();
