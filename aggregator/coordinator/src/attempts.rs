@@ -129,6 +129,14 @@ impl AttemptPolicy {
         }
     }
 
+    /// Keeps the current round's lost attempt, if it has one, from continuing a series of failures. The attempt still
+    /// uses up one of the plan's spare attempts.
+    pub fn excuse_lost_attempt(&mut self) {
+        if self.is_paid {
+            self.empty_in_a_row = 0;
+        }
+    }
+
     /// Records a certified round.
     pub fn record_certified(&mut self, round: &RoundEntry) {
         self.is_paid = false;

@@ -123,6 +123,8 @@ fn agency_that_defers_mid_job_sits_out_and_rejoins() {
     f.run_to_round(2);
     let rounds = f.entries(KIND_ROUND);
     assert_eq!(rounds[1]["survivors"].as_array().map(Vec::len), Some(4), "{}", rounds[1]);
+    let progress = f.coordinator.progress();
+    assert!(progress.sits_out["e"].starts_with("it defers the job: outside-hours"), "{progress:?}");
     f.queue_event(Event::Accepted(NodeIndex(4)));
     f.run(ALL_EVENTS);
     for _ in 0..20 {

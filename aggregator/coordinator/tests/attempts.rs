@@ -2,8 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
+use tributary_coordinator::Event;
 use tributary_coordinator::record::{KIND_ABORT, KIND_END, KIND_ROUND};
-use tributary_secagg::NodeMessage;
+use tributary_secagg::{NodeIndex, NodeMessage};
+use tributary_wire::session::ReportCode;
 
 use crate::common::{Federation, TIMEOUTS};
 
@@ -27,7 +29,7 @@ fn stall(f: &mut Federation, round: u32, message: fn(&NodeMessage) -> bool) {
     while f.coordinator.state().completed < round {
         if f.run(1) == 0 {
             f.now.millis += TIMEOUTS.step;
-            f.queue_event(tributary_coordinator::Event::Tick);
+            f.queue_event(Event::Tick);
         }
     }
     f.nodes[0].hold = Some(message);
@@ -138,11 +140,27 @@ fn each_aggregator_restart_during_uploads_leaves_a_round_empty_until_the_spare_a
 }
 
 #[test]
-fn consecutive_failures_end_the_job_after_max_attempts() {
+fn restarts_in_consecutive_rounds_do_not_end_the_job() {
     let mut f = connected_federation(8, "");
     for round in 1..=3 {
         stall(&mut f, round, is_upload);
         f.restart();
+        f.connect_all();
+    }
+    assert_eq!(attempt_kinds(&mut f), "WEEETTTTT");
+    assert!(f.finished.unwrap().0);
+}
+
+#[test]
+fn lasting_failures_in_consecutive_rounds_end_the_job_after_max_attempts() {
+    let mut f = connected_federation(8, "");
+    for round in 1..=3 {
+        stall(&mut f, round, is_upload);
+        for node in (0..5).map(NodeIndex) {
+            let (code, text) = (ReportCode::NonFinite, "the gradient is not finite".to_owned());
+            f.queue_event(Event::Reported { node, round, attempt: 0, code, text });
+        }
+        f.run(1000);
         f.connect_all();
     }
     assert_eq!(attempt_kinds(&mut f), "WEE");

@@ -211,6 +211,7 @@ impl Coordinator {
     pub(super) fn non_participants(&self) -> BTreeMap<String, String> {
         // Until a key agreement is complete no node has keys, so missing keys are not reported.
         let has_keys = !self.epoch_members().is_empty();
+        let goes_on = has_keys && !self.is_ended() && self.has_enough_agencies();
         let why = |(i, member): (usize, &Member)| {
             let node = NodeIndex(i as u16);
             if let Some(why) = &member.excluded {
@@ -218,6 +219,10 @@ impl Coordinator {
             }
             if let Some(why) = &member.busy {
                 return Some((self.name(node), why.clone()));
+            }
+            // A job that cannot go on without the agency lists it among its deferrals instead.
+            if let Some(reason) = member.deferral.as_ref().filter(|_| goes_on) {
+                return Some((self.name(node), format!("it defers the job: {reason}")));
             }
             let why = match self.check_eligible(node) {
                 _ if !has_keys || !member.connected => return None,

@@ -39,6 +39,8 @@ pub(super) struct Retries {
     last_failure: Option<String>,
     /// The agencies that left the last failed attempt or were late for it.
     pub(super) dropouts: Vec<String>,
+    /// Whether a node gave up an attempt for a reason that waiting does not remove.
+    pub(super) has_lasting_failure: bool,
 }
 
 impl Coordinator {
@@ -163,6 +165,7 @@ impl Coordinator {
         let costs_nothing = was_free || (self.has_extra_attempts() && !attempt.upload_granted);
         self.retries.uncounted = self.retries.uncounted.saturating_sub(was_free.into())
             + u16::from(costs_nothing && !attempt.has_lasting_failure);
+        self.retries.has_lasting_failure |= attempt.has_lasting_failure;
         self.attempt_policy.record_abort(attempt.kind, attempt.upload_granted);
         self.suspend(&attempt.late.union(&attempt.left_after_grant));
         let entry = self.abort_entry(&attempt, abort.to_string());

@@ -80,6 +80,10 @@ impl Coordinator {
         if !self.keeps_failing() {
             self.hold.since = None;
         }
+        // Restarts of several parties in a row may cost several rounds, but do not show that the job is broken.
+        if self.hold.is_patient && !self.retries.has_lasting_failure {
+            self.attempt_policy.excuse_lost_attempt();
+        }
         let attempt = self.next_attempt;
         // The number of possibly charged attempts beyond one per certified round.
         let repeated = self.total_attempts.saturating_sub(round);
