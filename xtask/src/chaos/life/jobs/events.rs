@@ -81,8 +81,9 @@ impl Event {
                 training.late_steward = Some(name);
                 refresh(training, name, rng)?;
                 restart(training, Party::Agency(name), stop)?;
-                training
-                    .wait_until("waiting for a steward", |status| status.is_deferred_by(name))?;
+                training.wait_until("waiting for a steward", |status| {
+                    status.deferring().any(|(agency, _)| agency == name)
+                })?;
                 outlast_limits(training)?;
                 training.late_steward = None;
                 Ok(())
@@ -148,6 +149,7 @@ pub(super) fn upgrade(training: &mut Training, programs: &Path, rng: &mut ChaosR
             Party::Agency(name) => federation.agency(name)?.program = programs.join("agency-node"),
         }
         restart(training, party, Stop::Clean)?;
+        as_researcher(&training.federation, &format!("job status {}", training.id))?;
     }
     Ok(())
 }

@@ -18,8 +18,13 @@ use crate::chaos::life::federation::Federation;
 /// The job's epsilon.
 pub(super) const EPSILON: f64 = 2.0;
 
-/// The number of training rounds.
-const ROUNDS: u32 = 40;
+/// The number of training rounds, and the additional ones of a job that begins with an upgrade.
+const ROUNDS: u32 = 30;
+const UPGRADE_ROUNDS: u32 = 16;
+
+/// The refusal codes on which an agency's staff act.
+const NOT_APPROVED: &str = "not-approved";
+const MODEL_MISSING: &str = "model-missing";
 
 /// The options of `job new` for each kind of model. Language models are evaluated by default.
 const TABLE_MODEL: &str = "--target back --evaluate";
@@ -36,6 +41,9 @@ const LIMITS: [(&str, &str); 3] = [
 /// The link's delay in milliseconds when each remaining event has at most one round. It falls with the square of the
 /// rounds per event.
 const MAX_DELAY: u64 = 300;
+
+/// The shortest time between two requests for the status.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A submitted job, and its federation.
 pub(super) struct Training {
@@ -61,10 +69,17 @@ pub(super) struct Status {
     held_since: Option<String>,
     #[serde(default)]
     pub(super) pause_reason: Value,
-    deferrals: Vec<Value>,
+    deferrals: Vec<Deferral>,
+    sits_out: BTreeMap<String, String>,
     /// The remaining fields, for error messages.
     #[serde(flatten)]
     _rest: BTreeMap<String, Value>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Deferral {
+    agency: String,
+    text: String,
 }
 
 impl std::ops::Deref for Status {
@@ -85,8 +100,13 @@ impl Status {
         self.held_since.is_some()
     }
 
-    pub(super) fn is_deferred_by(&self, agency: &str) -> bool {
-        self.deferrals.iter().any(|deferral| deferral["agency"] == agency)
+    /// Returns the agencies that need an approval or a base model, with their reasons. If the job goes on without them,
+    /// they are not among its deferrals.
+    pub(super) fn deferring(&self) -> impl Iterator<Item = (&str, &str)> {
+        let deferrals = self.deferrals.iter().map(|one| (&one.agency, &one.text));
+        let reasons =
+            deferrals.chain(&self.sits_out).map(|(name, text)| (name.as_str(), text.as_str()));
+        reasons.filter(|(_, text)| text.contains(NOT_APPROVED) || text.contains(MODEL_MISSING))
     }
 }
 
@@ -116,8 +136,9 @@ impl Training {
             write_base(repository, &federation)?;
         }
         let model = if is_language { LANGUAGE_MODEL } else { TABLE_MODEL };
+        let rounds = if is_current { ROUNDS } else { ROUNDS + UPGRADE_ROUNDS };
         let draft =
-            format!("job new {DATASET} {model} --epsilon {EPSILON} --set training.rounds={ROUNDS}");
+            format!("job new {DATASET} {model} --epsilon {EPSILON} --set training.rounds={rounds}");
         files::write(&work.join("job.toml"), as_researcher(&federation, &draft)?)?;
         if is_language {
             simulate(&federation, "resolve job.toml --out pinned.toml")?;
@@ -171,8 +192,9 @@ impl Training {
     /// Returns the job's status and adjusts its pace. Fails if the job has failed.
     pub(super) fn status(&mut self) -> Result<Status> {
         self.federation.expect_running()?;
-        let mut command = self.federation.researcher(&["job", "status", &self.id, "--json"]);
-        let output = run(&mut command, &self.federation.logs.join("researcher.log"), PATIENCE)?;
+        let mut command =
+            self.federation.aggregator.command(&["job", "status", &self.id, "--json"]);
+        let output = run(&mut command, &self.federation.logs.join("aggregator-cli.log"), PATIENCE)?;
         let status: Status = serde_json::from_str(&output.stdout)
             .with_context(|| format!("`job status` printed no status: {}", output.stderr))?;
         ensure!(status.state != State::Failed, "the job has failed: {}", status.reason);
@@ -193,7 +215,10 @@ impl Training {
     ) -> Result<Status> {
         let (mut since, mut round) = (Instant::now(), self.furthest_round);
         loop {
+            let asked = Instant::now();
             let status = self.status()?;
+            // On a busy machine, polling must leave the processor to the daemons.
+            let pause = POLL_INTERVAL.max(asked.elapsed()).max(since.elapsed() / 8);
             if status.is_done() || is_reached(&status) {
                 return Ok(status);
             }
@@ -202,7 +227,7 @@ impl Training {
             }
             ensure!(since.elapsed() < PATIENCE, "the job is not {what}: {status:?}");
             self.answer_deferrals(&status)?;
-            interrupt::sleep(Duration::from_millis(200).max(since.elapsed() / 8))?;
+            interrupt::sleep(pause)?;
         }
     }
 
@@ -231,12 +256,9 @@ impl Training {
     }
 
     fn answer_deferrals(&mut self, status: &Status) -> Result<()> {
-        for deferral in &status.deferrals {
-            let name = deferral["agency"].as_str().context("a deferral names no agency")?;
-            if self.late_steward == Some(name) {
-                continue;
-            }
-            if deferral["detail"] == "model-missing" {
+        let late_steward = self.late_steward;
+        for (name, reason) in status.deferring().filter(|(name, _)| late_steward != Some(*name)) {
+            if reason.contains(MODEL_MISSING) {
                 let hash = status.hash.as_deref().context("the job has no hash")?;
                 self.federation
                     .agency(name)?
