@@ -4,6 +4,7 @@ mod configuration;
 mod descriptive;
 pub(crate) mod documents;
 mod guide;
+mod maintenance;
 mod readme;
 mod recipes;
 mod regression;

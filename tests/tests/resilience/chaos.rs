@@ -1,4 +1,5 @@
-//! Short runs of `cargo xtask chaos`: kills under training jobs, and random events in a federation's life.
+//! Short runs of `cargo xtask chaos`: kills under training jobs, random events in a federation's life, and maintenance
+//! during a job.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -6,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
+use tributary_federation::trainers::trainer_is_built;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call_within;
 
@@ -21,7 +23,7 @@ fn run_chaos(options: &[&str]) -> Value {
     chaos.current_dir(tributary_tests::root());
     chaos.arg("chaos").args(options).arg("--binaries");
     chaos.arg(aggregator.parent().unwrap()).arg("--out").arg(&out);
-    call_within(&mut chaos, Duration::from_secs(300)).ok();
+    call_within(&mut chaos, Duration::from_secs(900)).ok();
     serde_json::from_str(&std::fs::read_to_string(out.join("summary.json")).unwrap()).unwrap()
 }
 
@@ -48,4 +50,22 @@ fn queries_are_answered_throughout_a_federations_life() {
     for kind in kinds.split(',') {
         assert!(summary["kinds"][kind].is_u64(), "no step of the kind {kind}: {summary}");
     }
+}
+
+#[test]
+fn a_job_finishes_despite_maintenance() {
+    let summary = run_chaos(&["--jobs", "1", "--seed", "6"]);
+    assert_eq!(summary["passed"], 1, "{summary}");
+    for event in ["restore-aggregator", "restore-node", "refresh"] {
+        assert!(summary["events"][event].is_u64(), "no event of the kind {event}: {summary}");
+    }
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
+fn many_jobs_finish_despite_maintenance() {
+    // The eighth job tunes a language model.
+    let jobs: u64 = if trainer_is_built() { 8 } else { 7 };
+    let summary = run_chaos(&["--jobs", &jobs.to_string(), "--seed", "1"]);
+    assert_eq!(summary["passed"], jobs, "{summary}");
 }
