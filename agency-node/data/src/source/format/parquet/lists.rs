@@ -160,7 +160,7 @@ mod tests {
     use ::parquet::schema::parser::parse_message_type;
 
     use super::*;
-    use crate::source::{Batch, ParquetTable, Table as _};
+    use crate::source::{Batch, Cell, ParquetTable, Table as _};
 
     #[test]
     fn each_row_gets_its_own_list_whatever_the_others_lack() {
