@@ -80,4 +80,6 @@ fn the_guide_trains_a_head_on_an_encoder_that_nodes_take_from_its_release() {
     assert_eq!(stages[0]["job_hash"], hash);
     let lineage = tributary(&format!("model lineage {second} --json")).ok();
     assert!(lineage.contains(&hash), "{lineage}");
+    let compared = tributary(&format!("evaluate periods --model {first} --epsilon 2")).ok();
+    assert!(compared.contains("LOSS OF A CONSTANT"), "{compared}");
 }

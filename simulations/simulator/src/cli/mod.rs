@@ -76,9 +76,10 @@ pub enum Command {
     /// Predict with a released model: one line for each row of a table.
     ///
     /// Writes the probability of the positive class (binary label), one probability per class (multiclass label), the
-    /// predicted value (numeric or count label), or the probability of the event by the end of the last time interval
-    /// (survival model). Runs locally, reading rows as agencies do and predicting as the evaluation of a run does. For
-    /// a model from a simulation, the table's format defaults to that of the simulation's tables.
+    /// predicted value (numeric or count label), the probability of the event by the end of the last time interval
+    /// (survival model), or the output of a custom network without a label. Runs locally, reading rows as agencies do and
+    /// predicting as the evaluation of a run does. For a model from a simulation, the table's format defaults to that of
+    /// the simulation's tables.
     #[command(after_help = PREDICT_EXAMPLES)]
     Predict(WithTraining<PredictOptions>),
     #[allow(missing_docs, reason = "a doc comment would replace the help of the arguments' type")]
