@@ -142,11 +142,12 @@ impl Runner {
 
     /// Stores the progress that `tributary aggregator status` shows. Writes are throttled, because a delay is harmless.
     pub(super) async fn store_progress(&mut self) -> anyhow::Result<()> {
+        // Measure at every tick, so that the pace also sees waits that are shorter than the interval between writes.
+        let progress = self.pace.measure(self.started_at.elapsed(), self.coordinator.progress());
         if self.is_over || self.progress_stored_at.elapsed() < MAX_PROGRESS_AGE {
             return Ok(());
         }
         self.progress_stored_at = Instant::now();
-        let progress = self.pace.measure(self.started_at.elapsed(), self.coordinator.progress());
         let text = serde_json::to_string(&progress)?;
         if self.stored_progress != text {
             self.stored_progress.clone_from(&text);
