@@ -14,7 +14,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Unit;
-use tributary_daemon::job_gauges::JobGauges;
+use tributary_daemon::metrics::jobs::JobGauges;
 use tributary_daemon::metrics::{MetricSet, duration_histogram, gauge_value};
 use tributary_daemon::monitoring::MonitoringSource;
 use tributary_daemon::notifications::FollowMetrics;

@@ -12,7 +12,6 @@ pub mod doctor;
 pub mod fips;
 pub mod https;
 pub mod installed;
-pub mod job_gauges;
 pub mod keys;
 pub mod logs;
 pub mod machine;

@@ -78,6 +78,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-value",
             "tributary-secagg",
             "tributary-transport",
+            "tributary-wire",
         ],
         "both daemons use this crate, so it must depend on neither",
     ),

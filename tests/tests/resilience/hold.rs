@@ -94,7 +94,10 @@ fn everybody_sees_the_same_summary_of_a_job_that_a_faulty_policy_holds() {
     assert_eq!(holds(north), 0);
 
     south.edit("policy.toml", |text| text.replace("max_round =\n", ""));
-    assert_eq!(aggregator.wait_until_done(&job)["summary"]["stands_still"], false);
+    aggregator.wait_until(&job, "continued", SHORT_TIMEOUT, |status| {
+        status["summary"]["stands_still"] == false
+    });
+    aggregator.cancel_after_progress(&job);
 }
 
 #[test]

@@ -43,7 +43,10 @@ fn node_without_a_policy_defers_an_offered_job_until_it_has_a_policy() {
     federation.engines[0].set_policy(strict);
     federation.engines[0].suspend("no policy at x");
     let JobDecision::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
-    assert_eq!((code, text.as_str()), (RefusalCode::NotApproved, ""));
+    assert_eq!(
+        (code, text.as_str()),
+        (RefusalCode::NotApproved, "the node's policy file is missing or invalid")
+    );
     assert_eq!(federation.reconsider(0), []);
     federation.engines[0].set_policy(policy());
     assert!(is_acceptance(&federation.reconsider(0)));

@@ -1,5 +1,7 @@
 //! Helpers that create and register metrics. Each daemon defines its own metrics.
 
+pub mod jobs;
+
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Metric, Registry, Unit};

@@ -4,7 +4,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use tributary_wire::summary::JobProgress;
 
-use crate::metrics::{MetricSet, gauge_value};
+use super::{MetricSet, gauge_value};
 
 type Gauges = Family<Vec<(&'static str, String)>, Gauge>;
 
