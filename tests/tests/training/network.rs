@@ -46,7 +46,7 @@ fn the_guide_trains_a_head_on_an_encoder_that_nodes_take_from_its_release() {
         node.launched().add_dataset("periods", &table, &["--declared-records", "1175"]).unwrap();
         node.call(&["dataset", "card", "--name", "periods", "--set", card.to_str().unwrap()]).ok();
         node.write_policy(&["periods"], AIRPORTS.len());
-        node.edit("policy.toml", |text| text.replace("\"trees\"]", "\"trees\", \"graph\"]"));
+        node.call(&["policy", "allow", "--own-networks"]).ok();
     }
     federation.serve_nodes();
     assert_eq!(person(&federation.aggregator, &folder, "researcher", "ada"), identity);

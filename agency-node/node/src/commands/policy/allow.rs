@@ -33,6 +33,9 @@ pub(crate) struct Allow {
     /// Let the transformers trainer load this model type too, such as `falcon`. May be given several times.
     #[arg(long = "model-type", value_name = "TYPE", group = "rule")]
     model_types: Vec<String>,
+    /// Allow researchers' own networks, the model family `graph`.
+    #[arg(long, group = "rule")]
+    own_networks: bool,
     /// Let the daemon download the pretrained model of a job that is approved.
     #[arg(long, group = "rule")]
     fetch_bases: bool,
@@ -76,6 +79,9 @@ impl Allow {
                 !document.policy().allowed_model_types().is_empty(),
                 "the policy does not allow the transformers trainer: add --pretrained-models"
             );
+        }
+        if self.own_networks {
+            document.allow_training(&["graph"])?;
         }
         if self.fetch_bases {
             document.allow_fetching_bases()?;

@@ -56,7 +56,12 @@ impl Document {
         if self.policy().allowed_model_types().is_empty() {
             self.add_model_types(&MODEL_TYPES)?;
         }
-        self.add_names("model_families", |policy| &mut policy.model_families, &FAMILIES)?;
+        self.allow_training(&FAMILIES)
+    }
+
+    /// Allows model families, with the operations that their jobs need.
+    pub(crate) fn allow_training(&mut self, families: &[&str]) -> anyhow::Result<()> {
+        self.add_names("model_families", |policy| &mut policy.model_families, families)?;
         let operations = Operation::ALL.into_iter();
         operations
             .filter(|operation| !operation.is_query() && !operation.compares_groups())
