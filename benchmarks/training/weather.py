@@ -49,9 +49,10 @@ def predict(sites: list[dict[str, Any]], test: dict[str, Any], seed: int) -> dic
     pooled["airport"] = numpy.repeat(AIRPORTS, [len(site["rain"]) for site in sites])
     common: dict[str, Any] = {"bounds": BOUNDS, "test": test, "seed": seed, "progress": False}
 
-    def head(encoder: nn.Module, data: Any, epsilon: float | None, site: str | None = None) -> Any:
+    def head(encoder: nn.Module, data: Any, epsilon: float | None, site: str | None = None, clip_norm: float | None = 4) -> Any:
         module = nn.Sequential(encoder, nn.Linear(32, 1), nn.Flatten(0))
-        model = tributary.fit(data, "rain", model=module, loss=nn.BCEWithLogitsLoss(), site=site, epsilon=epsilon, **common)
+        privacy: dict[str, Any] = {"site": site, "epsilon": epsilon, "clip_norm": epsilon and clip_norm}
+        model = tributary.fit(data, "rain", model=module, loss=nn.BCEWithLogitsLoss(), **privacy, **common)
         return model.predict(test["hours"])
 
     autoencoder, alone, rate = guide["MaskedAutoencoder"], sites[seed % len(sites)], pooled["rain"].mean()
@@ -60,6 +61,7 @@ def predict(sites: list[dict[str, Any]], test: dict[str, Any], seed: int) -> dic
         "constant": numpy.full(len(test["rain"]), numpy.log(rate / (1 - rate))),
         "fine-tuned encoder and head, epsilon 2 + 2": head(pretrained.encoder, pooled, 2, "airport"),
         "head on the frozen encoder, epsilon 2 + 2": head(pretrained.encoder.requires_grad_(False), pooled, 2, "airport"),
+        "the same with the default clip norm": head(pretrained.encoder, pooled, 2, "airport", None),
         "from scratch, epsilon 4": head(autoencoder().encoder, pooled, 4, "airport"),
         "one airport's head on the frozen encoder, without noise": head(pretrained.encoder, alone, None),
         "one airport from scratch, without noise": head(autoencoder().encoder, alone, None),

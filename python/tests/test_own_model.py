@@ -59,6 +59,9 @@ class OwnModel(unittest.TestCase):
             exec(script, names)
         wet, dry = map(float, printed.getvalue().split("dry periods:\n")[1].split()[:2])
         self.assertGreater(wet, 2 * dry)
+        # The probabilities are better than the constant one of 13 %, whose log loss is 0.384.
+        logits, rain = torch.tensor(names["logits"]), torch.tensor(names["test"]["rain"])
+        self.assertLess(functional.binary_cross_entropy_with_logits(logits, rain), 0.38)
         epsilons = [stage["guarantee"]["epsilon"] for stage in stages(names["model"].save("head"))]
         numpy.testing.assert_allclose(epsilons, [2, 2], atol=0.2)
         # The saved folder needs no other file.
@@ -70,7 +73,8 @@ class OwnModel(unittest.TestCase):
     def test_every_form_of_the_records_gives_the_same_model(self):
         net, x, y = nn.Linear(4, 3), self.x, self.classes
         before = net.weight.detach().clone()
-        numpy.savez("records.npz", x=x, y=y)
+        # The name of the table is part of the job, and so decides its random rounding.
+        numpy.savez("table.npz", x=x, y=y)
         accuracy = {"accuracy": (lambda output, y: (output.argmax(1) == y).float().mean(), 0, 1)}
         options = {"model": net, "loss": functional.cross_entropy, "metrics": accuracy, **QUICK}
         model = tributary.fit({"x": x, "y": y}, "y", **options)
@@ -82,7 +86,7 @@ class OwnModel(unittest.TestCase):
             (x, y),
             (torch.utils.data.TensorDataset(torch.from_numpy(x), torch.from_numpy(y)), None),
             (pandas.DataFrame({"x": list(x), "y": y}), "y"),
-            ("records.npz", "y"),
+            ("table.npz", "y"),
         ]:
             with self.subTest(type(data).__name__):
                 numpy.testing.assert_allclose(tributary.fit(data, target, **options).predict(x), outputs, atol=1e-4)

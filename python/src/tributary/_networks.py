@@ -106,6 +106,8 @@ class Program:
             module, loss, metrics = _with_stacked_columns(module, loss, metrics, bool(self.targets))
         options: dict[str, Any] = {"microbatch": self.microbatch} if self.microbatch else {}
         options.update(target=self.targets, loss=loss, metrics=metrics, loss_bounds=self.loss_bounds, base=self._stage or self.base)
+        bounds = {name: (columns[name].min, columns[name].max) for name in inputs}
+        options["missing"] = {name: (low + high) / 2 for name, (low, high) in bounds.items() if not low <= 0 <= high}
         errors: list[Exception] = []
         for example in itertools.islice(_examples(columns, [] if self.loss else self.targets), MAX_TRIALS):
             try:
@@ -131,6 +133,8 @@ def columns_of_cards(cards: Iterable[Mapping[str, Any]], ignored: Sequence[Any])
             found[name] = ArrayColumn(tuple(kind.get("shape", ())), kind["min"], kind["max"], dtype)
         elif levels and all(map(str.isdigit, levels)):
             found[name] = ArrayColumn((), min(map(int, levels)), max(map(int, levels)), "int64")
+        elif levels and all(level.lower() in ("true", "false", "yes", "no") for level in levels):
+            found[name] = ArrayColumn((), 0, 1, "bool")
     return found
 
 

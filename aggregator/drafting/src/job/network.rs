@@ -7,6 +7,7 @@ use tributary_decisions::{JobOptions, TableHints};
 use tributary_job::JobSpec;
 use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::{BoundsFrom, FeatureSpec, SpecError};
+use tributary_value::matching::parse_bool;
 
 use super::prediction::{TABLE_BOUNDS_COMMENT, feature_to_toml, privacy_section, quoted};
 use super::{JobSettings, shared_card};
@@ -71,9 +72,14 @@ pub(super) fn derive(
     Ok(NetworkDraft { settings, model, features, bounds_from, person })
 }
 
-/// Reads a category whose values are all numbers, such as the indices of classes, as those numbers.
+/// Reads a category whose values are all numbers or truth values, such as the indices of classes, as numbers.
 fn numeral_feature(column: &str, card: &ColumnCard) -> Option<FeatureSpec> {
-    let values = card.category.as_ref()?.values.iter().map(|value| value.trim().parse().ok());
+    let number = |text: &str| {
+        // Nodes do not read a single letter as a truth value.
+        let truth = parse_bool(text.as_bytes()).filter(|_| text.len() > 1);
+        text.parse().ok().or(truth.map(|truth| f64::from(u8::from(truth))))
+    };
+    let values = card.category.as_ref()?.values.iter().map(|value| number(value.trim()));
     let values: Vec<f64> = values.collect::<Option<_>>()?;
     let (min, max) =
         (values.iter().copied().reduce(f64::min)?, values.into_iter().reduce(f64::max)?);
