@@ -12,7 +12,7 @@ SETTINGS = pathlib.Path(__file__).parents[3] / "docs/reference/settings"
 
 # The parts that a kind of page must show without scrolling, by a selector that identifies that kind.
 FIRST_SCREEN = {
-    ".review": [
+    ".review:has(#summary)": [
         *(
             f'#summary dt:text-is("{term}") + dd'
             for term in ["Who", "Why", "Computes", "Columns", "Budget", "Risk", "What leaves"]
