@@ -217,14 +217,15 @@ mod tests {
             digest,
         });
         noise_pool.drop_stale_vector(3);
-        assert!(noise_pool.cached(&seed, "v1").is_some());
+        assert!(noise_pool.cached(&seed, Some("v1")).is_some());
         assert!(
-            noise_pool.cached(&seed, "v2").is_none() && noise_pool.cached(&[8; 32], "v1").is_none()
+            noise_pool.cached(&seed, Some("v2")).is_none()
+                && noise_pool.cached(&[8; 32], Some("v1")).is_none()
         );
         // The debug output must not reveal the vector.
         assert!(!format!("{noise_pool:?}").contains("[1, 2]"));
         noise_pool.drop_stale_vector(4);
-        assert!(noise_pool.cached(&seed, "v1").is_none());
+        assert!(noise_pool.cached(&seed, Some("v1")).is_none());
     }
 
     fn has_pooled_noise(federation: &Federation) -> Vec<bool> {
