@@ -142,9 +142,11 @@ class Arrays(unittest.TestCase):
         card = (self.root / "gaps.card.toml").read_text()
         self.assertTrue("255" in card and "from_records" not in card, card)
 
-    def test_write_table_names_the_record_with_another_shape(self):
+    def test_write_table_refuses_another_shape_and_too_large_a_record(self):
         with self.assertRaisesRegex(ValueError, r"record 2 of column 'x' has the shape \(4, 3, 2\), but the first has \(2, 3, 4\)"):
             tributary.write_table({"x": [GRID[0], GRID[1], GRID[2].T]}, self.site / "bad.parquet")
+        with self.assertRaisesRegex(ValueError, "134,217,728 elements"):
+            tributary.write_table({"x": numpy.broadcast_to(numpy.uint8(1), (20, 512, 512, 512))}, self.site / "bad.parquet")
         self.assertEqual(list(self.site.iterdir()), [])
 
 

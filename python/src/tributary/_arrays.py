@@ -18,6 +18,8 @@ from ._frames import column_of, columns_of, is_missing, library_of, name_of
 
 #: The elements that one batch, and so one row group of the file, holds unless a single record has more.
 ELEMENTS_PER_BATCH = 1 << 21
+#: The limit of the programs on the elements in all arrays of a record.
+MAX_ELEMENTS = 1 << 26
 NUMPY_SUFFIXES = (".npy", ".npz")
 
 
@@ -64,7 +66,7 @@ def write_table(
         The shape, bounds and type of each column of numbers or arrays.
 
     Raises:
-        ValueError: If a record has another shape than the first, an array does not hold real numbers, or is pickled.
+        ValueError: If a record has another shape than the first or is too large, or an array is pickled or not real.
     """
     import pyarrow
     import pyarrow.parquet
@@ -252,7 +254,10 @@ def _named(item: Any, names: Sequence[str] | None) -> dict[str, Any]:
 
 def _records_per_batch(columns: Mapping[str, Any]) -> int:
     examples = map(_first_array, columns.values())
-    return max(1, ELEMENTS_PER_BATCH // max(1, sum(1 if example is None else example.size for example in examples)))
+    elements = sum(example.size for example in examples if example is not None)
+    if elements > MAX_ELEMENTS:
+        raise ValueError(f"a record has {elements:,} elements, but may have {MAX_ELEMENTS:,}: crop, resample or tile its arrays")
+    return max(1, ELEMENTS_PER_BATCH // (elements + len(columns) or 1))
 
 
 def _first_array(values: Any) -> Any:
