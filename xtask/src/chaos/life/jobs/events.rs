@@ -135,7 +135,10 @@ pub(super) fn approve_late(training: &mut Training, rng: &mut ChaosRng) -> Resul
 pub(super) fn upgrade(training: &mut Training, programs: &Path, rng: &mut ChaosRng) -> Result<()> {
     let parties = parties(training, rng);
     let researcher = rng.below(parties.len() as u64) as usize;
+    // Slow the job, so that enough rounds remain for the other events.
+    training.events_left += 2 * parties.len() as u32;
     for (position, party) in parties.into_iter().enumerate() {
+        training.events_left -= 1;
         training.await_everyone()?;
         let federation = &mut training.federation;
         if position == researcher {

@@ -20,7 +20,7 @@ pub(super) const EPSILON: f64 = 2.0;
 
 /// The number of training rounds, and the additional ones of a job that begins with an upgrade.
 const ROUNDS: u32 = 30;
-const UPGRADE_ROUNDS: u32 = 16;
+const UPGRADE_ROUNDS: u32 = 20;
 
 /// The refusal codes on which an agency's staff act.
 const NOT_APPROVED: &str = "not-approved";
@@ -38,9 +38,15 @@ const LIMITS: [(&str, &str); 3] = [
     ("step_seconds = 30", "step_seconds = 10"),
 ];
 
-/// The link's delay in milliseconds when each remaining event has at most one round. It falls with the square of the
-/// rounds per event.
-const MAX_DELAY: u64 = 300;
+/// The link's delay in milliseconds when each remaining event has at most one round, on an idle machine. It falls with the
+/// square of the rounds per event.
+const SLOW_DELAY: u64 = 300;
+
+/// On a busy machine, that delay is instead this multiple of the time that a request for the status takes.
+const DELAY_PER_REQUEST: u64 = 6;
+
+/// The longest delay in milliseconds, which leaves every step of a round within its time limit.
+const MAX_DELAY: u64 = 600;
 
 /// The shortest time between two requests for the status.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -169,7 +175,7 @@ impl Training {
     /// Waits for the first round, notes the reservations, and backs up the aggregator and some nodes.
     pub(super) fn begin(&mut self, rng: &mut ChaosRng) -> Result<()> {
         self.wait_until("past its first round", |status| status.round > 0)?;
-        self.federation.relay.set_delay(MAX_DELAY);
+        self.federation.relay.set_delay(SLOW_DELAY);
         self.may_need_approval.clear();
         for (name, agency) in &self.federation.agencies {
             let budget: Value = serde_json::from_str(&agency.call("budget show --json")?)?;
@@ -194,6 +200,7 @@ impl Training {
         self.federation.expect_running()?;
         let mut command =
             self.federation.aggregator.command(&["job", "status", &self.id, "--json"]);
+        let asked = Instant::now();
         let output = run(&mut command, &self.federation.logs.join("aggregator-cli.log"), PATIENCE)?;
         let status: Status = serde_json::from_str(&output.stdout)
             .with_context(|| format!("`job status` printed no status: {}", output.stderr))?;
@@ -201,9 +208,9 @@ impl Training {
         self.furthest_round = self.furthest_round.max(status.round);
         let rounds_left = status.rounds.max(ROUNDS).saturating_sub(self.furthest_round);
         let rounds_per_event = rounds_left.checked_div(self.events_left);
-        let delay =
-            rounds_per_event.map_or(0, |rounds| MAX_DELAY / u64::from(rounds.max(1)).pow(2));
-        self.federation.relay.set_delay(delay);
+        let slow = SLOW_DELAY.max(DELAY_PER_REQUEST * asked.elapsed().as_millis() as u64);
+        let delay = rounds_per_event.map_or(0, |rounds| slow / u64::from(rounds.max(1)).pow(2));
+        self.federation.relay.set_delay(delay.min(MAX_DELAY));
         Ok(status)
     }
 
