@@ -12,9 +12,8 @@ import numpy
 import pyarrow
 import pyarrow.parquet
 import torch
-from torch import nn
-
 import tributary
+from torch import nn
 
 torch.set_num_threads(1)
 PRIVATE = {"mode": "record", "epsilon": 4.0, "delta": 1e-5}
