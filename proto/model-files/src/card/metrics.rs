@@ -2,10 +2,10 @@
 //! parameters.
 
 use super::per_record::{self, BaseFigure};
-use super::{network, regression};
+use super::regression;
 use serde::{Deserialize, Serialize};
 use tributary_job::evaluation::{
-    Interval, Keep, Metric, OWN_LOSS, ScoreSums, SelectionRules, optimism,
+    Interval, Keep, Metric, OWN_LOSS, ScoreSums, SelectionRules, optimism, z_score,
 };
 use tributary_job::{EvaluationPoint, ModelSelection};
 use tributary_job::{Job, LabelScale, ModelState};
@@ -13,7 +13,11 @@ use tributary_job::{Job, LabelScale, ModelState};
 use crate::legacy;
 
 /// [`SQUARED_ERROR`](tributary_job::evaluation::SQUARED_ERROR) as the name of a metric.
-pub(super) const MEAN_SQUARED_ERROR: &str = "mean_squared_error";
+const MEAN_SQUARED_ERROR: &str = "mean_squared_error";
+
+/// How the interval of a mean of bounded values is computed.
+const BOUNDED_METHOD: &str = "maximum variance of a value within its bounds with this mean (Bhatia and Davis 2000), plus the noise \
+    variance; conservative";
 
 /// All metric names under which a loss can appear.
 const LOSSES: [&str; 5] =
@@ -167,7 +171,7 @@ pub(super) fn quality(
         (Some(scores), _) => per_record::figures(job, scores, choice.planned_evaluations),
         (None, Some(_)) => regression_figures,
         (None, None) => {
-            sum.and_then(|(_, sum)| network::figures(job, sum, losses)).unwrap_or_else(|| {
+            sum.and_then(|(_, sum)| network_figures(job, sum, losses)).unwrap_or_else(|| {
                 [accuracy, Some(loss), perplexity, auc, calibration].into_iter().flatten().collect()
             })
         }
@@ -199,6 +203,35 @@ pub(super) fn quality(
         base: scores.map(|scores| per_record::base_figures(job, &scores)).unwrap_or_default(),
         optimism,
     })
+}
+
+/// Returns the loss of a custom network without a label, that of a constant prediction, and the network's own metrics;
+/// `None` for other jobs. `losses` has the model's pointwise and simultaneous intervals.
+fn network_figures(job: &Job, sum: &[u8], losses: (Interval, Interval)) -> Option<Vec<Figure>> {
+    let (min, max) = job.network_scoring()?.loss_bounds();
+    let (name, unit) = if job.spec().model.has_own_loss() {
+        (OWN_LOSS, "the network's own loss")
+    } else {
+        (MEAN_SQUARED_ERROR, "squared units of the scaled targets")
+    };
+    let unit = format!("{unit}; each record's value is clipped to between {min} and {max}");
+    let mut figures = vec![figure(name, &unit, BOUNDED_METHOD, losses)];
+    let results = |readings| job.network_results(sum, z_score(readings));
+    if let Some((pointwise, simultaneous)) =
+        results(1).zip(results(job.plan().schedule.evaluations))
+    {
+        let constants = (pointwise.constant, simultaneous.constant);
+        figures.push(figure(&format!("{name}_of_a_constant"), &unit, BOUNDED_METHOD, constants));
+        for ((name, one), (_, all)) in pointwise.metrics.into_iter().zip(simultaneous.metrics) {
+            figures.push(figure(
+                &name,
+                "the network's own metric, as a mean over records",
+                BOUNDED_METHOD,
+                (one, all),
+            ));
+        }
+    }
+    Some(figures)
 }
 
 /// Builds a metric from its pointwise and simultaneous intervals.

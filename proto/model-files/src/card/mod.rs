@@ -11,7 +11,6 @@ pub mod comparison;
 mod difference;
 pub mod fairness;
 mod metrics;
-mod network;
 mod per_record;
 mod regression;
 mod stages;
