@@ -3,10 +3,10 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use tributary_coordinator::record::{KIND_EPOCH, KIND_RECOVERY, KIND_ROUND};
-use tributary_coordinator::{Event, Refusal};
+use tributary_coordinator::{Event, Refusal, Resume};
 use tributary_secagg::{NodeIndex, NodeMessage};
 use tributary_wire::reasons::RefusalReason;
-use tributary_wire::session::RefusalDetail;
+use tributary_wire::session::{RefusalDetail, UsedNumbers};
 
 use crate::common::{Federation, TIMEOUTS};
 
@@ -62,6 +62,20 @@ fn round_that_one_node_has_charged_is_closed_as_an_empty_round() {
     finish(&mut f);
     let resumed = &f.entries(KIND_ROUND)[2];
     assert!(resumed["round"] == 5 && resumed["attempt_kind"] == "empty", "{resumed}");
+}
+
+#[test]
+fn node_that_keeps_reporting_charges_does_not_end_the_job() {
+    let mut f = running_at(2);
+    f.restart();
+    for attempts in 2..8 {
+        let used = UsedNumbers { epoch: 1, next_attempt: attempts, charged_attempts: attempts };
+        let resume = Resume { completed: Some(2), epoch: Some(1), upload: None, used: (2, used) };
+        f.queue_event(Event::Connected(NodeIndex(0), resume));
+        f.run(ALL_EVENTS);
+    }
+    f.connect_all();
+    finish(&mut f);
 }
 
 #[test]

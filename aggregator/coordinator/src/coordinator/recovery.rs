@@ -27,6 +27,8 @@ pub(super) struct Recovery {
     pub(super) is_current: bool,
     /// Whether the job log has lost rounds.
     pub(super) has_lost_rounds: bool,
+    /// Whether a charge that only a node's report shows has been counted.
+    pub(super) has_counted_charge: bool,
     /// The state that is being fetched.
     fetch: Option<Fetch>,
     /// When the postponed refusals take effect, even if agencies are still missing.

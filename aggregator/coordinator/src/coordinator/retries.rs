@@ -88,7 +88,9 @@ impl Coordinator {
         let was_unpaid =
             self.retries.interrupted.take_if(|entry| entry.attempt < charged).is_some();
         let joined = joined.min(MAX_SKIPPED_ATTEMPTS);
-        let is_charge_new = was_unpaid || charged.min(joined) > self.next_attempt;
+        // Only one reported charge counts, or a node could use up the round's attempts by reconnecting.
+        let is_charge_new = (was_unpaid || charged.min(joined) > self.next_attempt)
+            && !std::mem::replace(&mut self.recovery.has_counted_charge, true);
         self.total_attempts += u32::from(is_charge_new);
         if charged > 0 && self.job.plan().pays_once(operation) {
             self.attempt_policy.record_charge();

@@ -66,8 +66,9 @@ pub(super) async fn print_as_json(dir: &DataDir) -> anyhow::Result<()> {
     print_json(&objects)
 }
 
-/// Checks a job log against the stored checkpoints, and returns its number of entries and the number of checkpoints
-/// that it contradicts only after a recovery entry.
+/// Checks a job log against the stored checkpoints, given in the order of their arrival. Returns its number of entries
+/// and the number of checkpoints that a restore has lost. Such a checkpoint reaches past a recovery entry that no
+/// earlier checkpoint confirms.
 fn check_job_log(
     job_log: &Path,
     key: &VerifyingKey,
@@ -79,21 +80,27 @@ fn check_job_log(
         "no checkpoint of job {job} was kept here: this node was not in that job, or saw no certified round"
     );
     let file = File::open(job_log).with_context(|| format!("reading {}", job_log.display()))?;
-    let (mut hashes, mut first_recovery, mut lost) = (Vec::new(), None, 0);
+    let (mut hashes, mut recoveries) = (Vec::new(), Vec::new());
     verify_lines(BufReader::new(file), &key.0, |entry| {
         hashes.push(entry.hash.clone());
         if entry.kind == RECOVERY {
-            first_recovery.get_or_insert(entry.sequence);
+            recoveries.push(entry.sequence);
         }
     })
     .with_context(|| format!("{}", job_log.display()))?;
+    let (mut confirmed, mut lost) = (0, 0);
     for stored in stored {
         let at = usize::try_from(stored.length).ok().and_then(|length| length.checked_sub(1));
         let found = at.and_then(|at| hashes.get(at));
         let signed_head = hex::encode(stored.head);
         match found {
-            Some(hash) if *hash == signed_head => {}
-            _ if first_recovery.is_some_and(|sequence| sequence < stored.length) => lost += 1,
+            Some(hash) if *hash == signed_head => confirmed = stored.length.max(confirmed),
+            _ if recoveries
+                .iter()
+                .any(|sequence| (confirmed..stored.length).contains(sequence)) =>
+            {
+                lost += 1
+            }
             Some(hash) => bail!(
                 "the job log was rewritten: the aggregator signed the hash of entry {} as {signed_head}, but in {} it is \
                  {hash}. Keep the checkpoint and the log as proof",
@@ -129,6 +136,29 @@ mod tests {
         let lines: Vec<_> = entries.iter().map(|e| e.to_line().unwrap()).collect();
         std::fs::write(dir.join("rounds.jsonl"), lines.join("\n") + "\n").unwrap();
         entries
+    }
+
+    #[test]
+    fn recovery_excuses_only_the_checkpoints_that_were_signed_before_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("rounds.jsonl");
+        let identity = Identity::from_seed(&[9; 32]).unwrap();
+        let mut chain = Chain::new();
+        let entries = ["round", "round", RECOVERY, "round", "round"].map(|kind| {
+            chain.append("t", kind, serde_json::json!({}), |b| identity.sign(b)).unwrap()
+        });
+        let lines = entries.each_ref().map(|entry| entry.to_line().unwrap() + "\n");
+        let head =
+            |length: usize| hex::decode(&entries[length - 1].hash).unwrap().try_into().unwrap();
+        let stored =
+            [(2, head(2)), (4, [1; 32]), (4, head(4)), (5, head(5))].map(|(length, head)| {
+                StoredCheckpoint { length, head, signature: [0; 64], conflict: None }
+            });
+        let check = || check_job_log(&path, &identity.verifying_key(), "j", &stored);
+        std::fs::write(&path, lines.concat()).unwrap();
+        assert_eq!(check().unwrap(), (5, 1));
+        std::fs::write(&path, lines[..4].concat()).unwrap();
+        assert!(check().unwrap_err().to_string().contains("truncated"));
     }
 
     #[test]

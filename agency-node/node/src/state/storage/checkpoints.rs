@@ -8,13 +8,13 @@ use super::{Storage, StorageError};
 use crate::engine::StoredCheckpoint;
 
 impl Storage {
-    /// Returns the checkpoints of the job whose hash in hex is `job`, in ascending order of the number of log entries
-    /// that they cover.
+    /// Returns the checkpoints of the job whose hash in hex is `job`, in the order of their arrival.
     ///
     /// # Errors
     /// Fails on database errors.
     pub async fn checkpoints(&self, job: &str) -> Result<Vec<StoredCheckpoint>, StorageError> {
-        let select = "SELECT length, head, signature, conflict FROM checkpoint WHERE job = ? ORDER BY length, rowid";
+        let select =
+            "SELECT length, head, signature, conflict FROM checkpoint WHERE job = ? ORDER BY rowid";
         let rows = sqlx::query(select).bind(job).fetch_all(&self.pool).await?;
         rows.iter().map(parse_checkpoint).collect()
     }

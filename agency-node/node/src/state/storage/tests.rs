@@ -213,7 +213,7 @@ async fn conflicting_checkpoints_are_stored_too() {
     let stored = storage.checkpoints("j").await.unwrap();
     let summaries: Vec<_> =
         stored.iter().map(|row| (row.length, row.head[0], row.conflict.is_some())).collect();
-    assert_eq!(summaries, [(3, 1, false), (3, 9, true), (5, 2, false)]);
+    assert_eq!(summaries, [(3, 1, false), (5, 2, false), (3, 9, true)]);
     assert_eq!(storage.checkpointed_jobs().await.unwrap(), ["j"]);
 }
 
