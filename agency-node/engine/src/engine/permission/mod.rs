@@ -340,7 +340,9 @@ impl Engine {
                 self.study_replies.invalidate();
             }
         }
-        let state = if deferral.is_temporary() { "paused" } else { "ending" };
+        // A job that has lent its slot waits for it.
+        let is_temporary = deferral.is_temporary() || deferral.code == RefusalCode::Busy;
+        let state = if is_temporary { "paused" } else { "ending" };
         out.push(Output::Note(format!("job {name} is {state}: {deferral}")));
         out.push(Output::Audit(Event::JobPaused {
             job: hex::encode(hash),
@@ -348,7 +350,7 @@ impl Engine {
             why: deferral.local.clone(),
         }));
         out.push(reply(hash, deferral.to_job_decision()));
-        if !deferral.is_temporary() {
+        if !is_temporary {
             let outcome = format!("stopped by this node: {}", deferral.local);
             self.end_job_locally(now, hash, &name, outcome, out);
         }
