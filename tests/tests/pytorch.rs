@@ -31,13 +31,13 @@ fn exported_networks_compute_what_pytorch_computes() {
 #[test]
 #[ignore = "slow: it needs PyTorch"]
 fn own_losses_train_as_in_pytorch() {
-    run(&["test_export_losses.py", "test_export_updates.py"]);
+    run(&["scientific/test_export_losses.py", "scientific/test_export_updates.py"]);
 }
 
 #[test]
 #[ignore = "slow: it needs PyTorch"]
 fn simulations_report_what_networks_learned() {
-    run(&["test_export_runs.py"]);
+    run(&["scientific/test_export_runs.py"]);
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn fit_takes_the_tables_of_other_libraries() {
 
 #[test]
 fn arrays_are_read_as_numpy_and_arrow_wrote_them() {
-    run_python_tests(&["test_arrays.py"]);
+    run_python_tests(&["scientific/test_arrays.py"]);
 }
 
 #[test]

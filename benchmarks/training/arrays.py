@@ -1,6 +1,6 @@
 """Peak memory of a node and its trainer, when it trains a small network on a large table of pictures.
 
-    python arrays.py PROGRAMS [--gigabytes 2] [--dtype uint8] [--format npz]
+    PYTHONPATH=benchmarks python benchmarks/training/arrays.py PROGRAMS [--gigabytes 2] [--dtype uint8] [--format npz]
 
 PROGRAMS is the folder of `aggregator`, `agency-node` and `tributary-trainer`. One of three agencies has the large table, and
 the others have 100 records. One JSON object on standard output. Needs Linux, and the package `tributary` with PyTorch.

@@ -1,4 +1,4 @@
-"""Checks that the programs read arrays as numpy and Arrow wrote them: ``python test_arrays.py``.
+"""Checks that the programs read arrays as numpy and Arrow wrote them.
 
 Runs the program that is installed with the package, or the one that ``TRIBUTARY_SIMULATE`` names.
 """

@@ -12,7 +12,10 @@ import pyarrow.parquet
 import torch
 import tributary
 from safetensors.torch import save_model
-from test_export_losses import (
+from torch import nn
+from torch.nn.utils import parameters_to_vector, vector_to_parameters
+
+from scientific.test_export_losses import (
     LOSSES,
     OPERATIONS,
     Applying,
@@ -20,8 +23,6 @@ from test_export_losses import (
     shaped,
     squares,
 )
-from torch import nn
-from torch.nn.utils import parameters_to_vector, vector_to_parameters
 
 RECORDS, ROUNDS, RATE = 30, 3, 0.5
 

@@ -1,0 +1,1 @@
+"""Tests of arrays, and of networks with their own losses."""
