@@ -73,7 +73,7 @@ def _stripes(count: int) -> tuple[Tensor, Tensor]:
     classes, axis = torch.randint(8, (count,)), torch.arange(SIDE)
     angle = classes[:, None, None, None] * torch.pi / 8
     waves = (axis[:, None] * angle.cos() + axis * angle.sin() + 7 * torch.rand(count, 1, 1, 1)).sin()
-    return (0.4 * waves + torch.randn(count, 1, SIDE, SIDE)).clamp(-4, 4), classes
+    return (waves + torch.randn(count, 1, SIDE, SIDE)).clamp(-4, 4), classes
 
 
 def _discs(count: int) -> tuple[Tensor, Tensor]:
