@@ -231,8 +231,8 @@ impl<N: Network> TrainerCore<N> {
         inputs.len().div_ceil(passes).max(1)
     }
 
-    /// Returns the microbatch size for per-record clipping: at most the configured size, or 1 if this machine's kernels
-    /// do not compute rows independently.
+    /// Returns the microbatch size for per-record clipping: at most the configured size, or 1 unless the probe shows
+    /// that this machine's kernels compute rows independently.
     ///
     /// # Errors
     /// As [`probe_independence`].
@@ -264,9 +264,12 @@ impl<N: Network> TrainerCore<N> {
                     let rows = rows.tensors(0, rows.len(), rows.len(), parameters.device())?;
                     probe_independence(&self.network, &parameters, &rows, size)
                 };
-                let probe_result = run_probe().map_err(crate::backend_error)?;
-                // The two fields state that a row's gradient is independent of the other rows and of its position.
-                if probe_result.of_other_rows && probe_result.of_position { size } else { 1 }
+                let found = run_probe().map_err(crate::backend_error)?;
+                if found.is_conclusive && found.of_other_rows && found.of_position {
+                    size
+                } else {
+                    1
+                }
             }
         };
         probed_sizes.insert(cache_key, microbatch);

@@ -12,9 +12,10 @@ use std::ops::Range;
 use rand_core::RngCore as _;
 use tributary_data::{Dataset, Persons};
 use tributary_dp::SecretRng;
-use tributary_job::evaluation::Bins;
+use tributary_job::evaluation::{Bins, NetworkScoring};
 use tributary_job::{ModelState, OperationPlan};
 use tributary_training::Trainer;
+use tributary_training::scoring::network::AppliedNetwork;
 use tributary_training::scoring::{per_record, quality};
 
 use crate::contribution::ContributionError;
@@ -56,13 +57,14 @@ pub(super) fn compute_padding(
 }
 
 /// Scores `count` random rows as an evaluation does, and discards the result. Every privacy unit is equally likely to
-/// supply a row, so that one large unit does not decide how long the padding takes.
+/// supply a row, so that one large unit does not decide how long the padding takes. `scoring` is that of a custom network
+/// without a label, whose rows take several passes each.
 ///
 /// # Errors
 /// Returns errors of the trainer.
 pub(super) fn score_padding(
     count: usize,
-    operation: &OperationPlan,
+    (operation, scoring): (&OperationPlan, Option<NetworkScoring<'_>>),
     data: &Dataset,
     trainer: &mut dyn Trainer,
     (state, client_state): (&ModelState, Option<&[f32]>),
@@ -83,10 +85,16 @@ pub(super) fn score_padding(
     let rows: Vec<u32> = (0..count).map(random_row).collect();
     let units: Vec<&[u32]> = rows.chunks(1).collect();
     let parameters = merge_parameters(operation, state, client_state)?;
-    std::hint::black_box(match operation.per_record {
-        Some(models) => per_record::contribution(trainer, &parameters, data, &units, models)?,
-        None => {
-            let (normalisation, bins) = (&state.normalisation, (Bins::Probability, 2));
+    let normalisation = &state.normalisation;
+    std::hint::black_box(match (operation.per_record, scoring) {
+        (Some(models), _) => per_record::contribution(trainer, &parameters, data, &units, models)?,
+        (None, Some(scoring)) => {
+            let mut network =
+                AppliedNetwork { trainer, parameters: &parameters, data, normalisation };
+            network.contribution(&scoring, &units)?
+        }
+        (None, None) => {
+            let bins = (Bins::Probability, 2);
             quality::contribution(trainer, &parameters, data, &units, normalisation, bins, None)?
         }
     });

@@ -23,10 +23,11 @@ use tributary_job::family::graph::{Graph, Target};
 use tributary_training::numerics::softmax;
 use tributary_training::survival::follow_up::Intervals;
 use tributary_training::trainer::NetworkValues;
-use tributary_training::{Batch, EventLosses, Rows, TokenLosses, TrainerError};
+use tributary_training::{Batch, EventLosses, Rows, TokenLosses, Trainer as _, TrainerError};
 
 use crate::compute;
 use crate::inputs::{IGNORED, Inputs, quasi_random};
+use crate::private::step::try_first_row;
 use crate::unit_sums::{BatchingSpec, TrainerCore};
 use crate::unit_trainer::{Family, UnitTrainer};
 use crate::{NAME, backend_error};
@@ -113,7 +114,20 @@ impl GraphTrainer {
         let mut core =
             TrainerCore::new(network, parameters, batching, &model.layout(inputs, outputs))?;
         core.row_activations = row_activations;
-        Ok(Self { core, family })
+        let mut trainer = Self { core, family };
+        trainer.try_synthetic_row()?;
+        Ok(trainer)
+    }
+
+    /// Computes the gradient of a made-up row. A network that cannot be trained thus fails before it reads any record, and
+    /// not in the first round whose sample has a usable one.
+    fn try_synthetic_row(&mut self) -> Result<(), TrainerError> {
+        let rows = self.family.probe_inputs()?;
+        let rows = if self.family.separate_passes { rows.with_separate_passes() } else { rows };
+        self.allow_cache_writes(false);
+        let result = try_first_row(&self.core.network, &self.core.parameters, &rows);
+        self.allow_cache_writes(true);
+        result.map_err(backend_error)
     }
 }
 

@@ -122,9 +122,20 @@ impl RowReader {
 
     /// Returns distinct rows for the independence probe, which checks that a row's gradient does not depend on other
     /// rows.
+    ///
+    /// Fractions expose differences in rounding, but a network with its own loss may read classes, counts or positions. The
+    /// rows therefore take turns to have whole numbers in their targets, nowhere, and everywhere.
     pub(super) fn probe_rows(&self, rows: usize) -> Vec<f32> {
-        let values = self.value_kinds.iter().cycle().take(rows * self.width());
-        values.enumerate().map(|(i, kind)| kind.synthetic_value(quasi_random(i))).collect()
+        let width = self.width();
+        let value = |(i, kind): (usize, &ValueKind)| {
+            let is_whole = match (i / width) % 3 {
+                0 => self.first_target > 0 && i % width >= self.first_target,
+                1 => false,
+                _ => true,
+            };
+            kind.synthetic_value(quasi_random(i), is_whole)
+        };
+        self.value_kinds.iter().cycle().take(rows * width).enumerate().map(value).collect()
     }
 }
 
@@ -148,13 +159,13 @@ impl ValueKind {
         is_valid_index.then_some(index)
     }
 
-    /// Maps a number in `[0, 1)` to a valid value, encoded as in a row.
-    fn synthetic_value(self, fraction: f64) -> f32 {
+    /// Maps a number in `[0, 1)` to a valid value, encoded as in a row. `is_whole` rounds an optional number.
+    fn synthetic_value(self, fraction: f64, is_whole: bool) -> f32 {
         let row = |table_size: u32| (fraction * f64::from(table_size)).floor();
         match self {
             Self::Real => (fraction * 2.0 - 1.0) as f32,
-            // The values may be classes, counts or positions, so only 0 and 1 are valid for every loss.
-            Self::Optional => fraction.round() as f32,
+            Self::Optional if is_whole => fraction.round() as f32,
+            Self::Optional => fraction as f32,
             Self::Token(table_size) => row(table_size) as f32,
             Self::Index(table_size) => {
                 (row(table_size) / f64::from(table_size.saturating_sub(1).max(1))) as f32

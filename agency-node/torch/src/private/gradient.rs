@@ -3,6 +3,7 @@
 //!
 //! The caller divides the batch into microbatches.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
 use tch::{Device, Kind, Tensor, no_grad};
@@ -49,7 +50,7 @@ pub(crate) fn gradients(
         by_parameter.entry(parameter_id).or_default().push(form);
     }
     let uses_kernels = parameters.kind() == Kind::Float && parameters.device() == Device::Cpu;
-    let by_parameter = if uses_kernels {
+    let by_parameter = if uses_kernels || by_parameter.is_empty() {
         let merged =
             |(id, forms)| -> Result<_, PerSampleError> { Ok((id, no_grad(|| merge(forms))?)) };
         Parts::Kernels(by_parameter.into_iter().map(merged).collect::<Result<_, _>>()?)
@@ -84,8 +85,7 @@ pub(crate) fn row_forms(
     if outputs.is_empty() {
         return Err(PerSampleError::Network("the forward pass uses no trainable parameter".into()));
     }
-    let loss = losses.f_sum(losses.kind())?;
-    let gradients = Tensor::f_run_backward(&[loss], &outputs, false, false)?;
+    let gradients = backward(&losses, &outputs)?;
     let mut parameter_forms = Vec::new();
     for (tape_entry, gradient) in tape_entries.iter().zip(&gradients) {
         // An output that the loss does not depend on has no gradient.
@@ -97,6 +97,21 @@ pub(crate) fn row_forms(
         parameter_forms.extend(tape_entry.bias.zip(bias));
     }
     Ok(parameter_forms)
+}
+
+/// Returns the gradient of the sum of `losses` with respect to each of `inputs`, or an undefined tensor where there is none.
+///
+/// libtorch refuses a loss that has no gradient at all. A node would then fail exactly if its sample has a usable row, which
+/// would reveal that row.
+pub(super) fn backward<T: Borrow<Tensor>>(
+    losses: &Tensor,
+    inputs: &[T],
+) -> Result<Vec<Tensor>, PerSampleError> {
+    let loss = losses.f_sum(losses.kind())?;
+    if !loss.requires_grad() {
+        return Ok(inputs.iter().map(|_| Tensor::new()).collect());
+    }
+    Ok(Tensor::f_run_backward(&[loss], inputs, false, false)?)
 }
 
 impl Gradients {

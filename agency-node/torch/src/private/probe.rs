@@ -24,6 +24,9 @@ pub struct Independence {
     /// several rows per microbatch requires this too, because adding a privacy unit shifts the positions of the later
     /// ones.
     pub of_position: bool,
+    /// Whether a compared row's gradient was finite and not zero. Zeros and NaNs are equal however they are computed, so
+    /// the other two fields show nothing without this.
+    pub is_conclusive: bool,
 }
 
 /// Compares the factored form (`GradientForm`) and the norm of a row's gradient bit for bit: among other rows, among
@@ -61,11 +64,16 @@ pub fn probe_independence(
             Ok(factors)
         };
     let mixed = gradient_factors(&|slot| slot as i64 % rows)?;
-    let mut independence = Independence { of_other_rows: true, of_position: true };
+    let mut independence =
+        Independence { of_other_rows: true, of_position: true, is_conclusive: false };
     for trial in 0..PROBED_SLOTS {
         let slot = trial * (microbatch - 1) / (PROBED_SLOTS - 1);
         let row = slot as i64 % rows;
         let copies = gradient_factors(&|_| row)?;
+        if let Some(norms) = mixed.last() {
+            let squared = norms.f_double_value(&[slot as i64, 0])?;
+            independence.is_conclusive |= squared.is_finite() && squared > 0.0;
+        }
         for (mixed, copies) in mixed.iter().zip(&copies) {
             let slot_values = mixed.f_narrow(0, slot as i64, 1)?;
             independence.of_other_rows &=

@@ -16,7 +16,7 @@ use tch::Tensor;
 use tributary_training::ClippedSum;
 use tributary_training::numerics::clipping::{ClipNorm, Weighting};
 
-use super::gradient::gradients;
+use super::gradient::{backward, gradients};
 use super::kernels::{add_row, squared_norm};
 use super::sums::Sums;
 use super::{Network, Parameters, PerSampleError, Tape};
@@ -180,12 +180,28 @@ pub fn plain_gradient(
     let mut tape = Tape::differentiable(parameters)?;
     let losses = network.losses(&mut tape, inputs)?;
     let leaves = tape.leaves();
-    let loss = losses.f_sum(losses.kind())?;
-    let gradients = Tensor::f_run_backward(&[loss], &leaves, false, false)?;
+    let gradients = backward(&losses, &leaves)?;
     let zero_if_undefined = |(gradient, leaf): (Tensor, &Tensor)| {
         if gradient.defined() { Ok(gradient) } else { Ok(leaf.f_detach()?.f_zeros_like()?) }
     };
     gradients.into_iter().zip(&leaves).map(zero_if_undefined).collect()
+}
+
+/// Runs the first row of `inputs` through the backward passes that [`clipped_sum`] can take, and discards the results.
+///
+/// # Errors
+/// Inputs that do not fit the network, or a failure of libtorch.
+pub(crate) fn try_first_row(
+    network: &dyn Network,
+    parameters: &Parameters,
+    inputs: &Inputs,
+) -> Result<(), PerSampleError> {
+    let tensors = inputs.tensors(0, 1, 1, parameters.device())?;
+    plain_gradient(network, parameters, &tensors)?;
+    if inputs.units().is_none() {
+        gradients(network, parameters, &tensors, 1)?;
+    }
+    Ok(())
 }
 
 /// Returns the relative increase eta in the sensitivity of [`clipped_sum`] that rounding causes. For two inputs that

@@ -19,9 +19,16 @@ const EXACT_TARGET_WARNING: &str = "without noise, a column that singles out one
 const EXACT_LABEL_WARNING: &str =
     "without noise, a column that singles out one record reveals that record's label";
 
+/// The warning about a custom network, whose author decides how long each record takes.
+const DURATION_WARNING: &str =
+    "a record's values can change how long a round takes, which epsilon does not cover";
+
 /// Describes the model.
 pub(super) fn describe_model(spec: &JobSpec) -> String {
-    let description = spec.model.family().describe_for(&spec.data);
+    let mut description = spec.model.family().describe_for(&spec.data);
+    if spec.model.family().custom_network().is_some() {
+        description = format!("{description}; {DURATION_WARNING}");
+    }
     match (spec.may_reveal_targets(), spec.may_reveal_labels()) {
         (true, _) => format!("{description}; {EXACT_TARGET_WARNING}"),
         (false, true) => format!("{description}; {EXACT_LABEL_WARNING}"),
@@ -254,6 +261,7 @@ mod tests {
             "{}",
             describe_model(&private_spec)
         );
+        assert!(describe_model(&private_spec).ends_with(DURATION_WARNING));
         let expected = [
             "age (a number, clamped to 0 to 110)",
             "d0 to d0 (numbers, clamped to 0 to 60)",

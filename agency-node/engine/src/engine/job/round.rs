@@ -493,7 +493,7 @@ impl ActiveJob {
                     let model = (&self.state, self.client_state.as_ref().map(ClientState::value));
                     constant_time::score_padding(
                         padded - scored,
-                        operation,
+                        (operation, self.job.network_scoring()),
                         data,
                         trainer.as_mut(),
                         model,

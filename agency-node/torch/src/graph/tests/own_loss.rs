@@ -1,12 +1,15 @@
 //! Tests of networks with their own loss: gaps, invalid positions and random numbers stay within their record.
 
 use serde_json::json;
+use tch::Device;
 use tributary_data::Assets;
 use tributary_job::family::graph::Graph;
-use tributary_training::{Rows, Trainer};
+use tributary_training::{Batch, Rows, Trainer};
 
 use super::super::GraphTrainer;
 use super::{clipped_sum_of_rows, distance, norm};
+use crate::private::probe_independence;
+use crate::unit_trainer::Family as _;
 
 const PARAMETERS: [f32; 9] = [0.3, -0.7, 0.2, 0.9, 0.1, -0.4, 0.5, 0.6, -0.8];
 
@@ -62,4 +65,43 @@ fn random_steps_are_active_and_repeatable_in_evaluation() {
             records.filter(|(loss, x)| (loss.nats.sqrt() / f64::from(**x) - weight).abs() < 1e-3);
         assert!((70..130).contains(&selected.count()), "{weight}");
     }
+}
+
+/// Returns a trainer whose loss is the function `f` of a linear layer's output.
+fn trainer_of_function(f: &str, microbatch: u32) -> GraphTrainer {
+    let model: Graph = serde_json::from_value(json!({
+        "inputs": [{ "shape": [1, 3] }],
+        "steps": [{ "op": "linear", "x": 0, "weight": "w" }, { "op": "map", "x": 1, "f": f }],
+        "tensors": [{ "name": "w", "shape": [1, 3], "initial": { "fill": 0.0 } }],
+        "loss": { "value": 2, "prediction": 1, "min": 0.0, "max": 8.0 },
+        "microbatch": microbatch,
+    }))
+    .unwrap();
+    GraphTrainer::new(&model, 3, 0, &Assets::none()).unwrap()
+}
+
+/// A failure would show that the sample has a usable row.
+#[test]
+fn a_loss_without_a_gradient_contributes_zeros() {
+    let (parameters, row) = (&PARAMETERS[..3], [0.5, -1.0, 2.0]);
+    for (f, microbatch) in [("detach", 1), ("detach", 8), ("isnan", 1)] {
+        let mut trainer = trainer_of_function(f, microbatch);
+        let found = clipped_sum_of_rows(&mut trainer, parameters, &row, &[0.0], 0.5);
+        assert_eq!(found, (vec![0.0; 3], 0), "{f}");
+        let batch = Batch::new(Rows::new(&row, 3).unwrap(), &[0.0]).unwrap();
+        assert_eq!(trainer.gradient_sum(parameters, &batch).unwrap(), [0.0; 3], "{f}");
+    }
+}
+
+#[test]
+fn the_probe_is_conclusive_only_with_a_gradient() {
+    let is_conclusive = |trainer: GraphTrainer| {
+        let rows = trainer.family.probe_inputs().unwrap();
+        let tensors = rows.tensors(0, rows.len(), rows.len(), Device::Cpu).unwrap();
+        let parameters = trainer.core.parameters.perturbed().unwrap();
+        probe_independence(&trainer.core.network, &parameters, &tensors, 8).unwrap().is_conclusive
+    };
+    assert!(is_conclusive(trainer()));
+    assert!(is_conclusive(trainer_of_function("neg", 8)));
+    assert!(!is_conclusive(trainer_of_function("detach", 8)));
 }
