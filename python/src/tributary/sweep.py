@@ -25,7 +25,7 @@ RUNS, CURVES, MEANS = "results.csv", "results.jsonl", "means.csv"
 #: Characters in a line of a legend.
 WORDS = 48
 #: What a run is measured by, as against its settings.
-FIGURES = ("accuracy", "auc", "bits", "explained", "squared_error", "backdoor_success", "epsilon", "seconds")
+FIGURES = ("accuracy", "auc", "bits", "explained", "squared_error", "loss", "backdoor_success", "epsilon", "seconds")
 
 
 def sweep(
@@ -144,14 +144,15 @@ class Sweep:
         """Plots a metric of ``table``, with its intervals, against a setting. Needs matplotlib.
 
         Name the setting as in ``vary``. The default metric is R squared or the explained deviance for a numeric or count
-        label, the squared error for other regressions, and otherwise the accuracy. A result without the setting, such as a
+        label, the squared error for other regressions, a network's own loss, and otherwise the accuracy.
+        A result without the setting, such as a
         model without privacy, is drawn as a horizontal line.
         """
         table, runs = self.table, self.runs
         # The names of runs with one mean differ in the seed alone.
         rows = [name.removesuffix(f"-{seed}") for name, seed in zip(runs["name"], runs["seed"])]
         first = runs.assign(name=rows).drop_duplicates("name").reset_index(drop=True)
-        y = y or next((name for name in ("explained", "squared_error") if name in table), "accuracy")
+        y = y or next((name for name in ("explained", "squared_error", "loss") if name in table), "accuracy")
         # Tables have the settings of the usual sections without these.
         x = x if x in first else re.sub(r"^(training|privacy)\.", "", x)
         for name, there in ((x, first), (y, table)):

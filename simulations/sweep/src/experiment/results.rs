@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use tributary_job::evaluation::SQUARED_ERROR;
+use tributary_job::evaluation::{OWN_LOSS, SQUARED_ERROR};
 
 use super::plan::{Cell, TrainingMethod};
 use super::vary::{self, strip_settings};
@@ -80,6 +80,9 @@ pub struct Run {
     /// Mean squared error on the held-out records, for regression.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub squared_error: Option<f64>,
+    /// The mean of a custom network's own loss on the held-out records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub loss: Option<f64>,
     /// R squared for a numeric label, or the explained deviance for a count.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub explained: Option<f64>,
@@ -164,13 +167,14 @@ pub struct Row {
 
 impl Row {
     /// Returns the mean and standard deviation of the primary metric, and its display name. The first available one is
-    /// used: bits per token, R squared or explained deviance, squared error, mean accuracy of the sites, AUC or
-    /// accuracy.
+    /// used: bits per token, R squared or explained deviance, squared error, a network's own loss, mean accuracy of
+    /// the sites, AUC or accuracy.
     pub fn quality(&self) -> ((f64, f64), &'static str) {
         let order = [
             ("bits", "bits per token"),
             ("explained", EXPLAINED),
             ("squared_error", SQUARED_ERROR),
+            ("loss", OWN_LOSS),
             ("sites", "mean accuracy of the sites"),
             ("auc", "AUC"),
         ];
@@ -250,10 +254,11 @@ pub type Figure = (&'static str, &'static str, f64, usize, fn(&Run) -> Option<f6
 
 /// All metrics. Each becomes a column if any run has it. A site is an agency, and per-agency offsets are added to the
 /// logits.
-pub const FIGURES: [Figure; 10] = [
+pub const FIGURES: [Figure; 11] = [
     ("accuracy", "accuracy, %", 100.0, 1, |run| run.accuracy),
     ("explained", EXPLAINED, 1.0, 3, |run| run.explained),
     ("squared_error", SQUARED_ERROR, 1.0, 3, |run| run.squared_error),
+    ("loss", OWN_LOSS, 1.0, 3, |run| run.loss),
     ("sites", "mean site accuracy, %", 100.0, 1, Run::mean_of_sites),
     ("auc", "AUC", 1.0, 3, |run| run.auc),
     ("bits", "bits per token", 1.0, 3, |run| run.bits),

@@ -216,7 +216,12 @@ impl<'a> Runner<'a> {
             if job.data.has_numeric_predictions() {
                 // Per-agency results (`sites`) hold an accuracy, so they are not recorded for numeric predictions.
                 if agency.is_none() {
-                    run.squared_error = Some(require_defined(evaluation.log_loss)?);
+                    let loss = Some(require_defined(evaluation.log_loss)?);
+                    if job.model.has_own_loss() {
+                        run.loss = loss;
+                    } else {
+                        run.squared_error = loss;
+                    }
                     run.explained = evaluation.errors.and_then(|errors| errors.explained);
                 }
                 continue;
