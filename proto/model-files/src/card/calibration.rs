@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tributary_job::evaluation::{
     Calibration, Comparison, DEVIANCE, Mean, OWN_LOSS, PredictionKind, SQUARED_ERROR,
 };
-use tributary_job::{Job, ModelSelection, ModelState};
+use tributary_job::{Job, JobSpec, ModelSelection, ModelState};
 use tributary_render::chart::{Chart, Mark};
 use tributary_render::{Section, Table, Text};
 
@@ -26,6 +26,19 @@ pub enum CardCalibration {
     Measured(Calibration),
 }
 
+/// Whether a constant prediction's loss is a baseline for the job's model. It is none if a network's own loss reads trained
+/// parameters other than through the prediction, or compares the prediction with nothing, as when `forward` returns the loss.
+#[must_use]
+pub fn has_constant_baseline(spec: &JobSpec) -> bool {
+    let Some(network) = spec.model.family().custom_network() else { return true };
+    let Some(loss) = &network.loss else { return true };
+    let needed = network.needed_besides(&[loss.value as usize], Some(network.prediction_value()));
+    let (inputs, steps) = needed.split_at(network.inputs.len());
+    let is_trained = |name: &str| network.tensors.iter().any(|tensor| tensor.name == name);
+    let mut steps = network.steps.iter().zip(steps).filter(|(_, is_needed)| **is_needed);
+    inputs.contains(&true) && !steps.any(|(step, _)| step.tensors().into_iter().any(is_trained))
+}
+
 impl CardCalibration {
     /// Computes calibration from the published (round, sum) pairs; `None` for models that are not compared with a
     /// constant, such as language models.
@@ -35,7 +48,8 @@ impl CardCalibration {
         sums: &[(u32, &[u8])],
     ) -> Option<Self> {
         let data = &job.spec().data;
-        if (!data.has_label() && job.network_scoring().is_none()) || data.is_language_model() {
+        let is_scored = data.has_label() || job.network_scoring().is_some();
+        if !is_scored || data.is_language_model() || !has_constant_baseline(job.spec()) {
             return None;
         }
         let is_evaluation =
@@ -227,5 +241,56 @@ pub fn format_value(kind: PredictionKind, value: f64) -> String {
         format!("{:.*} %", decimals(100.0 * value, 2).min(4), 100.0 * value)
     } else {
         format!("{value:.*}", decimals(value, 4))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const JOB: &str = r#"
+name = "own-loss"
+description = "A network with its own loss."
+agencies = ["a", "b", "c", "d", "e"]
+dataset = "grids"
+
+[data]
+features = [
+  { kind = "array", column = "grid", shape = [2, 3], min = 0, max = 1 },
+  { kind = "array", column = "level", shape = [], min = 0, max = 1 },
+]
+
+[model]
+family = "graph"
+inputs = [{ shape = [1, 2, 3], column = "grid" }, { shape = [1], column = "level", target = true }]
+steps = [
+  { op = "linear", x = 0, weight = "w" },
+  { op = "combine", x = 2, f = "sub", y = 1 },
+  { op = "reduce", x = 3, f = "variance", dims = [1] },
+  { op = "reduce", x = 2, f = "max", dims = [1] },
+]
+tensors = [{ name = "w", shape = [1, 3], initial = { fill = 0.0 } }]
+loss = { value = 4, prediction = 2, min = 0, max = 2, metrics = [
+  { name = "spread", value = 4, min = 0, max = 2 },
+  { name = "peak", value = 5, min = 0, max = 2 },
+] }
+
+[privacy]
+mode = "none"
+
+[training]
+rounds = 2
+learning_rate = 0.5
+"#;
+
+    #[test]
+    fn a_constant_is_a_baseline_only_if_it_replaces_the_whole_model() {
+        let has_baseline = |values: &str| {
+            let job = JOB.replace("value = 4, prediction = 2", values);
+            has_constant_baseline(&JobSpec::from_toml(&job).unwrap())
+        };
+        assert!(has_baseline("value = 4, prediction = 2"));
+        assert!(!has_baseline("value = 4, prediction = 5"), "the loss bypasses the prediction");
+        assert!(!has_baseline("value = 5, prediction = 5"), "the prediction is the loss");
     }
 }

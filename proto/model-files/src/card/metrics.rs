@@ -1,6 +1,7 @@
 //! A model card's metrics with their confidence intervals, units and methods, taken from the evaluation of the released
 //! parameters.
 
+use super::calibration::has_constant_baseline;
 use super::per_record::{self, BaseFigure};
 use super::regression;
 use serde::{Deserialize, Serialize};
@@ -220,8 +221,15 @@ fn network_figures(job: &Job, sum: &[u8], losses: (Interval, Interval)) -> Optio
     if let Some((pointwise, simultaneous)) =
         results(1).zip(results(job.plan().schedule.evaluations))
     {
-        let constants = (pointwise.constant, simultaneous.constant);
-        figures.push(figure(&format!("{name}_of_a_constant"), &unit, BOUNDED_METHOD, constants));
+        if has_constant_baseline(job.spec()) {
+            let constants = (pointwise.constant, simultaneous.constant);
+            figures.push(figure(
+                &format!("{name}_of_a_constant"),
+                &unit,
+                BOUNDED_METHOD,
+                constants,
+            ));
+        }
         for ((name, one), (_, all)) in pointwise.metrics.into_iter().zip(simultaneous.metrics) {
             figures.push(figure(
                 &name,

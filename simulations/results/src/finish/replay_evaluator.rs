@@ -13,6 +13,7 @@ use tributary_federation::trainers;
 use tributary_job::evaluation::{Calibration, LossComparison, NetworkScoring};
 use tributary_job::spec::DataSpec;
 use tributary_job::{JobSpec, ModelState, Plan};
+use tributary_model_files::card::calibration::has_constant_baseline;
 use tributary_training::Evaluation;
 use tributary_training::scoring::network::AppliedNetwork;
 
@@ -149,7 +150,8 @@ impl<'a> ReplayEvaluator<'a> {
             let means = trainers::with_all_cores(|| network.mean_scores(&scoring))?;
             let metrics = scoring.metrics(&means).into_iter();
             self.own_metrics = metrics.filter(|(_, mean)| mean.is_finite()).collect();
-            let constant = Some(scoring.constant_loss(&means)).filter(|loss| loss.is_finite());
+            let constant = Some(scoring.constant_loss(&means))
+                .filter(|loss| loss.is_finite() && has_constant_baseline(replayed.job.spec()));
             return Ok(evaluation.log_loss.zip(constant).map(|(model, constant)| {
                 let loss = LossComparison { model, constant, margin: 0.0 };
                 Calibration::from_network(&replayed.job.spec().model, loss)
