@@ -143,17 +143,47 @@ impl Withheld {
             let marked =
                 statements.iter().filter(|s| s.dataset_version.ends_with(withheld.marker()));
             let count = marked.map(|statement| &statement.agency).collect::<BTreeSet<_>>().len();
+            let training = match withheld {
+                Self::FromEvaluations => "",
+                Self::FromAllRounds => {
+                    " The model learned nothing from their records in those rounds, and the noise may have made it worse."
+                }
+            };
             (count > 0).then(|| {
                 format!(
                     "The table changed during the job at {count} of {} agencies. While it differed, they sent only noise \
-                     in {}, so the job's metrics leave out their records and are less precise.{decisions} `tributary evaluate` \
-                     measures the model on the current tables.",
+                     in {}, so the job's metrics leave out their records, and are less precise or missing.{training}\
+                     {decisions} `tributary evaluate` measures the model on the current tables.",
                     job.manifest().roster.len(),
                     withheld.rounds()
                 )
             })
         };
         Self::ALL.into_iter().filter_map(warning).collect()
+    }
+
+    /// Returns a job's published sums, with those evaluations emptied from which an agency has withheld its records and
+    /// whose rest cannot be told from noise. An empty sum yields no metrics.
+    #[must_use]
+    pub fn reportable_sums<'a>(
+        job: &Job,
+        sources: &[SignedSource],
+        sums: impl IntoIterator<Item = (u32, &'a [u8])>,
+    ) -> Vec<(u32, &'a [u8])> {
+        let withholds = |source: &&SignedSource| {
+            source.verify_in(job).is_ok_and(|found| found.table_version() != found.dataset_version)
+        };
+        // An older aggregator's card reports every sum.
+        let applies = job.plan().main().version.warns_of_withheld_records();
+        let withholding = sources.iter().filter(|_| applies).filter(withholds);
+        let first_round = withholding.map(|source| source.from_round).min();
+        let reportable = |(round, sum): (u32, &'a [u8])| {
+            let is_noise = first_round.is_some_and(|first| round >= first)
+                && job.plan().operation(round).is_some_and(|plan| plan.operation.is_evaluation())
+                && !job.evaluation_exceeds_noise(sum);
+            (round, if is_noise { &sum[..0] } else { sum })
+        };
+        sums.into_iter().map(reportable).collect()
     }
 }
 
@@ -312,6 +342,42 @@ mod tests {
             study: Some("77".repeat(32)),
             until: Some("2027-03-01T00:00:00Z".into()),
         }
+    }
+
+    #[test]
+    fn evaluation_that_holds_only_noise_after_a_refresh_has_no_metrics() {
+        use crate::plan::tests::{JOB, manifest};
+        let key = Identity::from_seed(&[1; 32]).unwrap();
+        let mut manifest = manifest(&format!("{JOB}[evaluation]\n"));
+        manifest.roster[0].signing_key = key.verifying_key().to_string();
+        let job = Job::new(manifest).unwrap();
+        let (operation, round) = (job.plan().evaluation().unwrap(), job.plan().rounds - 1);
+        let is_reported = |marker: &str, from_round: u32, records_per_bin: f64| {
+            let statement = SourceStatement {
+                job: job.hash().to_string(),
+                agency: "a".into(),
+                dataset: "d".into(),
+                dataset_version: format!("v2{marker}"),
+                study: None,
+                ..statement()
+            };
+            let (statement, signature) = statement.sign(&key).unwrap();
+            let signature = hex::encode(signature);
+            let source = SignedSource { statement, signature, card: None, from_round };
+            let count = (records_per_bin * operation.scale()).round() as i64;
+            let counts = vec![count; operation.vector_len as usize];
+            let sum = operation.pack(&operation.to_lanes(&counts));
+            let sums = Withheld::reportable_sums(&job, &[source], [(round, &sum[..])]);
+            job.evaluation_points(sums)[0].measured.is_some()
+        };
+        // These counts add up to about two standard deviations of the noise in their total.
+        let sigma = job.evaluation_source().unwrap().sigma;
+        let noise = 2.0 * sigma / f64::from(operation.vector_len).sqrt();
+        let marker = Withheld::FromEvaluations.marker();
+        assert!(!is_reported(marker, round, noise));
+        assert!(is_reported(marker, round, 5.0 * noise));
+        assert!(is_reported(marker, round + 1, noise));
+        assert!(is_reported("", round, noise));
     }
 
     #[test]

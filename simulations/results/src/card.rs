@@ -9,6 +9,7 @@ use tributary_evidence::replay::Replay;
 use tributary_federation::error::{SimulationError, read_text};
 use tributary_federation::evidence::RunDir;
 use tributary_job::Version;
+use tributary_job::source::SignedSource;
 use tributary_model_files::card::{self, ModelCard, first_difference};
 
 use crate::lineage;
@@ -18,7 +19,19 @@ use crate::lineage;
 /// # Errors
 /// If privacy accounting fails.
 pub fn build(replayed: &Replay) -> Result<ModelCard, SimulationError> {
-    let card = ModelCard::from_state(&replayed.job, &replayed.state, replayed.sums());
+    build_with(replayed, &[])
+}
+
+/// As [`build`], but allows for the records that agencies withheld, as the run's source statements say.
+///
+/// # Errors
+/// If privacy accounting fails, or a source statement is invalid or missing.
+pub fn build_from_run(run: &RunDir, replayed: &Replay) -> Result<ModelCard, SimulationError> {
+    build_with(replayed, &tributary_evidence::sources(run, replayed)?)
+}
+
+fn build_with(replayed: &Replay, sources: &[SignedSource]) -> Result<ModelCard, SimulationError> {
+    let card = ModelCard::with_sources(&replayed.job, &replayed.state, replayed.sums(), sources);
     let mut card = card.map_err(|e| SimulationError::evidence("model card", e))?;
     card.warning =
         replayed.job.manifest().is_simulated().then(|| card.simulation_warning().to_owned());
@@ -87,14 +100,15 @@ pub fn check_figures(
     // cannot be recomputed, so take them from the stored card.
     let stated_fairness =
         stated.get("fairness").and_then(|value| serde_json::from_value(value.clone()).ok());
-    let mut derived = build(replayed)?.with_stated_fairness(stated_fairness);
+    let mut derived = build(replayed)?;
     // An older aggregator does not warn of withheld records.
     let stated_warnings = stated.get("row_warnings").and_then(Value::as_array).map_or(0, Vec::len);
     if replayed.job.plan().main().version.warns_of_withheld_records()
         || stated_warnings > derived.row_warnings.len()
     {
-        derived = derived.with_sources(&replayed.job, &tributary_evidence::sources(run, replayed)?);
+        derived = build_from_run(run, replayed)?;
     }
+    derived = derived.with_stated_fairness(stated_fairness);
     // Software that used manifest version 12 or earlier wrote cards without calibration metrics. Cards of jobs with a
     // later manifest version must include them.
     let may_be_older = replayed.job.manifest().version <= Version::TWELVE.number();

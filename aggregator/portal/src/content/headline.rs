@@ -81,9 +81,9 @@ pub fn figures(evaluations: &[EvaluationPoint], card: Option<&ModelCard>) -> Vec
     if let Some(quality) = quality.filter(|quality| !quality.base.is_empty()) {
         return against_base(quality);
     }
-    // The released model need not be the last one.
+    // The released model need not be the last one, and an earlier evaluation says nothing about it.
     let is_candidate = |point: &&EvaluationPoint| {
-        quality.is_none_or(|quality| quality.measured_after == point.trained)
+        card.is_none() || quality.is_some_and(|quality| quality.measured_after == point.trained)
     };
     let main = Metric::choose(evaluations).and_then(|metric| {
         let mut measured = evaluations.iter().filter(is_candidate).rev();

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_control_plane::jobs::StoredJob;
+use tributary_control_plane::models::lineage::sources;
 use tributary_control_plane::models::published_sums;
 use tributary_control_plane::submission;
 use tributary_dp::Epsilon;
 use tributary_job::EvaluationPoint;
+use tributary_job::source::Withheld;
 use tributary_job::{Operation, Plan};
 use tributary_store::Store;
 
@@ -97,7 +99,10 @@ impl JobMetrics {
                 .remarks
                 .extend(published_sums::mean_warning(store, &job.id, &planned).await?);
         }
+        from_job_log.remarks.extend(sources::withheld_warnings(store, job).await?);
+        let changes = sources::load_changes(store, &job.id).await?;
         let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
+        let sums = Withheld::reportable_sums(&planned, &changes, sums);
         let reserved = plan.epsilon()?;
         let model_total = planned.model_total()?.map(|total| total.to_string());
         Ok(Self {

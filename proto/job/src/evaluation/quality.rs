@@ -42,6 +42,12 @@ pub struct Quality {
 }
 
 impl Quality {
+    /// Whether a sum, in units of records, counts clearly more records than its noise alone would.
+    pub(crate) fn exceeds_noise(sum: &[f64], source: &SumProperties) -> bool {
+        ScoreSums::from_sum(sum, source.sigma).is_some()
+            || Counts::from_sum(sum, source.bins).is_some_and(|c| c.exceeds_noise(source.sigma))
+    }
+
     /// Reads a sum of `2 * bin count + 1` values in units of records: the counts of [`super::Bins`], then the loss.
     /// `None` if the sum has another shape or the noisy record count is below 1.
     pub fn from_sum(sum: &[f64], source: &SumProperties) -> Option<Self> {

@@ -93,6 +93,12 @@ impl Job {
         Some(quality)
     }
 
+    /// Whether an evaluation round's packed sum counts clearly more records than its noise alone would.
+    pub(crate) fn evaluation_exceeds_noise(&self, sum: &[u8]) -> bool {
+        let read = self.evaluation_source().and_then(|source| self.read_sum(sum, source));
+        read.is_some_and(|(values, source)| Quality::exceeds_noise(&values, &source))
+    }
+
     /// Reads an evaluation round's packed sum if the job counts each text or person once, assuming that all agencies added
     /// noise. Returns `None` for other jobs, and if noise dominates the sum.
     #[must_use]

@@ -323,11 +323,20 @@ impl ModelCard {
         Self { fairness, ..self }
     }
 
-    /// Adds the warnings that follow from the source statements of the card's job, oldest first.
-    #[must_use]
-    pub fn with_sources(mut self, job: &Job, sources: &[SignedSource]) -> Self {
-        self.row_warnings.extend(Withheld::warnings(job, self.training.secure_rounds, sources));
-        self
+    /// As [`Self::from_state`], but allows for the records that agencies withheld according to the job's source
+    /// statements, oldest first.
+    ///
+    /// # Errors
+    /// As [`Self::from_state`].
+    pub fn with_sources<'a>(
+        job: &Job,
+        state: &ModelState,
+        sums: impl IntoIterator<Item = (u32, &'a [u8])>,
+        sources: &[SignedSource],
+    ) -> Result<Self, PlanError> {
+        let mut card = Self::from_state(job, state, Withheld::reportable_sums(job, sources, sums))?;
+        card.row_warnings.extend(Withheld::warnings(job, state.completed, sources));
+        Ok(card)
     }
 
     /// Adds the terms, markings and withdrawals of the model's datasets.

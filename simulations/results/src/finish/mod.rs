@@ -264,7 +264,7 @@ fn compute_results(
         Some(check) => summary.remarks.push(check.describe(task.job)),
     }
     write_released_model(&task.out.join(MODEL), &replayed)?;
-    let card = card::build(&replayed)?;
+    let card = card::build_from_run(task.run, &replayed)?;
     card.write(&task.out.join(MODEL)).map_err(|e| SimulationError::results(task.out, e))?;
     write_statement(task.out, &replayed)?;
     copy_job_log(&task.run.job_log_path(), &task.out.join(JOB_LOG_FILE))?;

@@ -149,7 +149,7 @@ fn node_withholds_its_records_from_training_once_the_old_table_was_evaluated() {
     let evaluations = vec![(2, Evaluation), (4, Evaluation), (6, Evaluation)];
     let rest = vec![(3, Training), (4, Evaluation), (5, Training), (6, Evaluation)];
     for (rounds, expected, words) in
-        [(2, evaluations, "noise in the rounds on held-out"), (3, rest, "noise in training rounds")]
+        [(2, evaluations, "noise in the rounds on held-out"), (3, rest, "model learned nothing")]
     {
         let mut run = Run::after_rounds(Federation::new(&job).accepted(), rounds);
         run.restart_with("v2", TABLE);

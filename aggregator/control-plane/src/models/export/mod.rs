@@ -154,12 +154,14 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
     let description = ModelDescription::from_job(&planned_job, &state.normalisation);
     let mut metadata = description.to_metadata_of(&planned_job)?;
     let sums = evaluation_sums(store, &job.id, plan).await?;
-    if let Some(quality) = held_out_quality(&sums, &state, &planned_job) {
-        metadata.insert("tributary.held_out".into(), serde_json::to_string(&quality)?);
-    }
     let card = build_card(store, job, &planned_job, &state, &sums)
         .await?
         .with_stated_fairness(fairness_results);
+    if let Some(quality) = held_out_quality(&sums, &state, &planned_job)
+        && card.quality.is_some()
+    {
+        metadata.insert("tributary.held_out".into(), serde_json::to_string(&quality)?);
+    }
     metadata.insert("tributary.training_rounds".into(), card.training.rounds.to_string());
     metadata.insert("tributary.choice".into(), card.training.choice.clone());
     metadata.insert("tributary.rounds".into(), state.completed.to_string());
@@ -222,7 +224,7 @@ async fn build_card(
 ) -> anyhow::Result<ModelCard> {
     let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
     let sources = lineage::sources::load_statements(store, &job.id).await?;
-    let card = ModelCard::from_state(planned_job, state, sums)?.with_sources(planned_job, &sources);
+    let card = ModelCard::with_sources(planned_job, state, sums, &sources)?;
     // A model card includes the lineage only if one of the model's datasets has been withdrawn, so that all other cards
     // stay readable by older software.
     Ok(match lineage::load_if_withdrawn(store, job).await? {

@@ -133,6 +133,8 @@ pub async fn status(
     {
         status.row_note = spec.uncounted_rows_note().map(str::to_owned);
         status.row_warnings.extend(spec.first_rows_warning());
+    }
+    if matches!(status.state, JobState::Done | JobState::Failed) {
         // The status must remain readable if the job's records are archived.
         let withheld = lineage::sources::withheld_warnings(store, &job).await;
         status.row_warnings.extend(withheld.unwrap_or_default());

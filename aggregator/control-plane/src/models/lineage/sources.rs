@@ -27,15 +27,25 @@ pub async fn load_statements(store: &Store, job: &str) -> Result<Vec<SignedSourc
     Ok(statements)
 }
 
+/// Loads the source statements that agencies made in mid-job, oldest first. Only these can say that records are withheld.
+///
+/// # Errors
+/// From the store.
+pub async fn load_changes(store: &Store, job: &str) -> Result<Vec<SignedSource>, StoreError> {
+    let stored = store.sources(job).await?;
+    let mut statements = stored.iter().map(parse_statement).collect::<Result<Vec<_>, _>>()?;
+    statements.retain(|statement| statement.from_round > 0);
+    Ok(statements)
+}
+
 /// Returns the warnings about agencies that withheld their records from a job.
 ///
 /// # Errors
 /// From the store.
 pub async fn withheld_warnings(store: &Store, job: &StoredJob) -> Result<Vec<String>, StoreError> {
-    let statements = store.sources(&job.id).await?;
-    let statements = statements.iter().map(parse_statement).collect::<Result<Vec<_>, _>>()?;
-    // Deriving a plan is slow, and only a statement that was made in mid-job can matter.
-    if statements.iter().all(|statement| statement.from_round == 0) {
+    let statements = load_changes(store, &job.id).await?;
+    // Deriving a plan is slow.
+    if statements.is_empty() {
         return Ok(Vec::new());
     }
     let Ok(planned) = super::planned_job(job) else { return Ok(Vec::new()) };
