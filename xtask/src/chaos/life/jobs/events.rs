@@ -70,9 +70,13 @@ impl Event {
             }
             Self::RollingRestart | Self::RollingKill => {
                 let stop = if self == Self::RollingKill { Stop::Killed } else { Stop::Clean };
-                parties(training, rng)
-                    .into_iter()
-                    .try_for_each(|party| restart(training, party, stop))
+                let parties = parties(training, rng);
+                // Each restart may take as many rounds as another event.
+                training.events_left += parties.len() as u32;
+                parties.into_iter().try_for_each(|party| {
+                    training.events_left -= 1;
+                    restart(training, party, stop)
+                })
             }
             Self::LateSteward => {
                 let is_bound =
