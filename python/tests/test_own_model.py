@@ -107,12 +107,45 @@ class OwnModel(unittest.TestCase):
         with self.assertRaisesRegex(tributary.ExportError, "only one earlier model"):
             tributary.fit(self.x, self.classes, model=second.module)
 
+    def test_a_loss_can_penalise_the_callers_module(self):
+        net = nn.Linear(4, 1)
+        model = tributary.fit(self.x, self.x[:, :1], model=net, loss=lambda o, y: (o - y) ** 2 + 100 * net.weight.square().sum(), **QUICK)
+        self.assertLess(model.module.weight.abs().max(), 0.1)
+
+    def test_whole_numbers_are_a_regression_whose_loss_has_wide_enough_bounds(self):
+        days = (3 * self.x[:, 0]).round().astype(int)
+        model = tributary.fit(self.x, days, model=nn.Linear(4, 1), learning_rate=0.2, **QUICK)
+        self.assertLess(numpy.mean((model.predict(self.x)[:, 0] - days) ** 2), 0.5)
+        self.assertGreater(model.run.model.description["model"]["loss"]["max"], 4 * days.var())
+
+    def test_what_a_job_cannot_keep_gets_a_warning(self):
+        class Flipping(nn.Linear):
+            def forward(self, x):
+                return super().forward(x.flip(1) if self.training and random.random() < 1e-9 else x)
+
+        with self.assertWarnsRegex(UserWarning, "with Python or NumPy"):
+            tributary.export(Flipping(4, 3), {"x": torch.rand(4), "y": 1}, target="y")
+        with self.assertWarnsRegex(tributary.TributaryWarning, "y goes up to 3"):
+            tributary.fit(self.x, self.classes + 1, model=nn.Linear(4, 3), **{**QUICK, "rounds": 1})
+
+        net = nn.Sequential(nn.Linear(4, 32), nn.ReLU(), nn.Linear(32, 3))
+        optimiser = torch.optim.Adam(net.parameters(), 0.01)
+        for _ in range(60):
+            optimiser.zero_grad()
+            functional.cross_entropy(net(torch.from_numpy(self.x)), torch.from_numpy(self.classes)).backward()
+            optimiser.step()
+        with self.assertWarnsRegex(UserWarning, "trained weights are lost"):
+            network = tributary.export(net, {"x": torch.rand(4), "y": 1}, target="y")
+        self.assertFalse(any("values" in tensor["initial"] for tensor in network.tensors))
+
     def test_unclear_columns_are_refused(self):
         data = {"scan": self.x, "noise": self.x, "animal": ["cat", "dog"] * 300, "class": self.classes}
         with self.assertRaisesRegex(ValueError, r"inputs=\["):
             tributary.fit(data, "class", model=nn.Linear(4, 3))
         with self.assertRaisesRegex(ValueError, "numbers from 0"):
             tributary.fit(data, "animal", model=nn.Linear(4, 2), inputs="scan")
+        with self.assertRaisesRegex(TypeError, "fill values by NaN"):
+            tributary.fit(self.x, self.classes, model=nn.Linear(4, 3), missing=-9999)
         with self.assertRaisesRegex(TypeError, r"such as Net\(\)"):
             tributary.fit(data, "class", model=nn.Linear)
 

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import inspect
 import itertools
@@ -22,6 +23,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ._arrays import ArrayColumn
+from ._messages import warn
 from ._progress import Display
 from .export import Network, export, load
 from .model import BASE_FILE, load_model
@@ -56,7 +58,9 @@ class Program:
         if isinstance(module, type) or not hasattr(module, "named_parameters"):
             raise TypeError(f"model must be a torch.nn.Module, such as Net() of a class Net, and not {module!r}")
         own = {each.name: arguments.pop(each.name, None) for each in fields(cls)[2:] if each.init}
-        return cls(copy.deepcopy(module).cpu(), _listed(target), **own)
+        # A loss may refer to the caller's module, as a penalty on its weights does, so a copy is the last resort.
+        is_ready = all(tensor.is_cpu and not hasattr(tensor, "materialize") for tensor in (*module.parameters(), *module.buffers()))
+        return cls(module if is_ready else copy.deepcopy(module).cpu(), _listed(target), **own)
 
     def write(self, columns: Mapping[str, ArrayColumn], path: Path, *, is_ordered: bool = False) -> Path:
         """Exports the network for a dataset's numeric columns, and writes the file that ``--network`` takes.
@@ -75,7 +79,9 @@ class Program:
         unused = [name for name in columns if name not in inputs and name not in self.targets]
         Display().say(f"The network reads {', '.join(inputs)} and {learned}." + f" It does not use {', '.join(unused)}." * bool(unused))
         self._stage = find_stage(self.module, self.base)
-        network = self._export({name: columns[name] for name in [*inputs, *self.targets]})
+        with _unchanged(self.module):
+            network = self._export({name: columns[name] for name in [*inputs, *self.targets]})
+        self.module = copy.deepcopy(self.module)
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(network.to_toml(), encoding="utf-8")
         return path
@@ -100,7 +106,11 @@ class Program:
 
     def _export(self, columns: Mapping[str, ArrayColumn]) -> Network:
         """Exports with floats, and with booleans or integers for those columns that PyTorch does not accept as floats."""
+        from .export.objective import default_loss
+
         module, loss, metrics = self.module, self.loss, dict(self.metrics or {})
+        if self.targets and not loss:
+            loss = default_loss(columns[self.targets[0]].min, columns[self.targets[0]].max)
         inputs = [name for name in columns if name not in self.targets]
         if len(_arguments(module)) == 1 < len(inputs) and not any(columns[name].shape for name in inputs):
             module, loss, metrics = _with_stacked_columns(module, loss, metrics, bool(self.targets))
@@ -109,14 +119,54 @@ class Program:
         bounds = {name: (columns[name].min, columns[name].max) for name in inputs}
         options["missing"] = {name: (low + high) / 2 for name, (low, high) in bounds.items() if not low <= 0 <= high}
         errors: list[Exception] = []
-        for example in itertools.islice(_examples(columns, [] if self.loss else self.targets), MAX_TRIALS):
+        for example in itertools.islice(_examples(columns, self.targets, is_typed=not self.loss), MAX_TRIALS):
             try:
-                return export(module, example, **options)
+                network = export(module, example, **options)
             except Exception as error:
                 if not WRONG_TYPE.search(str(error)):
                     raise
                 errors.append(error)
+            else:
+                if self.targets:
+                    _check_last_class(module, example, self.targets, loss, columns)
+                return network
         raise errors[0]
+
+
+@contextlib.contextmanager
+def _unchanged(module: nn.Module) -> Iterator[None]:
+    """Restores the attributes and buffers of a module, which its ``forward`` may change."""
+    attributes = [(part, dict(vars(part))) for part in module.modules()]
+    buffers = [(part, name, buffer) for part in module.modules() for name, buffer in part._buffers.items() if buffer is not None]
+    for part, name, buffer in buffers:
+        part._buffers[name] = buffer.clone()
+    try:
+        yield
+    finally:
+        for part, before in attributes:
+            vars(part).clear()
+            vars(part).update(before)
+        for part, name, buffer in buffers:
+            part._buffers[name] = buffer
+
+
+def _check_last_class(
+    module: nn.Module, example: Mapping[str, Tensor], targets: Sequence[str], loss: Any, columns: Mapping[str, ArrayColumn]
+) -> None:
+    """Warns if the loss refuses the upper bound of an integer target, as it does if the classes are numbered from 1."""
+    import torch
+
+    from .export import coupling
+    from .export.objective import Objective
+
+    for name in (name for name in targets if example[name].dtype == torch.int64):
+        last = int(columns[name].max)
+        objective = Objective.bind(module, {**example, name: torch.full_like(example[name], last)}, targets)
+        try:
+            coupling.run(objective, loss, list(objective.columns.values()))
+        except (IndexError, RuntimeError):
+            problem = f"{name} goes up to {last}, and the module has no output for that class"
+            warn([f"{problem}. Such records teach it nothing, and falsify its test loss: number the classes from 0, with an output each"])
 
 
 def columns_of_cards(cards: Iterable[Mapping[str, Any]], ignored: Sequence[Any]) -> dict[str, ArrayColumn]:
@@ -138,20 +188,24 @@ def columns_of_cards(cards: Iterable[Mapping[str, Any]], ignored: Sequence[Any])
     return found
 
 
-def _examples(columns: Mapping[str, ArrayColumn], typed: Sequence[str]) -> Iterator[dict[str, Tensor]]:
-    """Made-up records, by increasing number of columns that are not floats. Those in ``typed`` begin with their own type."""
+def _examples(columns: Mapping[str, ArrayColumn], targets: Sequence[str], is_typed: bool) -> Iterator[dict[str, Tensor]]:
+    """Made-up records, by increasing number of columns that are not floats. With ``is_typed``, binary targets begin as integers."""
     import torch
 
     generator, variants = torch.Generator().manual_seed(1), []
     for name, column in columns.items():
         values = column.min + (column.max - column.min) * torch.rand(column.shape, generator=generator)
         whole = [values.round().bool()] * ((column.min, column.max) == (0, 1)) + [values.round().long()]
-        if name in typed and not column.dtype.startswith("float"):
+        if values.numel() == 1 and name in (targets or columns):
+            # The loss's bounds follow from this one number, so it must not be close to 0 by chance.
+            values = torch.full_like(values, max(column.min, column.max, key=abs))
+        if is_typed and name in targets and not column.dtype.startswith("float") and 0 <= column.min < column.max <= 1:
             variants.append([whole[-1], values])
         else:
             variants.append([values, *whole] if column.min % 1 == column.max % 1 == 0 else [values])
+    # The targets are the last columns, and the likeliest to be integers.
     for count in range(len(variants) + 1):
-        for changed in itertools.combinations(range(len(variants)), count):
+        for changed in itertools.combinations(reversed(range(len(variants))), count):
             chosen = (each[1:] if at in changed else each[:1] for at, each in enumerate(variants))
             yield from (dict(zip(columns, record)) for record in itertools.product(*chosen))
 

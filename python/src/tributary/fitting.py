@@ -242,7 +242,7 @@ def fit(
     formats = {"delimiter": delimiter, "decimal": decimal, "encoding": encoding, "skip_rows": skip_rows, **part}
     folder, program, network = _scenario.folder(out), None, None
     if model is not None:
-        program, table, network, held_out = _prepare_network(model, table, roles, more, folder / GIVEN, formats)
+        program, table, network, held_out = _prepare_network(model, table, roles, more, folder / GIVEN, formats, missing)
         settings, more = {**held_out, **(settings or {})}, {"no_comparisons": True, **more}
     elif target is None:
         raise TypeError("fit needs a target, unless model is a self-supervised network")
@@ -280,7 +280,7 @@ def adapt_network(base: Any, data: Any, *, head: nn.Module, **options: Any) -> F
 
 
 def _prepare_network(
-    module: nn.Module, data: Any, roles: dict[str, Any], more: dict[str, Any], folder: Path, formats: Mapping[str, Any]
+    module: nn.Module, data: Any, roles: dict[str, Any], more: dict[str, Any], folder: Path, formats: Mapping[str, Any], missing: Any
 ) -> tuple[Program, Path, Path, dict[str, Any]]:
     """Returns the program, the files of its records and its network, and the setting for held-out records.
 
@@ -289,6 +289,8 @@ def _prepare_network(
     data = _network_data.name_roles(data, roles)
     program, bounds, test = Program.take(module, roles.pop("target"), more), more.pop("bounds", None), more.pop("test", None)
     table, columns = _network_data.as_file(data, folder / "table.parquet", bounds, formats)
+    if _texts(missing) and any(column.shape for column in columns.values()):
+        raise TypeError("missing does not apply to arrays: replace their fill values by NaN, or list them in the file's card")
     if _is_dataset(data) and [*columns] == ["x", "y"] and not program.inputs:
         # A dataset of pairs holds inputs and targets.
         program.targets = program.targets or ["y"]

@@ -54,7 +54,7 @@ def export(
         text: Whether integer inputs are text tokens.
         intervals: The end of each time interval, for a time-to-event model.
         loss: Called as ``loss(module(*inputs), *targets)``, or without a target as ``loss(module(*inputs), *inputs)``.
-            Missing target elements are left out. The default is the squared error, or cross-entropy for integers.
+            Missing target elements are left out. The default is the squared error, or cross-entropy for classes.
         loss_bounds: The range to which evaluations clamp a record's loss. By default it is derived from the untrained
             module's loss on records like the example.
         metrics: For each name, a function that is called like the loss, and its lowest and highest value.

@@ -157,7 +157,7 @@ def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> lis
     own = [(name, parameter) for name, parameter in module.named_parameters() if parameter.requires_grad]
     fresh = {name: parameter for name, parameter in own if name in used and name not in known}
     constructed = {name for name, parameter in fresh.items() if is_constructed(module, name, parameter)}
-    trained = [name for name, parameter in fresh.items() if name not in constructed and is_trained(parameter)]
+    trained = [name for name, parameter in fresh.items() if name not in constructed and is_trained(module, name, parameter)]
     if trained:
         count = sum(module.get_parameter(name).numel() for name in trained)
         others = f" and {len(trained) - 1} others" if len(trained) > 1 else ""

@@ -93,7 +93,19 @@ def _is_off_centre(values: Tensor) -> bool:
     return bool(mean > 0.5 * values.square().mean().sqrt() and mean * math.sqrt(len(values)) > 4 * values.std())
 
 
-def is_trained(parameter: Tensor) -> bool:
+def is_trained(module: nn.Module, name: str, parameter: Tensor) -> bool:
+    """Whether a parameter looks trained. Initialisers that widen a layer's weights leave its bias narrow or constant."""
+    prefix, dot, _ = name.rpartition(".")
+    layer = module.get_submodule(prefix)
+    bias, bound = getattr(layer, "bias", None), _bound(layer) * 1.0001
+    if bound and parameter.dim() > 1 and isinstance(bias, Tensor) and len(bias.unique()) > 1:
+        are_wide = parameter.abs().max() > bound and bias.abs().max() > bound
+        if are_wide and not is_constructed(module, f"{prefix}{dot}bias", bias):
+            return True
+    return _has_uneven_rows(parameter)
+
+
+def _has_uneven_rows(parameter: Tensor) -> bool:
     """Whether a weight's values are not such as chance draws them one by one: after training some rows are large.
 
     Of independent values the mean squares of rows differ by a known amount, which follows from the fourth moment.

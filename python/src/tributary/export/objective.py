@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import inspect
 import math
 from collections.abc import Mapping, Sequence
@@ -95,11 +96,16 @@ def mean_of(score: Any) -> Tensor:
     return score.float() if score.dim() == 0 else score.float().mean()
 
 
-def default_loss(output: Any, target: Tensor) -> Tensor:
-    """Squared error for a floating-point target, and cross-entropy for classes."""
+def default_loss(low: float, high: float) -> Score:
+    """Returns the squared error for numbers, and cross-entropy for classes. The target lies between ``low`` and ``high``."""
+    return functools.partial(_default_loss, is_binary=low >= 0 and high <= 1)
+
+
+def _default_loss(output: Any, target: Tensor, *, is_binary: bool) -> Tensor:
     prediction = tensors_of(output)[0]
     if prediction.numel() == target.numel():
-        loss = functional.mse_loss if target.is_floating_point() else functional.binary_cross_entropy_with_logits
+        are_classes = is_binary and not target.is_floating_point()
+        loss = functional.binary_cross_entropy_with_logits if are_classes else functional.mse_loss
         return loss(prediction.reshape(target.shape), target.float())
     if not target.is_floating_point() and prediction.shape[:1] + prediction.shape[2:] == target.shape:
         return functional.cross_entropy(prediction, target.long())

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import math
+import pickle
+import random
+import warnings
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+import numpy
 import torch
 from torch import Tensor, nn
 from torch.utils import _pytree as pytree
@@ -45,13 +49,22 @@ def exported_with_loss(
     base: Base | None,
 ) -> Network:
     """Returns the network of a module and its loss, after checking it against PyTorch."""
-    module, count, loss = objective.module, objective.input_count, loss or default_loss
+    module, count, examples = objective.module, objective.input_count, list(objective.columns.values())
+    target = examples[count if count < len(examples) else 0]
+    loss = loss or default_loss(float(target.min()), float(target.max()))
     _check_options(objective, loss, bounds, metrics, missing)
     check_module(module, base)
     records = objective.made_up()
     each = [[value[row : row + 1] for value in records] for row in range(RECORDS)]
+    states = _states_of_other_generators()
     check.try_once(module, each[0][:count], any_output=True)
     alone = [coupling.run(objective, loss, record) for record in each]
+    if states != _states_of_other_generators():
+        warnings.warn(
+            "the module or its loss draws random numbers with Python or NumPy. The job repeats one such draw for every record "
+            "and round: use torch.rand and torch.where instead",
+            stacklevel=3,
+        )
     coupling.check_records_are_separate(objective, loss, alone)
 
     to = MaskedSteps([tuple(value.shape) for value in each[0]], [])
@@ -86,6 +99,11 @@ def exported_with_loss(
     check_size(network)
     _compare(objective, network, scores, each[0], alone[0])
     return network
+
+
+def _states_of_other_generators() -> bytes:
+    """The states of Python's and NumPy's global random generators, whose draws a trace records as constants."""
+    return pickle.dumps((random.getstate(), numpy.random.get_state()))
 
 
 class _Scoring(nn.Module):  # type: ignore[misc]
