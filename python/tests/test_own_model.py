@@ -73,8 +73,7 @@ class OwnModel(unittest.TestCase):
     def test_every_form_of_the_records_gives_the_same_model(self):
         net, x, y = nn.Linear(4, 3), self.x, self.classes
         before = net.weight.detach().clone()
-        # The name of the table is part of the job, and so decides its random rounding.
-        numpy.savez("table.npz", x=x, y=y)
+        numpy.savez("records.npz", x=x, y=y)
         accuracy = {"accuracy": (lambda output, y: (output.argmax(1) == y).float().mean(), 0, 1)}
         options = {"model": net, "loss": functional.cross_entropy, "metrics": accuracy, **QUICK}
         model = tributary.fit({"x": x, "y": y}, "y", **options)
@@ -86,7 +85,7 @@ class OwnModel(unittest.TestCase):
             (x, y),
             (torch.utils.data.TensorDataset(torch.from_numpy(x), torch.from_numpy(y)), None),
             (pandas.DataFrame({"x": list(x), "y": y}), "y"),
-            ("table.npz", "y"),
+            ("records.npz", "y"),
         ]:
             with self.subTest(type(data).__name__):
                 numpy.testing.assert_allclose(tributary.fit(data, target, **options).predict(x), outputs, atol=1e-4)

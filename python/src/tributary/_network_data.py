@@ -37,7 +37,8 @@ def name_roles(data: Any, roles: MutableMapping[str, Any]) -> Any:
 def as_file(data: Any, path: Path, bounds: Any, formats: Mapping[str, Any]) -> tuple[Path, dict[str, ArrayColumn]]:
     """Returns the records' file, which is ``path`` for records in memory, and its columns of numbers or arrays."""
     is_file = isinstance(data, (str, os.PathLike))
-    if not is_file or (bounds and has_arrays(data)):
+    # A NumPy file without a card states no bounds, which the conversion finds.
+    if not is_file or (has_arrays(data) and (bounds or not card_path(Path(data).expanduser()).exists())):
         # An earlier call may have left the card of another table in this folder.
         card_path(path).unlink(missing_ok=True)
         return path, write_table(data, path, bounds=bounds)
