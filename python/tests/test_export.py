@@ -128,7 +128,7 @@ class UsualNetworks(unittest.TestCase):
             "prior": torch.tensor([-2.2, 0.5, 1.1]),
         }
         for name, values in deliberate.items():
-            with self.subTest(name):
+            with self.subTest(name), self.assertWarnsRegex(UserWarning, "lists the initial values of values.*public"):
                 self.assertTrue(torch.equal(torch.tensor(rule(values)["values"]), values.reshape(-1)))
         for values in [torch.randn(1, 1, 16), 0.02 * torch.randn(40, 30), torch.rand(20, 20) - 0.5, torch.ones(5)]:
             self.assertNotIn("values", rule(values))

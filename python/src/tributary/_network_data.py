@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import math
 import os
 import tempfile
 from collections.abc import Mapping, MutableMapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -56,4 +58,28 @@ def as_file(data: Any, path: Path, bounds: Any, formats: Mapping[str, Any]) -> t
         name = card_path(file).name.removesuffix(".card.toml")
         options = {**formats, "data": folder, "json": True, "progress": None}
         tables = json.loads(call("catalogue tables", Path(name), None, options, without_progress(notes=False)).text)
-    return file, columns_of_cards((table["columns"] for table in tables), ())
+    cards = [table["columns"] for table in tables]
+    columns = columns_of_cards(cards, ())
+    if file.suffix.lower() in (".parquet", ".pq"):
+        vectors = [name for card in cards for name in card if "vector" in card[name]]
+        columns.update({name: _with_bounds(columns[name], file, name) for name in vectors})
+    return file, columns
+
+
+def _with_bounds(column: ArrayColumn, file: Path, name: str) -> ArrayColumn:
+    """Reads the bounds of a Parquet file's column of lists, which its card lacks. The job takes them from the file, too."""
+    import numpy
+    import pyarrow.parquet
+
+    low, high = math.inf, -math.inf
+    with pyarrow.parquet.ParquetFile(file) as table:
+        if name not in table.schema_arrow.names:
+            return column
+        for batch in table.iter_batches(1024, columns=[name]):
+            lists = getattr(batch[0], "storage", batch[0])
+            if not hasattr(lists, "flatten"):
+                return column
+            values = lists.flatten().to_numpy(zero_copy_only=False).astype(float)
+            values = values[numpy.isfinite(values)]
+            low, high = float(values.min(initial=low)), float(values.max(initial=high))
+    return replace(column, min=low, max=high)

@@ -145,8 +145,7 @@ class Sweep:
 
         Name the setting as in ``vary``. The default metric is R squared or the explained deviance for a numeric or count
         label, the squared error for other regressions, a network's own loss, and otherwise the accuracy.
-        A result without the setting, such as a
-        model without privacy, is drawn as a horizontal line.
+        A result without the setting, such as a model without privacy, is drawn as a horizontal line.
         """
         table, runs = self.table, self.runs
         # The names of runs with one mean differ in the seed alone.
