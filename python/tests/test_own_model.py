@@ -21,6 +21,7 @@ import torch
 import tributary
 from torch import nn
 from torch.nn import functional
+from tributary._network_data import as_file
 
 GUIDES = Path(__file__).resolve().parents[2] / "docs"
 GUIDE, REFERENCE = "train/network.md", "reference/training/fitting-networks.md"
@@ -136,6 +137,16 @@ class OwnModel(unittest.TestCase):
         with self.assertWarnsRegex(UserWarning, "trained weights are lost"):
             network = tributary.export(net, {"x": torch.rand(4), "y": 1}, target="y")
         self.assertFalse(any("values" in tensor["initial"] for tensor in network.tensors))
+
+    def test_vectors_of_a_file_have_their_real_bounds(self):
+        kelvins = 290 + numpy.random.default_rng(0).random((600, 32))
+        frame = pandas.DataFrame({"x": kelvins.tolist(), "y": kelvins.mean(1)})
+        frame.to_parquet("table.parquet")
+        column = as_file("table.parquet", Path("unused.parquet"), None, {})[1]["x"]
+        self.assertEqual((column.min, column.max), (kelvins.min(), kelvins.max()))
+        frame.to_json("table.jsonl", orient="records", lines=True)
+        with self.assertRaisesRegex(ValueError, r"array = \{ shape = \[32\]"):
+            tributary.fit("table.jsonl", "y", model=nn.Linear(32, 1))
 
     def test_unclear_columns_are_refused(self):
         data = {"scan": self.x, "noise": self.x, "animal": ["cat", "dog"] * 300, "class": self.classes}

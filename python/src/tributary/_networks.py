@@ -9,6 +9,7 @@ import contextlib
 import copy
 import inspect
 import itertools
+import math
 import re
 from collections.abc import (
     Callable,
@@ -74,6 +75,11 @@ class Program:
             if name not in columns:
                 raise ValueError(
                     f"{name!r} is not among the columns of numbers or arrays, {[*columns]}. Classes must be numbers from 0"
+                )
+            if not math.isfinite(columns[name].min):
+                raise ValueError(
+                    f"the card describes {name!r} as a vector, which has no bounds: describe it as "
+                    f"`array = {{ shape = {[*columns[name].shape]}, min = ..., max = ... }}`"
                 )
         learned = f"learns {', '.join(self.targets)}" if self.targets else "has no target"
         unused = [name for name in columns if name not in inputs and name not in self.targets]
@@ -170,14 +176,14 @@ def _check_last_class(
 
 
 def columns_of_cards(cards: Iterable[Mapping[str, Any]], ignored: Sequence[Any]) -> dict[str, ArrayColumn]:
-    """The columns of numbers or arrays, as the first card that has each describes it."""
+    """The columns of numbers or arrays, as the first card that has each describes it. Vectors have no bounds."""
     found: dict[str, ArrayColumn] = {}
     for name, card in itertools.chain.from_iterable(columns.items() for columns in cards):
         levels = card.get("category", {}).get("values", [])
         if name in found or name in ignored:
             continue
         if "vector" in card:
-            found[name] = ArrayColumn((card["vector"]["length"],), -1.0, 1.0, "float32")
+            found[name] = ArrayColumn((card["vector"]["length"],), -math.inf, math.inf, "float32")
         elif kind := card.get("array") or card.get("number"):
             dtype = "int64" if kind.get("whole") else "float32"
             found[name] = ArrayColumn(tuple(kind.get("shape", ())), kind["min"], kind["max"], dtype)

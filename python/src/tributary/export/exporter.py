@@ -159,6 +159,7 @@ def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> lis
     constructed = {name for name, parameter in fresh.items() if is_constructed(module, name, parameter)}
     trained = [name for name, parameter in fresh.items() if name not in constructed and is_trained(module, name, parameter)]
     if trained:
+        trained += sorted(constructed)
         count = sum(module.get_parameter(name).numel() for name in trained)
         others = f" and {len(trained) - 1} others" if len(trained) > 1 else ""
         warnings.warn(
@@ -167,8 +168,9 @@ def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> lis
             f"{'' if known else ' which public model they are from'}, or these parameters are trained from scratch",
             stacklevel=5,
         )
-    # Trained values may tell of the records that they were trained on, so a job never lists them.
-    deliberate = [name for name in fresh if name in constructed or (not trained and is_deliberate(module, name, fresh[name]))]
+    # Trained values may tell of the records that they were trained on. Pruned or quantised ones look constructed, so a job lists
+    # nothing of a module that looks trained.
+    deliberate = [name for name in fresh if not trained and (name in constructed or is_deliberate(module, name, fresh[name]))]
     kept, room = set(), MAX_LISTED
     for name in sorted(deliberate, key=lambda name: fresh[name].numel()):
         room -= fresh[name].numel()
@@ -180,6 +182,12 @@ def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> lis
                 "save the module as it is, and pass that file as `base`",
                 stacklevel=4,
             )
+    if kept:
+        warnings.warn(
+            f"the job lists the initial values of {', '.join(sorted(kept))}. They become public, and no epsilon covers them: "
+            "if they were trained on private records, initialise them anew",
+            stacklevel=5,
+        )
     tensors: list[dict[str, Any]] = []
     for name, parameter in own:
         if name not in used:
