@@ -58,7 +58,7 @@ class Model:
     @property
     def columns(self) -> list[str]:
         """The names of the columns that the model reads, in order. A date column is listed once."""
-        if "loss" in self.description["model"]:
+        if "loss" in self.description.get("model", {}):
             return [entry["column"] for entry in self.description["model"]["inputs"] if not entry.get("target")]
         text = self.description["data"].get("text", {})
         return list(dict.fromkeys([*self._sources(), *(text[key] for key in ("column", "pair") if key in text)]))
@@ -85,7 +85,7 @@ class Model:
         Raises:
             SimulationError: If the prediction command fails.
         """
-        if "loss" in self.description["model"]:
+        if "loss" in self.description.get("model", {}):
             return self._predict_arrays(table, more)
         rows = self._call(table, more)
         return rows[:, 0] if rows.shape[1] == 1 else rows
