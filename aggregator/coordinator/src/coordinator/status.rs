@@ -95,13 +95,17 @@ impl Coordinator {
                 }
             }
             Stage::Waiting { .. } => {
-                let agencies = self.members_where(has_yet_to_accept);
+                // Nobody needs to act at an agency that has lent the job's slot.
+                let is_awaited = |m: &Member| has_yet_to_accept(m) && m.busy.is_none();
+                let (agencies, busy) = (self.members_where(is_awaited), self.busy_agencies());
                 // After a restart of the aggregator or a node, connected agencies need a moment to accept the job
                 // again.
                 let awaits_reply = |m: &Member| m.connected && m.deferral.is_none();
                 let all_await_reply =
-                    self.members.iter().all(|m| !has_yet_to_accept(m) || awaits_reply(m));
-                if all_await_reply && !agencies.is_empty() {
+                    self.members.iter().all(|m| !is_awaited(m) || awaits_reply(m));
+                if all_await_reply && !busy.is_empty() {
+                    PauseReason::AgenciesBusy { agencies: busy }
+                } else if all_await_reply && !agencies.is_empty() {
                     PauseReason::NotAccepted { agencies }
                 } else {
                     PauseReason::TooFewAgencies { agencies }
