@@ -85,7 +85,7 @@ impl BaseModel {
             name: name.clone(),
             revision: revision.clone(),
             licence: licence.clone(),
-            release: job_of_base(job).and_then(|hash| releases.release(hash)),
+            release: job_of_base(job).and_then(|hash| releases.release_for_base(hash)),
             files,
             companions: job.model.companions().to_vec(),
         })

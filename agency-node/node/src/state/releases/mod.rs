@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use tributary_files::{create_folder, if_exists, save, sync_folder};
-use tributary_job::{Job, JobHash};
+use tributary_job::{Job, JobHash, Manifest};
 
 const FOLDER: &str = "releases";
 const MANIFEST: &str = "manifest.json";
@@ -84,6 +84,14 @@ impl ReleaseStore {
     /// Returns the folder with the verified release of a job, if the agency holds it.
     pub fn release(&self, job: &str) -> Option<PathBuf> {
         Some(self.job_folder(job).join(RELEASE)).filter(|folder| folder.is_dir())
+    }
+
+    /// Returns the folder of a release on which any approved job may build. A project's model is excluded, because every
+    /// job can read what has been installed as a base.
+    pub fn release_for_base(&self, job: &str) -> Option<PathBuf> {
+        let manifest = fs::read_to_string(self.job_folder(job).join(MANIFEST)).ok()?;
+        let is_in_project = Manifest::from_canonical(&manifest).ok()?.spec.project.is_some();
+        self.release(job).filter(|_| !is_in_project)
     }
 
     /// Returns the state of a job's delivery.
@@ -215,4 +223,24 @@ pub fn read_files(folder: &Path) -> anyhow::Result<Files> {
         files.insert(entry.file_name().to_string_lossy().into_owned(), content);
     }
     Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::{Federation, JOB};
+
+    #[test]
+    fn a_projects_release_is_no_base_for_other_jobs() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = ReleaseStore::in_dir(dir.path());
+        for (first_line, is_base) in [("", true), ("project = \"cardio\"", false)] {
+            let job = Federation::new(&format!("{first_line}\n{JOB}")).job;
+            let receipt = Receipt { rounds: 4, planned_rounds: 4, is_complete: true };
+            store.stage(&job, &Files::new(), receipt).unwrap().commit().unwrap();
+            let hash = job.hash().to_string();
+            assert!(store.release(&hash).is_some());
+            assert_eq!(store.release_for_base(&hash).is_some(), is_base);
+        }
+    }
 }
