@@ -69,8 +69,11 @@ fn card(text: &str, evaluations: &[(i64, i64)]) -> ModelCard {
                 let wrong_per_class = (1000 - correct) / 2;
                 // The vector is a score histogram for each of the two classes, followed by the loss. Put all records in
                 // the outermost bins of each histogram.
-                let bins = operation.vector_len as usize / 2;
-                let mut records = vec![0; 2 * bins + 1];
+                // A network without a label has one bin. The centred losses of its constants follow, and 0 is the middle
+                // of their range.
+                let len = operation.vector_len as usize;
+                let bins = if job.network_scoring().is_some() { 1 } else { len / 2 };
+                let mut records = vec![0; len];
                 (records[0], records[2 * bins - 1], records[2 * bins]) =
                     (correct / 2, correct / 2, *loss);
                 (records[bins - 1], records[bins]) = (wrong_per_class, wrong_per_class);
@@ -146,13 +149,14 @@ fn numeric_targets_report_squared_error_and_no_accuracy() {
         .replace("bins = 4\n", "");
     let card = card(&text, &[(0, 80), (0, 60), (0, 70)]);
     let names: Vec<_> = card.quality.iter().flat_map(|q| &q.figures).map(|f| &f.name).collect();
-    assert_eq!(names, ["mean_squared_error"]);
+    assert_eq!(names, ["mean_squared_error", "mean_squared_error_of_a_constant"]);
     let page = card.to_string();
     for part in [
         "| inputs | x |",
         "| predicts | cost |",
         "best mean squared error, from the 2nd",
         "| mean_squared_error | 0.4800 |",
+        "| mean_squared_error_of_a_constant | 4.0000 |",
         "| after training round | records | mean squared error |",
     ] {
         assert!(page.contains(part), "{part}: {page}");
