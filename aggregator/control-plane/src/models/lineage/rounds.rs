@@ -14,6 +14,9 @@ use crate::models::published_sums;
 /// The number of job log lines that a search reads from the store at a time.
 const BATCH_LINES: u64 = 16;
 
+/// Consecutive rounds, and the agencies whose vectors are in their sums.
+type RoundsWithSurvivors = (Range<u32>, Vec<String>);
+
 /// Returns the number of rounds that contributed to a job's exported parameters or answer, given its last certified
 /// round. The model state, which may be gigabytes, is not read.
 ///
@@ -92,9 +95,7 @@ pub async fn last_round(store: &Store, id: &str) -> Result<Option<u32>, StoreErr
 /// Parses the rounds and their survivors from a job log line. Returns `None` for other kinds of entry. Every agency that
 /// may be in the sums of lost rounds counts as their survivor, because the list of models that used its data must be
 /// complete.
-pub(super) fn parse_round_entry(
-    line: &str,
-) -> Result<Option<(Range<u32>, Vec<String>)>, StoreError> {
+pub(super) fn parse_round_entry(line: &str) -> Result<Option<RoundsWithSurvivors>, StoreError> {
     let corrupt = |_| StoreError::Corrupt("record.line");
     let entry: Entry = serde_json::from_str(line).map_err(corrupt)?;
     if entry.kind == KIND_RECOVERY {
