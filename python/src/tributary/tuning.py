@@ -69,7 +69,8 @@ class Tuned:
 
         ``data`` may be anything that ``tune`` accepts. ``tributary.adapt`` describes the options.
         """
-        return adapt(self, data, **options)
+        adapted: Adapted = adapt(self, data, **options)
+        return adapted
 
     def save(self, folder: AnyPath, *, merged: bool = False) -> Path:
         """Writes the adapters in PEFT's format, with the model card and the privacy statement. Returns the folder.
