@@ -78,7 +78,7 @@ groups:
         for: 20m
         labels: {severity: warning}
         annotations:
-          summary: "A job stands still for all its agencies until somebody at this agency acts"
+          summary: "A job stands still for all its agencies until this agency's steward or operator acts"
           description: >-
             `tributary node status` says what the job waits for and who must act. The job then continues by itself.
 

@@ -25,7 +25,7 @@ pub struct JobSummary {
     pub slowest: Option<String>,
     /// What the job waits for. Empty while a round runs.
     pub waits: Vec<Wait>,
-    /// Whether the job cannot go on until somebody acts. Neither a user's hold counts, nor the usual wait for agencies
+    /// Whether the job cannot go on until a steward or an operator acts. Neither a user's hold counts, nor the usual wait for agencies
     /// to accept a new job.
     pub stands_still: bool,
     /// When a time limit passed, if the job has been held since, as in `2026-12-22T14:03:00Z`.
@@ -154,7 +154,7 @@ impl Wait {
         })
     }
 
-    /// Whether somebody at this agency must act.
+    /// Whether this agency's steward or operator must act.
     pub fn needs(&self, agency: &str) -> bool {
         self.cause.responsible().is_some() && self.agencies.iter().any(|name| name == agency)
     }
@@ -213,7 +213,7 @@ impl JobSummary {
         Some(format!("since {since}; the job keeps its approvals, and continues by itself"))
     }
 
-    /// Whether somebody at this agency must act.
+    /// Whether this agency's steward or operator must act.
     pub fn needs(&self, agency: &str) -> bool {
         self.waits.iter().any(|wait| wait.needs(agency))
     }

@@ -77,7 +77,7 @@ pub enum Event {
         /// Explanation for the operator.
         why: String,
     },
-    /// The aggregator has held a job because a time limit passed, and somebody at this agency must act.
+    /// The aggregator has held a job because a time limit passed, and this agency's steward or operator must act.
     JobHeld {
         /// The job's hash, hex.
         job: String,

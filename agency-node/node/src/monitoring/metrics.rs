@@ -165,7 +165,7 @@ impl Metrics {
             job_status: JobGauges::new(&mut set),
             jobs_blocked: set.register(
                 "jobs_blocked_here",
-                "Training jobs that stand still until somebody at this agency acts",
+                "Training jobs that stand still until this agency's steward or operator acts",
             ),
             follow: FollowMetrics::new(&mut set),
             set,

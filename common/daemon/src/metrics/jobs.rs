@@ -31,7 +31,7 @@ impl JobGauges {
             ),
             stands_still: set.register(
                 "status_stands_still",
-                "Whether a training job cannot go on until somebody acts",
+                "Whether a training job cannot go on until a steward or an operator acts",
             ),
             waits: set.register("status_waits", "What a training job waits for, by cause and agency"),
             slowest: set.register(

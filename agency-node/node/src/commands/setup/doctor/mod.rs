@@ -154,7 +154,7 @@ impl NodeDiagnostics<'_> {
         }
     }
 
-    /// Reports the jobs that stand still. One that needs somebody at this agency is a problem.
+    /// Reports the jobs that stand still. One that needs this agency's steward or operator is a problem.
     fn check_jobs(&self, report: &mut Report, jobs: &[JobProgress]) {
         for JobProgress { id, summary, .. } in jobs.iter().filter(|job| job.summary.stands_still) {
             let message = format!("job {id} stands still at {}", summary.describe());
