@@ -128,7 +128,7 @@ def keep_programs_in_place() -> None:
 
 def lay_scripts(profile: str, has_trainer: bool) -> None:
     """Builds the programs, and lays what is beside `tributary` where maturin looks."""
-    targets = ["--package", "simulate", "--bin", "tributary", "--bin", ALIAS]
+    targets = ["--package", "tributary", "--bin", "tributary", "--bin", ALIAS]
     if has_trainer:
         targets += ["--package", "tributary-torch", "--bin", TRAINER]
     # With `tributary`, which maturin then finds compiled.

@@ -101,7 +101,7 @@ fn build(program: Program, folder: &Path) {
     let output = command.output().expect("cargo starts");
     assert!(
         output.status.success(),
-        "building {} failed; to repeat it: cargo build --workspace --bin {}\n{}",
+        "building {} failed; to repeat it: cargo build --bin {}\n{}",
         program.name(),
         program.name(),
         String::from_utf8_lossy(&output.stderr)

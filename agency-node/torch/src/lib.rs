@@ -28,7 +28,7 @@ pub use language::{ClassifierTrainer, LanguageTrainer, MaskedTrainer, Pretrained
 
 use tributary_data::Assets;
 use tributary_job::family::{Cnn, ImageShape, ModelSpec};
-use tributary_training::{Batch, CoxTrainer, ReferenceTrainer, Rows, Trainer, TrainerError};
+use tributary_training::{Batch, BuiltInTrainer, CoxTrainer, Rows, Trainer, TrainerError};
 
 const NAME: &str = "torch";
 
@@ -58,7 +58,7 @@ pub fn trainer(
             Box::new(PretrainedTrainer::from_pretrained(model, inputs, outputs, assets)?)
         }
         // These families do not need libtorch.
-        ModelSpec::Mlp(_) => Box::new(ReferenceTrainer::new(model, inputs, outputs)),
+        ModelSpec::Mlp(_) => Box::new(BuiltInTrainer::new(model, inputs, outputs)),
         ModelSpec::Cox(model) => Box::new(CoxTrainer::new(model, inputs)?),
         ModelSpec::Trees(_) | ModelSpec::Transformers(_) | ModelSpec::None => {
             return Err(TrainerError::Unsupported { trainer: NAME, what: "compute gradients" });

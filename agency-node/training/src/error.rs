@@ -76,7 +76,7 @@ pub enum TrainerError {
     /// This machine's matrix kernels give results that depend on a row's position in the batch.
     #[error(
         "trainer {trainer}: on this machine a record's gradient depends on its position in the batch, which breaks \
-         the privacy bound; use the reference trainer"
+         the privacy bound; use the built-in trainer"
     )]
     PositionDependent {
         /// [`Trainer::name`](crate::Trainer::name) of the implementation.

@@ -5,8 +5,8 @@ use tributary_job::family::Trees;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
 use crate::batch::Rows;
+use crate::built_in::{LastLayer, last_layer};
 use crate::numerics::mlp::MlpShape;
-use crate::reference::{LastLayer, last_layer};
 use crate::trainer::TrainerError;
 use crate::trees::last_splits;
 

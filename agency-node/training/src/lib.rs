@@ -6,6 +6,7 @@
 
 pub mod batch;
 pub mod boosting;
+pub mod built_in;
 pub mod cache;
 pub mod checkpoint;
 pub mod compute;
@@ -14,7 +15,6 @@ mod explainable;
 pub mod generation;
 pub mod local;
 pub mod numerics;
-pub mod reference;
 pub mod remote;
 pub mod scoring;
 mod selected_units;
@@ -24,6 +24,7 @@ pub mod trainers;
 pub mod trees;
 
 pub use batch::{Batch, MICROBATCH, Rows};
+pub use built_in::{BuiltInTrainer, LastLayer};
 pub use compute::Compute;
 pub use explainable::ExplainableModel;
 pub use numerics::float_error::{
@@ -31,7 +32,6 @@ pub use numerics::float_error::{
 };
 pub use numerics::mlp::MlpShape;
 pub use numerics::target::Target;
-pub use reference::{LastLayer, ReferenceTrainer};
 pub use scoring::evaluation::{Evaluation, evaluate};
 pub use selected_units::SelectedUnits;
 pub use survival::cox::CoxTrainer;

@@ -8,7 +8,7 @@
 //! 2. `data`, then `family` and `query`: the `[data]` section, the model families, and queries.
 //! 3. `spec`, then `manifest`: the whole job file with its defaults and checks, and its signed form.
 //! 4. `model`, then `evaluation`, `calibration` and `fairness`: the shared state, and the computations on sums.
-//! 5. `plan`, then `release`: a job's public parameters, and how each kind of round is planned and applied.
+//! 5. `plan`, then `round_kinds`: a job's public parameters, and how each kind of round is planned and applied.
 //! 6. `job`, `catalogue`, `source`, `json`: what the other crates work with.
 
 mod arithmetic;
@@ -25,7 +25,7 @@ pub mod model;
 mod operation;
 pub mod plan;
 pub mod query;
-mod release;
+mod round_kinds;
 mod serde_defaults;
 pub mod source;
 pub mod spec;
@@ -46,7 +46,7 @@ pub use model::state::{ModelState, Normalisation};
 pub use plan::attempt::{AttemptKind, AttemptPlan, Summands};
 pub use plan::slot::{MAX_WAITING_QUERIES, Slot};
 pub use plan::{Measurement, Operation, OperationPlan, Plan, PlanError};
-pub use release::{DeclaredCounts, EvaluationPoint, ModelSelection};
+pub use round_kinds::{DeclaredCounts, EvaluationPoint, ModelSelection};
 pub use spec::schedule::Schedule;
 pub use spec::{JobSpec, card};
 pub use tributary_analysis_rounds as analyses;

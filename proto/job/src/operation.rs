@@ -1,4 +1,4 @@
-//! The operations that a round can compute, and their properties. Their vectors and state updates are in `release/`.
+//! The operations that a round can compute, and their properties. Their vectors and state updates are in `round_kinds/`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -388,7 +388,7 @@ fn preparation_converts_valid_raw_files_and_rejects_malformed_ones() {
     );
 }
 
-/// `KEY` is the cache key that version 0.1.0 computed for the generated speeches below. The reference trainer cannot
+/// `KEY` is the cache key that version 0.1.0 computed for the generated speeches below. The built-in trainer cannot
 /// train a language model, so the result must come from the cache.
 #[test]
 fn cached_language_cell_is_not_retrained() {

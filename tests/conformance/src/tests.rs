@@ -4,14 +4,14 @@ use std::num::NonZeroUsize;
 
 use tributary_job::family::{Cnn, Cox, ImageShape};
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, Transform};
-use tributary_training::reference::image_trainer;
-use tributary_training::{CoxTrainer, ReferenceTrainer};
+use tributary_training::built_in::image_trainer;
+use tributary_training::{BuiltInTrainer, CoxTrainer};
 
 use super::*;
 
 #[test]
 fn passes_the_conformance_suite() {
-    suite(&|model, inputs, outputs| Box::new(ReferenceTrainer::new(model, inputs, outputs)));
+    suite(&|model, inputs, outputs| Box::new(BuiltInTrainer::new(model, inputs, outputs)));
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn passes_the_conformance_suite_for_every_label_kind() {
             let feature =
                 |index| FeatureSpec::numeric(format!("x{index}"), 0.0, 1.0, Transform::default());
             let data = DataSpec::new(label.clone(), (0..inputs).map(feature).collect());
-            Box::new(ReferenceTrainer::from_spec(model, &data))
+            Box::new(BuiltInTrainer::from_spec(model, &data))
         };
         suite_for_labels(&make, label_kind);
     }

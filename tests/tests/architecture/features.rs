@@ -32,10 +32,13 @@ fn tests_of_one_crate_and_the_programs_reuse_the_workspace_build() {
             wanted.collect::<Vec<_>>()
         );
     };
-    for name in declared(&metadata()).keys() {
+    // The package `simulate` has no tests.
+    for name in declared(&metadata()).keys().filter(|name| *name != "simulate") {
         check(&["-p", name], "tests/features");
     }
     // Programs are built without dev-dependencies.
     check(&["-p", "xtask", "--edges=no-dev"], "simulations/flights");
-    check(&["-p", "simulate", "--edges=no-dev"], "simulations/simulator");
+    for name in ["tributary", "simulate"] {
+        check(&["-p", name, "--edges=no-dev"], "simulations/simulator");
+    }
 }

@@ -244,7 +244,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "commands access jobs through the control plane, not the server crate that runs rounds",
     ),
     ("tributary-server", AGENCY, "the aggregator holds no code that touches records"),
-    ("simulate", TRAINER, "only the separate trainer program links libtorch"),
+    ("tributary", TRAINER, "only the separate trainer program links libtorch"),
     ("tributary-cli", TRAINER, "only the separate trainer program links libtorch"),
     (
         "tributary-federation",
@@ -337,7 +337,7 @@ const SIMULATOR: &[&str] = &[
 
 /// The other crates that may use both agency and aggregator crates.
 const USERS_OF_BOTH_SIDES: &[&str] =
-    &["simulate", "tributary-cli", "tributary-tests", "tributary-benchmarks"];
+    &["tributary", "simulate", "tributary-cli", "tributary-tests", "tributary-benchmarks"];
 
 /// Each entry is an external or workspace crate, the only workspace crates that may depend on it directly, and the
 /// reason.
@@ -563,7 +563,7 @@ fn folders_depend_on_each_other_the_right_way() {
     for (dependent, dependency, expected) in [
         ("tributary-process", "tributary-ledger", "only daemon may use proto/"),
         ("tributary-launcher", "tributary-daemon", "only daemon may use proto/"),
-        ("simulate", "tributary-tests", "tests/ or benchmarks/"),
+        ("tributary", "tributary-tests", "tests/ or benchmarks/"),
         ("tributary-node", "tributary-benchmarks", "tests/ or benchmarks/"),
     ] {
         let mut declared = declared.clone();

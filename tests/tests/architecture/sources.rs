@@ -10,7 +10,7 @@ const MAX_LINES: usize = 800;
 /// The folders whose code may refer to a variant of `Operation`: they define the variants with their privacy costs,
 /// put them in order, and compute a node's contribution.
 const RELEASE_KIND_FOLDERS: [&str; 3] = [
-    "proto/job/src/release/",
+    "proto/job/src/round_kinds/",
     "proto/job/src/spec/schedule/",
     "agency-node/engine/src/contribution/",
 ];

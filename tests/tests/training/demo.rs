@@ -1,4 +1,4 @@
-//! Runs a shortened `cargo xtask demo`: five airlines as agencies, the reference trainer, and one node that is killed
+//! Runs a shortened `cargo xtask demo`: five airlines as agencies, the built-in trainer, and one node that is killed
 //! and restarted. The test is skipped unless the flights data have been prepared.
 //!
 //! The test checks that the demo succeeds, that all result files are complete, and that no process is left running.

@@ -36,10 +36,10 @@ impl Program {
     /// Builds or installs the program and returns its executable. `out` is the results folder.
     pub fn prepare(self, repo: &Repo, out: &Path) -> Result<PathBuf> {
         let (name, cargo_arguments) = match self {
-            Self::Secagg => ("secagg-bench", "-p simulate -p tributary-benchmarks --bin"),
+            Self::Secagg => ("secagg-bench", "-p tributary -p tributary-benchmarks --bin"),
             Self::Load => (
                 "load-bench",
-                "-p simulate -p tributary-benchmarks -p tributary-server --bin aggregator --bin",
+                "-p tributary -p tributary-benchmarks -p tributary-server --bin aggregator --bin",
             ),
             // opendp and the programs that use it are outside the workspace.
             Self::Samplers => (
@@ -48,7 +48,7 @@ impl Program {
             ),
             Self::Torch(name) => {
                 setup::run(repo, &Plan { libtorch: true, data: false })?;
-                (name, "-p simulate -p tributary-torch --example")
+                (name, "-p tributary -p tributary-torch --example")
             }
             Self::Script(peer, _) => return peer.install(repo, out),
         };

@@ -15,9 +15,12 @@ use crate::support::ui;
 /// The only package that links libtorch.
 pub(super) const TORCH_PACKAGE: &str = "tributary-torch";
 
+/// The former name of the package `tributary`. It builds the same files, so commands over the workspace leave it out.
+const FORMER_PACKAGE: &str = "simulate";
+
 /// The packages whose programs tests start.
 const PROGRAM_PACKAGES: [&str; 4] =
-    ["simulate", "tributary-node", "tributary-server", TORCH_PACKAGE];
+    ["tributary", "tributary-node", "tributary-server", TORCH_PACKAGE];
 
 /// The packages that a cargo command covers.
 #[derive(Debug)]
@@ -68,13 +71,19 @@ impl Compiler<'_> {
         let mut command = cargo(self.repo, arguments);
         command.arg("--locked");
         match packages {
-            Packages::Workspace if self.has_torch => command.arg("--workspace"),
-            Packages::Workspace => command.args(["--workspace", "--exclude", TORCH_PACKAGE]),
-            Packages::Named(names) => {
-                let names = names.iter().filter(|name| self.has_torch || *name != TORCH_PACKAGE);
-                command.args(names.flat_map(|name| ["-p", name]))
+            Packages::Workspace => {
+                command.args(["--workspace", "--exclude", FORMER_PACKAGE]);
+                if !self.has_torch {
+                    command.args(["--exclude", TORCH_PACKAGE]);
+                }
             }
-        };
+            Packages::Named(names) => {
+                let names = names.iter().filter(|name| {
+                    *name != FORMER_PACKAGE && (self.has_torch || *name != TORCH_PACKAGE)
+                });
+                command.args(names.flat_map(|name| ["-p", name]));
+            }
+        }
         command
     }
 

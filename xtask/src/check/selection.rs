@@ -17,7 +17,7 @@ const STATIC_CHECKS: [&str; 4] =
 
 /// The package of the executables. It depends on nearly every crate, and its tests run whole commands, so only a change
 /// to its own files selects it.
-const EXECUTABLES_PACKAGE: &str = "simulate";
+const EXECUTABLES_PACKAGE: &str = "tributary";
 
 /// The folder of the end-to-end crate's test modules.
 const END_TO_END_FOLDER: &str = "tests/tests";

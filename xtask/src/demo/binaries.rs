@@ -36,7 +36,7 @@ fn in_folder(folder: &Path) -> Result<PathBuf> {
 /// compiled artefacts are shared.
 fn build_command(repo: &Repo, profile: Profile) -> std::process::Command {
     let mut args = vec!["build", "--locked", "--bins"];
-    args.extend(["-p", "tributary-server", "-p", "tributary-node", "-p", "simulate"]);
+    args.extend(["-p", "tributary-server", "-p", "tributary-node", "-p", "tributary"]);
     args.extend(["--profile", profile.name()]);
     args.push("--message-format=json-render-diagnostics");
     cargo(repo, args)

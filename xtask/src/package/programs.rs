@@ -83,7 +83,7 @@ impl Programs {
 /// the artefacts.
 fn command(repo: &Repo, profile: Profile, trainer: bool) -> Command {
     let mut args = vec!["build", "--locked", "--bins", "--profile", profile.name()];
-    args.extend(["-p", "tributary-node", "-p", "tributary-server", "-p", "simulate"]);
+    args.extend(["-p", "tributary-node", "-p", "tributary-server", "-p", "tributary"]);
     if trainer {
         args.extend(["-p", "tributary-torch"]);
     }

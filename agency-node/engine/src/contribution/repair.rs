@@ -56,7 +56,7 @@ mod tests {
     use crate::contribution::gradients::UnitChunk;
     use crate::contribution::{AttemptContext, compute_lanes};
     use crate::fixtures::groups::{Table, data, federation, job};
-    use tributary_training::ReferenceTrainer;
+    use tributary_training::BuiltInTrainer;
 
     /// In the test table, nine of ten women have a negative label and nine of ten men a positive one, so these
     /// probabilities keep a fraction 0.505 of the records.
@@ -68,7 +68,7 @@ mod tests {
         let federation = federation(&job(REPAIR), [Table::Correlated; 5]);
         let (job, data) = (&federation.job, data(&federation, 0));
         let operation = job.plan().main().without_noise();
-        let mut trainer = ReferenceTrainer::new(&job.spec().model, 1, 1);
+        let mut trainer = BuiltInTrainer::new(&job.spec().model, 1, 1);
         let mut rng = SecretRng::danger_deterministic([6; 32]);
         let state = job.initial_state();
         let mut mean_sample_size = |job| {

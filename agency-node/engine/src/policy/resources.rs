@@ -12,7 +12,7 @@ use tributary_job::evaluation::Keep;
 use tributary_job::family::Memory;
 use tributary_job::query::{Column, QuerySpec, Tally};
 use tributary_job::spec::{FeatureSpec, JobSpec};
-use tributary_training::ReferenceTrainer;
+use tributary_training::BuiltInTrainer;
 use tributary_training::cache::MAX_CACHE_BYTES;
 
 use super::Policy;
@@ -189,7 +189,7 @@ fn training_bytes(spec: &JobSpec, declared_records: u64, policy: &Policy) -> u64
         policy.machine.memory((&spec.model, &spec.data), Some(policy.allowed_model_types()));
     let microbatch = microbatch.unwrap_or_else(|| {
         let (inputs, outputs) = (spec.data.input_width(), spec.data.output_width());
-        ReferenceTrainer::new(&spec.model, inputs, outputs).bytes_per_thread()
+        BuiltInTrainer::new(&spec.model, inputs, outputs).bytes_per_thread()
     });
     let cache_bytes = cached_bytes_per_record.saturating_mul(declared_records).min(MAX_CACHE_BYTES);
     microbatch.saturating_add(frozen).saturating_add(cache_bytes)

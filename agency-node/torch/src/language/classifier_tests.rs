@@ -13,7 +13,7 @@ use tributary_job::Normalisation;
 use tributary_job::evaluation::{Bins, Quality, SumProperties};
 use tributary_job::family::{self, EncoderKind, Family as _, LoraSpec, LoraTarget};
 use tributary_job::spec::{DataSpec, LabelSpec, TextSpec, TokenizerSpec};
-use tributary_training::reference::text_trainer;
+use tributary_training::built_in::text_trainer;
 use tributary_training::scoring::quality;
 use tributary_training::{Batch, MICROBATCH, Rows, Trainer, evaluate};
 

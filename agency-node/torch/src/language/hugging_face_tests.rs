@@ -17,7 +17,7 @@ use tributary_job::spec::{DataSpec, LabelSpec, TextSpec, TokenizerSpec};
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::write_model;
 use tributary_model_files::hugging_face::write_config;
-use tributary_training::reference::text_trainer;
+use tributary_training::built_in::text_trainer;
 use tributary_training::{Rows, Trainer};
 
 use super::ClassifierTrainer;

@@ -217,7 +217,7 @@ fn shuffle<T>(items: &mut [T], rng: &mut ChaCha20Rng) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reference::ReferenceTrainer;
+    use crate::built_in::BuiltInTrainer;
     use crate::scoring::evaluation::evaluate;
     use tributary_job::ParameterLayout;
     use tributary_job::family;
@@ -248,7 +248,7 @@ mod tests {
         let norm =
             Normalisation::from_sums(&data.statistics_contribution(&rows), Noise::InSums(0.0));
         let initial = ParameterLayout::from_model(&model, 2, 1).initial_parameters(3);
-        let mut trainer = ReferenceTrainer::new(&model, 2, 1);
+        let mut trainer = BuiltInTrainer::new(&model, 2, 1);
         for optimiser in [
             Optimiser::Sgd { learning_rate: 0.3, momentum: 0.9 },
             Optimiser::Adam { learning_rate: 0.02 },
@@ -284,7 +284,7 @@ mod tests {
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![8] });
         let norm = Normalisation::identity(2);
         let initial = ParameterLayout::from_model(&model, 2, 1).initial_parameters(3);
-        let mut trainer = ReferenceTrainer::new(&model, 2, 1);
+        let mut trainer = BuiltInTrainer::new(&model, 2, 1);
         let mut distance = |proximal| {
             let optimiser = Optimiser::Sgd { learning_rate: 0.1, momentum: 0.0 };
             let settings =
@@ -311,7 +311,7 @@ mod tests {
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
         let norm = Normalisation::identity(2);
         let initial = ParameterLayout::from_model(&model, 2, 1).initial_parameters(3);
-        let mut trainer = ReferenceTrainer::new(&model, 2, 1);
+        let mut trainer = BuiltInTrainer::new(&model, 2, 1);
         let optimiser = Optimiser::Sgd { learning_rate: 0.5, momentum: 0.0 };
         let mut run = |epochs, batch_size, rows: &[u32], correction| {
             let settings = LocalTraining { epochs, batch_size, optimiser, seed: 1, proximal: 0.0 };
@@ -350,7 +350,7 @@ mod tests {
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![4] });
         let norm = Normalisation::identity(2);
         let initial = ParameterLayout::from_model(&model, 2, 1).initial_parameters(3);
-        let mut trainer = ReferenceTrainer::new(&model, 2, 1);
+        let mut trainer = BuiltInTrainer::new(&model, 2, 1);
         let optimiser = Optimiser::Sgd { learning_rate: f32::MAX, momentum: 0.9 };
         let settings =
             LocalTraining { epochs: 9, batch_size: 8, optimiser, seed: 1, proximal: 0.0 };

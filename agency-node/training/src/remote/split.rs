@@ -185,7 +185,7 @@ mod tests {
     use tributary_job::family::{Mlp, ModelSpec};
 
     use super::*;
-    use crate::ReferenceTrainer;
+    use crate::BuiltInTrainer;
 
     #[test]
     fn unit_assignment_is_balanced_and_independent_of_other_units() {
@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn split_sums_equal_those_of_one_trainer() {
         let model = ModelSpec::Mlp(Mlp { hidden: vec![3] });
-        let make = || ReferenceTrainer::new(&model, 2, 1);
+        let make = || BuiltInTrainer::new(&model, 2, 1);
         let (mut one, mut three) = (make(), SplitTrainer::new(make(), vec![make(), make()]));
         let values: Vec<f32> = (0..80).map(|i| (i as f32).sin()).collect();
         let labels: Vec<f32> = (0..40).map(|i| (i % 2) as f32).collect();

@@ -8,15 +8,15 @@ use std::thread;
 use super::*;
 use crate::batch::{Batch, Rows};
 use crate::trainer::{Batches, Trainer, TrainerError};
-use crate::{Compute, ReferenceTrainer};
+use crate::{BuiltInTrainer, Compute};
 use tributary_data::Assets;
 use tributary_job::family;
 use tributary_job::spec::ModelSpec;
 
-/// A backend that executes calls with the pure-Rust reference trainer.
-struct ReferenceBackend(Assets);
+/// A backend that executes calls with the pure-Rust built-in trainer.
+struct BuiltInBackend(Assets);
 
-impl Backend for ReferenceBackend {
+impl Backend for BuiltInBackend {
     fn start(&mut self, _: &Compute, _: &Assets) -> Result<(String, String), String> {
         Ok(("a thread".into(), "no sandbox".into()))
     }
@@ -25,9 +25,9 @@ impl Backend for ReferenceBackend {
         let Network { model, inputs, outputs, .. } = network;
         match model {
             ModelSpec::Encoder(model) => {
-                crate::reference::text_trainer(model, *inputs, *outputs, &self.0, NonZeroUsize::MIN)
+                crate::built_in::text_trainer(model, *inputs, *outputs, &self.0, NonZeroUsize::MIN)
             }
-            _ => Ok(Box::new(ReferenceTrainer::new(model, *inputs, *outputs))),
+            _ => Ok(Box::new(BuiltInTrainer::new(model, *inputs, *outputs))),
         }
     }
 
@@ -55,7 +55,7 @@ pub(crate) fn remote_text_trainer(
 
 fn serve_in_thread(assets: Assets) -> Arc<ProcessPool> {
     let (mut client_socket, server_socket) = UnixStream::pair().unwrap();
-    thread::spawn(move || serve(server_socket, &mut ReferenceBackend(assets)));
+    thread::spawn(move || serve(server_socket, &mut BuiltInBackend(assets)));
     let version = call::VERSION;
     let start = call::Start {
         version,
@@ -104,13 +104,13 @@ fn remote_trainer_returns_exactly_what_the_local_one_computes() {
         )
     };
     let mut remote = RemoteTrainer::open(serve_in_thread(Assets::none()), &model, 4, 3).unwrap();
-    assert_eq!(results(&mut remote), results(&mut ReferenceTrainer::new(&model, 4, 3)));
+    assert_eq!(results(&mut remote), results(&mut BuiltInTrainer::new(&model, 4, 3)));
 }
 
 #[test]
 fn protocol_version_mismatch_is_reported() {
     let (mut client_socket, server_socket) = UnixStream::pair().unwrap();
-    thread::spawn(move || serve(server_socket, &mut ReferenceBackend(Assets::none())));
+    thread::spawn(move || serve(server_socket, &mut BuiltInBackend(Assets::none())));
     let start = call::Start {
         version: 999,
         compute: Compute::default(),

@@ -120,7 +120,7 @@ fn coordinate_and_loss(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reference::ReferenceTrainer;
+    use crate::built_in::BuiltInTrainer;
     use crate::scoring::evaluation::evaluate;
     use rand_chacha::ChaCha20Rng;
     use rand_core::{RngCore as _, SeedableRng as _};
@@ -145,11 +145,11 @@ mod tests {
         Dataset::read_csv(text.as_bytes(), &spec).unwrap()
     }
 
-    fn model() -> (ReferenceTrainer, Vec<f32>) {
+    fn model() -> (BuiltInTrainer, Vec<f32>) {
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
         let mut parameters = ParameterLayout::from_model(&model, 1, 1).initial_parameters(1);
         parameters[0] = 3.0;
-        (ReferenceTrainer::new(&model, 1, 1), parameters)
+        (BuiltInTrainer::new(&model, 1, 1), parameters)
     }
 
     /// Without noise, the sum gives the same metrics as a direct evaluation of the pooled records.

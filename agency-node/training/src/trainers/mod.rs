@@ -16,8 +16,8 @@ pub use crate::compute::has_cuda;
 pub use footprint::Footprint;
 pub use machine::Machine;
 
+use crate::built_in::{BuiltInTrainer, image_trainer, text_trainer};
 use crate::compute::{Compute, Device};
-use crate::reference::{ReferenceTrainer, image_trainer, text_trainer};
 use crate::remote::{PROGRAM, ProcessPool, RemoteTrainer, TRANSFORMERS_PROGRAM};
 use crate::survival::cox::CoxTrainer;
 use crate::trainer::Trainer;
@@ -124,7 +124,7 @@ pub fn make_trainer(
     let (inputs, outputs) = (data.input_width(), data.output_width());
     match model.family().trained_by() {
         TrainedBy::Reference => {
-            let trainer = ReferenceTrainer::from_spec(model, data);
+            let trainer = BuiltInTrainer::from_spec(model, data);
             let threads = compute.threads_within_memory(trainer.bytes_per_thread());
             Ok(Box::new(trainer.with_threads(threads)))
         }
@@ -148,7 +148,7 @@ pub fn make_trainer(
         TrainedBy::Libtorch if kind == TrainerKind::Reference => {
             let family = model.family().name();
             Err(format!(
-                "the reference trainer does not support the model family {family:?}, which needs {PROGRAM}: set \
+                "the built-in trainer does not support the model family {family:?}, which needs {PROGRAM}: set \
                  `trainer = \"auto\"` or use `--trainer auto`"
             ))
         }

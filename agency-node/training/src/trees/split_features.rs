@@ -8,7 +8,7 @@ use tributary_job::spec::DataSpec;
 use super::binned::BinnedTable;
 use super::{TreesTrainer, forest};
 use crate::batch::Rows;
-use crate::reference::LastLayer;
+use crate::built_in::LastLayer;
 use crate::trainer::{Trainer as _, TrainerError};
 
 /// Returns each record's prediction, and the branch that the record takes at each of the forest's most recent splits: 1

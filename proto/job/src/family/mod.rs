@@ -73,7 +73,7 @@ pub const CUDA_FAMILIES: [&str; 2] = ["cnn", "encoder"];
 /// The trainer that a family uses.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum TrainedBy<'a> {
-    /// The reference trainer, which trains multilayer perceptrons in pure Rust.
+    /// The built-in trainer, which trains multilayer perceptrons in pure Rust.
     Reference,
     /// The pure Rust time-to-event trainer.
     Cox(&'a Cox),
@@ -94,7 +94,7 @@ pub enum TrainedBy<'a> {
 /// A node's memory use for training, in bytes, excluding the loaded dataset and the round's vectors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Memory {
-    /// Activations of one microbatch, which one thread processes; `None` if the reference trainer supplies the
+    /// Activations of one microbatch, which one thread processes; `None` if the built-in trainer supplies the
     /// estimate.
     pub microbatch: Option<u64>,
     /// Frozen parameters.

@@ -12,7 +12,7 @@ use crate::model::label_scale::LabelScale;
 use crate::model::state::{ModelState, Normalisation};
 use crate::plan::OperationPlan;
 use crate::plan::attempt::AttemptKind;
-use crate::release::EvaluationPoint;
+use crate::round_kinds::EvaluationPoint;
 use crate::version::Version;
 
 impl Job {

@@ -19,7 +19,7 @@ use crate::manifest::{JobHash, Manifest};
 use crate::model::state::ModelState;
 use crate::plan::attempt::{AttemptKind, Summands};
 use crate::plan::{OperationPlan, Plan, PlanError};
-use crate::release::{DeclaredCounts, Round, training};
+use crate::round_kinds::{DeclaredCounts, Round, training};
 use crate::spec::JobSpec;
 use crate::version::Version;
 

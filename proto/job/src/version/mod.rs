@@ -187,7 +187,7 @@ impl Version {
     }
 
     /// Whether the sums of measurements (all operations except training and queries) are scaled so that all counts fit
-    /// for any number of agencies. Up to version 8, large counts were clamped (`release/headroom.rs`).
+    /// for any number of agencies. Up to version 8, large counts were clamped (`round_kinds/headroom.rs`).
     #[must_use]
     pub fn has_headroom(self) -> bool {
         self >= Self::WITH_HEADROOM

@@ -9,7 +9,7 @@ use tributary_dp::{DiscreteGaussian, Part, SecretRng};
 use tributary_engine::engine::audit;
 use tributary_federation::error::SimulationError;
 use tributary_job::OperationPlan;
-use tributary_training::ReferenceTrainer;
+use tributary_training::BuiltInTrainer;
 
 use super::super::mechanism::{NodePipeline, Seed};
 use super::super::mutants::{Mutant, MutantPipeline};
@@ -68,7 +68,7 @@ fn vector(
         ReleaseInputs::Round { job, state } => {
             let spec = job.spec();
             let (data, _) = records.load(&spec.data, &Assets::none())?;
-            let mut trainer = ReferenceTrainer::new(&spec.model, spec.data.input_width(), 1);
+            let mut trainer = BuiltInTrainer::new(&spec.model, spec.data.input_width(), 1);
             let noise = operation.release().map(|_| call.noise);
             audit::vector_for_agency((job, 0), operation, &data, &mut trainer, state, noise, key)
         }

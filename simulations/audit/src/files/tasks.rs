@@ -13,7 +13,7 @@ use tributary_federation::error::SimulationError;
 use tributary_job::query::{Person, QuerySpec};
 use tributary_job::{Job, JobSpec, ModelState, Operation, OperationPlan, Plan};
 use tributary_sql::{Kind as Column, Options, ParsedQuery, Schema};
-use tributary_training::ReferenceTrainer;
+use tributary_training::BuiltInTrainer;
 
 use super::super::mechanism::Seed;
 use super::super::own_rounds::job_with_roster;
@@ -255,7 +255,7 @@ fn add_round_tasks(
     let records = Records::new(file.to_owned(), Source::default(), mapping);
     let records = records.map_err(SimulationError::Data)?;
     let (data, _) = records.load(&spec.data, &Assets::none())?;
-    let mut trainer = ReferenceTrainer::new(&spec.model, spec.data.input_width(), 1);
+    let mut trainer = BuiltInTrainer::new(&spec.model, spec.data.input_width(), 1);
     let mut state = job.initial_state();
     while let Some(planned) = job.plan().next(&state) {
         if let Some(name) = name_of(&job, &state, planned.operation) {

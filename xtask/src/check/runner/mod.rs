@@ -29,7 +29,7 @@ pub(super) const END_TO_END_PACKAGE: &str = "tributary-tests";
 
 /// Packages with long, compute-bound tests. They run right after the end-to-end tests, so that no long test is left
 /// running alone at the end.
-const COMPUTE_BOUND_PACKAGES: [&str; 3] = ["simulate", "tributary-simulator", "tributary-torch"];
+const COMPUTE_BOUND_PACKAGES: [&str; 3] = ["tributary", "tributary-simulator", "tributary-torch"];
 
 /// How the tests are run.
 pub struct Settings<'a> {

@@ -64,7 +64,7 @@ fn every_test_is_counted_once_as_passed_failed_or_skipped() {
 
 #[test]
 fn extra_thread_takes_compute_bound_batches_only_while_federation_tests_are_queued() {
-    let programs = [END_TO_END_PACKAGE, "simulate", "simulate", "tributary-transport"]
+    let programs = [END_TO_END_PACKAGE, "tributary", "tributary", "tributary-transport"]
         .map(|package| Program { package: package.into(), path: "p".into(), folder: "f".into() });
     let batches = || programs.iter().map(|program| Batch::new(program, Vec::new()));
     let taken = |mut queue: VecDeque<_>| {

@@ -6,7 +6,7 @@ use tributary_data::Dataset;
 use tributary_dp::SecretRng;
 use tributary_job::spec::LocalSpec;
 use tributary_job::{Job, Operation, OperationPlan};
-use tributary_training::ReferenceTrainer;
+use tributary_training::BuiltInTrainer;
 use tributary_training::local::{LocalTraining, Optimiser, Source, train};
 
 use super::super::compute_lanes;
@@ -29,14 +29,14 @@ fn job() -> String {
 struct Silo {
     job: Job,
     data: Dataset,
-    trainer: ReferenceTrainer,
+    trainer: BuiltInTrainer,
 }
 
 fn silo() -> Silo {
     let job = Federation::new(&job()).job;
     let rows: String = (0..40).map(|i| format!("{},{}\n", i % 10, u8::from(i % 10 > 4))).collect();
     let data = Dataset::read_tolerant(format!("x,y\n{rows}").as_bytes(), &job.spec().data);
-    let trainer = ReferenceTrainer::new(&job.spec().model, 1, 1);
+    let trainer = BuiltInTrainer::new(&job.spec().model, 1, 1);
     Silo { data: data.unwrap().0, job, trainer }
 }
 

@@ -4,7 +4,7 @@
 use tributary_data::Dataset;
 use tributary_dp::SecretRng;
 use tributary_job::{Job, ModelState};
-use tributary_training::{ReferenceTrainer, Trainer};
+use tributary_training::{BuiltInTrainer, Trainer};
 
 use super::super::{ContributionError, compute_lanes};
 use crate::fixtures::{Federation, job_without_noise};
@@ -61,7 +61,7 @@ impl Silos {
         let state = job.initial_state();
         Self {
             data: tables.iter().map(read).collect(),
-            trainer: Box::new(ReferenceTrainer::new(&spec.model, 1, 1)),
+            trainer: Box::new(BuiltInTrainer::new(&spec.model, 1, 1)),
             client_variates: vec![state.control.clone(); tables.len()],
             rng: SecretRng::danger_deterministic([5; 32]),
             state,

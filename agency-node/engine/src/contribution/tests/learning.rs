@@ -84,7 +84,7 @@ fn table(job: &Job, rows: &str) -> Dataset {
 
 pub(super) fn trainer(job: &Job) -> Box<dyn Trainer> {
     let (model, program) = ((&job.spec().model, &job.spec().data), || {
-        panic!("the reference trainer needs no external program")
+        panic!("the built-in trainer needs no external program")
     });
     trainers::make_trainer(
         TrainerKind::Reference,

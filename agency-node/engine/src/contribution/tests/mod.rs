@@ -15,7 +15,7 @@ use tributary_job::spec::{
 };
 use tributary_job::{ParameterLayout, Version};
 use tributary_training::batch::SUM_GROUP_ROWS;
-use tributary_training::{Batch, ClippedSum, MICROBATCH, ReferenceTrainer, Rows, TrainerError};
+use tributary_training::{Batch, BuiltInTrainer, ClippedSum, MICROBATCH, Rows, TrainerError};
 
 use super::gradients::{chunk_units, draw_chunks, sum_chunks};
 
@@ -50,7 +50,7 @@ fn chunked_summation_does_not_increase_addition_depth() {
 }
 
 /// A trainer that records the size of each batch.
-struct RecordingTrainer(ReferenceTrainer, Vec<usize>);
+struct RecordingTrainer(BuiltInTrainer, Vec<usize>);
 
 impl Trainer for RecordingTrainer {
     fn name(&self) -> &'static str {
@@ -174,7 +174,7 @@ fn large_arrays_reach_the_trainer_in_parts_with_the_same_sum() {
     let model = ModelSpec::Mlp(family::Mlp { hidden: Vec::new() });
     let layout = ParameterLayout::from_model(&model, width, 1);
     let (state, operation) = (ModelState::initial(&layout, 0, 7), operation(&layout));
-    let mut trainer = RecordingTrainer(ReferenceTrainer::new(&model, width, 1), Vec::new());
+    let mut trainer = RecordingTrainer(BuiltInTrainer::new(&model, width, 1), Vec::new());
     let mut sum = |units: std::ops::Range<u32>| {
         let sum = clipped_gradients(
             &operation,
@@ -204,7 +204,7 @@ fn large_batch_is_chunked_and_gives_the_same_sum() {
     let layout = ParameterLayout::from_model(&model, 1, 1);
     let state = ModelState::initial(&layout, 1, 7);
     let operation = operation(&layout);
-    let mut trainer = RecordingTrainer(ReferenceTrainer::new(&model, 1, 1), Vec::new());
+    let mut trainer = RecordingTrainer(BuiltInTrainer::new(&model, 1, 1), Vec::new());
     let all_units: Vec<u32> = (0..data.len() as u32).collect();
     let sum = clipped_gradients(&operation, None, &data, &mut trainer, &state, &all_units)
         .unwrap()
@@ -258,7 +258,7 @@ fn with_persons_as_units_each_is_clipped_as_a_whole() {
         mechanism: Mechanism::Plain(Encoding { clip_norm: 1e-3, ..NOISE_FREE_ENCODING }),
         ..operation(&layout)
     };
-    let mut trainer = RecordingTrainer(ReferenceTrainer::new(&model, 1, 1), Vec::new());
+    let mut trainer = RecordingTrainer(BuiltInTrainer::new(&model, 1, 1), Vec::new());
     let all_units: Vec<u32> = (0..600).collect();
     let mut run = |sample: &[u32]| {
         clipped_gradients(&operation, Some(persons), &data, &mut trainer, &state, sample)
@@ -291,7 +291,7 @@ fn statistics_count_privacy_units_and_person_level_needs_a_person_column() {
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
     let layout = ParameterLayout::from_model(&model, 1, 1);
     let state = ModelState::initial(&layout, 1, 7);
-    let mut trainer = ReferenceTrainer::new(&model, 1, 1);
+    let mut trainer = BuiltInTrainer::new(&model, 1, 1);
     let statistics = OperationPlan {
         operation: Operation::Statistics,
         vector_len: 3,
@@ -334,7 +334,7 @@ fn record_level_release_rejects_a_table_grouped_by_person() {
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
     let layout = ParameterLayout::from_model(&model, 1, 1);
     let state = ModelState::initial(&layout, 1, 7);
-    let mut trainer = ReferenceTrainer::new(&model, 1, 1);
+    let mut trainer = BuiltInTrainer::new(&model, 1, 1);
     let release = Release::derive(&ReleaseParameters {
         clip_norm: 0.5,
         dimension: layout.total(),
@@ -391,7 +391,7 @@ fn silo_level_update_is_clipped_as_one_unit() {
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![4] });
     let layout = ParameterLayout::from_model(&model, 1, 1);
     let state = ModelState::initial(&layout, 1, 7);
-    let mut trainer = ReferenceTrainer::new(&model, 1, 1);
+    let mut trainer = BuiltInTrainer::new(&model, 1, 1);
     let mut rng = SecretRng::danger_deterministic([3; 32]);
     let local = LocalSpec {
         epochs: 3,
@@ -455,7 +455,7 @@ fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
     let layout = ParameterLayout::from_model(&model, 1, 1);
     let mut state = ModelState::initial(&layout, 1, 7);
-    let mut trainer = ReferenceTrainer::new(&model, 1, 1);
+    let mut trainer = BuiltInTrainer::new(&model, 1, 1);
     let mut rng = SecretRng::danger_deterministic([4; 32]);
     let operation = OperationPlan {
         mechanism: Mechanism::Plain(Encoding {
@@ -506,7 +506,7 @@ fn added_unit_displaces_no_other_from_a_private_sum() {
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
     let layout = ParameterLayout::from_model(&model, 1, 1);
     let state = ModelState::initial(&layout, 1, 7);
-    let mut trainer = ReferenceTrainer::new(&model, 1, 1);
+    let mut trainer = BuiltInTrainer::new(&model, 1, 1);
     let clip = 0.5;
     let release = Release::derive(&ReleaseParameters {
         clip_norm: clip,

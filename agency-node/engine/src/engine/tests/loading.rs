@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use tributary_training::ReferenceTrainer;
+use tributary_training::BuiltInTrainer;
 use tributary_wire::Text;
 use tributary_wire::session::{FromNode, JobDecision, JobEnd, JobOutcome, RefusalDetail, ToNode};
 
@@ -25,7 +25,7 @@ pub(super) fn with_slow_loading() -> (Federation, mpsc::Sender<()>, Arc<AtomicU3
     setup.trainers = Box::new(move |model, data, _| {
         count.fetch_add(1, Ordering::Relaxed);
         let (finish_receiver, trainer) =
-            (finish_receiver.clone(), ReferenceTrainer::from_spec(model, data));
+            (finish_receiver.clone(), BuiltInTrainer::from_spec(model, data));
         TrainerHandle::Loading(thread::spawn(move || -> TrainerResult {
             finish_receiver
                 .lock()
@@ -127,7 +127,7 @@ fn a_job_waits_for_a_missing_model_as_long_as_it_takes() {
     let (mut setup, fetched) = (federation.setup(0), is_fetched.clone());
     setup.trainers = Box::new(move |model, data, _| {
         TrainerHandle::Ready(if fetched.load(Ordering::Relaxed) {
-            Ok(Box::new(ReferenceTrainer::from_spec(model, data)))
+            Ok(Box::new(BuiltInTrainer::from_spec(model, data)))
         } else {
             Err(MakeTrainerError::MissingFile("not in /secret/place".into()))
         })

@@ -7,7 +7,7 @@ use tributary_data::Dataset;
 use tributary_dp::SecretRng;
 use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_training::cache::{CacheStatus, RecordCache};
-use tributary_training::{Batch, ClippedSum, ReferenceTrainer, Rows, Trainer, TrainerError};
+use tributary_training::{Batch, BuiltInTrainer, ClippedSum, Rows, Trainer, TrainerError};
 
 use super::stopping::CertifiedProgress;
 use crate::budget_ledger::BudgetLedger;
@@ -22,7 +22,7 @@ type SharedCache = Arc<Mutex<(RecordCache<u32, ()>, u64)>>;
 
 /// A trainer that looks up every row in a cache, like a trainer that caches the activations of frozen layers.
 struct CachingTrainer {
-    inner: ReferenceTrainer,
+    inner: BuiltInTrainer,
     shared: SharedCache,
     allows_writes: bool,
 }
@@ -92,7 +92,7 @@ fn measure_job(job: &str, rows: &str, capacity: usize, restart: Option<u32>) -> 
     let shared = SharedCache::new(Mutex::new((RecordCache::new(capacity), 0)));
     let (mut setup, trainer_cache) = (federation.setup(0), shared.clone());
     setup.trainers = Box::new(move |model, data, _| {
-        let (inner, shared) = (ReferenceTrainer::from_spec(model, data), trainer_cache.clone());
+        let (inner, shared) = (BuiltInTrainer::from_spec(model, data), trainer_cache.clone());
         TrainerHandle::Ready(Ok(Box::new(CachingTrainer { inner, shared, allows_writes: true })))
     });
     federation.engines[0] =
@@ -166,7 +166,7 @@ fn persons_with_rows_inside_and_outside_the_cache_are_padded_in_both() {
     // A stratum is a range of rows that is padded separately: the cached rows, or the uncached rows.
     for stratum in [0..5, 5..10] {
         let shared = SharedCache::new(Mutex::new((RecordCache::new(10), 0)));
-        let inner = ReferenceTrainer::from_spec(model, spec);
+        let inner = BuiltInTrainer::from_spec(model, spec);
         let mut trainer = CachingTrainer { inner, shared: shared.clone(), allows_writes: true };
         let (state, mut rng) = (job.initial_state(), SecretRng::danger_deterministic([1; 32]));
         compute_padding((stratum, 200), job.plan().main(), &data, &mut trainer, &state, &mut rng)

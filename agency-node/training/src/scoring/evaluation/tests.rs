@@ -1,8 +1,8 @@
 //! Tests loading, training and evaluation on a wide table of pixels.
 
 use super::*;
+use crate::built_in::BuiltInTrainer;
 use crate::local::{LocalTraining, Optimiser, Source, train};
-use crate::reference::ReferenceTrainer;
 use tributary_job::ParameterLayout;
 use tributary_job::family;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, ModelSpec};
@@ -46,7 +46,7 @@ fn ten_class_logistic_model_learns_a_pixel_table() {
     assert!(inputs.len() == 2 * 784 && inputs.iter().all(|v| (0.0..=1.0).contains(v)));
     assert_eq!(data.labels(&[0, 7, 19]), [0.0, 7.0, 9.0]);
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
-    let mut trainer = ReferenceTrainer::new(&model, 784, 10);
+    let mut trainer = BuiltInTrainer::new(&model, 784, 10);
     let initial = ParameterLayout::from_model(&model, 784, 10).initial_parameters(1);
     let rows: Vec<u32> = (0..1500).collect();
     let (training_rows, held_out) = rows.split_at(1000);
@@ -62,7 +62,7 @@ fn ten_class_logistic_model_learns_a_pixel_table() {
         proximal: 0.0,
     };
     let source = [Source { dataset: &data, rows: training_rows }];
-    let mut trainer = ReferenceTrainer::new(&model, 784, 10);
+    let mut trainer = BuiltInTrainer::new(&model, 784, 10);
     let trained = train(&mut trainer, &source, &normalisation, initial, &settings).unwrap();
     let after = evaluate(&mut trainer, &trained, &data, held_out, &normalisation).unwrap();
     assert!(after.accuracy.unwrap() > 0.95, "{after:?}");

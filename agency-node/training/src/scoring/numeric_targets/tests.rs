@@ -1,13 +1,13 @@
 //! Tests of the metrics for numeric and count targets.
 
 use super::*;
-use crate::reference::ReferenceTrainer;
+use crate::built_in::BuiltInTrainer;
 use crate::scoring::quality::contribution;
 use tributary_job::evaluation::{Bins, Quality, RECORD_NORM, SumProperties};
 use tributary_job::family::Mlp;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, ModelSpec, Transform};
 
-fn table(label: LabelSpec) -> (Dataset, ReferenceTrainer, Normalisation) {
+fn table(label: LabelSpec) -> (Dataset, BuiltInTrainer, Normalisation) {
     let feature = FeatureSpec::numeric("x", -1.0, 1.0, Transform::Identity);
     let spec = DataSpec::new(label, vec![feature]);
     let mut text = String::from("x,weight,visits,days\n");
@@ -21,14 +21,14 @@ fn table(label: LabelSpec) -> (Dataset, ReferenceTrainer, Normalisation) {
     let sums = data.statistics_contribution(&all_rows);
     let normalisation =
         Normalisation::from_sums(&sums, tributary_job::model::state::Noise::InSums(0.0));
-    let trainer = ReferenceTrainer::from_spec(&ModelSpec::Mlp(Mlp { hidden: vec![] }), &spec);
+    let trainer = BuiltInTrainer::from_spec(&ModelSpec::Mlp(Mlp { hidden: vec![] }), &spec);
     (data, trainer, normalisation)
 }
 
 /// Fits a linear model of one standardised feature by gradient descent.
 fn fit_linear_model(
     data: &Dataset,
-    trainer: &mut ReferenceTrainer,
+    trainer: &mut BuiltInTrainer,
     normalisation: &Normalisation,
 ) -> Vec<f32> {
     let all_rows: Vec<u32> = (0..300).collect();

@@ -15,7 +15,7 @@ use crate::model::state::ModelState;
 use crate::model::state::encoding::{hasher, write_floats};
 use crate::plan::attempt::{AttemptKind, Summands};
 use crate::plan::{OperationPlan, PlanError};
-use crate::release::{Round, StateAccess, training};
+use crate::round_kinds::{Round, StateAccess, training};
 
 /// Size of the read buffer for hashing, in bytes.
 const HASH_CHUNK_BYTES: usize = 4 * CHUNK_LANES;

@@ -1,4 +1,4 @@
-//! The reference trainer: fully connected networks in plain Rust.
+//! The built-in trainer: fully connected networks in plain Rust.
 //!
 //! It defines what other trainers must compute, and trains every fully connected network at nodes and in simulations.
 //! The forward and backward passes run in f32, and the sums over records in f64. A record's result is bitwise
@@ -48,7 +48,7 @@ const NAME: &str = "reference";
 
 /// The pure-Rust trainer.
 #[derive(Debug, Clone)]
-pub struct ReferenceTrainer {
+pub struct BuiltInTrainer {
     shape: MlpShape,
     target: Target,
     threads: NonZeroUsize,
@@ -72,7 +72,7 @@ impl fmt::Debug for DescentBuffers {
     }
 }
 
-impl ReferenceTrainer {
+impl BuiltInTrainer {
     /// Creates a single-threaded trainer with the dimensions and objective of `data`.
     pub fn from_spec(model: &ModelSpec, data: &DataSpec) -> Self {
         let classifier = Self::new(model, data.input_width(), data.output_width());
@@ -206,7 +206,7 @@ impl<'a> ThreadSum<'a> {
     }
 }
 
-impl Trainer for ReferenceTrainer {
+impl Trainer for BuiltInTrainer {
     fn name(&self) -> &'static str {
         NAME
     }
@@ -306,7 +306,7 @@ mod tests {
     fn logistic_gradient_matches_a_hand_computation() {
         // w = (1, -2), b = 0.5, x = (2, 1): z = 0.5; y = 1: gradient (sigma(0.5) - 1) * (2, 1, 1).
         let mut trainer =
-            ReferenceTrainer::new(&ModelSpec::Mlp(family::Mlp { hidden: vec![] }), 2, 1);
+            BuiltInTrainer::new(&ModelSpec::Mlp(family::Mlp { hidden: vec![] }), 2, 1);
         let values = [2.0, 1.0];
         let batch = Batch::new(Rows::new(&values, 2).unwrap(), &[1.0]).unwrap();
         let g = trainer.gradient_sum(&[1.0, -2.0, 0.5], &batch).unwrap();
@@ -342,7 +342,7 @@ mod tests {
             Batch::with_units(features, &labels, &lengths).unwrap(),
         ];
         let results = |threads| {
-            let trainer = ReferenceTrainer::new(&model, inputs, outputs);
+            let trainer = BuiltInTrainer::new(&model, inputs, outputs);
             let mut trainer = trainer.with_threads(NonZeroUsize::new(threads).unwrap());
             let clipped =
                 batches.map(|b| trainer.clipped_gradient_sum(&parameters, &b, 0.1).unwrap());

@@ -4,8 +4,8 @@ use super::attention::Head;
 use super::base::Block;
 use super::functions::{NormState, gelu, multiply};
 use super::weights::Adapters;
-use crate::reference::panels::Panels;
-use crate::reference::product::{Epilogue, product};
+use crate::built_in::panels::Panels;
+use crate::built_in::product::{Epilogue, product};
 
 /// Indices into a block's `linear_layers`.
 const QUERY: usize = 0;

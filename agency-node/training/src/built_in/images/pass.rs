@@ -9,10 +9,10 @@ use super::shape::{Block, Shape};
 use super::sparse::{PatchLines, add_patches, add_product};
 use super::sparse_matrix::SparseMatrix;
 use super::weights::Weights;
+use crate::built_in::panels::{LANES, Lanes, Panels};
+use crate::built_in::product::{Epilogue, product};
+use crate::built_in::records::Gradient;
 use crate::numerics::softmax;
-use crate::reference::panels::{LANES, Lanes, Panels};
-use crate::reference::product::{Epilogue, product};
-use crate::reference::records::Gradient;
 
 /// Sentinel position for a pooling window whose maximum is not positive, so that ReLU outputs zero and passes no
 /// gradient.

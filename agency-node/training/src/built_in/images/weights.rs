@@ -2,10 +2,10 @@
 //! pass.
 
 use super::shape::LinearMap;
-use crate::reference::panels::Panels;
+use crate::built_in::panels::Panels;
 
 /// The weights of a convolution or of the head.
-pub(in crate::reference) struct Weights {
+pub(in crate::built_in) struct Weights {
     /// The filters, `[outputs, inputs]`.
     pub(super) filters: Vec<f32>,
     /// The transpose, `[inputs, outputs]`.

@@ -11,7 +11,7 @@ use crate::plan::{
     FEW_WINDOWS_PER_TEXT, MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE, Plan, PlanError,
     max_documents_per_node,
 };
-use crate::release::{PlanInputs, Releases, gate, rules};
+use crate::round_kinds::{PlanInputs, Releases, gate, rules};
 use crate::spec::schedule::Schedule;
 use crate::spec::{JobSpec, MAX_ATTEMPTS, PrivacyMode, SecureAggregationSpec, SpecError};
 use crate::version::Version;

@@ -7,7 +7,7 @@
 
 use pulp::{Arch, Simd, WithSimd};
 
-use crate::reference::panels::{LANES, Panels};
+use crate::built_in::panels::{LANES, Panels};
 
 /// A SIMD kernel with its arguments.
 enum Kernel<'a> {

@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tributary_job::family::{Encoder, LoraTarget, Pooling};
 
 use super::functions::{Norm, NormState};
+use crate::built_in::panels::{LANES, Panels};
 use crate::cache::RecordCache;
 use crate::checkpoint;
-use crate::reference::panels::{LANES, Panels};
 
 /// The number of frozen blocks, the pooling of their output if it is pooled, and the tokens of a text.
 type CacheKey = (usize, Option<Pooling>, Vec<u32>);

@@ -215,7 +215,7 @@ impl WithSimd for UpdateLayer<'_> {
 mod tests {
     use super::*;
     use crate::batch::Batch;
-    use crate::reference::ReferenceTrainer;
+    use crate::built_in::BuiltInTrainer;
     use crate::trainer::Trainer as _;
     use tributary_job::family::{Mlp, ModelSpec};
 
@@ -277,7 +277,7 @@ mod tests {
         ] {
             let model = ModelSpec::Mlp(Mlp { hidden });
             let shape = MlpShape::new(&model, inputs, outputs);
-            let mut trainer = ReferenceTrainer::new(&model, inputs, outputs);
+            let mut trainer = BuiltInTrainer::new(&model, inputs, outputs);
             let mut expected = tributary_job::ParameterLayout::from_model(&model, inputs, outputs)
                 .initial_parameters(3);
             // Start with other parameters and a capacity of two rows, to check that `restart` replaces the parameters

@@ -2,7 +2,7 @@
 //! how training records affect the logit.
 //!
 //! This is a pure function of layout, parameters and features. It is not part of [`Trainer`](crate::Trainer), because
-//! only fully connected networks support it. Its probabilities are bit-identical to those of the reference trainer's
+//! only fully connected networks support it. Its probabilities are bit-identical to those of the built-in trainer's
 //! `predict`.
 
 use super::NAME;
@@ -63,7 +63,7 @@ pub fn last_layer(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reference::ReferenceTrainer;
+    use crate::built_in::BuiltInTrainer;
     use crate::trainer::Trainer as _;
     use tributary_job::ParameterLayout;
     use tributary_job::family::{self, ModelSpec};
@@ -84,7 +84,7 @@ mod tests {
             let parameters = ParameterLayout::from_model(&model, 3, 1).initial_parameters(4);
             let found = last_layer(&shape, &parameters, features).unwrap();
             let predictions =
-                ReferenceTrainer::new(&model, 3, 1).predict(&parameters, features).unwrap();
+                BuiltInTrainer::new(&model, 3, 1).predict(&parameters, features).unwrap();
             assert_eq!(found.probabilities, predictions, "{hidden:?}");
             assert_eq!(found.width, hidden.last().map_or(3, |width| *width as usize));
             let last = shape.layers().last().unwrap();

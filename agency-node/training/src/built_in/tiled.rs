@@ -98,8 +98,8 @@ mod tests {
 
     use super::*;
     use crate::batch::Rows;
-    use crate::reference::network::Network;
-    use crate::reference::pass::Pass;
+    use crate::built_in::network::Network;
+    use crate::built_in::pass::Pass;
 
     #[test]
     fn tiles_give_the_same_bits_as_copied_weights() {

@@ -1,9 +1,9 @@
 //! Scaled dot-product attention (Vaswani et al. 2017) over one text, head by head.
 
 use super::functions::{scale, softmax, softmax_backward};
-use crate::reference::outer::accumulate;
-use crate::reference::panels::{LANES, Panels};
-use crate::reference::product::{Epilogue, product};
+use crate::built_in::outer::accumulate;
+use crate::built_in::panels::{LANES, Panels};
+use crate::built_in::product::{Epilogue, product};
 
 /// The activations of one attention head, which are kept for its backward pass.
 #[derive(Default)]

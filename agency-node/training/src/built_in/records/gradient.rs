@@ -1,9 +1,9 @@
 //! Gradients in the layout of a network's weights: f32 for one privacy unit, and f64 for sums over units.
 
-use crate::reference::panels::Panels;
+use crate::built_in::panels::Panels;
 
 /// One number for each parameter, matrix by matrix. Rows are padded with zeros to fill whole SIMD registers.
-pub(in crate::reference) struct Gradient<T>(pub(in crate::reference) Vec<Panels<T>>);
+pub(in crate::built_in) struct Gradient<T>(pub(in crate::built_in) Vec<Panels<T>>);
 
 impl<T: Copy + Default> Gradient<T> {
     /// Returns a zero gradient for matrices of the given shapes.
@@ -40,7 +40,7 @@ impl Gradient<f32> {
     }
 
     /// Marks the gradient as not finite, so that it is left out of every sum.
-    pub(in crate::reference) fn mark_non_finite(&mut self) {
+    pub(in crate::built_in) fn mark_non_finite(&mut self) {
         self.values_mut().take(1).for_each(|row| row.fill(f32::NAN));
     }
 }

@@ -7,7 +7,7 @@
 use pulp::{Arch, Simd, WithSimd};
 
 use super::sparse_matrix::SparseMatrix;
-use crate::reference::panels::{LANES, Panels};
+use crate::built_in::panels::{LANES, Panels};
 
 /// `out += gradients * right`. Shapes: `gradients` `[rows, inner]`, `right` `[inner, width]`, `out` `[rows, width]`.
 pub(super) fn add_product(gradients: &SparseMatrix, right: &Panels<f32>, out: &mut Panels<f32>) {

@@ -7,9 +7,9 @@ use tributary_job::Centre;
 use tributary_job::family::LoraSpec;
 
 use super::base::{Base, LINEAR_LAYERS, Linear};
-use crate::reference::outer::accumulate;
-use crate::reference::panels::Panels;
-use crate::reference::product::{Epilogue, add_product, product};
+use crate::built_in::outer::accumulate;
+use crate::built_in::panels::Panels;
+use crate::built_in::product::{Epilogue, add_product, product};
 
 /// The trainable low-rank part of a linear layer.
 pub(super) struct Adapter {
