@@ -189,7 +189,7 @@ impl Manifest {
             let text = format!("version {} does not support continuing another job", self.version);
             return Err(ManifestError::Start(text));
         }
-        let max_stages = if self.version()? < Version::FOURTEEN { 0 } else { MAX_STAGES };
+        let max_stages = if self.version()?.lists_stages() { MAX_STAGES } else { 0 };
         if start.stages.len() > max_stages || listed.is_some_and(|last| last.job_hash != start.job)
         {
             let text = format!("may list {max_stages} stages, which must end with its job");

@@ -8,7 +8,6 @@ use serde_json::Value;
 use tributary_evidence::replay::Replay;
 use tributary_federation::error::{SimulationError, read_text};
 use tributary_federation::evidence::RunDir;
-use tributary_job::Version;
 use tributary_job::source::SignedSource;
 use tributary_model_files::card::{self, ModelCard, first_difference};
 
@@ -103,16 +102,14 @@ pub fn check_figures(
     let mut derived = build(replayed)?;
     // An older aggregator does not warn of withheld records.
     let stated_warnings = stated.get("row_warnings").and_then(Value::as_array).map_or(0, Vec::len);
-    if replayed.job.plan().main().version.warns_of_withheld_records()
+    if replayed.job.version().warns_of_withheld_records()
         || stated_warnings > derived.row_warnings.len()
     {
         derived = build_from_run(run, replayed)?;
     }
     derived = derived.with_stated_fairness(stated_fairness);
-    // Software that used manifest version 12 or earlier wrote cards without calibration metrics. Cards of jobs with a
-    // later manifest version must include them.
-    let may_be_older = replayed.job.manifest().version <= Version::TWELVE.number();
-    if may_be_older && stated.get("calibration").is_none() {
+    if !replayed.job.version().requires_calibration_metrics() && stated.get("calibration").is_none()
+    {
         derived.calibration = None;
     }
     let derived = serde_json::to_value(derived);

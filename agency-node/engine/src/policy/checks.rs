@@ -90,7 +90,9 @@ impl Policy {
             );
             return refuse(RefusalCode::PolicyMode, text);
         }
-        if minimum >= Version::FIFTEEN.number() && spec.splits_records() && !spec.data.secret_split
+        if Version::shared_with(minimum).supports_secret_split()
+            && spec.splits_records()
+            && !spec.data.secret_split
         {
             let text = "the policy's min_manifest_version requires data.secret_split = true";
             return refuse(RefusalCode::PolicyMode, text.into());

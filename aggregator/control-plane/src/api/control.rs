@@ -127,10 +127,11 @@ impl Control for ControlService {
             // An older client verifies answers and evidence itself, and cannot read manifest version 13.
             spec.secure_aggregation.keep_attempts_of_version_12();
         }
-        if parsed.max_manifest_version < tributary_job::Version::FOURTEEN.number() {
+        let client = tributary_job::Version::shared_with(parsed.max_manifest_version);
+        if client.predates_release_0_5() {
             spec.avoid_version_14();
         }
-        if parsed.max_manifest_version < tributary_job::Version::FIFTEEN.number() {
+        if client.predates_release_0_6() {
             spec.avoid_version_15();
         }
         let from_job = parsed.from_job.as_ref().map(JobName::as_str);

@@ -40,7 +40,9 @@ pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
 /// Avoids the optional settings of manifest version 15 if one of the job's agencies lacks that version. An agency that has
 /// not connected yet is assumed to be up to date.
 pub fn limit_to_version_14(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Vec<String> {
-    let Some(older) = agencies_before(Version::FIFTEEN, spec, versions) else { return Vec::new() };
+    let Some(older) = list_agencies(Version::predates_release_0_6, spec, versions) else {
+        return Vec::new();
+    };
     spec.avoid_version_15();
     remove_base_settings(spec, &format!("the software of {older}"))
 }
@@ -59,13 +61,14 @@ pub fn remove_base_settings(spec: &mut JobSpec, party: &str) -> Vec<String> {
     losses.map(|loss| format!("warning: {party} is older than release 0.6.0, so {loss}")).collect()
 }
 
-/// Lists the job's agencies that are known to lack a manifest version, if there are any.
-fn agencies_before(
-    version: Version,
+/// Lists the job's agencies that are known to have older software, if there are any.
+fn list_agencies(
+    is_older: fn(Version) -> bool,
     spec: &JobSpec,
     versions: &BTreeMap<String, u32>,
 ) -> Option<String> {
-    let is_older = |name: &&str| versions.get(*name).is_some_and(|v| *v < version.number());
+    let is_older =
+        |name: &&str| versions.get(*name).is_some_and(|v| is_older(Version::shared_with(*v)));
     let older: Vec<&str> = spec.agencies.iter().map(String::as_str).filter(is_older).collect();
     (!older.is_empty()).then(|| short_list(&older))
 }
@@ -73,14 +76,14 @@ fn agencies_before(
 /// Avoids the defaults of manifest version 14 if one of the job's agencies lacks that version, unless an explicit setting
 /// needs it anyway. An agency that has not connected yet is assumed to be up to date.
 pub fn limit_to_version_13(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Option<String> {
-    let older_agencies = agencies_before(Version::FOURTEEN, spec, versions)?;
-    if Version::minimum_for(spec) >= Version::FOURTEEN {
+    let older_agencies = list_agencies(Version::predates_release_0_5, spec, versions)?;
+    if !Version::minimum_for(spec).predates_release_0_5() {
         return None;
     }
     let preferred = spec.with_resolved_defaults(&[PLACEHOLDER_RECORDS]);
     spec.avoid_version_14();
     let first_rows = spec.first_rows_warning().map(|text| format!(". {text}")).unwrap_or_default();
-    (Version::minimum_for(&preferred) >= Version::FOURTEEN).then(|| {
+    (!Version::minimum_for(&preferred).predates_release_0_5()).then(|| {
         format!(
             "note: the software of {older_agencies} is older than release 0.5.0, so the job does not measure what its \
              privacy limits change, and its evaluation has more noise{first_rows}"
@@ -93,11 +96,12 @@ pub fn limit_to_version_13(spec: &mut JobSpec, versions: &BTreeMap<String, u32>)
 /// an agency that has not connected yet is assumed to run older software, because a job that can run under an older
 /// version does so instead of waiting for an upgrade.
 pub fn limit_evaluations(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Option<String> {
-    let supports_version_12 =
-        |name: &&str| versions.get(*name).is_some_and(|v| *v >= Version::TWELVE.number());
+    let composes_in_parallel = |name: &&str| {
+        versions.get(*name).is_some_and(|v| Version::shared_with(*v).composes_in_parallel())
+    };
     let agencies = spec.agencies.iter().map(String::as_str);
-    let older_agencies: Vec<&str> = agencies.filter(|name| !supports_version_12(name)).collect();
-    if older_agencies.is_empty() || Version::minimum_for(spec) >= Version::TWELVE {
+    let older_agencies: Vec<&str> = agencies.filter(|name| !composes_in_parallel(name)).collect();
+    if older_agencies.is_empty() || Version::minimum_for(spec).composes_in_parallel() {
         return None;
     }
     let (before, older_agencies) = (spec.clone(), short_list(&older_agencies));
@@ -116,7 +120,9 @@ pub fn limit_evaluations(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
 pub fn limit_attempts(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) {
     let mut known_versions = spec.agencies.iter().filter_map(|name| versions.get(name));
     let needs_upgrade = Version::minimum_for(spec).adapts_attempts();
-    if !needs_upgrade && known_versions.any(|version| *version < Version::THIRTEEN.number()) {
+    if !needs_upgrade
+        && known_versions.any(|version| !Version::shared_with(*version).adapts_attempts())
+    {
         spec.secure_aggregation.keep_attempts_of_version_12();
     }
 }
@@ -137,7 +143,7 @@ pub fn specification_as_run(job: &StoredJob) -> String {
 /// Limits the defaults to manifest version 12, for an older aggregator that does not choose defaults itself.
 pub fn limit_to_older_aggregator(spec: &mut JobSpec) -> Option<String> {
     let before = spec.clone();
-    spec.limit_defaults_to(Version::TWELVE.number());
+    spec.limit_defaults_to(Version::OF_RELEASE_0_3.number());
     // An older aggregator does not report the manifest versions that it and its agencies support. Assume a version
     // before 12, under which the privacy costs of evaluations and training add up.
     spec.assume_sequential_composition();

@@ -128,7 +128,7 @@ pub(super) fn shared_methods(cards: &[(&Entry, &DatasetCard)]) -> (Methods, Opti
     let are_all_away = reports.clone().all(|report| report.away);
     let older: Vec<_> = reports
         .filter(|report| are_all_away || !report.away)
-        .filter(|report| report.manifest_version < Version::FOURTEEN.number())
+        .filter(|report| Version::shared_with(report.manifest_version).predates_release_0_5())
         .collect();
     let names: Vec<&str> = older.iter().map(|report| report.agency.as_str()).collect();
     let party = match older.first() {

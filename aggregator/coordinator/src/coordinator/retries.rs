@@ -44,10 +44,10 @@ pub(super) struct Retries {
 }
 
 impl Coordinator {
-    /// Records the newest manifest version that a connecting node supports. Release 0.6.0 introduced version 15.
+    /// Records the newest manifest version that a connecting node supports.
     pub fn set_node_version(&mut self, node: NodeIndex, manifest_version: u32) {
         if let Some(member) = self.members.get_mut(usize::from(node.0)) {
-            member.is_older_release = manifest_version < Version::FIFTEEN.number();
+            member.is_older_release = Version::shared_with(manifest_version).predates_release_0_6();
         }
     }
 

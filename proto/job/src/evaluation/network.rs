@@ -61,7 +61,7 @@ impl<'a> NetworkScoring<'a> {
     /// up to [`LOSS_CAP`].
     #[must_use]
     pub fn for_rounds(spec: &'a JobSpec, version: Version) -> Option<Self> {
-        Self::new(spec).filter(|_| version >= Version::FIFTEEN)
+        Self::new(spec).filter(|_| version.compares_networks_with_constants())
     }
 
     /// Returns the number of scores of a record.

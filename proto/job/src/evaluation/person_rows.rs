@@ -15,7 +15,7 @@ const MAX_ROWS: f64 = 8192.0;
 /// Whether a job's evaluation vector ends with the sum of [`person_rows_value`] over the held-out persons.
 #[must_use]
 pub fn measures_person_rows(spec: &JobSpec, version: Version) -> bool {
-    version >= Version::FOURTEEN
+    version.measures_person_rows()
         && !spec.privacy.mode.is_private()
         && spec.data.person_column.is_some()
         && spec.data.has_label()

@@ -13,7 +13,6 @@ use crate::model::state::{ModelState, Normalisation};
 use crate::plan::OperationPlan;
 use crate::plan::attempt::AttemptKind;
 use crate::round_kinds::EvaluationPoint;
-use crate::version::Version;
 
 impl Job {
     /// Returns the metrics of the evaluation rounds among the published sums, in order. Each sum is a round number and
@@ -131,11 +130,7 @@ impl Job {
         let scale = LabelScale::from_data(data, norm);
         let found = Calibration::from_sum(&values, &source, &data.label, scale)?;
         // Earlier versions keep the cards that they have stored.
-        Some(if self.plan.main().version >= Version::FIFTEEN {
-            found.with_gain_test()
-        } else {
-            found
-        })
+        Some(if self.version().tests_gain_over_constant() { found.with_gain_test() } else { found })
     }
 
     /// Returns how evaluation rounds score a custom network without a label, if they compare it with constants.
@@ -198,7 +193,7 @@ fn noise_bound(operation: &OperationPlan, survivors: usize) -> f64 {
 
 /// Whether the reported AUC is [`smoothed_auc`]. Earlier versions keep the values that their results have stored.
 fn smooths_auc(operation: &OperationPlan, source: &SumProperties) -> bool {
-    operation.version >= Version::FOURTEEN && source.bins == Bins::LogOdds && source.sigma > 0.0
+    operation.version.smooths_auc() && source.bins == Bins::LogOdds && source.sigma > 0.0
 }
 
 /// Unpacks a sum and converts it from fixed-point integers to real values.

@@ -71,15 +71,17 @@ impl Job {
         &self.manifest
     }
 
+    /// The manifest's version.
+    #[must_use]
+    pub fn version(&self) -> Version {
+        self.plan.main().version
+    }
+
     /// Returns which wording, standard or legacy, is used for the job's model card, privacy statement and fairness
     /// explanations.
     #[must_use]
     pub fn wording(&self) -> Wording {
-        if self.manifest().version >= Version::THIRTEEN.number() {
-            Wording::Standard
-        } else {
-            Wording::Legacy
-        }
+        if self.version().has_standard_wording() { Wording::Standard } else { Wording::Legacy }
     }
 
     /// The specification.
@@ -93,8 +95,7 @@ impl Job {
     pub fn data_spec(&self) -> crate::spec::DataSpec {
         let mut data = self.spec().data.clone();
         if let Some(text) = &mut data.text {
-            // Before version 13, truncation may drop the whole prompt to keep a long answer.
-            text.prefers_answer = self.manifest.version < Version::THIRTEEN.number();
+            text.prefers_answer = self.version().prefers_answers();
         }
         data
     }

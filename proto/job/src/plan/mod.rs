@@ -36,7 +36,6 @@ use crate::model::history::Evaluations;
 use crate::model::state::ModelState;
 use crate::spec::schedule::Schedule;
 use crate::spec::{DataSpec, JobSpec, TrainingSpec};
-use crate::version::Version;
 
 /// Maximum records per node and job: the limit up to which [`FLOAT_ERROR`] holds for grouped summation.
 pub const MAX_RECORDS_PER_NODE: u64 = 50 << 20;
@@ -146,7 +145,7 @@ impl Plan {
     #[must_use]
     pub fn mean_check(&self, spec: &JobSpec, state: Option<&ModelState>) -> Option<MeanCheck> {
         let clips = spec.privacy.mode.is_private() && spec.data.label.is_number();
-        if !clips || self.main.version < Version::FOURTEEN {
+        if !clips || !self.main.version.checks_means() {
             return None;
         }
         if spec.data.label.exposure.is_some() && !spec.data.balances_exposures() {

@@ -184,7 +184,9 @@ impl QuerySpec {
             _ if !self.methods.is_14() => 0.0,
             Some(_) if self.is_exact_analysis() => 1.0,
             Some(_) => WEIGHT,
-            None => (WEIGHT * (self.norm_squared(Version::FOURTEEN) as f64).sqrt()).min(1.0),
+            None => {
+                (WEIGHT * (self.norm_squared(Version::WITH_ROW_ACCOUNTS) as f64).sqrt()).min(1.0)
+            }
         }
     }
 

@@ -1,9 +1,9 @@
 //! The model card's entries for the base model and for the prompt that the adapters expect.
 
 use serde::{Deserialize, Serialize};
+use tributary_job::Job;
 use tributary_job::family::Pooling;
 use tributary_job::spec::{ChatRole, ModelSpec, TextSpec};
-use tributary_job::{Job, Version};
 use tributary_render::Text;
 
 /// A pretrained model.
@@ -29,7 +29,7 @@ pub struct Base {
 impl Base {
     /// Returns `None` if the job has no base model or the job's manifest version is below 13.
     pub(super) fn from_job(job: &Job) -> Option<Self> {
-        if job.manifest().version < Version::THIRTEEN.number() {
+        if !job.version().names_base() {
             return None;
         }
         let (name, revision, licence) = match &job.spec().model {

@@ -390,9 +390,7 @@ impl ModelCard {
 fn holdout(job: &Job) -> Option<f64> {
     let spec = job.spec();
     let is_reproducible = spec.data.groups.is_empty() || spec.data.person_column.is_some();
-    let is_stated = job.manifest().version >= tributary_job::Version::FOURTEEN.number()
-        && is_reproducible
-        && !spec.only_evaluates();
+    let is_stated = job.version().states_holdout() && is_reproducible && !spec.only_evaluates();
     spec.evaluation.filter(|_| is_stated).map(|evaluation| evaluation.holdout)
 }
 

@@ -123,7 +123,7 @@ fn manifest(
     }
     if setup.conditions.start.is_some() {
         // An aggregator gives a later stage this version, whose statement has the total of all stages.
-        gathering.set_min_version(tributary_job::Version::FIFTEEN.number());
+        gathering.set_min_version(tributary_job::Version::WITH_MODEL_TOTAL.number());
     }
     let key_of = |name: &str| {
         let index = agencies.iter().position(|a| a == name)?;

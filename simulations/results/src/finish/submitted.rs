@@ -1,7 +1,7 @@
 //! Reconstructs a run's job from its job file. `tributary job submit` may override some settings, and chooses those
 //! that the file leaves unset.
 
-use tributary_job::{Job, JobSpec, Version};
+use tributary_job::{Job, JobSpec};
 
 use tributary_federation::evidence::RunDir;
 
@@ -19,7 +19,7 @@ pub fn as_submitted(file: JobSpec, run: &RunDir) -> JobSpec {
     if spec.agencies.starts_with(&submitted_spec.agencies) {
         spec.agencies.clone_from(&submitted_spec.agencies);
     }
-    if job.manifest().version < Version::FIFTEEN.number() {
+    if job.version().predates_release_0_6() {
         spec.unpin_version_15();
     }
     spec.take_open_from(submitted_spec);

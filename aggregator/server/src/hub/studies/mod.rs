@@ -153,7 +153,7 @@ impl KnownStudy {
     /// Returns whether the node's software can parse the study. Older software rejects unknown fields.
     fn can_be_read(&self, hello: &Hello) -> bool {
         let min_version = if self.study.project.is_some() {
-            Version::TWELVE
+            Version::WITH_PROJECTS
         } else if self.study.columns.is_empty() {
             Version::WITH_STUDY
         } else {

@@ -127,7 +127,7 @@ impl Start {
         predecessor: &Job,
         new: &Manifest,
     ) -> Result<Self, StartError> {
-        if new.version < Version::FOURTEEN.number() {
+        if !Version::shared_with(new.version).lists_stages() {
             return Ok(self.with_stages(Vec::new()));
         }
         let stages = predecessor.stages_after(new.spec.from_round);

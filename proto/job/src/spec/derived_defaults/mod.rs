@@ -279,9 +279,10 @@ impl JobSpec {
     /// Restricts [`Self::resolve_defaults`] to settings that this manifest version supports. Explicit settings are
     /// kept, even if they need a newer version.
     pub fn limit_defaults_to(&mut self, version: u32) {
-        self.open.before_thirteen = version < Version::THIRTEEN.number();
-        self.open.before_fifteen |= version < Version::FIFTEEN.number();
-        self.open.before_fourteen |= version < Version::FOURTEEN.number();
+        let version = Version::shared_with(version);
+        self.open.before_thirteen = version.predates_release_0_4();
+        self.open.before_fourteen |= version.predates_release_0_5();
+        self.open.before_fifteen |= version.predates_release_0_6();
         self.fill_open(PLACEHOLDER_RECORDS.saturating_mul(self.agencies.len() as u64));
     }
 

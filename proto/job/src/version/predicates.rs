@@ -1,0 +1,258 @@
+//! What each manifest version computes, as one named predicate for each behaviour that has changed.
+
+use tributary_dp::Accountant;
+
+use super::Version;
+
+impl Version {
+    /// Whether this is the newest version of software before release 0.6.0, or older.
+    #[must_use]
+    pub fn predates_release_0_6(self) -> bool {
+        self < Self::FIFTEEN
+    }
+
+    /// Whether this is the newest version of software before release 0.5.0, or older.
+    #[must_use]
+    pub fn predates_release_0_5(self) -> bool {
+        self < Self::FOURTEEN
+    }
+
+    /// Whether this is the newest version of software before release 0.4.0, or older.
+    #[must_use]
+    pub fn predates_release_0_4(self) -> bool {
+        self < Self::THIRTEEN
+    }
+
+    /// Whether a job can hold records out by a secret of each node (`data.secret_split`).
+    #[must_use]
+    pub fn supports_secret_split(self) -> bool {
+        self >= Self::FIFTEEN
+    }
+
+    /// Whether evaluations compare a custom network without a label with constants. Earlier ones sum only its loss.
+    #[must_use]
+    pub fn compares_networks_with_constants(self) -> bool {
+        self >= Self::FIFTEEN
+    }
+
+    /// Whether a card tests the model's gain over a constant prediction.
+    #[must_use]
+    pub fn tests_gain_over_constant(self) -> bool {
+        self >= Self::FIFTEEN
+    }
+
+    /// Whether a manifest lists the stages of the model that its job continues.
+    #[must_use]
+    pub fn lists_stages(self) -> bool {
+        self >= Self::FOURTEEN
+    }
+
+    /// Whether an evaluation without noise also sums the held-out persons' numbers of rows.
+    #[must_use]
+    pub fn measures_person_rows(self) -> bool {
+        self >= Self::FOURTEEN
+    }
+
+    /// Whether the AUC of a noisy evaluation is smoothed.
+    #[must_use]
+    pub fn smooths_auc(self) -> bool {
+        self >= Self::FOURTEEN
+    }
+
+    /// Whether a private model of a numeric target is checked for predicting means.
+    #[must_use]
+    pub fn checks_means(self) -> bool {
+        self >= Self::FOURTEEN
+    }
+
+    /// Whether a card states the share of records that were held out.
+    #[must_use]
+    pub fn states_holdout(self) -> bool {
+        self >= Self::FOURTEEN
+    }
+
+    /// Whether a card names the model's base.
+    #[must_use]
+    pub fn names_base(self) -> bool {
+        self >= Self::THIRTEEN
+    }
+
+    /// Whether every card includes calibration metrics.
+    #[must_use]
+    pub fn requires_calibration_metrics(self) -> bool {
+        self >= Self::THIRTEEN
+    }
+
+    /// Whether cards, privacy statements and fairness explanations have the standard wording, not that of `legacy.rs`.
+    #[must_use]
+    pub fn has_standard_wording(self) -> bool {
+        self >= Self::THIRTEEN
+    }
+
+    /// Whether truncation may drop a whole prompt to keep a long answer.
+    #[must_use]
+    pub fn prefers_answers(self) -> bool {
+        self < Self::THIRTEEN
+    }
+
+    /// Whether the privacy statement and the card's section on privacy give the total of a model's stages.
+    #[must_use]
+    pub fn states_model_total(self) -> bool {
+        self >= Self::FIFTEEN
+    }
+
+    /// Whether every aggregator that can run the job warns in its card that agencies withheld their records.
+    #[must_use]
+    pub fn warns_of_withheld_records(self) -> bool {
+        self >= Self::FIFTEEN
+    }
+
+    /// Whether a card's warnings allow for declared record counts that were rounded up.
+    #[must_use]
+    pub fn allows_for_rounded_counts(self) -> bool {
+        self >= Self::FIFTEEN
+    }
+
+    /// Whether attempts may be of every [`AttemptKind`](crate::AttemptKind). Up to version 12 all noise was calibrated
+    /// for the minimum number of survivors (`u_min`), and all spare attempts were charged in advance.
+    #[must_use]
+    pub fn adapts_attempts(self) -> bool {
+        self >= Self::THIRTEEN
+    }
+
+    /// Whether a round of an analysis is repeated with the noisy vectors of its first attempt; see
+    /// [`Plan::resends_vectors`](crate::Plan::resends_vectors). Up to version 13, an analysis ends if an attempt fails
+    /// after it was charged.
+    #[must_use]
+    pub fn resends_analysis_vectors(self) -> bool {
+        self >= Self::FOURTEEN
+    }
+
+    /// Whether the accuracy's interval in a model file allows for correlated records of one person. Up to version 12 it
+    /// treats all records as independent, and verification must reproduce the stored value.
+    #[must_use]
+    pub fn has_clustered_accuracy_interval(self) -> bool {
+        self >= Self::THIRTEEN
+    }
+
+    /// Whether a query may exceed the limit on records per agency that applies to training. A query's sums are
+    /// integers, so the floating-point error that limits training does not apply; they only have to fit into the
+    /// vector's elements.
+    #[must_use]
+    pub fn counts_large_tables(self) -> bool {
+        self >= Self::TWELVE
+    }
+
+    /// Whether a job may continue another job's model.
+    #[must_use]
+    pub fn supports_continuation(self) -> bool {
+        self >= Self::WITH_CONTINUATION
+    }
+
+    /// Whether a job may name a study.
+    #[must_use]
+    pub fn supports_studies(self) -> bool {
+        self >= Self::WITH_STUDY
+    }
+
+    /// Whether attribution accounts for gradient clipping, and its intervals for approximation error. Version 7 used
+    /// unclipped gradients, which underestimated changes in the fairness gap by a quarter if most gradients were
+    /// clipped in training. The intervals of version 7 accounted only for the privacy noise.
+    #[must_use]
+    pub fn attribution_accounts_for_clipping(self) -> bool {
+        self >= Self::NEWEST_WITH_GROUPS
+    }
+
+    /// Whether the sums of measurements (all operations except training and queries) are scaled so that all counts fit
+    /// for any number of agencies. Up to version 8, large counts were clamped (`round_kinds/headroom.rs`).
+    #[must_use]
+    pub fn has_headroom(self) -> bool {
+        self >= Self::WITH_HEADROOM
+    }
+
+    /// Whether a query's sensitivity is bounded jointly over all tables of sums (`Tally`) that the query computes. Up
+    /// to version 9, the per-table bounds were added.
+    #[must_use]
+    pub fn has_tight_query_sensitivity(self) -> bool {
+        self >= Self::WITH_DATES
+    }
+
+    /// Whether every agency randomly samples the rows that it uses for each person. A job of version 9 or earlier may
+    /// include nodes that have not been upgraded, and those nodes take each person's first rows.
+    #[must_use]
+    pub fn draws_rows_of_persons(self) -> bool {
+        self >= Self::WITH_DATES
+    }
+
+    /// Returns the privacy accountant. Versions up to 10 use only the Renyi divergence, which needs about 10 % more
+    /// noise for the same guarantee.
+    #[must_use]
+    pub fn accountant(self) -> Accountant {
+        if self >= Self::WITH_LOSS_ACCOUNTANT { Accountant::Losses } else { Accountant::Renyi }
+    }
+
+    /// Whether held-out and training units are charged separately (parallel composition). Each node then uses one
+    /// unchanged version of its table for the whole job, so that no unit moves between the two parts. Up to version 11,
+    /// a table could change during a job.
+    #[must_use]
+    pub fn composes_in_parallel(self) -> bool {
+        self >= Self::TWELVE
+    }
+
+    /// Whether training sums are independent, bit for bit, of the held-out records, and the sums that evaluate a given
+    /// model are independent of the training records. Up to version 10, one part could affect the other through the
+    /// order of equal records.
+    #[must_use]
+    pub fn isolates_holdout(self) -> bool {
+        self >= Self::WITH_LOSS_ACCOUNTANT
+    }
+
+    /// Whether evaluations count each person once, as the mean of their records, if at least
+    /// `MIN_PERSONS_TO_COUNT_ONCE` persons are held out. Up to version 10, a person's records were always summed and
+    /// clipped, which gave more weight to a person whose predictions fell into different bins.
+    #[must_use]
+    pub fn counts_persons_once(self) -> bool {
+        self >= Self::WITH_LOSS_ACCOUNTANT
+    }
+
+    /// Whether the thresholds tolerate at least one colluder, as a job's epsilon assumes. In version 1,
+    /// `corrupt_fraction = 0` gave thresholds that tolerated no colluder.
+    #[must_use]
+    pub fn expects_a_colluder(self) -> bool {
+        self.0 >= 2
+    }
+
+    /// Whether a whole text is one privacy unit. In version 1, each of its token windows was a separate unit.
+    #[must_use]
+    pub fn protects_texts(self) -> bool {
+        self.0 >= 2
+    }
+
+    /// Whether duplicate records are numbered so that they are held out independently. In version 1, duplicates were
+    /// held out together.
+    #[must_use]
+    pub fn numbers_equal_records(self) -> bool {
+        self.0 >= 2
+    }
+
+    /// Whether an evaluation bins a binary model's records by log-odds. Version 1 bins by probability, which cannot
+    /// resolve rare outcomes.
+    #[must_use]
+    pub fn counts_by_log_odds(self) -> bool {
+        self.0 >= 2
+    }
+
+    /// Whether the minimum standard deviation of a standardised column follows from the noise of its sums. In version 1
+    /// that minimum was `(max - min) / 200`, for the column's bounds `min` and `max`.
+    #[must_use]
+    pub fn scales_by_noise(self) -> bool {
+        self.0 >= 2
+    }
+
+    /// Whether a job without noise waits for all of its agencies and may repeat a round. In version 1 its sums were
+    /// unmasked even if agencies had dropped out, so no round could be repeated.
+    #[must_use]
+    pub fn repeats_exact_rounds(self) -> bool {
+        self.0 >= 2
+    }
+}
