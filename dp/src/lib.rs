@@ -13,6 +13,7 @@
 
 pub mod account;
 pub mod accountant;
+mod assumptions;
 mod budget;
 mod clip;
 mod error;
@@ -31,9 +32,10 @@ pub use accountant::{
     SampledNoise, calibrate, discrete_correction, epsilon, epsilon_for_noise, max_sampling_rate,
     max_steps, orders, pld_epsilon, subsampled_gaussian,
 };
+pub use assumptions::{CRYPTO_ADVANTAGE, MASKING_FAILURE};
 pub use budget::{
-    Accountant, Adversary, CRYPTO_ADVANTAGE, DeltaTerms, Guarantee, JobPrivacy, MASKING_FAILURE,
-    Part, ReleaseSeries, RunningEpsilon, gaussian_membership_accuracy,
+    Accountant, Adversary, DeltaTerms, Guarantee, JobPrivacy, Part, ReleaseSeries, RunningEpsilon,
+    gaussian_membership_accuracy,
 };
 pub use clip::{clip_in_place, norm_upper, summation_error};
 pub use error::DpError;

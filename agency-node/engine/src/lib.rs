@@ -8,6 +8,7 @@
 
 pub mod audit;
 pub mod budget_ledger;
+#[warn(clippy::indexing_slicing)]
 pub mod consent;
 mod contribution;
 pub mod engine;

@@ -19,7 +19,7 @@ use tributary_training::TrainerKind;
 use tributary_training::remote::{Library, Program};
 use tributary_transport::NodeCredentials;
 
-use crate::config::Config;
+use crate::config::{Config, OwnTls};
 use crate::consent::VersionError;
 use crate::datasets::declared::RowCountWatch;
 use crate::datasets::format_changes::FormatWatch;
@@ -33,6 +33,9 @@ use crate::state::lock::{DirLock, LockError};
 use crate::state::releases::ReleaseStore;
 use crate::state::storage::{DatasetRow, Storage};
 use crate::trainers::Trainers;
+
+/// File with the CA certificates that may issue the aggregator's certificate.
+pub(crate) const CA_FILE: &str = "ca.pem";
 
 /// The error for an enrolled node whose database is gone. No command that reads replaces it with an empty one.
 #[derive(Debug, thiserror::Error)]
@@ -142,7 +145,7 @@ impl DataDir {
     /// # Errors
     /// If a file is missing, readable by others or malformed.
     pub fn credentials(&self, config: &Config) -> anyhow::Result<NodeCredentials> {
-        crate::renewal::load(&self.0, config.tls.as_ref())
+        load_credentials(&self.0, config.tls.as_ref())
     }
 
     /// Stores the credentials that the aggregator issued. If the agency uses its own certificate, only the CA
@@ -411,6 +414,22 @@ fn log_unusable(records: &Records, query_sums: &QuerySums) {
             "{share} % of the numbers are outside the query's bounds and are clamped: check the unit of measurement"
         );
     }
+}
+
+/// Loads the current private key, certificate chain and CA certificates.
+///
+/// # Errors
+/// If a file is missing or malformed, or other users can read the private key.
+pub(crate) fn load_credentials(
+    dir: &Path,
+    own_tls: Option<&OwnTls>,
+) -> anyhow::Result<NodeCredentials> {
+    let Some(own_tls) = own_tls else { return Ok(NodeCredentials::load(dir)?) };
+    Ok(NodeCredentials {
+        ca_pem: tributary_files::read_text(&dir.join(CA_FILE))?,
+        chain_pem: tributary_files::read_text(&dir.join(&own_tls.certificate))?,
+        key_pem: tributary_files::read_secret(&dir.join(&own_tls.key))?,
+    })
 }
 
 #[cfg(test)]

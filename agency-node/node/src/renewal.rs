@@ -4,7 +4,6 @@
 //! the agency uses its own certificate authority, an external process renews the files and this module only detects the
 //! change.
 
-use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use anyhow::Context;
@@ -16,14 +15,11 @@ use tributary_transport::pki::certificate;
 use tributary_transport::renew::{fetch_credential_status, renew};
 use tributary_transport::{Backoff, ClientOptions, NodeCredentials, TrustDomain};
 
-use crate::config::{Config, OwnTls};
+use crate::config::Config;
 use crate::data_dir::DataDir;
 
 /// Maximum delay before a failed renewal check is retried.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
-
-/// File with the CA certificates that may issue the aggregator's certificate.
-const CA_FILE: &str = "ca.pem";
 
 /// Handle of the task that renews a connection's certificate. Dropping it stops the task.
 pub struct CertificateRenewal {
@@ -62,19 +58,6 @@ impl Drop for CertificateRenewal {
     fn drop(&mut self) {
         self.task.abort();
     }
-}
-
-/// Loads the current private key, certificate chain and CA certificates.
-///
-/// # Errors
-/// If a file is missing or malformed, or other users can read the private key.
-pub fn load(dir: &Path, own_tls: Option<&OwnTls>) -> anyhow::Result<NodeCredentials> {
-    let Some(own_tls) = own_tls else { return Ok(NodeCredentials::load(dir)?) };
-    Ok(NodeCredentials {
-        ca_pem: tributary_files::read_text(&dir.join(CA_FILE))?,
-        chain_pem: tributary_files::read_text(&dir.join(&own_tls.certificate))?,
-        key_pem: tributary_files::read_secret(&dir.join(&own_tls.key))?,
-    })
 }
 
 /// The inputs of a renewal check.
@@ -210,6 +193,8 @@ fn log_failure(dir: &DataDir, config: &Config, error: &anyhow::Error, retry_in: 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::OwnTls;
+    use crate::data_dir::{CA_FILE, load_credentials};
     use tributary_files::Entry;
     use tributary_transport::{CertificateAuthority, CertificateRequest};
 
@@ -232,7 +217,7 @@ mod tests {
         let dir = root.path();
         let (old, new) = (credentials(), credentials());
         let assert_loads = |expected: &NodeCredentials| {
-            let loaded = load(dir, None).unwrap();
+            let loaded = load_credentials(dir, None).unwrap();
             loaded.check(&TrustDomain::default()).unwrap();
             assert_eq!(loaded.chain_pem, expected.chain_pem);
         };
@@ -263,7 +248,7 @@ mod tests {
             Entry { name: "ca.pem", content: new.ca_pem.as_bytes(), secret: false },
         ];
         tributary_files::save_group(dir, "credentials", &entries).unwrap();
-        assert!(load(dir, None).unwrap().check(&TrustDomain::default()).is_err());
+        assert!(load_credentials(dir, None).unwrap().check(&TrustDomain::default()).is_err());
     }
 
     #[test]
@@ -280,9 +265,11 @@ mod tests {
         std::fs::write(dir.join(CA_FILE), &agency_issued.ca_pem).unwrap();
         let own_tls =
             OwnTls { certificate: "../pki/node.pem".into(), key: pki_dir.join("node.key") };
-        let loaded = load(&dir, Some(&own_tls)).unwrap();
+        let loaded = load_credentials(&dir, Some(&own_tls)).unwrap();
         assert_eq!(loaded.chain_pem, agency_issued.chain_pem);
         std::fs::remove_file(pki_dir.join("node.key")).unwrap();
-        assert!(load(&dir, Some(&own_tls)).unwrap_err().to_string().contains("node.key"));
+        assert!(
+            load_credentials(&dir, Some(&own_tls)).unwrap_err().to_string().contains("node.key")
+        );
     }
 }

@@ -3,6 +3,7 @@
 //! All operations work on the store and the data directory. The crate is independent of node sessions and running
 //! rounds, which are in `tributary-server`, and of the portal and the command line.
 
+#[warn(clippy::indexing_slicing)]
 pub mod api;
 pub mod audit;
 pub mod catalogue;

@@ -5,6 +5,8 @@
 //! must complete each effect before the next, so that state is persisted before any message that depends on it is sent.
 //! [`bridge`] converts effects to frames and frames to events.
 
+#![warn(clippy::indexing_slicing)]
+
 pub mod attempts;
 pub mod bridge;
 pub mod coordinator;

@@ -4,6 +4,8 @@
 //! Auditors, simulations and query clients share this code. It reads only files, needs no database, network connection
 //! or agency data, and trusts only the manifest.
 
+#![warn(clippy::indexing_slicing)]
+
 pub mod charges;
 mod error;
 mod files;

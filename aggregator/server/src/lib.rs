@@ -11,12 +11,14 @@ pub mod hub;
 mod job_board;
 mod log_targets;
 mod machine_memory;
+#[warn(clippy::indexing_slicing)]
 mod membership;
 pub mod metrics;
 mod outage;
 pub mod program;
 mod runner;
 pub mod serve;
+#[warn(clippy::indexing_slicing)]
 mod service;
 mod sweeper;
 mod turns;

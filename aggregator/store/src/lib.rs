@@ -12,6 +12,7 @@ pub mod jobs;
 pub mod ledger_heads;
 pub mod model;
 pub mod notifications;
+mod objects;
 pub mod presence;
 pub mod projects;
 pub mod records;
@@ -35,6 +36,7 @@ pub use model::{
     Agency, Certificate, CertificateRefusal, CertifiedState, Commit, Job, JobState, NewCertificate,
     Person, RevokedIdentities, StoreError, StoredSource, TokenRefusal, TrustedAuthorities,
 };
+pub use objects::{BucketAccess, CredentialSource, Credentials, Encryption, Objects, WebIdentity};
 pub use presence::ConnectedAgency;
 pub use projects::StoredProject;
 pub use records::pending_events::{JobStateRow, PendingEvent, UnloggedAnswer};
@@ -42,9 +44,6 @@ pub use sql::postgres::Server;
 pub use store::Store;
 pub use studies::{StoredAnswer, StoredStudy};
 pub use values::object_rows::lost::LostObject;
-pub use values::objects::{
-    BucketAccess, CredentialSource, Credentials, Encryption, Objects, WebIdentity,
-};
 pub use values::parts::LargeValue;
 pub use values::piecewise::PiecewiseValue;
 

@@ -6,7 +6,7 @@
 
 use crate::accountant::functions::exp;
 use crate::accountant::orders;
-use crate::budget::{CRYPTO_ADVANTAGE, MASKING_FAILURE};
+use crate::assumptions::{CRYPTO_ADVANTAGE, MASKING_FAILURE};
 
 /// Candidate shares of delta to withhold from the conversion to (epsilon, delta). The smallest that covers the
 /// non-noise terms of [`SUPPORTED_JOBS`] jobs is used. Even withholding half of delta costs only `ln 2 / (order - 1)`

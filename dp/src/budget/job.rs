@@ -1,12 +1,10 @@
 //! Composes the privacy costs of all of a job's releases into one (epsilon, delta) guarantee.
 
 use super::noise::NoiseAccounting;
-use super::{
-    Accountant, Adversary, CRYPTO_ADVANTAGE, DeltaTerms, Guarantee, JobPrivacy, MASKING_FAILURE,
-    Part, ReleaseSeries,
-};
+use super::{Accountant, Adversary, DeltaTerms, Guarantee, JobPrivacy, Part, ReleaseSeries};
 use crate::accountant::functions::exp;
 use crate::accountant::{Epsilon, RdpCurve};
+use crate::assumptions::{CRYPTO_ADVANTAGE, MASKING_FAILURE};
 use crate::error::DpError;
 use crate::mechanism::Release;
 

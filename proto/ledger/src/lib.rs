@@ -4,6 +4,8 @@
 //! modified, missing or reordered line breaks the hash chain; a forged line fails signature verification. Storage,
 //! clocks and the meaning of entries are left to callers.
 
+#![warn(clippy::indexing_slicing)]
+
 pub mod canonical;
 pub mod chain;
 pub mod verify;

@@ -3,7 +3,7 @@
 
 use crate::digest::{Digest, hash};
 use crate::ids::NodeSet;
-use crate::lanes::LaneBits;
+use crate::packing::LaneBits;
 use crate::roster::Roster;
 use crate::vector::Shape;
 

@@ -10,40 +10,7 @@ use std::ops::Range;
 use zeroize::{DefaultIsZeroes, Zeroize};
 
 use crate::CHUNK_LANES;
-use crate::packing;
-
-/// The width of a lane in bits, 1 to 32. A round's vector arithmetic is modulo `2^bits`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LaneBits(u8);
-
-impl LaneBits {
-    /// All 32 bits of a word.
-    pub const FULL: Self = Self(32);
-
-    /// Creates a lane width; `None` outside 1 to 32.
-    #[must_use]
-    pub const fn new(bits: u8) -> Option<Self> {
-        if bits >= 1 && bits <= 32 { Some(Self(bits)) } else { None }
-    }
-
-    /// The number of bits.
-    #[must_use]
-    pub const fn bits(self) -> u8 {
-        self.0
-    }
-
-    /// Whether lanes are stored in 16-bit words.
-    #[must_use]
-    pub const fn is_narrow(self) -> bool {
-        self.0 <= 16
-    }
-
-    /// Returns the packed size in bytes of the given number of lanes.
-    #[must_use]
-    pub const fn packed_bytes(self, lanes: usize) -> usize {
-        (lanes * self.0 as usize).div_ceil(8)
-    }
-}
+use crate::packing::{self, LaneBits};
 
 /// A vector of lanes. `Debug` omits the values, because they may be a node's unmasked vector.
 #[derive(Clone, PartialEq, Eq)]

@@ -16,6 +16,8 @@
 //! storage for large values ([`Scratch`]). Key pairs and encapsulations use the cryptographic library's random number
 //! generator.
 
+#![warn(clippy::indexing_slicing)]
+
 mod agreement;
 mod codec;
 mod context;
@@ -51,7 +53,7 @@ pub use fault::Fault;
 pub use graph::Graph;
 pub use identity::{Identity, IdentityError, Signature, VerifyingKey};
 pub use ids::{NodeIndex, NodeSet, Party};
-pub use lanes::{LaneBits, Lanes};
+pub use lanes::Lanes;
 pub use messages::{
     Abort, AbortReason, EpochStart, MAX_EPOCHS, MAX_RESTARTS, NodeMessage, ResultQc, RoundStart,
     ServerMessage,
@@ -60,6 +62,7 @@ pub use node::{
     MAX_STEPS_AHEAD, NodeConfig, NodeEpoch, NodeEpochHello, NodeEpochKem, NodeEpochPeers,
     NodeOutput, NodePhase, NodeRound, Upload,
 };
+pub use packing::LaneBits;
 pub use params::{MAX_COMPLETE_GRAPH, MAX_ROSTER, ParameterError, Thresholds};
 pub use roster::Roster;
 pub use server::{

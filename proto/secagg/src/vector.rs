@@ -1,7 +1,8 @@
 //! Chunk hashes and root hashes of vectors, and validation of untrusted chunk streams.
 
 use crate::digest::{Digest, Hasher, hash};
-use crate::lanes::{LaneBits, Lanes, chunk_count, chunk_range, is_packed};
+use crate::lanes::{Lanes, chunk_count, chunk_range, is_packed};
+use crate::packing::LaneBits;
 
 /// The role of a vector, for domain separation between the hashes of masked vectors and of sums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,6 +5,8 @@
 //! budgets, databases or frame contents. No guarantee of secure aggregation relies on this layer: TLS keeps outsiders
 //! out, and signatures protect against the aggregator.
 
+#![warn(clippy::indexing_slicing)]
+
 pub mod access;
 pub mod client;
 pub mod enrol;
@@ -20,6 +22,7 @@ mod sessions;
 mod socket;
 
 pub use client::backoff::Backoff;
+pub use client::frames::ServerFrames;
 pub use client::liveness::Liveness;
 pub use client::proxy::{Proxy, ProxyError};
 pub use client::{ClientOptions, connect, connect_for_enrolment};
@@ -49,5 +52,5 @@ pub use services::{
     control_client, control_server, enrolment_client, federation_client, membership_client, routes,
     v1, with_control,
 };
-pub use sessions::{Federation, NodeFrames, ServerFrames};
+pub use sessions::{Federation, NodeFrames};
 pub use tributary_wire::{AgencyName, Member, PersonName, Role};

@@ -1,8 +1,8 @@
 //! An agency's request for the signed release of a job in which it took part, and the names of the files with which the
 //! agency verifies that release.
 
-use crate::convert::array;
 use crate::error::WireError;
+use crate::fields::array;
 use crate::v1;
 
 /// The job's canonical manifest, which is the first file of the reply.

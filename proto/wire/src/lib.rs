@@ -6,11 +6,14 @@
 //! ([`session::FromNode`], [`session::ToNode`], [`enrolment`], [`renewal`], [`control`]), so other crates never see a
 //! value that breaks the wire format.
 
+#![warn(clippy::indexing_slicing)]
+
 pub mod control;
 mod convert;
 pub mod delivery;
 pub mod enrolment;
 mod error;
+mod fields;
 pub mod limits;
 pub mod members;
 pub mod names;

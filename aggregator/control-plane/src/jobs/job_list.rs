@@ -10,8 +10,8 @@ use tributary_store::{JobState, ListedJob, StoreError, Topic};
 
 use crate::jobs::queue::QueuePositions;
 use crate::jobs::status::JobStatus;
-use crate::jobs::stored::{StoredJob, read_topic};
 use crate::view::View;
+use crate::view::stored_job::{StoredJob, read_topic};
 
 /// The number of specifications read per batch when missing topics are filled in.
 const TOPIC_BATCH_SIZE: u32 = 500;

@@ -13,7 +13,6 @@ pub mod resource_estimate;
 #[cfg(test)]
 mod rewording_tests;
 pub mod status;
-mod stored;
 mod summary;
 
-pub use stored::{DamagedJob, StoredJob};
+pub use crate::view::stored_job::{DamagedJob, StoredJob};

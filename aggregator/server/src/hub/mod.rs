@@ -28,6 +28,7 @@ mod project_membership;
 mod query_order;
 mod queue;
 mod schedule;
+#[warn(clippy::indexing_slicing)]
 mod sessions;
 mod studies;
 mod waiting;

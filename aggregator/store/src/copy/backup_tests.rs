@@ -2,8 +2,8 @@
 
 use super::tests::{dump, populated_store};
 use super::*;
+use crate::objects::object_name;
 use crate::testing::{KEY, on_sqlite_and_postgres};
-use crate::values::objects::object_name;
 use crate::{CertifiedState, Commit, JobState};
 
 /// Returns the commit of a certified round, whose sum and model each span several storage pieces.

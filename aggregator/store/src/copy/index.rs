@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use super::tables::{Filter, Table};
 use super::walk::hash_value;
 use crate::model::StoreError;
+use crate::objects::object_name;
 use crate::schema::MIGRATIONS;
 use crate::sql::{ToValue, Transaction, Value, query, query_as, query_scalar};
-use crate::values::objects::object_name;
 
 /// The length in bytes to which the index truncates its digests.
 const DIGEST_BYTES: usize = 12;

@@ -25,11 +25,11 @@ pub use self::index::BackupIndex;
 use self::tables::Table;
 use self::walk::{CopyEndpoint, hash_and_copy_table};
 use crate::model::StoreError;
+use crate::objects::Objects;
 use crate::sql::postgres::{APPLICATION, Server};
 use crate::sql::{Transaction, query, query_as, query_scalar};
 use crate::store::Store;
 use crate::values::object_rows::binding::new_binding;
-use crate::values::objects::Objects;
 
 /// Suffixes of an SQLite database and its auxiliary files.
 const SQLITE_SUFFIXES: [&str; 4] = ["", "-wal", "-shm", "-journal"];

@@ -9,8 +9,8 @@ use serde::Serialize;
 use crate::Store;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
+use crate::objects::{object_name, random_name};
 use crate::sql::{map_rows, query};
-use crate::values::objects::{object_name, random_name};
 
 /// Timeout of the small test write that checks whether the object store is available.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);

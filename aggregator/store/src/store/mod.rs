@@ -18,10 +18,12 @@ use tributary_daemon::data_dir::disk::{self, DiskCause};
 use self::admission::ExpectedFederation;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
+use crate::objects::Objects;
 use crate::sql::postgres::{Connections, Server};
 use crate::sql::{Pool, query, query_scalar, sqlite};
-use crate::values::objects::Objects;
-use crate::values::piecewise::MAX_PIECE_BYTES;
+
+/// Maximum size in bytes of a piece of a large value. Three copies of a piece are in memory while it is written.
+pub(crate) const MAX_PIECE_BYTES: usize = 512 << 10;
 
 /// The aggregator's durable state. Each call is one transaction: durable when it returns `Ok`, and without effect when
 /// it returns `Err`, except for [`StoreError::CommitUnconfirmed`].

@@ -1,6 +1,5 @@
 //! Large values (round sums and model states), which are stored in pieces in the database or in an object store.
 
 pub(crate) mod object_rows;
-pub(crate) mod objects;
 pub mod parts;
 pub(crate) mod piecewise;

@@ -10,9 +10,6 @@ use crate::model::StoreError;
 use crate::sql::{Query, Transaction, query};
 use crate::values::object_rows::Object;
 
-/// Maximum piece size in bytes. Three copies of a piece are in memory while it is written.
-pub(crate) const MAX_PIECE_BYTES: usize = 512 << 10;
-
 /// Bytes that can be read repeatedly, piece by piece.
 pub trait PiecewiseValue: Sync {
     /// Returns the size in bytes.
@@ -97,6 +94,7 @@ pub(crate) fn read(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::MAX_PIECE_BYTES;
     use crate::{CertifiedState, Commit, FailureCause};
 
     /// A value whose third piece cannot be read.

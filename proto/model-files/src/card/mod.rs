@@ -16,7 +16,6 @@ mod regression;
 mod stages;
 mod text;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -32,7 +31,6 @@ use tributary_job::{DeclaredCounts, Job, JobSpec, ModelState, Operation, Wording
 
 use crate::export::ExportError;
 use crate::legacy;
-use crate::provenance::Lineage;
 
 pub use base::Base;
 pub use calibration::CardCalibration;
@@ -337,22 +335,6 @@ impl ModelCard {
         let mut card = Self::from_state(job, state, Withheld::reportable_sums(job, sources, sums))?;
         card.row_warnings.extend(Withheld::warnings(job, state.completed, sources));
         Ok(card)
-    }
-
-    /// Adds the terms, markings and withdrawals of the model's datasets.
-    #[must_use]
-    pub fn with_lineage(self, lineage: &Lineage) -> Self {
-        let uses = || lineage.datasets_in_model().map(|(_, used)| used);
-        let markings: BTreeSet<&str> = uses().flat_map(|used| used.markings()).collect();
-        // Deduplicate, because a job often uses the same dataset as the job whose model it continues.
-        let withdrawn: BTreeSet<String> =
-            uses().filter_map(|used| used.withdrawn.clone()).collect();
-        let origin = Origin {
-            terms: lineage.terms.clone(),
-            markings: markings.into_iter().map(str::to_owned).collect(),
-            withdrawn: withdrawn.into_iter().collect(),
-        };
-        Self { origin: Some(origin), ..self }
     }
 
     /// Serialises the card as deterministic JSON.

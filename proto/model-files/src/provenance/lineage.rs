@@ -13,6 +13,7 @@ use tributary_job::{Job, ModelState, RosterEntry};
 
 use super::ProvenanceError;
 use super::anonymise::{MergedDatasets, split_terms};
+use crate::card::{ModelCard, Origin};
 
 /// Format identifier and version.
 pub const FORMAT: &str = "tributary-lineage/1";
@@ -307,5 +308,23 @@ impl VerifiedSource {
             problem: problem.to_string(),
         })?;
         Ok(Self { from_round: source.from_round, statement, card })
+    }
+}
+
+impl ModelCard {
+    /// Adds the terms, markings and withdrawals of the model's datasets.
+    #[must_use]
+    pub fn with_lineage(self, lineage: &Lineage) -> Self {
+        let uses = || lineage.datasets_in_model().map(|(_, used)| used);
+        let markings: BTreeSet<&str> = uses().flat_map(|used| used.markings()).collect();
+        // Deduplicate, because a job often uses the same dataset as the job whose model it continues.
+        let withdrawn: BTreeSet<String> =
+            uses().filter_map(|used| used.withdrawn.clone()).collect();
+        let origin = Origin {
+            terms: lineage.terms.clone(),
+            markings: markings.into_iter().map(str::to_owned).collect(),
+            withdrawn: withdrawn.into_iter().collect(),
+        };
+        Self { origin: Some(origin), ..self }
     }
 }

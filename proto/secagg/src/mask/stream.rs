@@ -91,6 +91,10 @@ impl Stream {
     }
 
     /// Applies a partial group: `bytes[0]` corresponds to byte `offset` of the stream's group number `group_index`.
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "a wrong range must panic, not leave lanes unmasked"
+    )]
     fn apply_partial_group<L: Lane, const MINUS: bool>(
         &self,
         group_index: u64,

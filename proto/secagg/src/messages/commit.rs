@@ -11,7 +11,7 @@ use crate::context::RoundView;
 use crate::digest::Digest;
 use crate::identity::Signature;
 use crate::ids::{NodeIndex, NodeSet};
-use crate::lanes::LaneBits;
+use crate::packing::LaneBits;
 
 /// Size in bytes of a sealed pair of shares: nonce, two shares and AES-256-GCM tag.
 pub(crate) const SEALED_SHARES: usize = 12 + 32 + 32 + 16;

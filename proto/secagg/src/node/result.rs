@@ -8,8 +8,9 @@ use crate::CHUNK_LANES;
 use crate::digest::Digest;
 use crate::fault::Fault;
 use crate::ids::NodeSet;
-use crate::lanes::{LaneBits, Lanes};
+use crate::lanes::Lanes;
 use crate::messages::{ResultAck, ResultQc, RoundResult, SignedMessage as _, SumChunk};
+use crate::packing::LaneBits;
 use crate::vector::{ChunkStream, VectorKind};
 
 /// A node that has sent the aggregator the secret shares that are needed to unmask the sum.

@@ -16,12 +16,13 @@ use crate::dealing::SharePair;
 use crate::digest::Digest;
 use crate::fault::Fault;
 use crate::ids::{NodeIndex, NodeSet};
-use crate::lanes::{LaneBits, Lanes};
+use crate::lanes::Lanes;
 use crate::mask::{self, Lane, MaskKey, Sign};
 use crate::messages::{
     CHUNK_HEAD, MaskedChunk, MaskedDone, Ready as ReadyMessage, SignedMessage as _, UploadGrant,
     UploadTurn,
 };
+use crate::packing::LaneBits;
 use crate::packing::{self, Word};
 use crate::secret::{AckKey, EdgeKey, SelfSeed};
 use crate::vector::{VectorKind, chunk_hash, root_from_chunk_hashes};

@@ -9,9 +9,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::{Bytes, BytesMut};
 
 use crate::digest::Digest;
-use crate::lanes::{LaneBits, Lanes, chunk_count, chunk_range};
+use crate::lanes::{Lanes, chunk_count, chunk_range};
 use crate::mask::{self, MaskKey, Sign};
 use crate::messages::{CHUNK_HEAD, ChunkData, SumChunk};
+use crate::packing::LaneBits;
 use crate::spool::Blob;
 use crate::vector::{Shape, VectorKind, chunk_hash, root_from_chunk_hashes};
 use crate::{CHUNK_LANES, packing, workers};

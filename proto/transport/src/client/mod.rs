@@ -7,6 +7,7 @@ pub mod address;
 pub mod backoff;
 pub(crate) mod connector;
 pub(crate) mod dial;
+pub(crate) mod frames;
 pub(crate) mod liveness;
 pub(crate) mod proxy;
 

@@ -5,7 +5,6 @@
 //! buffers of the largest message's size until the session ends: about a megabyte per node. This implementation avoids
 //! the copies and the buffers, and treats frames as opaque.
 
-mod client;
 mod incoming;
 mod outgoing;
 
@@ -23,7 +22,6 @@ use tonic::{Request, Status};
 use tower::Service;
 use tributary_wire::v1::ServerFrame;
 
-pub use client::ServerFrames;
 pub use incoming::NodeFrames;
 use outgoing::Outgoing;
 
@@ -32,7 +30,7 @@ const PATH: &str = "/tributary.v1.Federation/Session";
 
 /// The header that negotiates the heartbeat ("pulse"). The node requests an interval in milliseconds between empty
 /// frames, and the aggregator replies with the interval that it will use.
-const PULSE_HEADER: &str = "tributary-pulse";
+pub(crate) const PULSE_HEADER: &str = "tributary-pulse";
 /// Minimum and maximum heartbeat interval, in milliseconds.
 const PULSE_MILLIS: (u64, u64) = (100, 3_600_000);
 

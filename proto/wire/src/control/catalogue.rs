@@ -1,8 +1,8 @@
 //! Control messages for the dataset catalogue and for studies (data access requests).
 
 use super::{read_notes, write_notes};
-use crate::convert::{array, bounded, optional};
 use crate::error::WireError;
+use crate::fields::{array, bounded, optional};
 use crate::limits::{MAX_CARD_BYTES, MAX_LIMITS_BYTES, MAX_STUDY_BYTES};
 use crate::names::{AgencyName, DatasetName, NameError};
 use crate::text::Text;

@@ -1,8 +1,8 @@
 //! Control messages that submit jobs and manage the queue.
 
 use super::{read_notes, write_notes};
-use crate::convert::bounded;
 use crate::error::WireError;
+use crate::fields::bounded;
 use crate::limits::{MAX_JOB_BYTES, MAX_JOB_NAME_CHARS};
 use crate::text::Text;
 use crate::v1;

@@ -5,8 +5,8 @@ use std::fmt;
 use zeroize::Zeroizing;
 
 use super::{read_notes, write_notes};
-use crate::convert::{array, bounded};
 use crate::error::WireError;
+use crate::fields::{array, bounded};
 use crate::limits::{MAX_LINK_CHARS, MAX_TOKEN_CHARS, MAX_TOKEN_HOURS};
 use crate::members::Member;
 use crate::names::AgencyName;

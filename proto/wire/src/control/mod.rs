@@ -15,8 +15,8 @@ pub use self::notifications::*;
 pub use self::projects::*;
 pub use self::results::*;
 
-use crate::convert::bounded;
 use crate::error::WireError;
+use crate::fields::bounded;
 use crate::limits::MAX_NOTES;
 use crate::text::Text;
 

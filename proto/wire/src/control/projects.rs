@@ -1,8 +1,8 @@
 //! Control messages that create a project, change its members or close it.
 
 use super::{read_notes, write_notes};
-use crate::convert::bounded;
 use crate::error::WireError;
+use crate::fields::bounded;
 use crate::limits::{MAX_PROJECT_MEMBERS, MAX_STUDY_BYTES};
 use crate::text::Text;
 use crate::v1;

@@ -2,8 +2,8 @@
 
 use super::catalogue::CatalogueSearch;
 use super::jobs::JobName;
-use crate::convert::{array, bounded};
 use crate::error::WireError;
+use crate::fields::{array, bounded};
 use crate::limits::{MAX_FILE_CHUNK_BYTES, MAX_PATH_CHARS};
 use crate::names::{AgencyName, DatasetName};
 use crate::text::Text;

@@ -2,9 +2,9 @@
 
 use zeroize::Zeroizing;
 
-use super::{array, bounded, bytes, pem};
 use crate::enrolment::{Enrol, Enrolled};
 use crate::error::WireError;
+use crate::fields::{array, bounded, bytes, pem};
 use crate::limits::{MAX_CSR_BYTES, MAX_TOKEN_CHARS};
 use crate::members::Member;
 use crate::text::Text;

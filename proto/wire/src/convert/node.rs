@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use super::parse_ledger_mark;
 use super::server::parse_state_chunk;
-use super::{array, bounded, bytes, optional, parse_ledger_mark};
 use crate::error::WireError;
+use crate::fields::{array, bounded, bytes, optional};
 use crate::limits::{
     MAX_CARD_BYTES, MAX_DATASETS, MAX_LIMITS_BYTES, MAX_SECAGG_BYTES, MAX_SOURCE_BYTES,
     MAX_STATE_CHUNK_BYTES, MAX_TRAINING_JOBS, MAX_WAITING_JOBS, MAX_WITHDRAWALS,

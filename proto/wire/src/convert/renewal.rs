@@ -1,7 +1,7 @@
 //! Protobuf conversions of the certificate renewal messages.
 
-use super::{array, bounded, bytes, pem};
 use crate::error::WireError;
+use crate::fields::{array, bounded, bytes, pem};
 use crate::limits::{MAX_AUTHORITIES, MAX_CSR_BYTES};
 use crate::renewal::{Renew, Renewed};
 use crate::v1;

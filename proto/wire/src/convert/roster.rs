@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::array;
 use crate::error::WireError;
+use crate::fields::array;
 use crate::names::AgencyName;
 use crate::roster::Roster;
 use crate::v1;

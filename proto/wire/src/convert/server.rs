@@ -1,7 +1,8 @@
 //! Protobuf conversions of the aggregator's frames. The protobuf schema calls the privacy budget ledger `book`.
 
-use super::{array, bounded, bytes, optional, parse_ledger_mark};
+use super::parse_ledger_mark;
 use crate::error::WireError;
+use crate::fields::{array, bounded, bytes, optional};
 use crate::limits::{
     MAX_CERTIFICATE_BYTES, MAX_MANIFEST_BYTES, MAX_PERSON_DETAILS, MAX_STATE_CHUNK_BYTES,
     MAX_STATE_CHUNKS, MAX_STUDY_BYTES,

@@ -13,8 +13,8 @@ use super::lost::NOT_LOST;
 use crate::Store;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
+use crate::objects::{Objects, random_name};
 use crate::sql::{Query, query, query_as, query_scalar};
-use crate::values::objects::{Objects, random_name};
 
 /// Maximum wait at startup for an unresponsive object store, unless the database records a location other than the
 /// configured one.

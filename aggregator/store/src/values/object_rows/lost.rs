@@ -5,8 +5,8 @@ use super::Object;
 use crate::Store;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
+use crate::objects::{CHANGED, MISSING, Objects};
 use crate::sql::{Query, map_rows, query};
-use crate::values::objects::{CHANGED, MISSING, Objects};
 
 /// An SQL condition on `object`: the object is not recorded as lost.
 pub(super) const NOT_LOST: &str = "object.sha256 NOT IN (SELECT sha256 FROM lost_object)";

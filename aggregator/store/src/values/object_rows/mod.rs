@@ -15,8 +15,8 @@ use std::time::{Duration, SystemTime};
 use crate::Store;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
+use crate::objects::{ObjectHash, Objects, object_name, random_name};
 use crate::sql::{Query, Row, Transaction, array, map_rows, query, query_scalar};
-use crate::values::objects::{ObjectHash, Objects, object_name, random_name};
 use crate::values::piecewise::{self, PiecewiseValue};
 
 /// Retention time of an unreferenced object.

@@ -159,8 +159,10 @@ async fn a_real_bucket_passes_the_conformance_suite_and_refuses_a_wrong_key() {
             state_objects.list().await.unwrap()
         );
 
-        let (store, large) =
-            (Store { piece_size: piecewise::MAX_PIECE_BYTES, ..store.clone() }, vec![5; 5 << 20]);
+        let (store, large) = (
+            Store { piece_size: crate::store::MAX_PIECE_BYTES, ..store.clone() },
+            vec![5; 5 << 20],
+        );
         store.commit("b", &step(9, &large)).await.unwrap();
         assert!(store.state("b").await.unwrap().unwrap().bytes == large);
         let first = object_name(&large[..store.object_size()]);

@@ -6,9 +6,9 @@ use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 use tributary_wire::v1::{NodeFrame, ServerFrame};
 
-use super::PULSE_HEADER;
 use crate::client::ClientOptions;
 use crate::services::federation_client;
+use crate::sessions::PULSE_HEADER;
 
 /// Number of consecutive missed heartbeats after which the aggregator is considered dead.
 const MAX_MISSED_PULSES: u32 = 4;

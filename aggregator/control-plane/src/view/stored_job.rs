@@ -76,7 +76,7 @@ impl Deref for StoredJob {
 
 /// Like [`StoredJob::topic`], from `text`, the job file that is stored in the job's row. The rest of the row is read
 /// only if that text is damaged.
-pub(super) async fn read_topic(store: &Store, id: &str, text: &str) -> Result<Topic, StoreError> {
+pub(crate) async fn read_topic(store: &Store, id: &str, text: &str) -> Result<Topic, StoreError> {
     match JobSpec::from_toml(text) {
         Ok(spec) => Ok(topic(&spec)),
         Err(_) => {
