@@ -1,8 +1,8 @@
 //! The agency node: the daemon that runs beside an agency's data.
 //!
 //! [`tributary_engine`] makes the decisions without I/O, [`state::storage`] persists them, and [`session`] exchanges
-//! frames over an outbound connection. `commands` is the command-line interface, and `desk` is the data steward's web
-//! interface.
+//! frames over an outbound connection. `commands` is the command-line interface; `commands/desk` offers the data
+//! steward's commands as web pages.
 
 pub mod approval;
 mod bases;
@@ -11,14 +11,15 @@ pub mod commands;
 pub mod config;
 pub mod data_dir;
 pub mod datasets;
-mod desk;
 #[cfg(test)]
 mod fixtures;
 pub mod monitoring;
 pub mod policy_file;
 pub mod program;
 pub mod renewal;
+#[warn(clippy::indexing_slicing)]
 pub mod serve;
+#[warn(clippy::indexing_slicing)]
 pub mod session;
 pub mod state;
 pub mod stop;

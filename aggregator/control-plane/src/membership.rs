@@ -63,7 +63,8 @@ pub async fn current_roles(
     settings: Option<&SignInConfig>,
     account: &Account,
 ) -> Result<Vec<Role>, StoreError> {
-    let Some(settings) = settings.filter(|settings| settings.issuer == account.issuer) else {
+    let Some(settings) = settings.filter(|settings| settings.provider.issuer == account.issuer)
+    else {
         return Ok(Vec::new());
     };
     let groups = groups_of(store, account).await?;
@@ -220,7 +221,8 @@ async fn has_lost_role(
     else {
         return Ok(false);
     };
-    let Some(settings) = settings.filter(|settings| settings.issuer == account.issuer) else {
+    let Some(settings) = settings.filter(|settings| settings.provider.issuer == account.issuer)
+    else {
         return Ok(false);
     };
     let granted_roles = current_roles(store, Some(settings), &account).await?;

@@ -4,6 +4,8 @@
 //! request there. The portal has no pages that enrol or revoke members. `request/access.rs` defines who may see each
 //! page, `gate.rs` enforces that, and `pages/` has one file per page.
 
+#![warn(clippy::indexing_slicing)]
+
 mod content;
 #[cfg(test)]
 mod fixtures;
@@ -28,7 +30,9 @@ use tokio::sync::{Notify, Semaphore};
 use tributary_control_plane::config::{Config, PortalConfig};
 use tributary_control_plane::data_dir::{DataDir, portal_tls};
 use tributary_control_plane::identity::sign_in::SignIn;
-use tributary_daemon::web::{self, IdleTimeout, NOTICE_PATH, Notice, Session};
+use tributary_daemon::web::{
+    self, IdleTimeout, NOTICE_PATH, Notice, SIGN_IN_LINK_PATH, SIGN_OUT_FORM_PATH, Session,
+};
 use tributary_secagg::Identity;
 use tributary_store::{Store, StoreError};
 use tributary_transport::{Fingerprint, RevocationList};
@@ -36,11 +40,6 @@ use tributary_transport::{Fingerprint, RevocationList};
 use organisation::Organisation;
 use pages::training;
 use request::sessions::{self, SessionUser, Sessions};
-
-/// The route of sign-in links.
-const SIGN_IN_LINK_PATH: &str = "/enter/{secret}";
-/// The route of the sign-out form.
-const SIGN_OUT_FORM_PATH: &str = "/leave";
 
 /// Maximum number of concurrent downloads of signed releases. Each is held in memory until it is sent.
 const MAX_RELEASE_DOWNLOADS: usize = 4;

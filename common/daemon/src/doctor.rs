@@ -228,7 +228,6 @@ fn push<'a>(
     let index = list.len();
     // The alternate format (`{:#}`) of an error includes its causes.
     list.push(Finding { check, subject: None, message: format!("{message:#}"), fix: None });
-    #[allow(clippy::indexing_slicing, reason = "the element was just pushed")]
     &mut list[index]
 }
 

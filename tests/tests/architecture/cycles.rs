@@ -20,18 +20,9 @@ const KNOWN_CYCLES: &[&str] = &[
     "agency-node/data: dataset, persons",
     "agency-node/data: error, source",
     "agency-node/data: query, report",
-    "agency-node/node: commands, desk",
-    "agency-node/node: data_dir, renewal",
     "agency-node/torch: compute, frozen_cache, private, workers",
-    "aggregator/control-plane: jobs, view",
     "aggregator/sql: compare, range",
     "aggregator/sql: condition, value",
-    "aggregator/store: store, values",
-    "dp: account, budget",
-    "proto/model-files: card, provenance",
-    "proto/secagg: lanes, packing",
-    "proto/transport: services, sessions",
-    "proto/wire: control, convert",
 ];
 
 #[test]

@@ -74,6 +74,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-files",
             "tributary-process",
             "tributary-proxy",
+            "tributary-render",
             "tributary-ledger",
             "tributary-value",
             "tributary-secagg",
@@ -372,6 +373,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-render",
         &[
+            "tributary-daemon",
             "tributary-model-files",
             "tributary-control-plane",
             "tributary-portal",
@@ -394,6 +396,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str], &str)] = &[
     (
         "maud",
         &[
+            "tributary-daemon",
             "tributary-render",
             "tributary-model-files",
             "tributary-control-plane",

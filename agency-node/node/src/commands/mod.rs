@@ -5,7 +5,8 @@ mod backup;
 pub(crate) mod budget;
 mod clock;
 pub(crate) mod dataset;
-mod desk;
+#[warn(clippy::indexing_slicing)]
+pub(crate) mod desk;
 mod enrol;
 mod fairness;
 mod follow;
@@ -130,7 +131,7 @@ enum Command {
     #[command(subcommand, alias = "requests")]
     Study(requests::Requests),
     /// Open the desk, the data steward's web interface for requests, dataset cards, budgets and the audit log.
-    Desk(desk::Desk),
+    Desk(desk::command::Desk),
     /// Manage data stewards, whose signatures count as approvals.
     #[command(subcommand)]
     Steward(steward::Steward),

@@ -34,14 +34,31 @@ pub struct DeskConfig {
     /// takes effect immediately.
     pub stewards: BTreeMap<String, String>,
     /// The agency's OpenID Connect provider.
-    pub sign_in: ProviderSettings,
+    pub sign_in: DeskSignIn,
+}
+
+/// The OpenID Connect provider. Paths are relative to the data directory.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DeskSignIn {
+    /// The settings that the portal has too.
+    #[serde(flatten)]
+    pub provider: ProviderSettings,
+    /// Scopes to ask for besides `openid`.
+    #[serde(default = "default_scopes")]
+    scopes: Vec<String>,
+}
+
+fn default_scopes() -> Vec<String> {
+    vec!["profile".to_owned(), "email".to_owned()]
 }
 
 impl DeskConfig {
     /// Returns the settings of the OpenID Connect client.
     pub fn provider(&self) -> ProviderSettings {
         let needs_email = self.stewards.values().any(|person| is_email_key(person));
-        ProviderSettings { needs_email, ..self.sign_in.clone() }
+        let DeskSignIn { provider, scopes } = self.sign_in.clone();
+        ProviderSettings { needs_email, scopes, ..provider }
     }
 
     /// Returns the steward with this subject or verified email address. Returns `None` if two entries match, because
@@ -83,7 +100,7 @@ impl DeskConfig {
                 return Err(format!("stewards: {other} and {name} are the same person"));
             }
         }
-        self.sign_in.check()
+        self.provider().check()
     }
 }
 
@@ -116,6 +133,8 @@ mod tests {
             ),
             ("\"17\"", "\"jane@example.gov\"", "the same person"),
             ("\"17\"", "\"\"", "joe: expected an email address"),
+            ("client", "sign_out = \"local\", client", "unknown field `sign_out`"),
+            ("client", "scopes = [\"a b\"], client", "one word each"),
             ("https://login", "http://login", "sign_in.issuer"),
         ] {
             let error = parse(&VALID_CONFIG.replace(from, to)).unwrap_err();

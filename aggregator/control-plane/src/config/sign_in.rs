@@ -1,12 +1,11 @@
 //! `[sign_in]`: the organisation's OpenID Connect provider, and which of its groups and people get which role.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 pub use tributary_daemon::sign_in::SignOutMethod;
-use tributary_daemon::sign_in::{ProviderSettings, is_email_key, list_or_words, matches_user};
+use tributary_daemon::sign_in::{ProviderSettings, is_email_key, matches_user};
 use tributary_transport::Role;
 
 /// Maximum lifetime of a client certificate that a user obtains through single sign-on: one week, because the provider
@@ -17,41 +16,12 @@ const MAX_CERTIFICATE_HOURS: u32 = 168;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SignInConfig {
-    /// The provider's issuer URL, exactly as in its tokens. Users are identified by issuer and subject, so changing
-    /// this setting gives every user a new account.
-    pub issuer: String,
-    /// The client ID of this aggregator at the provider. The client's redirect URI is the portal's address followed by
-    /// `/sign-in/back`.
-    pub client: String,
-    /// File with the client secret, readable only by the service's user. It is read at each sign-in. Omit this setting
-    /// for a public client, which has no secret.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub client_secret_file: Option<PathBuf>,
-    /// PEM file with the client's private key (RSA, P-256 or P-384), for authentication by `private_key_jwt` instead of
-    /// a client secret. The file must be readable only by the service's user. It is read at each sign-in.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub client_key_file: Option<PathBuf>,
-    /// The key ID (`kid`) of `client_key_file` at the provider, if the client has several keys.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub client_key_id: Option<String>,
-    /// PEM file of certificate authorities to trust for the provider, in addition to the system's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ca_file: Option<PathBuf>,
+    /// The settings that the desk has too.
+    #[serde(flatten)]
+    pub provider: ProviderSettings,
     /// Scopes to ask for besides `openid`.
     #[serde(default = "default_scopes")]
     pub scopes: Vec<String>,
-    /// Assurance levels to request from the provider. Login.gov requires this setting. The ID token's `acr` claim has
-    /// to be one of these levels, unless `required_claims` has an entry for `acr`, which then replaces this check.
-    #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "list_or_words")]
-    #[schemars(with = "Vec<String>")]
-    pub acr_values: Vec<String>,
-    /// Claims that the ID token has to have, each with the accepted values, as in `{ hd = ["example.gov"] }`.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub required_claims: BTreeMap<String, Vec<String>>,
-    /// The OpenID Connect `prompt` parameter of every sign-in request: `login`, `select_account` or `consent`. By
-    /// default, `login` is sent after a sign-out in the same browser, and otherwise the parameter is omitted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub prompt: Option<String>,
     /// The method for ending the user's session at a provider that has an `end_session_endpoint`.
     #[serde(default)]
     pub sign_out: SignOutMethod,
@@ -62,10 +32,6 @@ pub struct SignInConfig {
     /// for a nested claim, as in `company.name`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub organisation_claim: Option<String>,
-    /// Whether the provider's UserInfo endpoint is queried when the ID token lacks the groups claim, or lacks an email
-    /// address that is needed to look the user up in `people`.
-    #[serde(default = "default_userinfo")]
-    pub userinfo: bool,
     /// Maps each group at the provider to the role of its members: `operator`, `researcher` or `auditor`. A person
     /// without a role cannot sign in.
     #[serde(default)]
@@ -84,10 +50,6 @@ pub struct SignInConfig {
     /// The contact details shown to users who cannot sign in. Anyone who can reach the portal can read them.
     #[serde(default = "default_contact")]
     pub contact: String,
-}
-
-fn default_userinfo() -> bool {
-    true
 }
 
 fn default_scopes() -> Vec<String> {
@@ -110,21 +72,12 @@ impl SignInConfig {
     /// Returns the settings of the OpenID Connect client.
     pub(crate) fn provider(&self) -> ProviderSettings {
         ProviderSettings {
-            issuer: self.issuer.clone(),
-            client: self.client.clone(),
-            client_secret_file: self.client_secret_file.clone(),
-            client_key_file: self.client_key_file.clone(),
-            client_key_id: self.client_key_id.clone(),
-            ca_file: self.ca_file.clone(),
             scopes: self.scopes.clone(),
-            acr_values: self.acr_values.clone(),
-            required_claims: self.required_claims.clone(),
-            prompt: self.prompt.clone(),
-            userinfo: self.userinfo,
             sign_out: self.sign_out,
             groups_claim: Some(self.groups.clone()),
             organisation_claim: self.organisation_claim.clone(),
             needs_email: self.has_people_by_email(),
+            ..self.provider.clone()
         }
     }
 
@@ -216,6 +169,9 @@ mod tests {
             ("[portal]\nlisten = \"127.0.0.1:8443\"\n", "", "add a section [portal]"),
             ("https://login", "http://login", "sign_in.issuer: must use https"),
             ("login.example", "login.example/.well-known/openid-configuration", "base URL"),
+            ("client", "promt = \"login\"\nclient", "did you mean `prompt`"),
+            ("client", "needs_email = true\nclient", "unknown field `needs_email`"),
+            ("client", "userinfo = 1\nclient", "sign_in.userinfo"),
             ("\"t\"", "\"\"", "sign_in.client: is empty"),
             ("\"operator\"", "\"admin\"", "group ops: a role must be one of"),
             ("ops = \"operator\"", "", "at least one group"),

@@ -17,6 +17,7 @@ use tributary_control_plane::identity::sign_in::Secret;
 use tributary_control_plane::identity::sign_in::codes::{self, Code, PAGE_PATH};
 use tributary_control_plane::membership;
 use tributary_control_plane::unix_now;
+use tributary_daemon::web::{sign_in_link, sign_in_url};
 use tributary_render::forms::{self, Field};
 use tributary_store::access::codes::{
     CodeRefusal, CodeUse, WRONG_CODE_WINDOW_SECONDS, WaitingCommand,
@@ -24,7 +25,7 @@ use tributary_store::access::codes::{
 use tributary_transport::{Member, Role};
 use tributary_value::calendar::format_utc;
 
-use super::{Organisation, sign_in_link, sign_in_url};
+use super::Organisation;
 use crate::request::page_content::{ErrorPage, PageContent, file};
 use crate::request::visitor::Visitor;
 

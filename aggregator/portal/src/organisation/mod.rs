@@ -10,26 +10,19 @@ use std::sync::Arc;
 
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use maud::{Markup, html};
 use tributary_control_plane::identity::sign_in::{CALLBACK_PATH, SignIn, codes};
+use tributary_daemon::sign_in::SIGN_OUT_PATH;
 pub use tributary_daemon::sign_in::{BACK_CHANNEL_LOGOUT, SIGN_IN_PATH};
-use tributary_daemon::web::Cookie;
-use tributary_transport::{Fingerprint, Role};
-
-/// The page to which a browser goes after signing out of the portal, and which ends the user's session at the provider.
-const SIGN_OUT: &str = "/sign-out";
+use tributary_daemon::web::{Cookie, SignInFlow};
+use tributary_transport::Fingerprint;
 
 /// The state of the sign-in pages.
 pub struct Organisation {
     sign_in: SignIn,
-    /// The cookie for a pending sign-in. It is `SameSite=Lax`, so that it is sent on the redirect from the provider.
-    pending_sign_in: Cookie,
+    flow: SignInFlow,
     /// The cookie with the session's ID token, which the provider requires at sign-out. This cookie does not
     /// authenticate the user to the portal.
     id_token: Cookie,
-    /// The cookie that marks a browser whose last user signed out. It is `SameSite=Lax`, so that it is sent when
-    /// another site links to the sign-in.
-    signed_out: Cookie,
     /// Returns the fingerprint of the certificate authority that issued the aggregator's current server certificate.
     authority: Box<dyn Fn() -> Fingerprint + Send + Sync>,
 }
@@ -41,10 +34,10 @@ impl Organisation {
         is_secure: bool,
         authority: impl Fn() -> Fingerprint + Send + Sync + 'static,
     ) -> Self {
-        let pending_sign_in = Cookie::new("tributary-sign-in", "Lax", is_secure);
+        let contact = Some(sign_in.settings().contact.clone());
+        let flow = SignInFlow::new(sign_in.provider.clone(), "tributary", is_secure, contact);
         let id_token = Cookie::new("tributary-id-token", "Strict", is_secure);
-        let signed_out = Cookie::new("tributary-signed-out", "Lax", is_secure);
-        Self { sign_in, pending_sign_in, id_token, signed_out, authority: Box::new(authority) }
+        Self { sign_in, flow, id_token, authority: Box::new(authority) }
     }
 }
 
@@ -54,30 +47,12 @@ pub fn routes(organisation: Option<Arc<Organisation>>) -> Router {
     Router::new()
         .route(SIGN_IN_PATH, get(sign_in_flow::begin))
         .route(CALLBACK_PATH, get(sign_in_flow::callback))
-        .route(SIGN_OUT, get(sign_out::page))
+        .route(SIGN_OUT_PATH, get(sign_out::page))
         .route(BACK_CHANNEL_LOGOUT, post(sign_out::back_channel_logout))
         .route(codes::PAGE_PATH, get(connect::page).post(connect::submit_code))
         .route(codes::BEGIN_PATH, post(connect::begin))
         .route(codes::POLL_PATH, post(connect::poll))
         .layer(Extension(organisation))
-}
-
-/// Renders a link that signs the user in, optionally in a given role, and returns to `next`. A form cannot be used,
-/// because the portal's content security policy does not let forms redirect to another site.
-pub fn sign_in_link(next: &str, role: Option<Role>) -> Markup {
-    html! { p { strong { a href=(sign_in_url(next, role)) { "Sign in with your organisation" } } } }
-}
-
-/// Returns the URL that starts a sign-in and returns to `next`.
-fn sign_in_url(next: &str, role: Option<Role>) -> String {
-    let role = role.map(|role| format!("&role={role}")).unwrap_or_default();
-    format!("{SIGN_IN_PATH}?next={}{role}", safe_return_path(next))
-}
-
-/// Returns `next` if it is a local path that needs no escaping, and `/` for anything else, including the sign-in and
-/// sign-out pages.
-fn safe_return_path(next: &str) -> &str {
-    if next == SIGN_OUT { "/" } else { tributary_daemon::sign_in::safe_return_path(next) }
 }
 
 #[cfg(test)]

@@ -9,7 +9,6 @@ use axum::response::Response;
 use maud::html;
 use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::identity::links;
-use tributary_daemon::sign_in::safe_return_path;
 use tributary_daemon::web::{NoticeForm, redirect_home};
 
 use crate::request::page_content::{ErrorPage, PageContent};
@@ -56,7 +55,7 @@ pub async fn agree(visitor: Visitor, Form(form): Form<NoticeForm>) -> Response {
         return redirect_home();
     };
     tracing::info!(member = %session.user.member, "agreed to the notice of use");
-    notice.agree(session, safe_return_path(&form.next))
+    notice.agree(session, &form.next)
 }
 
 /// Ends the session, and redirects a single sign-on user to the identity provider's sign-out.

@@ -9,12 +9,8 @@ use bytes::Bytes;
 use maud::{Markup, html};
 use tokio_stream::{Stream, StreamExt as _};
 use tributary_control_plane::error::OperationError;
-use tributary_daemon::web;
-use tributary_render::message;
+pub use tributary_daemon::web::PageContent;
 use tributary_store::{FailureCause, StoreError};
-
-/// A page's title and main content.
-pub type PageContent = web::PageContent<Markup>;
 
 /// An error page with the cause and the remedy.
 #[derive(Debug)]
@@ -51,12 +47,12 @@ pub fn download_stream(
 impl ErrorPage {
     /// Creates an error page with a title and a short message.
     pub fn new(status: StatusCode, title: &str, text: &str) -> Self {
-        Self::with_content(status, title, html! { p.problem { (message(text)) } })
+        Self(PageContent::error(status, title, text))
     }
 
     /// Creates an error page with custom content.
     pub fn with_content(status: StatusCode, title: &str, main: Markup) -> Self {
-        Self(PageContent { status, ..PageContent::new(title, main) })
+        Self(PageContent::with_status(status, title, main))
     }
 
     /// Creates a 404 page.
@@ -75,6 +71,12 @@ impl ErrorPage {
 impl IntoResponse for ErrorPage {
     fn into_response(self) -> Response {
         self.0.into_response()
+    }
+}
+
+impl From<PageContent> for ErrorPage {
+    fn from(content: PageContent) -> Self {
+        Self(content)
     }
 }
 

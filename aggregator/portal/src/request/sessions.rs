@@ -106,7 +106,7 @@ impl Sessions {
         Ok(stored.and_then(|StoredSession { member, since, is_single_sign_on, .. }| {
             let since = SystemTime::UNIX_EPOCH + Duration::from_secs(since.try_into().ok()?);
             let user = SessionUser { member: member.parse().ok()?, since, is_single_sign_on };
-            Some(Session { user, form_token: hex::encode(secret.hash("form")) })
+            Some(Session::new(user, &secret))
         }))
     }
 

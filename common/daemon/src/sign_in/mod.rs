@@ -3,7 +3,7 @@
 //!
 //! Submodules call the provider, verify its tokens, extract their claims, and limit the load from unauthenticated
 //! requests. Sign-in is stateless, so one process may begin it and another finish it. This module is independent of
-//! pages, cookies and authorisation.
+//! pages, cookies and authorisation; [`crate::web::SignInFlow`] takes a browser through a sign-in.
 
 mod claims;
 mod client_key;
@@ -28,7 +28,7 @@ pub use self::claims::Claims;
 pub use self::refusal::Refusal;
 pub use self::secret::Secret;
 pub use self::settings::{
-    ProviderSettings, SignOutMethod, is_email_key, list_or_words, matches_user, subject_key,
+    ProviderSettings, SignOutMethod, is_email_key, matches_user, subject_key,
 };
 
 /// Path that starts a sign-in, relative to the site's URL.
@@ -40,8 +40,8 @@ pub const CALLBACK_PATH: &str = "/sign-in/back";
 /// Path of the back-channel logout endpoint.
 pub const BACK_CHANNEL_LOGOUT: &str = "/sign-in/logout";
 
-/// Time limit in seconds for a user to authenticate at the identity provider.
-pub const SIGN_IN_TIMEOUT_SECONDS: i64 = 900;
+/// Path of the portal's page that ends the user's session at the provider.
+pub const SIGN_OUT_PATH: &str = "/sign-out";
 
 /// Maximum length in bytes of the path to return to after sign-in.
 const MAX_RETURN_PATH_BYTES: usize = 200;
@@ -199,7 +199,7 @@ impl RelyingParty {
     }
 }
 
-/// Returns `next` if it is a local path that needs no escaping and is not the sign-in page; otherwise the home page.
+/// Returns `next` if it is a local path that needs no escaping and neither signs in nor out; otherwise the home page.
 pub fn safe_return_path(next: &str) -> &str {
     let is_plain = next.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte));
     let is_local = next.starts_with('/') && !next.contains("//") && !next.contains("/.");
@@ -207,6 +207,7 @@ pub fn safe_return_path(next: &str) -> &str {
         && is_local
         && next.len() <= MAX_RETURN_PATH_BYTES
         && !next.starts_with(SIGN_IN_PATH)
+        && next != SIGN_OUT_PATH
     {
         next
     } else {

@@ -15,11 +15,12 @@ const SUBJECT_PREFIX: &str = "sub:";
 /// Values of `prompt` with which a person can sign in (OpenID Connect Core, 3.1.2.1).
 const PROMPTS: [&str; 3] = ["login", "select_account", "consent"];
 
-/// The OpenID Connect provider. Paths are relative to the data directory.
+/// The settings that the portal's `[sign_in]` and the desk's `[desk.sign_in]` have in common. Each section flattens
+/// them into its own, and denies unknown fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 pub struct ProviderSettings {
-    /// The provider's issuer URL, exactly as it appears in tokens.
+    /// The provider's issuer URL, exactly as it appears in tokens. Users are identified by issuer and subject, so
+    /// changing this setting gives every user of the portal a new account.
     pub issuer: String,
     /// This site's client ID at the provider. The redirect URI to register is the site's URL followed by
     /// `/sign-in/back`.
@@ -29,7 +30,7 @@ pub struct ProviderSettings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret_file: Option<PathBuf>,
     /// PEM file with the client's private key (RSA, P-256 or P-384), for authentication by `private_key_jwt`. An
-    /// alternative to `client_secret_file`.
+    /// alternative to `client_secret_file`, with the same rules for the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_key_file: Option<PathBuf>,
     /// The key ID (`kid`) of `client_key_file` at the provider. Needed if the client has several registered keys.
@@ -38,11 +39,9 @@ pub struct ProviderSettings {
     /// PEM file with certificate authorities to trust for the provider, in addition to the system's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
-    /// Scopes to ask for besides `openid`.
-    #[serde(default = "default_scopes")]
-    pub scopes: Vec<String>,
-    /// Assurance levels to request from the provider. If any are listed, the ID token's `acr` claim must be one of
-    /// them. If `required_claims` has an entry for `acr`, the claim is checked against that entry instead.
+    /// Assurance levels to request from the provider; Login.gov requires them. If any are listed, the ID token's `acr`
+    /// claim must be one of them. If `required_claims` has an entry for `acr`, the claim is checked against that entry
+    /// instead.
     #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "list_or_words")]
     #[schemars(with = "Vec<String>")]
     pub acr_values: Vec<String>,
@@ -58,8 +57,11 @@ pub struct ProviderSettings {
     /// address and this site needs that information.
     #[serde(default = "default_userinfo")]
     pub userinfo: bool,
-    /// How a sign-out is forwarded to the provider. The calling code sets this field and the following ones; they are
-    /// not deserialised.
+    /// Scopes to ask for besides `openid`. The calling code sets this field and the following ones; they are not
+    /// deserialised.
+    #[serde(skip)]
+    pub scopes: Vec<String>,
+    /// How a sign-out is forwarded to the provider.
     #[serde(skip)]
     pub sign_out: SignOutMethod,
     /// The claim that lists a person's groups, if the site needs them.
@@ -88,10 +90,7 @@ pub enum SignOutMethod {
 }
 
 /// Deserialises a list of strings, or one space-separated string, which is the form that providers' guides use.
-///
-/// # Errors
-/// For a value of another type.
-pub fn list_or_words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+fn list_or_words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
     enum ListOrWords {
@@ -124,10 +123,6 @@ pub fn matches_user(key: &str, subject: &str, email: &str) -> bool {
 pub fn subject_key(subject: &str) -> String {
     let needs_prefix = subject.contains('@') || subject.starts_with(SUBJECT_PREFIX);
     format!("{}{subject}", if needs_prefix { SUBJECT_PREFIX } else { "" })
-}
-
-fn default_scopes() -> Vec<String> {
-    vec!["profile".to_owned(), "email".to_owned()]
 }
 
 fn default_userinfo() -> bool {

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use http::Uri;
+use axum::extract::{MatchedPath, Request};
+use tributary_render::STYLE_PATH;
 
 /// The query string with which a page reloads itself.
 pub(super) const AUTOMATIC_RELOAD: &str = "reload=auto";
@@ -47,8 +48,10 @@ impl fmt::Display for IdleTimeout {
     }
 }
 
-/// Whether a page has requested itself again. Such a request is not activity, or an unattended page would keep its
-/// session open.
-pub fn is_automatic_reload(uri: &Uri) -> bool {
-    uri.query() == Some(AUTOMATIC_RELOAD)
+/// Whether a request postpones the idle timeout. A browser also makes requests by itself, which must not keep an
+/// unattended session open: for a page that reloads, for the stylesheet, and for an icon.
+pub fn is_activity(request: &Request) -> bool {
+    request.extensions().get::<MatchedPath>().is_some()
+        && request.uri().path() != STYLE_PATH
+        && request.uri().query() != Some(AUTOMATIC_RELOAD)
 }

@@ -1,7 +1,8 @@
 //! The HTTP/1.1 server for web pages, with optional TLS, resource limits and security headers.
 //!
-//! It never shares the port on which nodes connect to the aggregator, and is independent of page content and access
-//! control. A client that stalls or exceeds a size or connection limit loses only its connection.
+//! It never shares the port on which nodes connect to the aggregator. A client that stalls or exceeds a size or
+//! connection limit loses only its connection. The submodules hold what the portal and the desk have in common: layout,
+//! sessions, the notice of use and single sign-on. Each site decides who may see which page.
 
 mod certificate;
 mod cookie;
@@ -9,6 +10,7 @@ mod idle;
 mod notice;
 mod page_content;
 mod sessions;
+mod sign_in_flow;
 mod site;
 mod write_timeout;
 
@@ -39,10 +41,13 @@ use self::write_timeout::WriteTimeout;
 
 pub use self::certificate::{Tls, load_tls_config};
 pub use self::cookie::Cookie;
-pub use self::idle::{IdleTimeout, is_automatic_reload};
+pub use self::idle::{IdleTimeout, is_activity};
 pub use self::notice::{NOTICE_PATH, Notice, NoticeForm, check_notice};
-pub use self::page_content::PageContent;
-pub use self::sessions::{Session, Sessions, ignore_sign_out_get, redirect_home};
+pub use self::page_content::{Layout, PageContent};
+pub use self::sessions::{
+    SIGN_IN_LINK_PATH, SIGN_OUT_FORM_PATH, Session, Sessions, ignore_sign_out_get, redirect_home,
+};
+pub use self::sign_in_flow::{LogoutRequest, SignInFlow, SignInParams, sign_in_link, sign_in_url};
 pub use self::site::check_site;
 
 /// Maximum number of concurrent connections. Further ones wait in the listen backlog.
@@ -64,7 +69,7 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(3600);
 /// where a three-byte UTF-8 character takes nine bytes after percent-encoding.
 const MAX_HEADER_BYTES: usize = 48 * 1024;
 /// Maximum size of a form body, in bytes.
-const MAX_BODY_BYTES: usize = 64 * 1024;
+pub const MAX_BODY_BYTES: usize = 64 * 1024;
 /// Delay after a failed `accept`, for example when file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -126,7 +131,7 @@ fn connection_limit(address: IpAddr) -> usize {
 }
 
 /// Builds an HTML response. With `reload`, the browser refreshes the page after that many seconds.
-pub fn html_response(status: StatusCode, html: String, reload: Option<u32>) -> Response {
+fn html_response(status: StatusCode, html: String, reload: Option<u32>) -> Response {
     let mut response = (status, axum::response::Html(html)).into_response();
     let refresh = reload.map(|seconds| format!("{seconds}; url=?{}", idle::AUTOMATIC_RELOAD));
     if let Some(Ok(refresh)) = refresh.map(HeaderValue::try_from) {

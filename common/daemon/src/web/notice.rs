@@ -4,12 +4,16 @@
 //! state, and does not carry over to another session or another text.
 
 use aws_lc_rs::digest;
+use axum::extract::Request;
 use axum::response::{Redirect, Response};
-use http::HeaderMap;
+use http::{HeaderMap, Method, StatusCode};
 use serde::Deserialize;
+use tributary_render::{STYLE_PATH, forms};
 
 use super::cookie::Cookie;
-use super::sessions::{LIFETIME, Session};
+use super::page_content::PageContent;
+use super::sessions::{LIFETIME, SIGN_OUT_FORM_PATH, Session};
+use crate::sign_in::safe_return_path;
 
 /// The route to which the notice's form is posted.
 pub const NOTICE_PATH: &str = "/notice";
@@ -38,20 +42,30 @@ impl Notice {
         Self { text: text.trim().to_owned(), cookie }
     }
 
-    /// The notice, as plain text.
-    pub fn text(&self) -> &str {
-        &self.text
+    /// Lets a request pass if the session's user has agreed, agrees with it, or signs out.
+    ///
+    /// # Errors
+    /// The page with the notice.
+    pub fn check<T>(&self, request: &Request, session: &Session<T>) -> Result<(), PageContent> {
+        let path = request.uri().path();
+        if [STYLE_PATH, NOTICE_PATH, SIGN_OUT_FORM_PATH].contains(&path)
+            || self.is_agreed(request.headers(), session)
+        {
+            return Ok(());
+        }
+        let next = if request.method() == Method::GET { path } else { "/" };
+        let main = forms::notice(NOTICE_PATH, &session.form_token, &self.text, next);
+        Err(PageContent::with_status(StatusCode::FORBIDDEN, "Notice of use", main))
     }
 
-    /// Whether the request shows that the session's user has agreed.
-    pub fn is_agreed<T>(&self, headers: &HeaderMap, session: &Session<T>) -> bool {
-        self.cookie.read(headers) == Some(self.receipt(session).as_str())
-    }
-
-    /// Records the agreement, and redirects to `next`, which must be a local path.
+    /// Records the agreement, and redirects to `next` if that is a local path.
     pub fn agree<T>(&self, session: &Session<T>, next: &str) -> Response {
         let seconds = LIFETIME.as_secs().cast_signed();
-        self.cookie.set(&self.receipt(session), seconds, Redirect::to(next))
+        self.cookie.set(&self.receipt(session), seconds, Redirect::to(safe_return_path(next)))
+    }
+
+    fn is_agreed<T>(&self, headers: &HeaderMap, session: &Session<T>) -> bool {
+        self.cookie.read(headers) == Some(self.receipt(session).as_str())
     }
 
     fn receipt<T>(&self, session: &Session<T>) -> String {

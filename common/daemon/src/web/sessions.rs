@@ -1,4 +1,4 @@
-//! In-memory web sessions, each identified by a secret in a cookie.
+//! Web sessions, each identified by a secret in a cookie, and a store that keeps them in memory.
 //!
 //! Authentication and authorisation are the caller's responsibility.
 
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use aws_lc_rs::{constant_time, digest};
+use aws_lc_rs::constant_time;
 use axum::Form;
 use axum::body::{Body, to_bytes};
 use axum::extract::{FromRequest as _, Request};
@@ -14,9 +14,15 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 
-use super::MAX_BODY_BYTES;
 use super::cookie::Cookie;
 use super::idle::IdleTimeout;
+use super::page_content::PageContent;
+use crate::sign_in::Secret;
+
+/// The route of one-time sign-in links.
+pub const SIGN_IN_LINK_PATH: &str = "/enter/{secret}";
+/// The route of the sign-out form.
+pub const SIGN_OUT_FORM_PATH: &str = "/leave";
 
 /// Maximum number of sessions. A new session beyond it evicts the oldest.
 const MAX_SESSIONS: usize = 1000;
@@ -79,37 +85,29 @@ impl<T: Clone + Send> Sessions<T> {
         self.idle_timeout
     }
 
-    /// Whether a request has the cookie of a session that has ended.
-    pub fn has_ended(&self, headers: &HeaderMap) -> bool {
-        self.cookie.read(headers).is_some() && self.find(headers).is_none()
+    /// Whether a request has a session cookie, whether or not that session has ended.
+    pub fn has_cookie(&self, headers: &HeaderMap) -> bool {
+        self.cookie.read(headers).is_some()
     }
 
-    /// Returns the session that a request's cookie identifies, and counts the request as activity.
-    pub fn find(&self, headers: &HeaderMap) -> Option<Session<T>> {
-        self.find_at(headers, Instant::now())
+    /// Returns the session that a request's cookie identifies. With `is_activity`, the request postpones the session's
+    /// idle timeout.
+    pub fn find(&self, headers: &HeaderMap, is_activity: bool) -> Option<Session<T>> {
+        self.find_at(headers, is_activity, Instant::now())
     }
 
-    /// Starts a session in place of the request's current one, and redirects to the home page.
+    /// Starts a session in place of the request's current one, and sets its cookie on `page`.
     ///
     /// # Errors
     /// If the random number generator fails.
-    pub fn sign_in(&self, headers: &HeaderMap, user: T) -> Result<Response, String> {
-        self.end_session(headers);
-        self.start_session_at(user, Instant::now())
-    }
-
-    /// Like [`Self::sign_in`], but responds with `page` instead of a redirect.
-    ///
-    /// # Errors
-    /// If the random number generator fails.
-    pub fn sign_in_with(
+    pub fn sign_in(
         &self,
         headers: &HeaderMap,
         user: T,
         page: Response,
     ) -> Result<Response, String> {
         self.end_session(headers);
-        self.start_session_with_page(user, Instant::now(), page)
+        self.start_session_at(user, Instant::now(), page)
     }
 
     /// Ends the sessions of all users for whom `should_end` returns true.
@@ -129,18 +127,9 @@ impl<T: Clone + Send> Sessions<T> {
         }
     }
 
-    fn start_session_at(&self, user: T, now: Instant) -> Result<Response, String> {
-        self.start_session_with_page(user, now, redirect_home())
-    }
-
-    fn start_session_with_page(
-        &self,
-        user: T,
-        now: Instant,
-        page: Response,
-    ) -> Result<Response, String> {
-        let (secret, form_token) = (random_hex_secret()?, random_hex_secret()?);
-        let session = Session { user, form_token };
+    fn start_session_at(&self, user: T, now: Instant, page: Response) -> Result<Response, String> {
+        let secret = Secret::generate()?;
+        let session = Session::new(user, &secret);
         let stored = StoredSession { session, expires_at: now + LIFETIME, seen_at: now };
         let mut sessions = self.lock();
         sessions.retain(|_, stored| self.is_live(stored, now));
@@ -149,15 +138,17 @@ impl<T: Clone + Send> Sessions<T> {
                 sessions.iter().min_by_key(|(_, stored)| stored.expires_at).map(|(key, _)| *key);
             oldest.and_then(|key| sessions.remove(&key));
         }
-        sessions.insert(hash(&secret), stored);
-        Ok(self.cookie.set(&secret, LIFETIME.as_secs().cast_signed(), page))
+        sessions.insert(hash(secret.reveal()), stored);
+        Ok(self.cookie.set(secret.reveal(), LIFETIME.as_secs().cast_signed(), page))
     }
 
-    fn find_at(&self, headers: &HeaderMap, now: Instant) -> Option<Session<T>> {
+    fn find_at(&self, headers: &HeaderMap, is_activity: bool, now: Instant) -> Option<Session<T>> {
         let key = hash(self.cookie.read(headers)?);
         let mut sessions = self.lock();
         let stored = sessions.get_mut(&key).filter(|stored| self.is_live(stored, now))?;
-        stored.seen_at = stored.seen_at.max(now);
+        if is_activity {
+            stored.seen_at = stored.seen_at.max(now);
+        }
         Some(stored.session.clone())
     }
 
@@ -172,50 +163,37 @@ impl<T: Clone + Send> Sessions<T> {
 }
 
 impl<T> Session<T> {
+    /// Creates the session whose cookie holds `secret`.
+    pub fn new(user: T, secret: &Secret) -> Self {
+        Self { user, form_token: hex::encode(secret.hash("form")) }
+    }
+
     /// Whether a form carries this session's CSRF token.
     pub fn has_form_token(&self, token: &str) -> bool {
         constant_time::verify_slices_are_equal(self.form_token.as_bytes(), token.as_bytes()).is_ok()
     }
 
-    /// Returns the request unchanged if its form carries this session's CSRF token.
+    /// Returns the request unchanged if its form carries this session's CSRF token. A `max_bytes` above the server's
+    /// limit needs a `DefaultBodyLimit` of that size as the router's outermost layer.
     ///
     /// # Errors
-    /// `403` if the token or content type is wrong, and `413` if the body is too large.
-    pub async fn check(&self, form: Request) -> Result<Request, StatusCode> {
-        self.check_up_to(MAX_BODY_BYTES, form).await
-    }
-
-    /// Like [`Self::check`], for forms of up to `max_bytes`. The router's outermost layer must be a `DefaultBodyLimit`
-    /// of the same size.
-    ///
-    /// # Errors
-    /// As [`Self::check`].
-    pub async fn check_up_to(
-        &self,
-        max_bytes: usize,
-        form: Request,
-    ) -> Result<Request, StatusCode> {
+    /// A page with `403` if the token or content type is wrong, and with `413` if the body is too large.
+    pub async fn check(&self, max_bytes: usize, form: Request) -> Result<Request, PageContent> {
+        let text = "The form was not sent from a page of this session, or is too long. Open its page again.";
+        let invalid = |status| PageContent::error(status, "Nothing was changed", text);
         let (parts, body) = form.into_parts();
-        let body = to_bytes(body, max_bytes).await.map_err(|_| StatusCode::PAYLOAD_TOO_LARGE)?;
+        let body =
+            to_bytes(body, max_bytes).await.map_err(|_| invalid(StatusCode::PAYLOAD_TOO_LARGE))?;
         let form = || Request::from_parts(parts.clone(), Body::from(body.clone()));
         match Form::<CsrfForm>::from_request(form(), &()).await {
             Ok(Form(csrf_form)) if self.has_form_token(&csrf_form.token) => Ok(form()),
-            _ => Err(StatusCode::FORBIDDEN),
+            _ => Err(invalid(StatusCode::FORBIDDEN)),
         }
     }
 }
 
-fn random_hex_secret() -> Result<String, String> {
-    let mut bytes = [0; 32];
-    aws_lc_rs::rand::fill(&mut bytes)
-        .map_err(|_| "the random number generator failed".to_owned())?;
-    Ok(hex::encode(bytes))
-}
-
 fn hash(secret: &str) -> [u8; 32] {
-    let mut out = [0; 32];
-    out.copy_from_slice(digest::digest(&digest::SHA256, secret.as_bytes()).as_ref());
-    out
+    Secret::new(secret).hash("session")
 }
 
 #[cfg(test)]
@@ -224,6 +202,7 @@ mod tests {
     use http::header::{COOKIE, SET_COOKIE};
 
     use super::*;
+    use crate::web::MAX_BODY_BYTES;
 
     fn set_cookie_header(response: &Response) -> &str {
         response.headers()[SET_COOKIE].to_str().unwrap()
@@ -241,14 +220,15 @@ mod tests {
         let sessions = Sessions::new("desk", false, IdleTimeout(LIFETIME));
         let now = Instant::now();
         let (ada, bob) = (
-            sessions.start_session_at("ada", now).unwrap(),
-            sessions.start_session_at("bob", now).unwrap(),
+            sessions.start_session_at("ada", now, redirect_home()).unwrap(),
+            sessions.start_session_at("bob", now, redirect_home()).unwrap(),
         );
         let text = set_cookie_header(&ada);
         assert!(text.starts_with("desk=") && text.contains("HttpOnly; SameSite=Strict"), "{text}");
         assert!(!text.contains("Secure"), "{text}");
         let (ada, bob) = (with_cookie(&ada), with_cookie(&bob));
-        let user = |headers: &HeaderMap, at| sessions.find_at(headers, at).map(|found| found.user);
+        let user =
+            |headers: &HeaderMap, at| sessions.find_at(headers, true, at).map(|found| found.user);
         assert_eq!((user(&ada, now), user(&bob, now)), (Some("ada"), Some("bob")));
         assert_eq!(user(&HeaderMap::new(), now), None);
         let sign_out_response = sessions.sign_out(&ada);
@@ -261,12 +241,17 @@ mod tests {
     fn activity_postpones_the_idle_timeout_but_not_the_end_of_the_lifetime() {
         let sessions = Sessions::new("desk", false, IdleTimeout::from_minutes(Some(15)));
         let now = Instant::now();
-        let start = || with_cookie(&sessions.start_session_at((), now).unwrap());
-        let (busy, idle) = (start(), start());
+        let start = || with_cookie(&sessions.start_session_at((), now, redirect_home()).unwrap());
+        let (busy, idle, unattended) = (start(), start(), start());
         let is_live = |headers, minutes: u64| {
-            sessions.find_at(headers, now + Duration::from_secs(60 * minutes)).is_some()
+            sessions.find_at(headers, true, now + Duration::from_secs(60 * minutes)).is_some()
         };
         assert!(is_live(&idle, 14) && !is_live(&idle, 29) && !is_live(&idle, 30));
+        assert!(sessions.find_at(&unattended, false, now + Duration::from_secs(14 * 60)).is_some());
+        assert!(
+            !is_live(&unattended, 16),
+            "a request that is not activity must not extend the session"
+        );
         assert!((1..48).all(|step| is_live(&busy, 10 * step)) && !is_live(&busy, 480));
     }
 
@@ -274,22 +259,28 @@ mod tests {
     fn session_limit_evicts_the_oldest_session() {
         let sessions = Sessions::new("portal", true, IdleTimeout(LIFETIME));
         let now = Instant::now();
-        let first = sessions.start_session_at(0, now).unwrap();
+        let first = sessions.start_session_at(0, now, redirect_home()).unwrap();
         assert!(set_cookie_header(&first).starts_with("__Host-portal="));
         assert!(set_cookie_header(&first).ends_with("; Secure"));
         for number in 1..=MAX_SESSIONS {
-            sessions.start_session_at(number, now + Duration::from_millis(number as u64)).unwrap();
+            sessions
+                .start_session_at(
+                    number,
+                    now + Duration::from_millis(number as u64),
+                    redirect_home(),
+                )
+                .unwrap();
         }
         assert_eq!(sessions.lock().len(), MAX_SESSIONS);
-        assert!(sessions.find_at(&with_cookie(&first), now).is_none());
+        assert!(sessions.find_at(&with_cookie(&first), true, now).is_none());
     }
 
     #[tokio::test]
     async fn a_form_needs_the_token_of_its_own_session() {
         let sessions = Sessions::new("portal", true, IdleTimeout(LIFETIME));
         let session = |user: &'static str| {
-            let response = sessions.sign_in(&HeaderMap::new(), user).unwrap();
-            sessions.find(&with_cookie(&response)).unwrap()
+            let response = sessions.sign_in(&HeaderMap::new(), user, redirect_home()).unwrap();
+            sessions.find(&with_cookie(&response), true).unwrap()
         };
         let (ada, eve) = (session("ada"), session("eve"));
         assert!(
@@ -303,7 +294,8 @@ mod tests {
         };
         let content_type = "application/x-www-form-urlencoded";
         let valid_body = format!("words=a+b&token={}", ada.form_token);
-        let checked = ada.check(form(content_type, valid_body.clone())).await.unwrap();
+        let checked =
+            ada.check(MAX_BODY_BYTES, form(content_type, valid_body.clone())).await.unwrap();
         let body = to_bytes(checked.into_body(), MAX_BODY_BYTES).await.unwrap();
         assert_eq!(body, valid_body.as_bytes(), "the request body is passed on unchanged");
         for (content_type, body, expected_status) in [
@@ -313,7 +305,10 @@ mod tests {
             (content_type, "a".repeat(MAX_BODY_BYTES + 1), StatusCode::PAYLOAD_TOO_LARGE),
         ] {
             assert_eq!(
-                ada.check(form(content_type, body)).await.err(),
+                ada.check(MAX_BODY_BYTES, form(content_type, body))
+                    .await
+                    .err()
+                    .map(|page| page.status),
                 Some(expected_status),
                 "{content_type}"
             );
@@ -324,7 +319,10 @@ mod tests {
                 format!("words={}&token={}", "a".repeat(MAX_BODY_BYTES), ada.form_token),
             )
         };
-        assert_eq!(ada.check(long_form()).await.err(), Some(StatusCode::PAYLOAD_TOO_LARGE));
-        assert!(ada.check_up_to(2 * MAX_BODY_BYTES, long_form()).await.is_ok());
+        assert_eq!(
+            ada.check(MAX_BODY_BYTES, long_form()).await.err().map(|page| page.status),
+            Some(StatusCode::PAYLOAD_TOO_LARGE)
+        );
+        assert!(ada.check(2 * MAX_BODY_BYTES, long_form()).await.is_ok());
     }
 }

@@ -49,7 +49,7 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     }
     // Problems with the desk (the stewards' web interface) are only warnings, because the daemon can run even if the
     // desk cannot.
-    for problem in crate::desk::service::check(dir, &config).await {
+    for problem in crate::commands::desk::service::check(dir, &config).await {
         eprintln!("warning: {problem}");
     }
     let notification_warnings =

@@ -395,7 +395,7 @@ mod tests {
                 storage.record(AT, &event(n), Change::None).await.unwrap();
             }
         };
-        let mut verifier = crate::desk::audit_verifier::AuditVerifier::default();
+        let mut verifier = crate::commands::desk::audit_verifier::AuditVerifier::default();
         for (rounds, length) in [(0..7, 7), (7..7, 7), (7..9, 9)] {
             record(rounds).await;
             let checked = verifier.update(&storage, &key).await.unwrap();

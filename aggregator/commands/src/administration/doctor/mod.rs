@@ -132,8 +132,10 @@ impl DoctorContext<'_> {
         if let Err(why) = sign_in_setup
             .and_then(|sign_in| sign_in.map_or(Ok(()), |provider| provider.try_provider()))
         {
-            let secret =
-                config.sign_in.as_ref().and_then(|settings| settings.client_secret_file.as_ref());
+            let secret = config
+                .sign_in
+                .as_ref()
+                .and_then(|settings| settings.provider.client_secret_file.as_ref());
             let secret = secret.map(|file| format!(" {}", quoted(dir.path().join(file))));
             let fix = edit_command(&dir.config_file()) + &secret.unwrap_or_default();
             report.problem("sign-in", format!("sign-in is unavailable: {why}"), fix);

@@ -8,6 +8,7 @@ mod no_access;
 pub mod people;
 
 use std::path::Path;
+use std::sync::Arc;
 
 use tributary_daemon::sign_in::RelyingParty;
 use tributary_store::Store;
@@ -19,7 +20,7 @@ pub use tributary_daemon::sign_in::{CALLBACK_PATH, Claims, Refusal, Secret, limi
 /// The OpenID Connect client, with the aggregator's rules for granting roles.
 pub struct SignIn {
     /// The OpenID Connect client.
-    pub provider: RelyingParty,
+    pub provider: Arc<RelyingParty>,
     settings: SignInConfig,
 }
 
@@ -35,7 +36,7 @@ impl SignIn {
         };
         let provider =
             RelyingParty::new(&settings.provider(), folder, portal.address(&config.hosts))?;
-        Ok(Some(Self { provider, settings: settings.clone() }))
+        Ok(Some(Self { provider: Arc::new(provider), settings: settings.clone() }))
     }
 
     /// Returns the `[sign_in]` settings.
@@ -51,14 +52,18 @@ impl SignIn {
         self.provider.try_provider()
     }
 
-    /// Ends the portal sessions of the person whom a logout token names (OpenID Connect Back-Channel Logout).
+    /// Ends the portal sessions that the person with this subject began before `cutoff`, in Unix seconds.
     ///
     /// # Errors
-    /// If the token is invalid, or the provider or the store is unreachable.
-    pub async fn end_sessions(&self, store: &Store, logout_token: String) -> Result<(), Refusal> {
-        let (subject, session_start_cutoff) = self.provider.check_logout(logout_token).await?;
+    /// If the store is unreachable.
+    pub async fn end_sessions(
+        &self,
+        store: &Store,
+        subject: String,
+        cutoff: i64,
+    ) -> Result<(), Refusal> {
         let sessions =
-            store.end_sessions_of((&self.settings.issuer, &subject), session_start_cutoff).await?;
+            store.end_sessions_of((&self.settings.provider.issuer, &subject), cutoff).await?;
         if sessions > 0 {
             tracing::info!(%subject, sessions, "signed out by the provider");
         }

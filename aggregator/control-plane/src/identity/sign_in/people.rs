@@ -71,7 +71,7 @@ pub async fn sign_in_user(
         None => choose_role(settings, claims, &roles, requested_role)
             .map_err(|refusal| failure.cloned().unwrap_or(refusal)),
     };
-    let (issuer, subject) = (settings.issuer.clone(), claims.subject.clone());
+    let (issuer, subject) = (settings.provider.issuer.clone(), claims.subject.clone());
     let held_roles: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
     let names = candidate_names(&issuer, claims);
     let assertion = ProviderClaims {

@@ -159,7 +159,7 @@ async fn restart_ends_access_lost_through_settings_or_an_interrupted_change() {
     })
     .await;
     assert_eq!(sessions().await, [401, 401]);
-    restart(&fixture, |settings| settings.issuer.push('x')).await;
+    restart(&fixture, |settings| settings.provider.issuer.push('x')).await;
     assert!(
         is_open(&fixture, &adas_work).await,
         "a renamed group or a misspelt issuer must not end her job or study"

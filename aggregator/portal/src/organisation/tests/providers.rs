@@ -101,7 +101,7 @@ async fn the_check_of_the_settings_finds_a_wrong_secret_and_an_unusable_key() {
     tributary_files::save(&fixture.folder.path().join("secret"), b"of last year", true).unwrap();
     assert!(check().await.unwrap_err().contains("sign_in.client_secret_file"));
     let settings = fixture.config.sign_in.as_mut().unwrap();
-    settings.client_key_file = settings.client_secret_file.take();
+    settings.provider.client_key_file = settings.provider.client_secret_file.take();
     let error =
         SignIn::from_config(&fixture.config, fixture.folder.path()).err().unwrap().to_string();
     assert!(

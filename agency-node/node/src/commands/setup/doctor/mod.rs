@@ -149,7 +149,7 @@ impl NodeDiagnostics<'_> {
         for warning in check::file_mode_warnings(self.dir, self.config).unwrap_or_default() {
             report.note("file-mode", warning);
         }
-        for problem in crate::desk::service::check(self.dir, self.config).await {
+        for problem in crate::commands::desk::service::check(self.dir, self.config).await {
             report.problem("desk", problem, edit_command(&self.dir.config_file()));
         }
     }

@@ -1,0 +1,73 @@
+//! The section that shows how a table fits its card: each column's shares of missing, unlisted and out-of-bounds values.
+//!
+//! The shares have no noise, so a signed-in user sees them only as a steward of the dataset who has used the passkey.
+
+use std::time::{Duration, Instant};
+
+use maud::{Markup, html};
+use tributary_job::catalogue::{Codebook, DatasetCard};
+use tributary_profile::conformance::Conformance;
+use tributary_render::{Table, message};
+
+use crate::commands::dataset::fit::needs_mapping;
+use crate::commands::desk::PageContent;
+use crate::commands::desk::gate::{DeskRequest, failure_page};
+use crate::commands::desk::service::unlock;
+use crate::state::storage::{DatasetRow, Storage};
+
+/// How long a page waits for all of its comparisons.
+const WAIT: Duration = Duration::from_secs(2);
+
+/// Renders a section for each of these datasets that has a card. `address` is the page's own address.
+pub(super) async fn sections(
+    desk_request: &DeskRequest,
+    storage: &Storage,
+    rows: &[&DatasetRow],
+    address: &str,
+) -> Result<Markup, PageContent> {
+    let cards = storage.cards().await.map_err(failure_page)?;
+    let salt = storage.salt().await.map_err(failure_page)?;
+    let context = match desk_request.steward {
+        Some(_) => Some(desk_request.context().await?),
+        None => None,
+    };
+    let request = |row: &&DatasetRow| {
+        let codebook = DatasetCard::from_canonical(cards.get(&row.name)?).ok()?.codebook();
+        let notice = context.as_ref().and_then(|context| {
+            unlock::access_denied_notice(desk_request, context, &row.name, address)
+        });
+        let pending =
+            notice.map_or_else(|| Ok(desk_request.desk.fits.request(row, &codebook, &salt)), Err);
+        Some((row.name.clone(), codebook, pending))
+    };
+    let requests: Vec<_> = rows.iter().filter_map(request).collect();
+    let deadline = Instant::now() + WAIT;
+    Ok(html! {
+        @for (name, codebook, pending) in &requests {
+            section {
+                h2 { "Values of " (name) }
+                @match pending.as_ref().map(|fit| fit.recv_timeout(deadline.saturating_duration_since(Instant::now()))) {
+                    Err(notice) => { (notice) },
+                    Ok(Ok(Ok(conformance))) => { (render(name, &conformance, codebook)) },
+                    Ok(Ok(Err(problem))) => { p.problem { "The table cannot be read now: " (message(&problem)) } },
+                    Ok(Err(_)) => { p { "The table is being read. " a href=(address) { "Load this page again" } " in a moment." } },
+                }
+            }
+        }
+    })
+}
+
+fn render(name: &str, conformance: &Conformance, codebook: &Codebook) -> Markup {
+    let table = Table::new_text(format!("Shares of the rows of {name}"), Conformance::HEADINGS);
+    let table = Table { numeric_columns: 1..4, ..table.rows(conformance.shares()) };
+    html! {
+        @for finding in conformance.findings(codebook) {
+            p.problem[finding.is_serious] { (message(&finding.text)) "." }
+        }
+        @if needs_mapping(conformance) {
+            p { (message(&format!("Your node's operator can have a mapping proposed (`tributary node dataset map {name} --propose`)."))) }
+        }
+        @if !table.rows.is_empty() { (table) }
+        p.note { "These figures describe the current table as jobs read it. They are not shared with other parties." }
+    }
+}

@@ -1,0 +1,28 @@
+//! The `/requests/HASH` page. Its first screen has what a data steward needs to decide about a job or study, and the
+//! decision forms. The full brief, which `tributary node study show` prints, is folded below.
+
+mod findings;
+mod job;
+mod risk;
+mod study;
+mod summary;
+#[cfg(test)]
+mod tests;
+
+use axum::Extension;
+use axum::extract::Path;
+
+use super::{PageResult, RequestContext, run_blocking};
+use crate::commands::desk::gate::failure_page;
+use crate::commands::requests::studies;
+
+/// Renders the page.
+pub async fn page(Extension(desk_request): RequestContext, Path(hash): Path<String>) -> PageResult {
+    run_blocking(async {
+        let context = desk_request.context().await?;
+        match studies::find(&context, &hash).await.map_err(failure_page)? {
+            Some(offered) => Ok(study::page(&desk_request, &context, &offered)),
+            None => job::page(&desk_request, &context, &hash).await,
+        }
+    })
+}
