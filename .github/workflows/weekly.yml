@@ -21,6 +21,7 @@ jobs:
           - web
           - tuning
           - transformers
+          - benchmarks
           - packages
           - installation
           - systemd

@@ -1,6 +1,7 @@
 //! All integration tests of this crate. They form one test program to save link time.
 
 mod architecture;
+mod benchmarks;
 mod clients;
 mod consent;
 mod deployment;

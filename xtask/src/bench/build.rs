@@ -6,7 +6,6 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::peers::Peer;
-use crate::setup::{self, Plan};
 use crate::support::command::{self, cargo, executable};
 use crate::support::repo::Repo;
 
@@ -24,10 +23,6 @@ pub enum Program {
     Secagg,
     /// `load-bench`, which also needs the `aggregator` executable in the same folder.
     Load,
-    /// `dp-bench`: our noise samplers and opendp's.
-    Samplers,
-    /// The Cargo example of this name in the torch crate.
-    Torch(&'static str),
     /// A script in `benchmarks`, run in the virtual environment of a peer (a system that the benchmark compares with).
     Script(&'static Peer, &'static str),
 }
@@ -41,15 +36,6 @@ impl Program {
                 "load-bench",
                 "-p tributary -p tributary-benchmarks -p tributary-server --bin aggregator --bin",
             ),
-            // opendp and the programs that use it are outside the workspace.
-            Self::Samplers => (
-                "dp-bench",
-                "--manifest-path dp/oracle/Cargo.toml --target-dir target/oracle --bin",
-            ),
-            Self::Torch(name) => {
-                setup::run(repo, &Plan { libtorch: true, data: false })?;
-                (name, "-p tributary -p tributary-torch --example")
-            }
             Self::Script(peer, _) => return peer.install(repo, out),
         };
         executable(&command::build(&mut release_build(repo, cargo_arguments, name))?, name)
@@ -59,11 +45,10 @@ impl Program {
     pub fn command(self, path: &Path, repo: &Repo, out: &Path) -> Command {
         let mut command = Command::new(path);
         match self {
-            Self::Secagg | Self::Torch(_) => command.envs([ALLOCATOR]),
+            Self::Secagg => command.envs([ALLOCATOR]),
             Self::Load => command
                 .envs([tributary_launcher::AGGREGATOR_ALLOCATOR])
                 .envs(path.parent().map(|folder| ("TRIBUTARY_TEST_BINARIES", folder))),
-            Self::Samplers => &mut command,
             // A peer runs with its default allocator settings, as its users run it.
             Self::Script(peer, script) => return peer.command(path, script, repo, out),
         };
@@ -71,7 +56,7 @@ impl Program {
     }
 }
 
-/// Returns the cargo command for a release build. Including the package `simulate` selects the same features as
+/// Returns the cargo command for a release build. Including the package `tributary` selects the same features as
 /// `pip install .`, so the artefacts that pip built are reused.
 fn release_build(repo: &Repo, cargo_arguments: &str, name: &str) -> Command {
     let args = ["build", "--locked", "--release", "--message-format=json-render-diagnostics"];

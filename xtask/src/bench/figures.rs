@@ -22,14 +22,6 @@ pub fn time(line: &Value, field: &str) -> Option<f64> {
     line[field].get("median").unwrap_or(&line[field]).as_f64().filter(|time| *time > 0.0)
 }
 
-/// Returns the measurements (times or rates) in `field` of the lines of `bench`, indexed by their `key` field.
-pub fn times(lines: &[Value], bench: &str, key: &str, field: &str) -> ByKey {
-    let bench_lines = lines.iter().filter(|line| line["bench"] == bench);
-    bench_lines
-        .filter_map(|line| Some((line[key].as_str()?.to_owned(), time(line, field)?)))
-        .collect()
-}
-
 /// Divides the compared system's values by Tributary's, for the keys that both maps have.
 pub fn ratios_by_key(peer: &ByKey, tributary: &ByKey) -> ByKey {
     let entry =

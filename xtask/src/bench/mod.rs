@@ -6,13 +6,10 @@
 mod build;
 mod cell;
 mod child;
-mod data;
-mod dp;
 mod figures;
 mod load;
 mod peers;
 mod secagg;
-mod train;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -33,12 +30,6 @@ enum Benchmark {
     Secagg(secagg::SecaggArgs),
     /// The aggregator under load: many idle sessions, and a round of many agencies.
     Load(load::LoadArgs),
-    /// Differential privacy: noise samplers, compared with opendp's.
-    Dp(dp::DpArgs),
-    /// Data loading: time and memory to read three million rows of a Parquet file.
-    Data,
-    /// Language model training: tokens per second, compared with PyTorch and Opacus.
-    Train(train::TrainArgs),
 }
 
 /// Runs a benchmark.
@@ -46,8 +37,5 @@ pub fn run(repo: &Repo, args: &BenchArgs) -> Result<()> {
     match &args.benchmark {
         Benchmark::Secagg(args) => secagg::run(repo, args),
         Benchmark::Load(args) => load::run(repo, args),
-        Benchmark::Dp(args) => dp::run(repo, args),
-        Benchmark::Data => data::run(repo),
-        Benchmark::Train(args) => train::run(repo, args),
     }
 }

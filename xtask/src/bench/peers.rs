@@ -10,7 +10,7 @@ use tributary_launcher::python::Venv;
 use super::child;
 use crate::support::repo::Repo;
 
-/// Timeout for an installation. PyTorch and its libraries take several gigabytes.
+/// Timeout for an installation.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// A system that is measured by scripts in `benchmarks`.
@@ -41,16 +41,6 @@ pub const FLOWER: Peer = Peer {
         ("OMP_NUM_THREADS", "1"),
         ("OPENBLAS_NUM_THREADS", "1"),
     ],
-};
-
-/// Opacus and PyTorch.
-pub const OPACUS: Peer = Peer {
-    name: "Opacus",
-    venv: "venv-opacus",
-    folder: "training",
-    requirements: "opacus-requirements.txt",
-    probe: "import opacus, torch",
-    env: &[],
 };
 
 impl Peer {
@@ -96,20 +86,10 @@ mod tests {
     }
 
     #[test]
-    fn requirements_are_pinned_and_fit_libtorch() {
-        for peer in [FLOWER, OPACUS] {
-            let text = requirements(&peer);
-            let packages: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
-            assert!(
-                !packages.is_empty() && packages.iter().all(|line| line.contains("==")),
-                "{text}"
-            );
-        }
-        // PyTorch must have libtorch's version, so that Opacus and Tributary use the same kernels.
-        let text = requirements(&OPACUS);
-        let torch = text.lines().find_map(|line| line.strip_prefix("torch==")).unwrap();
-        let pinned = include_str!("../setup/packages.rs");
-        assert!(pinned.contains(&format!("PyTorch {torch} wheel")), "{torch}");
+    fn requirements_are_pinned() {
+        let text = requirements(&FLOWER);
+        let packages: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
+        assert!(!packages.is_empty() && packages.iter().all(|line| line.contains("==")), "{text}");
     }
 
     #[test]

@@ -90,8 +90,7 @@ fn references(compiler: Compiler<'_>) -> Vec<Step> {
     // There is no step for doc tests, because an architecture test ensures that comments contain none.
     let mut doc = compiler.command(&["doc", "--no-deps"], &Packages::Workspace);
     doc.env("RUSTDOCFLAGS", "-D warnings");
-    // opendp, the oracle for samplers and conversions, has its own workspace. The target folder is shared with
-    // `bench dp`, so opendp is built once.
+    // opendp, the oracle for samplers and conversions, has its own workspace.
     let oracle = ["test", "--locked", "--manifest-path", "dp/oracle/Cargo.toml"];
     let oracle = oracle.into_iter().chain(["--target-dir", "target/oracle"]);
     let schema = ["run", "--locked", "--manifest-path", "proto/wire/generate/Cargo.toml"];

@@ -35,8 +35,8 @@ pub(super) fn check_memory(microbatch: u32, context: u32, logits: u32) -> Result
 
 /// Estimates one thread's activation bytes for a microbatch: ten vectors of model width and four of feed-forward width
 /// per position and block, three logit vectors per predicted position, all doubled to cover the gradients. This matches
-/// measurements from the torch crate's example `lm_step` (three runs of `1m`, its model with a million parameters), for
-/// microbatches of 1 to 32 windows. `predicted_fraction` is the fraction of positions for which logits are computed.
+/// measurements of a decoder with a million parameters, for microbatches of 1 to 32 windows.
+/// `predicted_fraction` is the fraction of positions for which logits are computed.
 pub(super) fn microbatch_bytes(
     [layers, width, hidden, microbatch]: [u32; 4],
     predicted_fraction: f64,

@@ -4,9 +4,10 @@
 use proptest::prelude::*;
 use tch::{Kind, Tensor};
 
+use super::networks;
 use super::{Net, bounds, clipped_tensor_sum, naive_gradients, norm, values};
 use crate::private::nn::Linear;
-use crate::private::{Init, Parameters, Tape, models};
+use crate::private::{Init, Parameters, Tape};
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
@@ -75,7 +76,7 @@ fn cancelling_positions_do_not_escape_the_clip() {
 fn norm_bounds_match_the_exact_norms_within_rounding_error() {
     for (kind, tolerance) in [(Kind::Double, 1e-12), (Kind::Float, 1e-6)] {
         let mut p = Parameters::new(kind, 1);
-        let network = models::embedding_classifier(&mut p, 50, 16, 24, 10).unwrap();
+        let network = networks::embedding_classifier(&mut p, 50, 16, 24, 10).unwrap();
         let inputs = [super::indices(&[6, 12], 50, 2), super::indices(&[6], 10, 3)];
         let exact = naive_gradients(&network, &p, &inputs, &[1; 6]);
         for (bound, exact) in bounds(&network, &p, &inputs).iter().zip(exact) {

@@ -3,9 +3,10 @@
 
 use tch::{Kind, Tensor};
 
+use super::networks;
 use super::{KINDS, Net, assert_matches_naive, clipped_tensor_sum, indices, sine_loss, values};
 use crate::private::nn::Linear;
-use crate::private::{Geometry, Init, Parameters, Tape, models};
+use crate::private::{Geometry, Init, Parameters, Tape};
 
 #[test]
 fn linear_over_rows_matches_the_naive_loop() {
@@ -156,25 +157,17 @@ fn tied_embedding_norm_includes_cross_terms() {
 }
 
 #[test]
-fn benchmark_networks_have_expected_sizes_and_gradients() {
+fn whole_networks_have_the_gradients_of_a_naive_loop() {
     let labels = indices(&[5], 10, 3);
     let mut p = Parameters::new(Kind::Float, 1);
-    let network = models::cnn(&mut p).unwrap();
+    let network = networks::cnn(&mut p).unwrap();
     assert_eq!(p.dimension(), 26_010);
     assert_matches_naive(&network, &p, &[values(&[5, 1, 28, 28], 2, Kind::Float), labels.copy()]);
     let mut p = Parameters::new(Kind::Float, 1);
-    models::mlp(&mut p, &[784, 1024, 1024, 10]).unwrap();
-    assert_eq!(p.dimension(), 1_863_690);
-    let mut p = Parameters::new(Kind::Float, 1);
-    models::embedding_classifier(&mut p, 10_000, 128, 512, 10).unwrap();
-    assert_eq!(p.dimension(), 1_413_514);
-    // Check gradients on smaller versions of these networks, because the naive loop is slow with millions of
-    // parameters.
-    let mut p = Parameters::new(Kind::Float, 1);
-    let network = models::mlp(&mut p, &[20, 16, 16, 10]).unwrap();
+    let network = networks::mlp(&mut p, &[20, 16, 16, 10]).unwrap();
     assert_matches_naive(&network, &p, &[values(&[5, 20], 2, Kind::Float), labels.copy()]);
     let mut p = Parameters::new(Kind::Float, 1);
-    let network = models::embedding_classifier(&mut p, 50, 16, 24, 10).unwrap();
+    let network = networks::embedding_classifier(&mut p, 50, 16, 24, 10).unwrap();
     assert_matches_naive(&network, &p, &[indices(&[5, 12], 50, 2), labels]);
 }
 

@@ -5,6 +5,7 @@ mod convolution;
 mod convolutional;
 mod encoder;
 mod layers;
+mod networks;
 mod pretrained;
 mod transformer;
 mod units;

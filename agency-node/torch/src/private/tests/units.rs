@@ -2,12 +2,13 @@
 
 use tch::{Kind, Tensor};
 
+use super::networks;
 use super::{
     Net, assert_matches_naive_by_person, clipped_tensor_sum, distance, indices, norm, sine_loss,
     values,
 };
 use crate::private::nn::Linear;
-use crate::private::{Geometry, Init, Parameters, Tape, models, probe_independence};
+use crate::private::{Geometry, Init, Parameters, Tape, probe_independence};
 
 #[test]
 fn every_operation_sums_a_persons_rows_before_clipping() {
@@ -30,9 +31,9 @@ fn every_operation_sums_a_persons_rows_before_clipping() {
     assert_matches_naive_by_person(&network, &p, &inputs, &rows_per_person, &microbatch_sizes);
 }
 
-fn classifier() -> (Parameters, models::EmbeddingClassifier, [Tensor; 2]) {
+fn classifier() -> (Parameters, networks::EmbeddingClassifier, [Tensor; 2]) {
     let mut p = Parameters::new(Kind::Float, 1);
-    let network = models::embedding_classifier(&mut p, 50, 16, 24, 10).unwrap();
+    let network = networks::embedding_classifier(&mut p, 50, 16, 24, 10).unwrap();
     (p, network, [indices(&[8, 12], 50, 2), indices(&[8], 10, 3)])
 }
 
@@ -65,7 +66,7 @@ fn rows_with_non_finite_values_contribute_nothing() {
     // With several threads, libtorch's convolutions round differently depending on a row's position in the batch.
     crate::use_single_thread();
     let mut p = Parameters::new(Kind::Float, 1);
-    let network = models::cnn(&mut p).unwrap();
+    let network = networks::cnn(&mut p).unwrap();
     let images = values(&[6, 1, 28, 28], 2, Kind::Float);
     let labels = indices(&[6], 10, 3);
     let sum = |images: &Tensor, labels: &Tensor| {
@@ -98,7 +99,7 @@ fn rows_with_non_finite_values_contribute_nothing() {
 #[test]
 fn person_with_one_non_finite_row_contributes_nothing() {
     let mut p = Parameters::new(Kind::Float, 1);
-    let network = models::mlp(&mut p, &[4, 6, 3]).unwrap();
+    let network = networks::mlp(&mut p, &[4, 6, 3]).unwrap();
     let inputs = [values(&[5, 4], 2, Kind::Float), indices(&[5], 3, 3)];
     // The three persons have 2, 2 and 1 rows, so row 1 belongs to the first person.
     let _ = inputs[0].select(0, 1).fill_(f64::NAN);
@@ -116,7 +117,7 @@ fn row_gradient_is_bitwise_independent_of_other_rows() {
     let (p, network, inputs) = classifier();
     assert!(probe_independence(&network, &p, &inputs, 16).unwrap().of_other_rows);
     let mut p = Parameters::new(Kind::Float, 1);
-    let network = models::cnn(&mut p).unwrap();
+    let network = networks::cnn(&mut p).unwrap();
     let inputs = [values(&[6, 1, 28, 28], 2, Kind::Float), indices(&[6], 10, 3)];
     assert!(probe_independence(&network, &p, &inputs, 16).unwrap().of_other_rows);
 }

@@ -68,12 +68,3 @@ fn ten_class_logistic_model_learns_a_pixel_table() {
     assert!(after.accuracy.unwrap() > 0.95, "{after:?}");
     assert!(after.log_loss.unwrap() < before.log_loss.unwrap() / 2.0);
 }
-
-#[test]
-#[ignore = "prints a duration: cargo test --release -p tributary-training -- --ignored ten_thousand"]
-fn time_loading_ten_thousand_pixel_rows() {
-    let (text, spec) = digits(10_000);
-    let start = std::time::Instant::now();
-    let (data, _) = Dataset::read_tolerant(text.as_bytes(), &spec).unwrap();
-    println!("{} MB, {} rows: {:?}", text.len() >> 20, data.len(), start.elapsed());
-}

@@ -1,0 +1,255 @@
+//! Runs every script in `benchmarks/` at a tiny size, with the systems that it compares with. No duration is asserted.
+//!
+//! The benchmarks of hard designs and public tables are in `oracles`, because they check their results.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use tempfile::TempDir;
+use tributary_launcher::python::{Venv, run_quietly};
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::call_within;
+use tributary_tests::{root, tool};
+
+/// Allows for the installation of the compared systems.
+const TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// The start of a command that reaches only the loopback interface. Flower's Ray would listen on all interfaces.
+const WITHOUT_NETWORK: [&str; 6] =
+    ["--map-root-user", "--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"];
+
+/// An interpreter, and a temporary folder in which it runs scripts.
+struct Scripts {
+    python: PathBuf,
+    folder: TempDir,
+}
+
+impl Scripts {
+    fn new(python: PathBuf) -> Self {
+        Self { python, folder: tempfile::tempdir().unwrap() }
+    }
+
+    /// Installs a file of requirements in `benchmarks/` into its own environment.
+    fn with_requirements(requirements: &str, environment: &str) -> Self {
+        let requirements = &root().join("benchmarks").join(requirements);
+        let venv =
+            Venv { name: environment, requirements, pip_options: &[], probe: "import numpy" };
+        let folder = root().join("target/bench").join(environment);
+        Self::new(venv.ensure(&folder, |_, command| run_quietly(command)).unwrap())
+    }
+
+    fn for_statistics() -> Self {
+        Self::with_requirements("requirements.txt", "venv-statistics")
+    }
+
+    fn with_pytorch() -> Option<Self> {
+        let python = std::env::var_os("TRIBUTARY_HF_PYTHON");
+        if python.is_none() {
+            println!("skipped: `cargo xtask test --part benchmarks` runs this");
+        }
+        python.map(|python| Self::new(python.into()))
+    }
+
+    /// Runs a script with its arguments, and checks that it prints `expected`.
+    fn run(&self, line: &str, expected: &str) {
+        self.run_in(Command::new(&self.python), line, expected);
+    }
+
+    /// In `line`, PROGRAMS stands for this build's programs, and DATA for the folder of public data sets.
+    fn run_in(&self, mut command: Command, line: &str, expected: &str) {
+        let [_, _, _, simulate] =
+            [Program::Aggregator, Program::AgencyNode, Program::Tributary, Program::Simulate]
+                .map(binaries::path);
+        let benchmarks = root().join("benchmarks");
+        let (script, arguments) = line.split_once(' ').unwrap_or((line, ""));
+        let script = benchmarks.join(script);
+        let paths = [root().join("python/src"), benchmarks, script.parent().unwrap().to_owned()];
+        command.arg(script).args(arguments.split_whitespace().map(|word| match word {
+            "PROGRAMS" => simulate.parent().unwrap().to_owned(),
+            _ => word.strip_prefix("DATA").map_or(word.into(), |rest| {
+                root().join("../shared/data").join(rest.trim_start_matches('/'))
+            }),
+        }));
+        command.current_dir(&self.folder).env("PYTHONPATH", std::env::join_paths(paths).unwrap());
+        command.env("TRIBUTARY_SIMULATE", &simulate).env("OMP_NUM_THREADS", "1");
+        let output = call_within(&mut command, TIMEOUT).ok();
+        assert!(output.contains(expected), "`{line}` did not print {expected:?}:\n{output}");
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+}
+
+fn has_data(name: &str) -> bool {
+    let exists = root().join("../shared/data").join(name).exists();
+    if !exists {
+        println!("skipped: the public data set {name} is missing");
+    }
+    exists
+}
+
+fn count_lines(path: &Path) -> usize {
+    fs::read_to_string(path).unwrap().lines().count()
+}
+
+#[test]
+fn every_benchmark_has_a_tiny_run() {
+    // Other scripts, or the program itself, start these.
+    let started_elsewhere = ["simulations/", "data/inventory.py", "data/shakespeare.py"];
+    let sources = ["benchmarks.rs", "oracles/hard_designs.rs", "oracles/notebook.rs"];
+    let tests =
+        sources.map(|name| fs::read_to_string(root().join("tests/tests").join(name)).unwrap());
+    let tests = tests.concat();
+    let mut missing = Vec::new();
+    for (path, bytes) in tributary_tests::contents(&root().join("benchmarks")) {
+        let path = path.display().to_string();
+        let name = path.rsplit_once("benchmarks/").map_or(path.as_str(), |(_, name)| name);
+        let is_script =
+            name.ends_with(".py") && String::from_utf8_lossy(&bytes).contains("\"__main__\"");
+        let module =
+            format!("benchmarks.{}\"", name.trim_end_matches("/__main__.py").replace('/', "."));
+        let is_run = tests.contains(&format!("\"{name}")) || tests.contains(&module);
+        if is_script && !is_run && !started_elsewhere.iter().any(|start| name.starts_with(start)) {
+            missing.push(name.to_owned());
+        }
+    }
+    assert!(missing.is_empty(), "run these in this file, or delete them: {missing:?}");
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn default_settings_are_compared_with_xgboost() {
+    let line = "accuracy/defaults.py --tables breast_cancer --epsilon 1 --seeds 1";
+    Scripts::for_statistics().run(line, "Median AUC loss against XGBoost");
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn survival_curves_are_compared_with_lifelines() {
+    let scripts = Scripts::for_statistics();
+    scripts.run("descriptive.py PROGRAMS agreement", "flchain");
+    scripts.run("descriptive.py PROGRAMS coverage --repeats 1", "%");
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn regressions_are_compared_with_statsmodels() {
+    let scripts = Scripts::for_statistics();
+    scripts.run("regression.py PROGRAMS DATA speed --rows 2000", "poisson");
+    if has_data("acs_income_states") {
+        scripts.run("regression.py PROGRAMS DATA exact --models hours flchain", "flchain");
+        let line = "regression.py PROGRAMS DATA coverage --models hours --rows 5000 --repeats 2";
+        scripts.run(line, "coverage");
+    }
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn a_study_is_compared_with_r() {
+    if tool::find("Rscript").is_some() {
+        let scripts = Scripts::for_statistics();
+        scripts.run("../python/notebooks/nafld.py tables", "");
+        scripts.run("study/__main__.py tables --repeats 1", "largest relative difference");
+    }
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn synthetic_tables_are_scored() {
+    if has_data("tables/bank.csv.gz") {
+        let line = "synthetic.py PROGRAMS DATA --tables bank --epsilon 1 --seeds 1";
+        Scripts::for_statistics().run(line, "--target");
+    }
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn queries_and_large_models_are_timed_at_real_daemons() {
+    let scripts = Scripts::for_statistics();
+    let line = "questions.py PROGRAMS --rows 5000 --agencies 3 --format parquet --also-duckdb --out q.json";
+    scripts.run(line, "until the answer");
+    scripts.run("large_model.py PROGRAMS --parameters 10000 --agencies 3 --rounds 1", "node");
+    scripts.run("postgres.py PROGRAMS --rows 5000", "indexed");
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn simulated_rounds_are_compared_with_flower_and_pfl() {
+    let peers = root().join("target/bench/simulations/peers");
+    let line = format!(
+        "simulations.py PROGRAMS --peers {} --cells mlp-10 --rounds 2 --repeats 1 --out out",
+        peers.display()
+    );
+    Scripts::for_statistics().run(&line, "accuracy after the last");
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn secure_aggregation_of_flower_is_timed() {
+    let scripts = Scripts::with_requirements("secagg/requirements.txt", "venv");
+    for line in ["secagg/flower_node.py 1000 2 1", "secagg/flower_round.py 1000 1 1"] {
+        let mut command = Command::new("unshare");
+        command.args(WITHOUT_NETWORK).arg(&scripts.python).env("FLWR_HOME", scripts.path("flower"));
+        command.env("FLWR_TELEMETRY_ENABLED", "0").env("RAY_USAGE_STATS_ENABLED", "0");
+        scripts.run_in(command, line, "flower");
+    }
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn tables_of_the_sample_jobs_are_written() {
+    if has_data("federal_ai_inventory") {
+        let scripts = Scripts::for_statistics();
+        scripts.run(
+            "data/uses.py DATA/federal_ai_inventory/2024_consolidated_ai_inventory_raw_v2.csv",
+            "",
+        );
+        scripts.run("data/pairs.py", "");
+        assert!(count_lines(&scripts.path("pairs.csv")) > count_lines(&scripts.path("uses.csv")));
+    }
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn the_transformers_trainer_is_compared_with_peft_and_opacus() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    scripts.run("data/remarks.py", "");
+    scripts.run("training/batches.py remarks.csv remarks --records 4 --turns 1", "Opacus");
+    let line = "training/second_trainer.py EleutherAI/pythia-14m --records 2 --tokens 8 --turns 1";
+    scripts.run(line, "trainer with checkpointing");
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn a_shared_model_is_compared_with_training_alone() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    let mut corpus = "site,prompt,answer,split\n".to_owned();
+    for row in 0..150 {
+        let split = ["train", "train", "train", "validation", "test"][row % 5];
+        writeln!(corpus, "s{},ward {row},bed {},{split}", row % 3, row * 7 % 40).unwrap();
+    }
+    fs::write(scripts.path("corpus.csv"), corpus).unwrap();
+    let line = "training/joining.py corpus.csv --sites natural --context 12 --scored 30 --out out";
+    scripts.run(line, "adapted");
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn a_private_classifier_is_compared_with_a_pooled_one() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    // The layout of WordNet's `data.noun`: an offset, a category, and the definition after a bar.
+    let mut nouns = String::new();
+    for row in 0..300 {
+        writeln!(nouns, "{row} {} | {} number {row}", row % 2, ["a bird", "a tool"][row % 2])
+            .unwrap();
+    }
+    fs::write(scripts.path("data.noun"), nouns).unwrap();
+    scripts
+        .run("training/classifiers.py texts . --vectors --records 250 --test-records 50", "pooled");
+}
