@@ -8,6 +8,7 @@ mod default_report;
 mod descriptive;
 mod estimates;
 pub mod evaluation;
+mod exact;
 mod expression;
 #[cfg(test)]
 mod meaning_tests;
@@ -28,6 +29,7 @@ mod unsupported;
 pub use descriptive::rates::RatesArgs;
 pub use descriptive::survival::SurvivalArgs;
 pub use descriptive::table1::Table1Args;
+pub use exact::Figures;
 pub use expression::sql::SqlQuery;
 pub use options::{Epsilon, Options, OutputFormat};
 pub use outcome::{Forecast, Outcome, Report};

@@ -55,6 +55,8 @@ pub struct Report {
     pub notes: Vec<String>,
     /// What became of the rows. Every output format has it.
     pub row_account: Option<RowAccount>,
+    /// The estimator's limits, which become [`RowAccount::limits`].
+    pub limits: Vec<String>,
 }
 
 impl Report {

@@ -3,7 +3,7 @@
 use tributary_arguments::{Format, Output, SharedOption as _};
 use tributary_job::query::Answer;
 use tributary_job::spec::{DEFAULT_QUERY_NOISE, MAX_RECORDS_PER_PERSON};
-use tributary_render::Table;
+use tributary_render::{Section, Table};
 use tributary_sql::show;
 
 use crate::{Epsilon, Options, Request};
@@ -62,11 +62,17 @@ impl Format for AnswerFormat {
     const JSON: Self = Self::Json;
 }
 
-/// Formats an answer and its intervals as a Markdown table.
+/// Formats an answer and its intervals as a Markdown table, which its warnings follow.
 pub fn answer_as_markdown(answer: &Answer) -> String {
     let show::Cells { columns, rows } = show::cells(answer);
     let headings = columns.into_iter().map(|heading| heading.text);
-    Table::new_numeric("The answer", headings).rows(rows).markdown()
+    let table = Table::new_numeric("The answer", headings).rows(rows).markdown();
+    match answer.warnings() {
+        warnings if warnings.is_empty() => table,
+        warnings => {
+            format!("{table}\n{}", Section::new("Warnings").paragraphs(warnings).markdown())
+        }
+    }
 }
 
 /// A query or an analysis, without the options that apply only to real agencies.

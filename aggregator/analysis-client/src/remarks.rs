@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use tributary_analysis_rounds::Analysis;
-use tributary_analysis_rounds::account::{NOT_ACCOUNTED, unchecked_sampling};
+use tributary_analysis_rounds::account::{NOT_ACCOUNTED, RowAccount, unchecked_sampling};
 use tributary_analysis_rounds::derived::{Derived, Program};
 use tributary_analysis_rounds::regression::{Family, Quantity, Response, Transformation};
 use tributary_analysis_rounds::subgroups::Subgroups;
@@ -12,7 +12,7 @@ use tributary_job::query::{MAX_VALUES, QuerySpec};
 use tributary_value::terminal::printable;
 
 use crate::expression::derivations::describe_variables;
-use crate::stored_fit::propensity::warn_about_withheld_levels;
+use crate::stored_fit::propensity::{Imbalance, warn_about_withheld_levels};
 use crate::{ColumnInfo, ColumnKind, Outcome, Report};
 
 /// What the intervals of an analysis with overlap weights do and do not include.
@@ -45,7 +45,8 @@ impl Report {
         }
         let withheld = overlap.as_deref().and_then(warn_about_withheld_levels);
         let years = warn_about_completed_years(query, &program);
-        self.with_cautions(withheld.into_iter().chain(years).collect())
+        let imbalance = Imbalance::find(query).map(|imbalance| imbalance.message);
+        self.with_cautions(withheld.into_iter().chain(imbalance).chain(years).collect())
     }
 }
 
@@ -77,11 +78,15 @@ impl Outcome {
             let limit = self.context.records_per_person.filter(|_| !is_regression);
             report = report.with_cautions(limit.and_then(unchecked_sampling).into_iter().collect());
         }
-        match (&self.row_account, &report.row_account) {
-            (Some(account), None) => Report { row_account: Some(account.clone()), ..report }
-                .with_cautions(account.warnings()),
-            _ => report,
+        let (Some(account), None) = (&self.row_account, &report.row_account) else { return report };
+        let mut limits = report.limits.clone();
+        // Only an exact account counts the rows that a noisy regression clips.
+        if self.analysis.regression().is_some() && !account.is_exact() {
+            let unit = if self.context.records_per_person.is_some() { "person" } else { "record" };
+            limits.insert(0, format!("the influence of each {unit}"));
         }
+        Report { row_account: Some(RowAccount { limits, ..account.clone() }), ..report }
+            .with_cautions(account.warnings())
     }
 
     /// Returns a warning if the analysis takes a value for the event that these columns make only a default. A job does

@@ -164,7 +164,8 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
         ..Report::default()
     };
     if family == Family::Cox {
-        cox::add_to_report(&mut report, model, &fit, context);
+        let noise = outcome.sums.first().map_or(0.0, |sum| sum.noise);
+        cox::add_to_report(&mut report, model, &fit, context, noise);
     }
     stored_fit::splines::add_to_report(&mut report, &fit.splines, &context.agencies)?;
     Ok(report.with_cautions(bias::warnings(model, context, &biased)))

@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
+use tributary_analysis_rounds::Analysis;
 use tributary_analysis_rounds::derived::{Definition, Overlap};
-use tributary_analysis_rounds::regression::Factor;
-use tributary_job::query::Filter;
+use tributary_analysis_rounds::regression::{Factor, Regression};
+use tributary_job::query::{Filter, QuerySpec};
 use tributary_value::terminal::printable;
 
 use super::StoredFit;
@@ -48,6 +49,50 @@ impl Propensity {
             overlap: Overlap { model, coefficients },
             variables: fit.derived,
             filter: fit.filter,
+        })
+    }
+}
+
+/// Subgroups within which overlap weights need not balance the covariates. The weights balance the propensity model's
+/// terms, so a covariate is balanced in a subgroup only if the model has their product.
+pub(crate) struct Imbalance {
+    /// The problem, with the formula that solves it.
+    pub message: String,
+}
+
+impl Imbalance {
+    pub fn find(query: &QuerySpec) -> Option<Self> {
+        let (overlap, analysis) = (query.derived.overlap.as_ref()?, query.analysis.as_ref()?);
+        let groups = match analysis {
+            Analysis::Subgroups(subgroups) => &subgroups.by,
+            Analysis::Survival(survival) => &survival.groups,
+            Analysis::Rates(rates) => &rates.groups,
+            _ => return None,
+        };
+        let model = &overlap.model;
+        let mut subgroups =
+            groups.iter().filter(|group| group.column != overlap.treatment().column);
+        subgroups.find_map(|group| {
+            let is_other = |factor: &Factor| {
+                model.inputs.get(factor.input).is_some_and(|input| input.quantity.column != group.column)
+            };
+            let (terms, products): (Vec<_>, Vec<_>) =
+                model.terms.iter().cloned().partition(|term| term.iter().all(is_other));
+            let has_product = |term: &Vec<Factor>| {
+                products.iter().any(|product| term.iter().all(|factor| product.contains(factor)))
+            };
+            let interacting = terms.iter().filter(|term| has_product(term)).count();
+            let is_balanced = interacting == terms.len();
+            let (label, formula) = (group.label(), Regression { terms, ..model.clone() }.formula());
+            let (treatment, covariates) = formula.split_once(" ~ ").filter(|_| !is_balanced)?;
+            let factor = if group.numbers.len() > 2 { format!("C({label})") } else { label.clone() };
+            Some(Self {
+                message: printable(&format!(
+                    "The overlap weights need not balance the treatments within the subgroups of {label}, whose \
+                     comparisons may therefore be confounded. Fit the propensity model as {treatment} ~ \
+                     ({covariates}) * {factor}"
+                )),
+            })
         })
     }
 }

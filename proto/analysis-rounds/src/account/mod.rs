@@ -42,6 +42,9 @@ pub struct RowAccount {
     /// The changes to used rows. An exact account lists a row under each of its changes; a noisy one divides the row
     /// among them.
     pub changed: Vec<Entry<Change>>,
+    /// The limits that an estimator puts on used rows without counting them, each as a clause.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<String>,
 }
 
 /// The unit of an account's counts.

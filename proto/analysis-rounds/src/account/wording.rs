@@ -41,8 +41,16 @@ impl RowAccount {
                 }
                 _ => entry.brief(entry.reason.label()),
             });
-        let changed = self.detected(&self.changed).map(|entry| entry.brief(entry.reason.label()));
-        let details = list("left out", left_out.collect()) + &list("changed", changed.collect());
+        let changed = |is_placeholder: bool| {
+            let entries = self.detected(&self.changed);
+            let entries =
+                entries.filter(|entry| (entry.reason == Change::Placeholder) == is_placeholder);
+            entries.map(|entry| entry.brief(entry.reason.label())).collect()
+        };
+        let details = list("left out", left_out.collect())
+            + &list("changed", changed(false))
+            + &list("noted", changed(true))
+            + &list("limited", self.limits.clone());
         let (read, used) = (format_count(self.read), format_count(self.used));
         let totals = match (details.is_empty(), self.is_exact()) {
             (true, true) => format!("{read} read, all used unchanged"),
@@ -91,7 +99,7 @@ impl RowAccount {
             let cause = entry.reason.cause(&entry.column_name(), max_windows_per_text);
             let cause = cause.filter(|_| !is_minor)?;
             let fate = match entry.reason {
-                Change::OutOfBounds => "used, although",
+                Change::OutOfBounds | Change::Placeholder => "used, although",
                 _ => "changed, because",
             };
             Some(format!("{} {fate} {cause}", self.subject(entry.rows, self.used.count)))

@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use tributary_analysis_client::{
-    AnalysisOutput, AnalysisQuery, Outcome, Schema, read_declared_sizes,
+    AnalysisOutput, AnalysisQuery, Figures, Outcome, Schema, read_declared_sizes,
 };
 use tributary_data::source::column_key;
 use tributary_dp::{DiscreteGaussian, SecretRng};
@@ -170,7 +170,27 @@ impl LocalFiles {
             question.request.finish(&schema, &outcome).inspect_err(|_| notes.extend(row_warnings));
         let report =
             outcome.account_for_rows(report.map_err(with_causes)?).with_cautions(disagreements);
-        let report = report.with_derived(&query);
+        let mut report = report.with_derived(&query);
+        let figures = Figures::from_report(&report);
+        if plan.is_some() && !figures.is_empty() {
+            let schema = Schema { is_exact: true, ..schema };
+            let run_exactly = || {
+                let (mut query, _) = question.compile(columns, &schema).map_err(with_causes)?;
+                query.analysis.iter_mut().for_each(|analysis| figures.copy_knots(analysis));
+                let outcome =
+                    self.run_rounds(&query, &members, None, exact_account(&agency_counts))?;
+                question.request.finish(&schema, &outcome).map_err(with_causes)
+            };
+            match run_exactly() {
+                Ok(exact) => {
+                    let warning = figures.compare(&Figures::from_report(&exact));
+                    report = report.with_cautions(warning.into_iter().collect());
+                }
+                Err(error) => {
+                    notes.push(format!("there is no exact result to compare with: {error}"))
+                }
+            }
+        }
         let cost =
             plan.as_ref().map(Cost::from_plan).transpose().map_err(accounting_error)?.flatten();
         let report = if cost.is_some() { report.simulated() } else { report };

@@ -17,11 +17,11 @@ mod table;
 
 use std::path::PathBuf;
 
-use tributary_analysis_client::SqlQuery;
+use tributary_analysis_client::{Figures, SqlQuery};
 use tributary_dp::{DpError, Release, SecretRng};
 use tributary_job::Version;
 use tributary_job::account::RowAccount;
-use tributary_job::query::{Accuracy, Answer, Grid, Key, Person, QuerySpec};
+use tributary_job::query::{Accuracy, Answer, Formula, Grid, Key, Person, QuerySpec};
 use tributary_profile::{DistinctLimits, Purpose};
 use tributary_sql::{Cost, Forecast, Kind, Options, Refusal, SIMULATION_NOTE, show};
 
@@ -135,7 +135,19 @@ impl QueryRequest {
         notes.extend(omission_notes(&spec, &tables, &agency_counts));
         notes.extend(cost.map(|_| SIMULATION_NOTE.to_owned()));
         let row_account = Some(exact_account(&agency_counts));
-        let answer = Answer { row_account, ..answer.map_err(SimulationError::settings)? };
+        let mut answer = Answer { row_account, ..answer.map_err(SimulationError::settings)? };
+        // Without persons, the sums are the exact ones plus noise. Groups can be compared only by their labels.
+        let is_shown =
+            |key| spec.answer.columns.iter().any(|shown| shown.formula == Formula::Group(key));
+        if cost.is_some() && spec.person.is_some() && (0..spec.groups.len() as u32).all(is_shown) {
+            let (mut spec, grid) = (spec.clone(), Grid::finest(rows.iter().sum()));
+            spec.person.iter_mut().for_each(|person| person.records = u32::MAX);
+            let total = self.exact_sum(&spec, &tables, grid)?.1;
+            let exact =
+                spec.answer(&total, Accuracy::exact(grid)).map_err(SimulationError::settings)?;
+            let warning = Figures::from_answer(&answer).compare(&Figures::from_answer(&exact));
+            answer.method_warnings.extend(warning);
+        }
         warnings.extend(answer.warnings());
         Ok(QueryResult { answer, agencies, rows: rows.iter().sum(), cost, notes, warnings })
     }

@@ -34,6 +34,10 @@ pub struct RatesArgs {
     /// A column of survey weights.
     #[arg(long, value_name = "COLUMN")]
     weight: Option<String>,
+    /// The most events that one person can have. At least this many then count in full, which adds noise but spends no
+    /// further budget [default: twice the largest number that stands out from the noise].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=4096))]
+    max_events: Option<u32>,
 }
 
 impl RatesArgs {
@@ -91,14 +95,15 @@ impl Request for RatesArgs {
 
     fn finish(&self, schema: &Schema, outcome: &Outcome) -> Result<Report> {
         let rates = as_rates(&outcome.analysis)?;
-        let report = report::result(rates, outcome, self.rate_unit(rates, schema)?)?;
+        let report =
+            report::result(rates, outcome, self.rate_unit(rates, schema)?, self.max_events)?;
         Ok(outcome.account_for_rows(report).with_cautions(self.cautions(rates, schema)))
     }
 }
 
 /// Computes the rates from the published sum, in the unit that the job's author asked for.
 pub(crate) fn report(rates: &Rates, outcome: &Outcome) -> Result<Report> {
-    report::result(rates, outcome, RateUnit::from_display(rates.display))
+    report::result(rates, outcome, RateUnit::from_display(rates.display), None)
 }
 
 fn as_rates(analysis: &Analysis) -> Result<&Rates> {

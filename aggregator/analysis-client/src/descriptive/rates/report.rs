@@ -3,6 +3,7 @@
 use anyhow::Result;
 use serde::Serialize;
 use serde_json::json;
+use tributary_analysis_rounds::account::RowAccount;
 use tributary_analysis_rounds::descriptive::{Factor, Noisy, Rate, RateEstimates, Rates};
 use tributary_analysis_rounds::distributions::Z_95;
 use tributary_analysis_rounds::{Context, Method};
@@ -88,9 +89,14 @@ impl Line {
 }
 
 /// Computes the rates from the published sum.
-pub(super) fn result(rates: &Rates, outcome: &Outcome, unit: RateUnit) -> Result<Report> {
+pub(super) fn result(
+    rates: &Rates,
+    outcome: &Outcome,
+    unit: RateUnit,
+    max_events: Option<u32>,
+) -> Result<Report> {
     let context = &outcome.context;
-    let estimates = rates.estimate(context, &outcome.sums)?;
+    let estimates = rates.estimate(context, &outcome.sums, max_events.unwrap_or(1))?;
     let groups =
         group_names(&rates.groups, context).into_iter().zip(estimates.groups.iter().copied());
     // Without noise, a group that has neither time nor events has no records.
@@ -115,16 +121,29 @@ pub(super) fn result(rates: &Rates, outcome: &Outcome, unit: RateUnit) -> Result
         "time_limit": estimates.time_limit.map(|limit| limit * unit.time_factor),
     });
     let header = ["group", "events", "time", "rate", "std_error", "low", "high"];
-    Ok(Report {
+    let report = Report {
         sections: vec![section],
         json: into_fields(json),
         csv: std::iter::once(header.map(str::to_owned).to_vec())
             .chain(lines.iter().map(Line::csv))
             .collect(),
         warnings: warnings(&lines),
-        notes: notes(rates, context, &estimates, unit),
+        notes: notes(rates, context, unit),
+        limits: describe_limits(rates, context, &estimates, unit).into_iter().collect(),
         ..Report::default()
-    })
+    };
+    // Only local files, whose account is exact, can show whether anybody is beyond the limit.
+    let is_local = outcome.row_account.as_ref().is_some_and(RowAccount::is_exact);
+    let may_recur = rates.entry.is_some() && context.records_per_person > Some(2);
+    let limit = estimates.event_limit.filter(|_| may_recur && !is_local && max_events.is_none());
+    let caution = limit.map(|limit| {
+        format!(
+            "The rates are too low if some persons have more than {} events: noise can hide a few such persons, and \
+             their events are limited. Give the most events that a person can have as --max-events.",
+            format_sum(limit)
+        )
+    });
+    Ok(report.with_cautions(caution.into_iter().collect()))
 }
 
 /// Predicts the precision of a rate from its number of events, for `--plan`.
@@ -196,12 +215,7 @@ fn warnings(lines: &[Line]) -> Vec<String> {
         .collect()
 }
 
-fn notes(
-    rates: &Rates,
-    context: &Context,
-    estimates: &RateEstimates,
-    unit: RateUnit,
-) -> Vec<String> {
+fn notes(rates: &Rates, context: &Context, unit: RateUnit) -> Vec<String> {
     let has_persons = context.records_per_person.is_some();
     let mut notes = vec![format!(
         "Rates are {}, and their intervals cover sampling error{}{}.",
@@ -215,19 +229,24 @@ fn notes(
             rates.exit.label()
         ));
     }
-    let events = estimates.event_limit.map(|limit| format!("{} events", format_sum(limit)));
+    notes
+}
+
+/// Returns the limits on a privacy unit's events and time, for the row account.
+fn describe_limits(
+    rates: &Rates,
+    context: &Context,
+    estimates: &RateEstimates,
+    unit: RateUnit,
+) -> Option<String> {
+    let events =
+        estimates.event_limit.map(|limit| format!("{} events (--max-events)", format_sum(limit)));
     let time = estimates
         .time_limit
         .map(|limit| format!("{} {}", format_sum(limit * unit.time_factor), unit.time_label()));
     let limits: Vec<String> = events.into_iter().chain(time).collect();
-    if !limits.is_empty() {
-        notes.push(format!(
-            "If any {} has more than {}{}, there are too few such cases to stand out from the noise, and the sums leave \
-             those amounts out.",
-            if has_persons { "person" } else { "record" },
-            limits.join(" or "),
-            if rates.weight.is_some() { " after weighting" } else { "" }
-        ));
-    }
-    notes
+    let owner = if context.records_per_person.is_some() { "person" } else { "record" };
+    let weighted = if rates.weight.is_some() { " after weighting" } else { "" };
+    (!limits.is_empty())
+        .then(|| format!("each {owner} to at most {}{weighted}", limits.join(" and ")))
 }

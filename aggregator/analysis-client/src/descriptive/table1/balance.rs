@@ -72,7 +72,9 @@ pub(super) fn add_to(
     let sizes =
         unweighted.groups.iter().map(|group| json!({"group": group.name.levels, "n": group.size}));
     report.json.insert("groups_unweighted".to_owned(), sizes.collect());
-    report.notes.push("In Table 1, n and the other counts are sums of weights.".to_owned());
+    report.notes.push("In Table 1, n and the other counts are sums of weights. Balance between these groups does not imply balance \
+         within a subgroup; to check that, give the treatment and the subgroup's column as --by."
+            .to_owned());
     if !unbalanced.is_empty() {
         report.warnings.push(format!(
             "With the weights, the groups still differ by more than {MAX_BALANCED} standard deviations in {}. Add such \

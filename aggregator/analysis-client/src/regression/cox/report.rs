@@ -16,8 +16,8 @@ const MAX_NAMED_STRATA: usize = 6;
 /// A stratum is reported as small if its weight is below this.
 const SMALL_WEIGHT: f64 = 0.5;
 
-/// The note on small strata becomes a warning if the fit gives up more than this share of the events.
-const MAX_LOST_SHARE: f64 = 0.25;
+/// The report warns if the events of the small strata exceed this many standard deviations of their noise.
+const MIN_LOST_DEVIATIONS: f64 = 4.0;
 
 /// A stratum needs about this many standard deviations of a round's noise as its number of events to have half its weight.
 const HALF_WEIGHT_EVENTS_PER_NOISE: f64 = 5.0;
@@ -28,9 +28,10 @@ pub(in crate::regression) fn add_to_report(
     model: &Regression,
     fit: &Fit,
     context: &Context,
+    noise: f64,
 ) {
     let has_strata = !model.cox.strata.is_empty() || model.cox.agency_strata;
-    let strata = has_strata.then(|| add_strata(report, model, fit, context));
+    let strata = has_strata.then(|| add_strata(report, model, fit, context, noise));
     let test = fit.ph_test.as_ref().map(|test| add_test(report, model, fit, test, context));
     if model.cox.ph_test && test.is_none() {
         report.warnings.push(
@@ -67,7 +68,13 @@ pub(in crate::regression) fn add_to_forecast(
     }
 }
 
-fn add_strata(report: &mut Report, model: &Regression, fit: &Fit, context: &Context) -> Vec<Value> {
+fn add_strata(
+    report: &mut Report,
+    model: &Regression,
+    fit: &Fit,
+    context: &Context,
+    noise: f64,
+) -> Vec<Value> {
     let names = model.cox.stratum_names(&context.agencies);
     let strata = || names.iter().zip(&fit.strata);
     let list = |is_meant: fn(&Stratum) -> bool| {
@@ -91,21 +98,17 @@ fn add_strata(report: &mut Report, model: &Regression, fit: &Fit, context: &Cont
         }));
     } else if let Some(list) = list(|stratum| stratum.weight < SMALL_WEIGHT) {
         // The counts of empty strata are noise with a mean of 0, so they are added with their signs.
-        let lost: f64 =
-            fit.strata.iter().map(|stratum| (1.0 - stratum.weight) * stratum.events).sum();
+        let small = || fit.strata.iter().filter(|stratum| stratum.weight < SMALL_WEIGHT);
+        let lost: f64 = small().map(|stratum| stratum.events).sum();
         let all: f64 = fit.strata.iter().map(|stratum| stratum.events).sum();
-        let share = (lost / all.max(1.0)).clamp(0.0, 1.0);
-        let sentence = format!(
-            "Strata that are empty, or have too few events for this epsilon, got little or no weight: {list}. The fit \
-             gives up about {:.0} % of the events.",
-            100.0 * share
-        );
-        if share > MAX_LOST_SHARE {
+        report.limits.push(format!("the weight of small or empty strata, which are {list}"));
+        if lost > MIN_LOST_DEVIATIONS * noise * (small().count() as f64).sqrt() {
             report.warnings.push(format!(
-                "{sentence} The estimates describe mainly the larger strata. Merge levels, or use a larger epsilon."
+                "The estimates describe mainly the larger strata: {list} have too few events for this epsilon and got \
+                 little or no weight, although they hold about {:.0} % of the events. Merge levels, or use a larger \
+                 epsilon.",
+                100.0 * lost / all.max(lost)
             ));
-        } else {
-            report.notes.push(sentence);
         }
     }
     let round = |count: f64| count.max(0.0).round() as u64;

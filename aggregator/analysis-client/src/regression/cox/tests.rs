@@ -62,13 +62,13 @@ fn mistakes_are_refused_before_any_round() {
 fn the_report_has_events_strata_and_the_test() {
     let options = ["Surv(time, event) ~ arm + strata(stage)", "--ph-test"];
     for (noise, transform, note) in
-        [(0.0, "km", "Empty strata"), (0.1, "event-rank", "Strata that are empty")]
+        [(0.0, "km", "Empty strata"), (0.1, "event-rank", "the weight of small")]
     {
         let report = run(&options, &rows(), noise).unwrap();
         assert!(report.json["events"].as_u64().unwrap().abs_diff(266) <= 1, "{:?}", report.json);
         assert_eq!(report.json["strata"][2]["events"], 0);
         let is_named = |text: &String| text.starts_with(note) && text.contains("1 of 3 (stage=");
-        assert!(report.notes.iter().any(is_named), "{:?}", report.notes);
+        assert!(report.notes.iter().chain(&report.limits).any(is_named), "{report:?}");
         let test = &report.json["ph_test"];
         assert_eq!(test["transform"], transform);
         assert_eq!(test["terms"][0]["term"], "arm");
@@ -91,7 +91,7 @@ fn a_test_that_had_no_rounds_left_causes_a_warning() {
     let warnings = |options: &[&str]| {
         let (model, mut report) = (compile(options).unwrap(), Report::default());
         let context = preflight::context(&model, &schema(true)).unwrap();
-        super::add_to_report(&mut report, &model, &fit, &context);
+        super::add_to_report(&mut report, &model, &fit, &context, 0.0);
         report.warnings.concat()
     };
     let formula = "Surv(time, event) ~ arm";

@@ -86,6 +86,9 @@ pub(crate) fn report(
             warnings
         }),
         notes,
+        limits: remarks(&groups, |group| {
+            group.report.iter().flat_map(|report| report.limits.clone()).collect()
+        }),
         ..Report::default()
     };
     Ok(report.with_cautions(remarks(&groups, Group::cautions)))

@@ -1,5 +1,6 @@
 //! Estimates rates and their intervals from the published sum.
 
+use std::iter::repeat;
 use std::ops::Range;
 
 use super::Rates;
@@ -45,14 +46,14 @@ pub struct RateEstimates {
     pub groups: Vec<Rate>,
     /// The rate of all groups together; `None` without grouping columns.
     pub overall: Option<Rate>,
-    /// The most (weighted) events of a privacy unit that the sums include; `None` if they include all.
+    /// The most (weighted) events of a privacy unit that count in full; `None` if there is no limit.
     pub event_limit: Option<f64>,
     /// The same for a privacy unit's time.
     pub time_limit: Option<f64>,
 }
 
 impl Rates {
-    /// Computes the rates from the published sum.
+    /// Computes the rates from the published sum. At least `max_events` events of a privacy unit count in full.
     ///
     /// # Errors
     /// If the settings are invalid, or the sum does not belong to this analysis.
@@ -60,6 +61,7 @@ impl Rates {
         &self,
         context: &Context,
         sums: &[PublishedSum],
+        max_events: u32,
     ) -> Result<RateEstimates, AnalysisError> {
         let layout = self.prepare(context)?.layout;
         let fits = |sum: &&PublishedSum| {
@@ -70,7 +72,9 @@ impl Rates {
         let sum = sums.first().filter(fits).ok_or_else(|| {
             AnalysisError("the published sum does not belong to this analysis".to_owned())
         })?;
-        let decoder = Decoder::new(layout, sum);
+        let mut decoder = Decoder::new(layout, sum);
+        let asked = layout.events.rung(f64::from(max_events)) + 1;
+        decoder.event_rungs.end = decoder.event_rungs.end.max(asked);
         let has_persons = context.records_per_person.is_some();
         let limit = |rungs: &Range<usize>, top: usize, sum: Sum| {
             let includes_all = context.is_exact || (!has_persons && rungs.end > top);
@@ -125,16 +129,20 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// Adds up the used rungs of a sum in some parts.
+    /// Adds up the rungs of a sum in some parts.
     fn total(&self, parts: Range<usize>, sum: Sum) -> Noisy {
-        let rungs = match sum {
-            Sum::Events | Sum::SquaredEvents => self.event_rungs.end,
-            Sum::Time | Sum::SquaredTime => self.time_rungs.end,
-            Sum::Products => (self.event_rungs.end + self.time_rungs.end).saturating_sub(1),
+        let (events, times) = (self.event_rungs.end, self.time_rungs.end);
+        let in_full = |used: usize| (0..used).map(|rung| (rung, rung)).collect();
+        let rungs: Vec<(usize, usize)> = match sum {
+            Sum::Events => self.layout.events.weighted_rungs(events).collect(),
+            Sum::Time => self.layout.times.weighted_rungs(times).collect(),
+            Sum::SquaredEvents => in_full(events),
+            Sum::SquaredTime => in_full(times),
+            Sum::Products => in_full((events + times).saturating_sub(1)),
         };
         let (mut value, mut squares) = (0.0, 0.0);
-        for (part, rung) in parts.flat_map(|part| (0..rungs).map(move |rung| (part, rung))) {
-            let factor = self.layout.unit(sum, rung) / self.layout.scale(sum);
+        for (part, &(rung, cap)) in parts.flat_map(|part| repeat(part).zip(&rungs)) {
+            let factor = self.layout.unit(sum, cap) / self.layout.scale(sum);
             let cell = self.sum.values.get(self.layout.cell(part, sum, rung));
             value += factor * cell.copied().unwrap_or_default();
             squares += factor * factor;

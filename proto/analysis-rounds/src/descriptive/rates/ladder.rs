@@ -1,5 +1,5 @@
 //! Sums of non-negative values whose usual size is unknown. Each value is added to the rung for its power of two, divided
-//! by that power, so that it adds at most 1. The rungs above the largest values then hold only noise, and are left out.
+//! by that power, so that it adds at most 1. The rungs above the largest values then hold mostly noise, and are capped.
 
 use std::ops::Range;
 
@@ -7,6 +7,10 @@ use std::ops::Range;
 /// deviation of its noise. The second pair applies to the rung directly above an occupied one.
 const OCCUPIED: Thresholds = Thresholds { pooled: 4.0, single: 5.0 };
 const ADJACENT: Thresholds = Thresholds { pooled: 2.0, single: 3.3 };
+
+/// This many rungs above the used ones are added at half of the limit. A larger weight or more rungs would add far more
+/// noise than they recover.
+const CAPPED_RUNGS: usize = 4;
 
 /// The rungs `0..=below + above`. Rung `k` takes the values up to `2^(k - below)` that no lower rung takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +42,13 @@ impl Ladder {
         usize::try_from(rung).unwrap_or(0).min(self.top())
     }
 
-    /// Returns the rungs to sum, given each group's rungs and the standard deviation of their noise: those up to the
+    /// Returns each rung that enters a total, and the rung whose limit is its weight, if `used` rungs count in full.
+    pub(super) fn weighted_rungs(self, used: usize) -> impl Iterator<Item = (usize, usize)> {
+        let rungs = 0..(used + CAPPED_RUNGS).min(self.top() + 1);
+        rungs.map(move |rung| (rung, if rung < used { rung } else { used.saturating_sub(2) }))
+    }
+
+    /// Returns the rungs to sum in full, given each group's rungs and the standard deviation of their noise: those up to the
     /// highest occupied one, and one more for a tail that is too thin to stand out. The `required` lowest rungs count
     /// as occupied. If none is occupied, the rungs are all those that a single row can reach.
     pub(super) fn used_rungs(self, groups: &[&[f64]], noise: f64, required: usize) -> Range<usize> {

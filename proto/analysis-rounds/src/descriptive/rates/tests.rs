@@ -135,7 +135,7 @@ impl Design {
         let (rates, context, mut table) =
             (self.rates(), self.context(noise == 0.0), Table::new(0, 5));
         units.iter().for_each(|unit| table.push_unit(unit.as_flattened()));
-        rates.estimate(&context, &run(&rates, &context, &table, noise, random)).unwrap()
+        rates.estimate(&context, &run(&rates, &context, &table, noise, random), 1).unwrap()
     }
 }
 
@@ -251,6 +251,23 @@ fn a_person_who_is_too_rare_to_stand_out_is_beyond_the_stated_limit() {
 }
 
 #[test]
+fn events_beyond_the_limit_are_capped_and_a_higher_limit_counts_them() {
+    let design = Design { has_persons: true, ..PLAIN };
+    let (rates, context, mut table) = (design.rates(), design.context(false), Table::new(0, 5));
+    let event = [0.0, 1.0, 1.0, 0.0, 1.0];
+    (0..1000).for_each(|_| table.push_unit(&event));
+    (0..3).for_each(|_| table.push_unit([event; 16].as_flattened()));
+    let mut sums = run(&rates, &context, &table, 0.0, &mut Random(0));
+    // The three persons would be lost in this much noise.
+    sums[0].noise = 5.0;
+    for (max_events, limit, events) in [(1, 2.0, 1003.0), (10, 16.0, 1048.0)] {
+        let estimates = rates.estimate(&context, &sums, max_events).unwrap();
+        assert_eq!(estimates.event_limit, Some(limit));
+        assert!((estimates.groups[0].events.value - events).abs() < 1e-3, "{estimates:?}");
+    }
+}
+
+#[test]
 fn time_that_is_lost_in_the_noise_has_no_interval_and_is_not_taken_for_zero() {
     let mut random = Random(5);
     let units = PLAIN.units(3, &mut random);
@@ -323,5 +340,7 @@ fn invalid_settings_are_refused() {
     assert!(
         refusal(&Rates { event_value: f64::NAN, ..rates.clone() }, &context).contains("finite")
     );
-    assert!(rates.estimate(&context, &[PublishedSum { values: vec![0.0], noise: 1.0 }]).is_err());
+    assert!(
+        rates.estimate(&context, &[PublishedSum { values: vec![0.0], noise: 1.0 }], 1).is_err()
+    );
 }
