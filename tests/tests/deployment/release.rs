@@ -38,6 +38,7 @@ fn released_packages_run_on_glibc_2_28() {
     assert_programs_are_installed(&folder.join("venv/bin"));
     assert!(folder.join("venv/bin/tributary-trainer").is_file());
     run_demo(&with_oldest_glibc(&folder.join("venv/bin"), &["tributary"]), folder);
+    assert_extras_train_shared_models(folder);
 
     let unpacked = folder.join("unpacked");
     for deb in built_packages(folder, "deb") {
@@ -74,26 +75,33 @@ fn installation_from_a_git_url_runs_the_demo() {
     assert_programs_are_installed(&bin);
     run_demo(&bin, folder.path());
 
-    let python = |code: &str| {
-        let mut python = Command::new(bin.join("python3"));
-        call_within(
-            python
-                .args(["-c", code])
-                .current_dir(&folder)
-                .env_remove("LIBTORCH")
-                .env_remove("LD_LIBRARY_PATH"),
-            TIMEOUT,
-        )
+    assert_extras_train_shared_models(folder.path());
+}
+
+/// Adds the extras to the installation in `folder/venv`, and runs the guide's own network and the language demo there.
+fn assert_extras_train_shared_models(folder: &Path) {
+    let run = |program: &str, arguments: &[&str]| {
+        let mut command = Command::new(folder.join("venv/bin").join(program));
+        command.args(arguments).current_dir(folder);
+        call_within(command.env_remove("LIBTORCH").env_remove("LD_LIBRARY_PATH"), TIMEOUT)
     };
-    assert!(python("import torch").stderr.contains("No module named 'torch'"));
-    // The extra adds only other packages, so pip does not build this one again.
-    let mut extra = python::environment(&folder.path().join("venv")).unwrap();
-    call_within(extra.args(["--no-cache-dir", "tributary-federated[torch]"]), TIMEOUT).ok();
-    let fit = "import torch, tributary; x = torch.randn(600, 3); \
-        model = tributary.fit(x, x[:, :1], model=torch.nn.Linear(3, 1), epsilon=4); \
-        print(model.module.weight[0, 0].item())";
-    let weight: f64 = python(fit).last_line().parse().unwrap();
-    assert!((weight - 1.0).abs() < 0.3, "{weight}");
+    // An extra adds only other packages, so pip does not build this one again.
+    let install = |extra: &str| {
+        let mut pip = python::environment(&folder.join("venv")).unwrap();
+        call_within(pip.arg(format!("tributary-federated[{extra}]")), TIMEOUT).ok();
+    };
+    assert!(run("python3", &["-c", "import torch"]).stderr.contains("No module named 'torch'"));
+    install("torch");
+    run("tributary", &["demo", "weather"]).ok();
+    let script = crate::training::network::guide_script();
+    let output = run("python3", &["-c", &script]).ok();
+    let mut lines = output.lines().skip_while(|line| !line.starts_with("mean probability of rain"));
+    let (wet, dry) = lines.nth(1).unwrap().split_once(' ').unwrap();
+    assert!(wet.parse::<f64>().unwrap() > 2.0 * dry.parse::<f64>().unwrap(), "{output}");
+
+    install("demo");
+    let output = run("tributary", &["demo", "language", "--rounds", "2"]).ok();
+    assert!(folder.join("tributary-demo-language/adapted/model-card.json").is_file(), "{output}");
 }
 
 /// Returns a folder of scripts that start the programs in `bin` with only the loader and libraries of glibc 2.28.

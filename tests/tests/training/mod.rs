@@ -9,7 +9,7 @@ mod evaluate;
 mod first_job;
 mod latency;
 mod limits;
-mod network;
+pub(crate) mod network;
 mod one_approval;
 mod queue;
 mod row_account;

@@ -21,6 +21,13 @@ const TERMS: &str = "description = 'Public measurements.'\nterms = { permission 
 
 const TIMEOUT: Duration = Duration::from_secs(600);
 
+/// Returns the guide's script, which pre-trains an encoder and then a head.
+pub(crate) fn guide_script() -> String {
+    let guide = fs::read_to_string(root().join("docs/train/network.md")).unwrap();
+    let mut blocks = guide.split("```python\n").filter_map(|block| block.split("```").next());
+    blocks.find(|block| block.contains("def masked_error")).unwrap().to_owned()
+}
+
 #[test]
 #[ignore = "slow: `cargo xtask check-hf` runs it"]
 fn the_guide_trains_a_head_on_an_encoder_that_nodes_take_from_its_release() {
@@ -57,10 +64,7 @@ fn the_guide_trains_a_head_on_an_encoder_that_nodes_take_from_its_release() {
         });
     }
 
-    let guide = fs::read_to_string(root().join("docs/train/network.md")).unwrap();
-    let mut blocks = guide.split("```python\n").filter_map(|block| block.split("```").next());
-    let script = blocks.find(|block| block.contains("def masked_error")).unwrap();
-    let script = script.replace("tributary.local(\"weather\")", "tributary.connect()");
+    let script = guide_script().replace("tributary.local(\"weather\")", "tributary.connect()");
     let script = script.replace("epsilon=2", "epsilon=2, rounds=8")
         + "print(model.save('head'), pretrained.job, model.job)";
     let mut command = Command::new(python);
