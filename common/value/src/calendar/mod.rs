@@ -118,13 +118,10 @@ impl Moment {
 
     /// Days to another moment, with a fraction if both have a time.
     pub fn days_to(self, other: Self) -> f64 {
-        let days = (other.days - self.days) as f64;
-        match (self.seconds, other.seconds) {
-            (Some(from), Some(to)) => {
-                days + (f64::from(to) - f64::from(from)) / SECONDS_PER_DAY as f64
-            }
-            _ => days,
-        }
+        let seconds = self.seconds.zip(other.seconds);
+        let seconds = seconds.map_or(0, |(from, to)| i64::from(to) - i64::from(from));
+        // One division, so that equal durations are equal numbers even if one spans midnight.
+        ((other.days - self.days) * SECONDS_PER_DAY + seconds) as f64 / SECONDS_PER_DAY as f64
     }
 
     /// Returns the completed years until `other`, as for an age. The result is negative if `other` is earlier.

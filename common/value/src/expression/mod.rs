@@ -3,12 +3,15 @@
 //!
 //! It has numbers, 'texts', column names (in `backquotes` unless they are plain words), `+ - * /`, `== != < <= > >=`,
 //! `and or not`, and functions. It has no loops and no access to other rows. Agencies write such expressions in their
-//! mappings, and researchers in derived variables. This module reads no rows.
+//! mappings, and researchers in derived variables and formulas. One parser gives the [`tree`] of all of them, from which
+//! [`Syntax`] is resolved. This module reads no rows.
 
 mod functions;
 mod operations;
 mod parse;
+mod resolve;
 mod tokens;
+pub mod tree;
 
 pub use self::functions::{DerivedFunction, Function, first_year};
 pub use self::operations::{Arithmetic, Comparison, DatePart, Numeric, round_to_places};
@@ -24,18 +27,20 @@ pub enum Dialect {
     /// A researcher, who may also use R's spellings, `^`, named arguments and [`DerivedFunction`]s. `NA`, `TRUE`, `FALSE`
     /// and `Inf` are constants here, whereas a mapping reads them as column names.
     Derived,
+    /// A researcher, in a model's formula, which also has `~`, `:` and `.`.
+    Formula,
 }
 
-/// A parsed expression.
+/// An expression whose functions and columns are resolved.
 #[derive(Debug, Clone)]
 pub struct Syntax {
-    /// The syntax tree.
+    /// The outermost operation.
     pub root: Node,
     /// The distinct columns that it reads, in order of appearance.
     pub columns: Vec<String>,
 }
 
-/// A node of the syntax tree.
+/// A part of a [`Syntax`].
 #[derive(Debug, Clone)]
 pub enum Node {
     /// A number. Only `Inf` is not finite.
@@ -83,6 +88,8 @@ impl Syntax {
         if text.len() > MAX_EXPRESSION_BYTES {
             return Err(format!("the expression is longer than {MAX_EXPRESSION_BYTES} bytes"));
         }
-        parse::parse(text, dialect)
+        let mut resolver = resolve::Resolver { text, dialect, columns: Vec::new() };
+        let root = resolver.resolve(&parse::parse(text, dialect)?)?;
+        Ok(Self { root, columns: resolver.columns })
     }
 }

@@ -1,5 +1,7 @@
 //! Splits an expression into tokens.
 
+use std::ops::Range;
+
 use super::Dialect;
 
 /// Maximum number of tokens of a researcher's expression. It bounds the recursion depth over a chain of operators.
@@ -8,7 +10,7 @@ const MAX_DERIVED_TOKENS: usize = 600;
 /// The operator and punctuation symbols. Two-character symbols come first, so that the longest match wins.
 const SYMBOLS: [&str; 13] = ["==", "!=", "<=", ">=", "<", ">", "+", "-", "*", "/", "(", ")", ","];
 
-/// The further symbols of [`Dialect::Derived`], each with the symbol that it stands for.
+/// The further symbols of researchers, each with the symbol that it stands for.
 const DERIVED_SYMBOLS: [(&str, &str); 11] = [
     ("%in%", "%in%"),
     ("**", "^"),
@@ -34,6 +36,15 @@ pub(super) enum Token {
     Symbol(&'static str),
 }
 
+/// A token with its place in the text.
+#[derive(Debug, Clone)]
+pub(super) struct Located {
+    pub token: Token,
+    /// Its 1-based position, counted in characters.
+    pub position: usize,
+    pub span: Range<usize>,
+}
+
 impl Token {
     pub(super) fn describe(&self) -> String {
         match self {
@@ -46,15 +57,15 @@ impl Token {
     }
 }
 
-/// Splits an expression into tokens, each with its 1-based position, counted in characters.
-pub(super) fn tokenise(text: &str, dialect: Dialect) -> Result<Vec<(Token, usize)>, String> {
-    let is_derived = dialect == Dialect::Derived;
-    let (mut tokens, mut rest) = (Vec::new(), text);
+pub(super) fn tokenise(text: &str, dialect: Dialect) -> Result<Vec<Located>, String> {
+    let (is_derived, is_formula) = (dialect != Dialect::Mapping, dialect == Dialect::Formula);
+    let (mut tokens, mut rest, mut start, mut at) = (Vec::new(), text, 0, 1);
     loop {
         rest = rest.trim_start();
-        let at = text.chars().count() - rest.chars().count() + 1;
+        at += text[start..text.len() - rest.len()].chars().count();
+        start = text.len() - rest.len();
         let Some(first) = rest.chars().next() else { return Ok(tokens) };
-        if is_derived && tokens.len() >= MAX_DERIVED_TOKENS {
+        if dialect == Dialect::Derived && tokens.len() >= MAX_DERIVED_TOKENS {
             return Err(format!(
                 "the expression has more than {MAX_DERIVED_TOKENS} names and operators; divide it into several variables"
             ));
@@ -62,6 +73,8 @@ pub(super) fn tokenise(text: &str, dialect: Dialect) -> Result<Vec<(Token, usize
         let after_first = rest.get(first.len_utf8()..).unwrap_or_default();
         let is_leading_point = is_derived && first == '.';
         let is_fraction = is_leading_point && after_first.starts_with(|c: char| c.is_ascii_digit());
+        let is_part = |c: char| c.is_alphanumeric() || c == '_' || c == '.';
+        let word = rest.split(|c| !is_part(c)).next().unwrap_or_default();
         let (token, length) = if first == '\'' || first == '`' || (is_derived && first == '"') {
             let Some((text, end)) = read_quoted(after_first, first) else {
                 return Err(format!("the {first} at character {at} is never closed"));
@@ -70,24 +83,27 @@ pub(super) fn tokenise(text: &str, dialect: Dialect) -> Result<Vec<(Token, usize
         } else if first.is_ascii_digit() || is_fraction {
             let length = number_length(rest, is_derived);
             let number = rest.get(..length).and_then(|digits| digits.parse().ok());
-            let Some(number) = number.filter(|n: &f64| n.is_finite()) else {
-                return Err(format!("invalid number at character {at}"));
-            };
-            (Token::Number(number), length)
+            match number.filter(|n: &f64| n.is_finite()) {
+                Some(number) if !is_formula || word.len() <= length => (Token::Number(number), length),
+                // The name of a formula's column may begin with a digit.
+                _ if is_formula => (Token::Word(word.to_owned()), word.len()),
+                _ => return Err(format!("invalid number at character {at}")),
+            }
         } else if first.is_alphabetic() || first == '_' || is_leading_point {
-            let is_part = |c: char| c.is_alphanumeric() || c == '_' || c == '.';
-            let length = rest.find(|c| !is_part(c)).unwrap_or(rest.len());
-            (Token::Word(rest.get(..length).unwrap_or_default().to_owned()), length)
+            (Token::Word(word.to_owned()), word.len())
         } else {
             let derived = DERIVED_SYMBOLS.into_iter().filter(|_| is_derived);
-            let mut symbols = derived.chain(SYMBOLS.map(|symbol| (symbol, symbol)));
+            let plain = ["~", ":"].into_iter().filter(|_| is_formula).chain(SYMBOLS);
+            let mut symbols = derived.chain(plain.map(|symbol| (symbol, symbol)));
             let Some((written, symbol)) = symbols.find(|(written, _)| rest.starts_with(written))
             else {
-                return Err(format!("{first:?} at character {at} is not valid here"));
+                return Err(format!(
+                    "{first:?} at character {at} is not valid here; put unusual column names in `backquotes`"
+                ));
             };
             (Token::Symbol(symbol), written.len())
         };
-        tokens.push((token, at));
+        tokens.push(Located { token, position: at, span: start..start + length });
         rest = rest.get(length..).unwrap_or_default();
     }
 }
