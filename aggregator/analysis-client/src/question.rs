@@ -1,6 +1,7 @@
 //! Compiles an analysis request and its `--where` condition into the typed query that agencies receive.
 
 use anyhow::{Context as _, bail, ensure};
+use tributary_analysis_rounds::Analysis;
 use tributary_analysis_rounds::derived::{OVERLAP_WEIGHT, Overlap};
 use tributary_drafting::columns::Columns;
 use tributary_drafting::columns::derived::describe_overlap_weight;
@@ -133,7 +134,7 @@ impl<'a> AnalysisQuery<'a> {
         columns: &Columns,
         agencies: Vec<(String, u64)>,
     ) -> anyhow::Result<(Schema, Vec<String>)> {
-        let columns = &self.with_derived(columns)?;
+        let columns = &self.with_derived(columns, Methods::Version15)?;
         let person = self.options.person.as_deref().or(columns.person());
         let is_person =
             |name: &str| person.is_some_and(|person| person.to_lowercase() == name.to_lowercase());
@@ -164,7 +165,7 @@ impl<'a> AnalysisQuery<'a> {
             is_exact: self.options.epsilon().is_none(),
             is_local: false,
             seed: None,
-            methods: Methods::Version14,
+            methods: Methods::Version15,
         };
         for name in self.named_columns.iter().flatten() {
             ensure!(
@@ -225,7 +226,7 @@ impl<'a> AnalysisQuery<'a> {
         columns: &Columns,
         schema: &Schema,
     ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
-        let (stored, columns) = (columns, &self.with_derived(columns)?);
+        let (stored, columns) = (columns, &self.with_derived(columns, schema.methods)?);
         let mut schema = schema.clone();
         if self.weighting.is_some() {
             schema.columns.retain(|column| !column.name.eq_ignore_ascii_case(OVERLAP_WEIGHT));
@@ -262,10 +263,13 @@ impl<'a> AnalysisQuery<'a> {
         for name in self.weighting.iter().flat_map(|weighting| weighting.overlap.columns()) {
             let column =
                 self.derivations.find_input(&name, columns).context("the propensity model")?;
-            used.push((name, query_column(&column)));
+            used.push((name, query_column(&column, schema.methods)));
         }
+        // Synthetic dates have no time of day.
+        let is_synthetic = matches!(analysis, Analysis::Marginals(_));
+        let methods = if is_synthetic { Methods::Version14 } else { schema.methods };
         for name in analysis.method().columns() {
-            let column = query_column(schema.column(&name)?);
+            let column = query_column(schema.column(&name)?, methods);
             used.push((name, column));
         }
         for (name, column) in used {
@@ -289,16 +293,17 @@ impl<'a> AnalysisQuery<'a> {
             derived: Default::default(),
         }
         .with_complete_lists(complete_lists);
-        let mut query = self.derivations.attach(query, stored)?;
+        let mut query = self.derivations.attach(query, stored, schema.methods)?;
         query.derived.overlap =
             self.weighting.as_ref().map(|weighting| Box::new(weighting.overlap.clone()));
+        let query = query.with_methods(schema.methods);
         query.validate()?;
         Ok((query, remarks))
     }
 
     /// Returns the stored columns with the derived variables that the analysis uses.
-    fn with_derived(&self, columns: &Columns) -> anyhow::Result<Columns> {
-        self.derivations.extend(columns, &self.named_columns(), &self.further_columns)
+    fn with_derived(&self, columns: &Columns, methods: Methods) -> anyhow::Result<Columns> {
+        self.derivations.extend(columns, &self.named_columns(), &self.further_columns, methods)
     }
 }
 
@@ -311,6 +316,7 @@ fn check_compatible_definitions(
 ) -> anyhow::Result<()> {
     match (condition, analysis) {
         (Column::Number { .. }, Column::Number { .. }) => Ok(()),
+        _ if condition.is_timestamp() && analysis.is_timestamp() => Ok(()),
         (Column::Text { values: condition_values }, Column::Text { values })
             if condition_values.iter().all(|value| values.contains(value)) =>
         {

@@ -47,7 +47,7 @@ impl Default for Options {
             person: None,
             max_values,
             allows_unknown_values: false,
-            methods: Methods::Version14,
+            methods: Methods::Version15,
         }
     }
 }
@@ -154,7 +154,7 @@ impl<'a> Builder<'a> {
             person: self.options.person.clone(),
             noise_multiplier: self.options.noise_multiplier,
             analysis: None,
-            methods: self.options.methods,
+            methods: self.options.methods.min(Methods::Version14),
             complete_lists: Default::default(),
             derived: Default::default(),
         }

@@ -22,7 +22,7 @@ pub struct Context {
 }
 
 /// The computations with which a query or an analysis runs, named after the manifest version that fixes them.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Methods {
     /// Those of manifest versions up to 13, for jobs that involve older software.
@@ -30,12 +30,19 @@ pub enum Methods {
     Version13,
     /// Those of manifest version 14, whose results account for their rows.
     Version14,
+    /// Those of manifest version 15, in which timestamps keep their time of day.
+    Version15,
 }
 
 impl Methods {
-    /// Whether these are the computations of manifest version 14.
+    /// Whether these are the computations of manifest version 14 or later.
     pub fn is_14(self) -> bool {
-        self == Self::Version14
+        self >= Self::Version14
+    }
+
+    /// Whether these are the computations of manifest version 15 or later.
+    pub fn is_15(self) -> bool {
+        self >= Self::Version15
     }
 }
 

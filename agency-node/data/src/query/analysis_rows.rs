@@ -17,6 +17,8 @@ pub(super) struct Variable<'a> {
     /// Its index among the query's columns.
     pub(super) position: usize,
     pub(super) column: &'a Column,
+    /// The number by which its cells are divided.
+    pub(super) divisor: f64,
     /// The change under which a cell counts that is neither missing nor a value.
     pub(super) invalid: Change,
 }
@@ -61,7 +63,9 @@ impl<'a> RowEncoder<'a> {
         let Self { variables, check, condition_checks, findings, numbers, statuses } = self;
         values.clear();
         findings.clear();
-        for (variable, Variable { position, column, invalid, .. }) in variables.iter().enumerate() {
+        for (variable, Variable { position, column, divisor, invalid, .. }) in
+            variables.iter().enumerate()
+        {
             let mut changed = |change, value| {
                 findings.push(Finding { fate: Fate::Changed(change), variable });
                 value
@@ -71,9 +75,9 @@ impl<'a> RowEncoder<'a> {
             }
             values.push(match (value_at(cells.values(), *position), column.bounds()) {
                 (CellValue::Number(number), Some((min, max))) if number < min || number > max => {
-                    changed(Change::Clamped, number.max(min).min(max))
+                    changed(Change::Clamped, number.max(min).min(max) / divisor)
                 }
-                (CellValue::Number(number), Some((min, max))) => number.max(min).min(max),
+                (CellValue::Number(number), Some((min, max))) => number.max(min).min(max) / divisor,
                 (CellValue::Listed(index), _) => index as f64,
                 // A category that the column does not list gets the index after the last listed one.
                 (CellValue::Other, _) => changed(Change::Unlisted, column.values().len() as f64),

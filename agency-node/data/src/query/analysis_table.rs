@@ -46,6 +46,7 @@ pub fn read_analysis_table(
             name: name.clone(),
             position,
             column,
+            divisor: spec.cell_divisor(column),
             invalid: spec.change_of_invalid_cell(name),
         })
     });

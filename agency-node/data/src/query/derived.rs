@@ -28,6 +28,10 @@ pub(super) struct DerivedCells {
 struct InputColumn {
     position: usize,
     column: Column,
+    /// The number of its units in a day, if it is a date of which expressions see only the day.
+    whole_day: Option<f64>,
+    /// See [`QuerySpec::cell_divisor`].
+    divisor: f64,
 }
 
 /// A query column that holds a derived variable.
@@ -41,6 +45,7 @@ struct OutputColumn {
 enum Conversion {
     Number,
     Date(TimePart),
+    Timestamp(TimePart),
     /// The cell for each level, and then for an unlisted value.
     Levels(Vec<CellValue>),
 }
@@ -64,6 +69,8 @@ impl DerivedCells {
         let input = |(name, column): (&String, &Column)| InputColumn {
             position: column_index(name, spec),
             column: column.clone(),
+            whole_day: column.units_per_day().filter(|_| !spec.methods.is_15()),
+            divisor: spec.cell_divisor(column),
         };
         let inputs =
             program.inputs.iter().filter_map(|name| spec.find_input(name)).map(input).collect();
@@ -103,7 +110,7 @@ impl DerivedCells {
     ) {
         let read = |input: &InputColumn| match input.number(cells) {
             Some(number) => Value::from_number(
-                input.column.units_per_day().map_or(number, |units| (number / units).floor()),
+                input.whole_day.map_or(number / input.divisor, |units| (number / units).floor()),
             ),
             None if is_unparsable(input.position) => Value::UNDEFINED,
             None => Value::MISSING,
@@ -130,7 +137,7 @@ impl DerivedCells {
         if let Some(Weights { position, reader, inputs, row }) = &mut self.weights {
             // The model was fitted to clamped values.
             let encode = |input: &InputColumn| match (input.number(cells), input.column.bounds()) {
-                (Some(number), Some((min, max))) => number.max(min).min(max),
+                (Some(number), Some((min, max))) => number.max(min).min(max) / input.divisor,
                 (number, _) => number.unwrap_or(f64::NAN),
             };
             row.clear();
@@ -168,6 +175,7 @@ impl Conversion {
     fn new(kind: &Type, column: &Column) -> Self {
         let levels = match (kind, column) {
             (Type::Category(levels), _) => levels,
+            (Type::Timestamp(_), Column::Time { part, .. }) => return Self::Timestamp(*part),
             (_, Column::Time { part, .. }) => return Self::Date(*part),
             _ => return Self::Number,
         };
@@ -195,7 +203,10 @@ impl Conversion {
     fn apply(&self, value: Value) -> CellValue {
         let cell = match self {
             Self::Number => CellValue::Number(value.number),
-            Self::Date(part) => CellValue::Number(part.extract(value.to_date()) as f64),
+            Self::Date(part) => {
+                CellValue::Number(part.extract(Moment { seconds: None, ..value.to_date() }) as f64)
+            }
+            Self::Timestamp(part) => CellValue::Number(part.extract(value.to_date()) as f64),
             Self::Levels(cells) => value_at(cells, value.number as usize),
         };
         std::hint::select_unpredictable(value.state == State::Present, cell, CellValue::Missing)

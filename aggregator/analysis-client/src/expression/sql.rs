@@ -4,6 +4,7 @@ use anyhow::Result;
 use tributary_drafting::columns::Columns;
 use tributary_job::query::QuerySpec;
 use tributary_sql::{Options, ParsedQuery};
+use tributary_value::terminal::printable;
 
 use super::derivations::{Derivations, describe_variables};
 
@@ -43,11 +44,14 @@ impl SqlQuery {
         columns: &Columns,
         options: &Options,
     ) -> Result<(QuerySpec, Vec<String>)> {
-        let extended = self.derivations.extend(columns, &self.parsed.columns(), &[])?;
+        let extended =
+            self.derivations.extend(columns, &self.parsed.columns(), &[], options.methods)?;
         let (query, mut remarks) =
             self.parsed.compile_with_remarks(&extended.sql_schema(), options)?;
-        let query = self.derivations.attach(query, columns)?;
+        let query =
+            self.derivations.attach(query, columns, options.methods)?.with_methods(options.methods);
         remarks.extend(describe_variables(&query));
+        remarks.extend(query.compile_derived()?.notes.iter().map(|note| printable(note)));
         Ok((query, remarks))
     }
 }

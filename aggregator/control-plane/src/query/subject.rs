@@ -121,13 +121,19 @@ pub fn analysis_schema(
     Ok((Schema { methods: shared_methods(&cards).0, ..schema }, notes))
 }
 
-/// Returns the newest computations that these agencies support, with a remark if they are not the newest of all. An
+/// Returns the newest computations that these agencies support, with a remark if they have no row account. An
 /// agency that is not connected is not asked, and so holds back no other.
 pub(super) fn shared_methods(cards: &[(&Entry, &DatasetCard)]) -> (Methods, Option<String>) {
     let reports = cards.iter().map(|(entry, _)| &entry.report);
     let are_all_away = reports.clone().all(|report| report.away);
-    let older: Vec<_> = reports
-        .filter(|report| are_all_away || !report.away)
+    let asked = reports.filter(|report| are_all_away || !report.away);
+    if !asked
+        .clone()
+        .any(|report| Version::shared_with(report.manifest_version).predates_release_0_6())
+    {
+        return (Methods::Version15, None);
+    }
+    let older: Vec<_> = asked
         .filter(|report| Version::shared_with(report.manifest_version).predates_release_0_5())
         .collect();
     let names: Vec<&str> = older.iter().map(|report| report.agency.as_str()).collect();

@@ -47,11 +47,11 @@ pub fn describe_output(Output { name, kind, unit, .. }: &Output) -> Result<Colum
                 ..NumberCard::default()
             });
         }
-        Type::Date(domain) => {
+        Type::Date(domain) | Type::Timestamp(domain) => {
             check_bounds(name, domain, MAX_DAYS)?;
             let date = |days: f64| Moment { days: days.floor() as i64, seconds: None }.to_string();
-            card.date =
-                Some(DateCard { min: date(domain.min), max: date(domain.max), time: false });
+            let time = matches!(kind, Type::Timestamp(_));
+            card.date = Some(DateCard { min: date(domain.min), max: date(domain.max), time });
         }
     }
     Ok(card)

@@ -7,7 +7,7 @@ use tributary_job::query::{MAX_VALUES, Methods, TimePart, TimeUnit};
 use tributary_settings::nearest::nearest;
 use tributary_sql::Kind;
 
-use super::column_type::list_numbers;
+use super::column_type::{has_time_of_day, list_numbers};
 use super::{find_name, sql};
 
 /// The columns and agencies of a dataset, and how an analysis will run on it.
@@ -143,6 +143,12 @@ impl ColumnInfo {
             is_proposed,
             is_derived: false,
         })
+    }
+
+    /// Whether the column holds dates with a time of day.
+    #[must_use]
+    pub fn is_timestamp(&self) -> bool {
+        matches!(self.kind, ColumnKind::Date { .. }) && has_time_of_day(&self.card)
     }
 
     /// Returns the listed values of a numeric column in the card's order, which begins with the reference level.

@@ -148,7 +148,9 @@ impl Signature {
         let (further, wanted) = match dialect {
             Dialect::Mapping => (&[][..], name),
             // Python's formulas write `np.log(x)`.
-            Dialect::Derived | Dialect::Formula => (DERIVED_FUNCTIONS, name.trim_start_matches("np.")),
+            Dialect::Derived | Dialect::Formula => {
+                (DERIVED_FUNCTIONS, name.trim_start_matches("np."))
+            }
         };
         let functions = || FUNCTIONS.iter().chain(further);
         functions().copied().find(|known| known.0 == wanted).ok_or_else(|| {

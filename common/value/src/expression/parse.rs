@@ -105,9 +105,9 @@ impl Parser {
         };
         self.at += 1;
         // A formula may have columns named `not`, `and` and `or`.
-        let is_operand_next = self.peek(0).is_some_and(|next| {
-            !matches!(next, Token::Symbol(symbol) if !matches!(*symbol, "(" | "!"))
-        });
+        let is_operand_next = self.peek(0).is_some_and(
+            |next| !matches!(next, Token::Symbol(symbol) if !matches!(*symbol, "(" | "!")),
+        );
         let node = match token {
             Token::Number(number) => Node::Number(number),
             Token::Text(text) => Node::Text(text),

@@ -84,7 +84,9 @@ pub(super) fn tokenise(text: &str, dialect: Dialect) -> Result<Vec<Located>, Str
             let length = number_length(rest, is_derived);
             let number = rest.get(..length).and_then(|digits| digits.parse().ok());
             match number.filter(|n: &f64| n.is_finite()) {
-                Some(number) if !is_formula || word.len() <= length => (Token::Number(number), length),
+                Some(number) if !is_formula || word.len() <= length => {
+                    (Token::Number(number), length)
+                }
                 // The name of a formula's column may begin with a digit.
                 _ if is_formula => (Token::Word(word.to_owned()), word.len()),
                 _ => return Err(format!("invalid number at character {at}")),

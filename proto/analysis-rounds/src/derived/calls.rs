@@ -42,9 +42,15 @@ impl Compiler<'_> {
                 });
                 self.extreme(function, &values, flag("na.rm", option, false)?)
             }
-            (Function::DatePart(part), [date]) if part != DatePart::Hour => {
-                let date = self.date(date)?.step;
-                self.push(Step::Unary(Unary::Part(part), date), Kind::Number)
+            (Function::DatePart(part), [date]) => {
+                let date = self.date(date)?;
+                if part == DatePart::Hour && date.kind != Kind::Timestamp {
+                    return Err(format!(
+                        "{} with no time of day; hour needs a timestamp, and release 0.6.0 at all agencies",
+                        date.describe()
+                    ));
+                }
+                self.push(Step::Unary(Unary::Part(part), date.step), Kind::Number)
             }
             (Function::Days, [from, to]) => self.days_between(from, to),
             (Function::Years, [from, to]) => {
@@ -59,7 +65,7 @@ impl Compiler<'_> {
                 level.chars().skip(level.chars().count().saturating_sub(count)).collect()
             }),
             (Function::Derived(function), _) => self.call_derived(function, arguments),
-            _ => Err("date, hour, concat and part work only in an agency's mapping".to_owned()),
+            _ => Err("date, concat and part work only in an agency's mapping".to_owned()),
         }
     }
 
@@ -82,12 +88,15 @@ impl Compiler<'_> {
                 self.push(Step::Unary(Unary::Numeric(Numeric::Ln), sum), Kind::Number)
             }
             (DerivedFunction::AsNumber, [value]) => match self.node(value)? {
-                date @ Operand { kind: Kind::Date, .. } => {
-                    Ok(Operand { kind: Kind::Number, ..date })
-                }
+                date if date.is_date() => Ok(Operand { kind: Kind::Number, ..date }),
                 other => other.into_number(),
             },
-            (DerivedFunction::AsDate, [value]) => self.date(value),
+            (DerivedFunction::AsDate, [value]) => match self.date(value)? {
+                Operand { kind: Kind::Timestamp, step, .. } => {
+                    self.push(Step::Unary(Unary::Numeric(Numeric::Floor), step), Kind::Date)
+                }
+                date => Ok(date),
+            },
             (DerivedFunction::TimeDifference, _) => {
                 match bind("difftime", arguments, ["time1", "time2", "units"])? {
                     [Some(to), Some(from), units]
@@ -130,7 +139,8 @@ impl Compiler<'_> {
     }
 
     fn days_between(&mut self, from: &Node, to: &Node) -> Compiled {
-        let (from, to) = (self.date(from)?, self.date(to)?);
+        let (from, to) = (self.node(from)?, self.node(to)?);
+        let (from, to) = self.unify_dates(from, to)?;
         self.arithmetic(Arithmetic::Subtract, to, from)
     }
 

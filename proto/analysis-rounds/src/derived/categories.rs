@@ -34,11 +34,11 @@ impl Compiler<'_> {
             return Err("cut needs breaks, as in cut(age, c(-Inf, 40, 60, Inf))".to_owned());
         };
         let (value, texts) = (self.node(value)?, list("the breaks of cut", breaks)?);
-        let is_date = value.kind == Kind::Date;
+        let is_date = value.is_date();
         let value = if is_date { value } else { value.into_number()? };
         let parse = |text: &String| match text.parse::<f64>() {
             Ok(number) if !is_date || number.is_infinite() => Ok(number),
-            _ if is_date => parse_day(text),
+            _ if is_date => parse_day(text, &value.kind),
             _ => Err(format!("the break '{text}' is not a number")),
         };
         let mut breaks = texts.iter().map(parse).collect::<Compiled<Vec<f64>>>()?;
@@ -230,7 +230,7 @@ impl Compiler<'_> {
                 self.program.uses_codes = true;
                 return self.index_codes(value, codes);
             }
-            (Kind::Number | Kind::Date, _) => {
+            (Kind::Number | Kind::Date | Kind::Timestamp, _) => {
                 return Err(format!(
                     "{} whose values are too many or not listed, but a category is needed; use cut(x, breaks) or \
                      factor(x, levels = c(1, 2, 3))",

@@ -1,12 +1,12 @@
 //! Checks the types of an expression's operators, and turns them into steps. Texts and dates become numbers here, so
 //! that no step parses or compares a text.
 
-use tributary_value::calendar::Moment;
+use tributary_value::calendar::{Moment, SECONDS_PER_DAY};
 use tributary_value::expression::{Arithmetic, Comparison, Node, Operator, Syntax};
 use tributary_value::matching::parse_bool;
 
 use super::arguments::literal;
-use super::step::{Binary, Step, Value};
+use super::step::{Binary, Step, Unary, Value};
 use super::{Domain, Output, Program, TimeUnit, Type, is_same_name};
 
 /// Limit on the steps for each row plus the entries of their lists. It also bounds the time to compile.
@@ -34,6 +34,8 @@ pub(super) struct Operand {
 pub(super) enum Kind {
     Number,
     Date,
+    /// A date with a time of day.
+    Timestamp,
     Boolean,
     Category(Vec<String>),
     /// A text in quotes, which becomes a date, a number or a level, depending on what it is combined with.
@@ -79,6 +81,7 @@ impl<'a> Compiler<'a> {
         let kind = match &result.kind {
             Kind::Number => Type::Number(domain),
             Kind::Date => Type::Date(domain),
+            Kind::Timestamp => Type::Timestamp(domain),
             Kind::Boolean => Type::Category(BOOLEAN_LEVELS.map(str::to_owned).into()),
             Kind::Category(levels) => Type::Category(levels.clone()),
             Kind::Text(_) | Kind::Missing => return Err("the expression is constant".to_owned()),
@@ -105,6 +108,9 @@ impl<'a> Compiler<'a> {
         match (self.column_type)(name)? {
             Type::Number(domain) => self.domains[operand.step] = domain,
             Type::Date(domain) => (self.domains[operand.step], operand.kind) = (domain, Kind::Date),
+            Type::Timestamp(domain) => {
+                (self.domains[operand.step], operand.kind) = (domain, Kind::Timestamp);
+            }
             Type::Category(levels) if levels == BOOLEAN_LEVELS => {
                 let table = [0.0, 1.0].map(Value::from_number).into();
                 operand = self.push(Step::Lookup(operand.step, table), Kind::Boolean)?;
@@ -192,7 +198,7 @@ impl<'a> Compiler<'a> {
 
     pub fn date(&mut self, node: &Node) -> Compiled {
         let operand = self.node(node)?;
-        self.convert_to_date(operand)
+        self.convert_to_date(operand, &Kind::Date)
     }
 
     /// Compiles a condition. As in R, a number other than 0 is true.
@@ -211,29 +217,40 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    fn convert_to_date(&mut self, operand: Operand) -> Compiled {
+    /// Converts an operand to a date, or to a timestamp if it is one or stands `beside` one.
+    fn convert_to_date(&mut self, operand: Operand, beside: &Kind) -> Compiled {
+        let has_time = operand.kind == Kind::Timestamp || *beside == Kind::Timestamp;
+        let kind = if has_time { Kind::Timestamp } else { Kind::Date };
         match &operand.kind {
-            Kind::Date | Kind::Missing => Ok(Operand { kind: Kind::Date, ..operand }),
-            Kind::Text(text) => self.constant(parse_day(text)?, Kind::Date),
+            Kind::Date | Kind::Timestamp | Kind::Missing => Ok(Operand { kind, ..operand }),
+            Kind::Text(text) => self.constant(parse_day(text, &kind)?, kind),
             _ => Err(format!("{}, but a date is needed", operand.describe())),
         }
     }
 
     pub fn arithmetic(&mut self, function: Arithmetic, left: Operand, right: Operand) -> Compiled {
         use Arithmetic::{Add, Subtract};
+        use Kind::{Date, Text, Timestamp};
         let (left, right, kind) = match (&left.kind, function, &right.kind) {
-            (Kind::Date, Subtract, Kind::Date | Kind::Text(_))
-            | (Kind::Text(_), Subtract, Kind::Date) => {
-                (self.convert_to_date(left)?, self.convert_to_date(right)?, Kind::Number)
+            (Date | Timestamp, Subtract, Date | Timestamp | Text(_))
+            | (Text(_), Subtract, Date | Timestamp) => {
+                let (left, right) = self.unify_dates(left, right)?;
+                (left, right, Kind::Number)
             }
-            (Kind::Date, Add | Subtract, _) => (left, right.into_number()?, Kind::Date),
-            (_, Add, Kind::Date) => (left.into_number()?, right, Kind::Date),
+            (kind @ (Date | Timestamp), Add | Subtract, _) => {
+                (left.clone(), right.into_number()?, kind.clone())
+            }
+            (_, Add, kind @ (Date | Timestamp)) => {
+                (left.into_number()?, right.clone(), kind.clone())
+            }
             _ => (left.into_number()?, right.into_number()?, Kind::Number),
         };
-        let is_time_between = left.kind == Kind::Date && right.kind == Kind::Date;
-        let result =
+        let mut result =
             self.push(Step::Binary(Binary::Arithmetic(function), left.step, right.step), kind)?;
-        if is_time_between {
+        if left.kind == Timestamp || right.kind == Timestamp {
+            result = self.push(Step::Unary(Unary::ToSecond, result.step), result.kind)?;
+        }
+        if left.is_date() && right.is_date() {
             self.units[result.step] = TimeUnit::DAYS;
         }
         Ok(result)
@@ -248,6 +265,15 @@ impl<'a> Compiler<'a> {
     ) -> Compiled {
         if let (Kind::Category(_), Some(level)) = (&left.kind, literal(right)) {
             left.find_level(&level)?;
+        }
+        let is_day = |text: &String| parse_day(text, &Kind::Date).is_ok();
+        if let (Kind::Timestamp, Some(day)) = (&left.kind, literal(right).filter(is_day))
+            && !matches!(comparison, Comparison::Less | Comparison::AtLeast)
+        {
+            let name = left.name.as_deref().unwrap_or("...");
+            self.program.notes.push(format!(
+                "Beside a timestamp, '{day}' means the start of that day. To compare whole days, write as.Date({name})."
+            ));
         }
         let right = self.node(right)?;
         self.compare(comparison, left, right)
@@ -267,20 +293,26 @@ impl<'a> Compiler<'a> {
 
     /// Converts two numbers or two dates to one kind.
     pub fn unify_ordered(&mut self, left: Operand, right: Operand) -> Compiled<(Operand, Operand)> {
-        if left.kind == Kind::Date || right.kind == Kind::Date {
-            return Ok((self.convert_to_date(left)?, self.convert_to_date(right)?));
+        if left.is_date() || right.is_date() {
+            return self.unify_dates(left, right);
         }
         Ok((left.into_number()?, right.into_number()?))
     }
 
+    /// Converts two operands to dates, or to timestamps if one of them is one.
+    pub fn unify_dates(&mut self, left: Operand, right: Operand) -> Compiled<(Operand, Operand)> {
+        let left = self.convert_to_date(left, &right.kind)?;
+        self.convert_to_date(right, &left.kind).map(|right| (left, right))
+    }
+
     /// Converts two operands to one kind. Categories get the levels of `left`, followed by the others of `right`.
     pub fn unify(&mut self, left: Operand, right: Operand) -> Compiled<(Operand, Operand)> {
-        use Kind::{Boolean, Date, Missing, Number};
+        use Kind::{Boolean, Date, Missing, Number, Timestamp};
         let (left, right) = (self.read_text_as(left, &right.kind)?, right);
         let right = self.read_text_as(right, &left.kind)?;
         match (&left.kind, &right.kind) {
-            (Date, _)
-            | (_, Date)
+            (Date | Timestamp, _)
+            | (_, Date | Timestamp)
             | (Number, Number | Boolean | Missing)
             | (Boolean | Missing, Number) => self.unify_ordered(left, right),
             (Boolean | Missing, Boolean | Missing) => {
@@ -309,7 +341,7 @@ impl Operand {
         let subject = self.name.as_deref().unwrap_or("an operand");
         match &self.kind {
             Kind::Number => format!("{subject} is a number"),
-            Kind::Date => format!("{subject} is a date"),
+            Kind::Date | Kind::Timestamp => format!("{subject} is a date"),
             Kind::Boolean => format!("{subject} is a condition"),
             Kind::Category(_) => format!("{subject} is a category"),
             Kind::Text(text) => format!("'{text}' is a text"),
@@ -322,7 +354,7 @@ impl Operand {
             Kind::Number | Kind::Boolean | Kind::Missing => {
                 return Ok(Self { kind: Kind::Number, ..self });
             }
-            Kind::Date => "subtract another date from it, or take its year()",
+            Kind::Date | Kind::Timestamp => "subtract another date from it, or take its year()",
             Kind::Category(_) => {
                 "compare it with == or %in%, or give its levels numbers with recode"
             }
@@ -333,14 +365,20 @@ impl Operand {
         Err(format!("{}, but a number is needed; {remedy}", self.describe()))
     }
 
+    pub fn is_date(&self) -> bool {
+        matches!(self.kind, Kind::Date | Kind::Timestamp)
+    }
+
     fn level_count(&self) -> usize {
         if let Kind::Category(levels) = &self.kind { levels.len() } else { 0 }
     }
 }
 
-/// Returns the day number of a date in quotes.
-pub(super) fn parse_day(text: &str) -> Compiled<f64> {
-    let date = Moment::parse(text.trim()).filter(|date| date.seconds.is_none());
-    date.map(|date| date.days as f64)
-        .ok_or_else(|| format!("'{text}' is not a date such as '2020-12-31'"))
+/// Returns the day number of a date in quotes. It may have a time of day if `kind` has one.
+pub(super) fn parse_day(text: &str, kind: &Kind) -> Compiled<f64> {
+    let date = Moment::parse(text.trim())
+        .filter(|date| date.seconds.is_none() || *kind == Kind::Timestamp)
+        .ok_or_else(|| format!("'{text}' is not a date such as '2020-12-31'"))?;
+    let seconds = date.days * SECONDS_PER_DAY + i64::from(date.seconds.unwrap_or(0));
+    Ok(seconds as f64 / SECONDS_PER_DAY as f64)
 }

@@ -1,5 +1,6 @@
 //! The numbers that a step can give if every column is within its public bounds, by interval arithmetic.
 
+use serde::{Deserialize, Serialize};
 use tributary_value::expression::{Arithmetic, DatePart, Numeric};
 
 use super::step::{Binary, State, Step, Unary, Value};
@@ -11,7 +12,7 @@ const MAX_LISTED_VALUES: usize = 100;
 const MAX_PAIRS: usize = 400;
 
 /// The possible values of a number or a date.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Domain {
     /// The lower bound, which may be infinite. It exceeds `max` if there is never a value.
     pub min: f64,
@@ -91,13 +92,14 @@ impl Domain {
             Unary::Part(DatePart::Month) => return Self::from_bounds(1.0, 12.0, true),
             Unary::Part(DatePart::Day) => return Self::from_bounds(1.0, 31.0, true),
             Unary::Part(DatePart::Weekday) => return Self::from_bounds(1.0, 7.0, true),
+            Unary::Part(DatePart::Hour) => return Self::from_bounds(0.0, 23.0, true),
             Unary::Position(list) | Unary::Interval(list) => {
                 return Self::from_bounds(0.0, list.len() as f64, true);
             }
             Unary::Numeric(Numeric::Floor | Numeric::Ceiling | Numeric::Truncate)
             | Unary::Round(0)
             | Unary::Part(_) => true,
-            Unary::Numeric(Numeric::Abs) | Unary::Round(_) => self.is_whole,
+            Unary::Numeric(Numeric::Abs) | Unary::Round(_) | Unary::ToSecond => self.is_whole,
             Unary::Numeric(_) => false,
         };
         self.map(|number| function.apply(number), is_whole)

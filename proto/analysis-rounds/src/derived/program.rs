@@ -1,5 +1,7 @@
 //! The compiled form of a query's derived variables.
 
+use serde::{Deserialize, Serialize};
+
 use super::compile::Compiler;
 use super::step::{Step, Value};
 use super::{Definition, Domain, TimeUnit, is_same_name};
@@ -12,12 +14,15 @@ const MAX_VARIABLES: usize = 64;
 const MAX_TOTAL_BYTES: usize = 16_000;
 
 /// The type of a column or a derived variable, with its public bounds or levels.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Type {
     /// A number.
     Number(Domain),
     /// A date, in days since 1970-01-01.
     Date(Domain),
+    /// A date with its time of day, which is the fraction of a day. A date without one counts as midnight beside it.
+    Timestamp(Domain),
     /// A category, beginning with its reference level. A condition has the levels `false` and `true`.
     Category(Vec<String>),
 }
@@ -44,7 +49,8 @@ pub struct Program {
     pub outputs: Vec<Output>,
     /// Whether some levels were taken from the listed values of a number.
     pub uses_codes: bool,
-    /// A sentence for each `cut` whose breaks leave out values that the bounds allow.
+    /// A sentence for each `cut` whose breaks leave out values that the bounds allow, and for each comparison that
+    /// leaves out most of a day.
     pub notes: Vec<String>,
     pub(super) steps: Vec<Step>,
 }

@@ -5,7 +5,7 @@
 
 use std::hint::select_unpredictable as select;
 
-use tributary_value::calendar::Moment;
+use tributary_value::calendar::{Moment, SECONDS_PER_DAY};
 use tributary_value::expression::{Arithmetic, Comparison, DatePart, Numeric, round_to_places};
 
 /// The number in a value that is not present. No function takes a shortcut for it, as some do for 0, 1 and NaN.
@@ -79,6 +79,8 @@ pub(super) enum Step {
 pub(super) enum Unary {
     Numeric(Numeric),
     Round(i32),
+    /// Rounds days to the second, so that equal durations and equal moments are equal numbers.
+    ToSecond,
     Part(DatePart),
     /// The number's index in a list, or the length of the list.
     Position(Vec<f64>),
@@ -107,7 +109,7 @@ impl Value {
         Self { state: State::Present, ..Self::MISSING }.with_number(number)
     }
 
-    /// Returns the date that the number stands for.
+    /// Returns the date and time that the number stands for.
     pub fn to_date(self) -> Moment {
         to_date(self.number)
     }
@@ -224,6 +226,7 @@ impl Unary {
             Self::Numeric(Numeric::Log10) => libm::log10(number),
             Self::Numeric(function) => function.apply(number),
             Self::Round(places) => round_to_places(number, *places),
+            Self::ToSecond => (number * SECONDS_PER_DAY as f64).round() / SECONDS_PER_DAY as f64,
             Self::Part(part) => part.extract(to_date(number)).unwrap_or(f64::NAN),
             Self::Position(list) => {
                 let find =
@@ -254,5 +257,7 @@ impl Binary {
 }
 
 fn to_date(days: f64) -> Moment {
-    Moment { days: days.clamp(-MAX_DAYS, MAX_DAYS).floor() as i64, seconds: None }
+    let (days, length) = (days.clamp(-MAX_DAYS, MAX_DAYS), SECONDS_PER_DAY as f64);
+    let seconds = ((days - days.floor()) * length).round().min(length - 1.0);
+    Moment { days: days.floor() as i64, seconds: Some(seconds as u32) }
 }

@@ -19,6 +19,7 @@ fn column(name: &str) -> Result<Type, String> {
         "x" => Type::Number(Domain::from_bounds(-2.0, 3.0, false)),
         "stage" => Type::Number(Domain::from_values([1.0, 2.0, 3.0, 9.0])),
         "entry" | "death" => Type::Date(Domain::from_bounds(DAY, DAY + 730.0, true)),
+        "arrived" | "left" => Type::Timestamp(Domain::from_bounds(DAY, DAY + 730.9, false)),
         "smoker" => levels(&["never", "former", "current"]),
         "code" => levels(&["I21.0", "I21.9", "J44"]),
         "flag" => levels(&["false", "true"]),
@@ -47,11 +48,37 @@ fn evaluate(text: &str, cells: &[f64]) -> String {
         (State::Missing, _) => "NA".to_owned(),
         (State::Undefined, _) => "undefined".to_owned(),
         (_, Type::Number(_)) => value.number.to_string(),
-        (_, Type::Date(_)) => value.to_date().to_string(),
+        (_, Type::Date(_)) => value.to_date().to_string()[..10].to_owned(),
+        (_, Type::Timestamp(_)) => value.to_date().to_string(),
         (_, Type::Category(levels)) => {
             levels.get(value.number as usize).map_or("unlisted", String::as_str).to_owned()
         }
     }
+}
+
+#[test]
+fn timestamps_keep_their_time_of_day() {
+    let at = |hour: f64| (DAY * 86_400.0 + hour * 3600.0) / 86_400.0;
+    let cases: &[(&str, &[f64], &str)] = &[
+        ("(left - arrived) * 24", &[at(26.0), at(22.0)], "4"),
+        ("days(arrived, left) * 24 > 4", &[at(1.0), at(5.0)], "false"),
+        ("difftime(left, arrived, units = 'days')", &[at(18.0), at(6.0)], "0.5"),
+        ("left - entry", &[at(18.0), DAY], "0.75"),
+        ("arrived + 5 / 24 == left", &[at(2.0), at(7.0)], "true"),
+        ("latest(arrived, entry) + 1", &[at(7.5), DAY], "2020-01-02T07:30:00"),
+        ("as.Date(left) - as.Date(arrived)", &[at(26.0), at(22.0)], "1"),
+        ("as.Date(left)", &[at(26.0)], "2020-01-02"),
+        ("hour(arrived) + day(arrived)", &[at(23.0)], "24"),
+        ("arrived < '2020-01-01 08:00:00'", &[at(7.9)], "true"),
+        ("arrived <= '2020-01-01'", &[at(1.0)], "false"),
+    ];
+    for (text, cells, expected) in cases {
+        assert_eq!(evaluate(text, cells), *expected, "{text}");
+    }
+    assert!(compile("arrived <= '2020-01-01'").unwrap().notes[0].contains("as.Date(arrived)"));
+    assert!(compile("as.Date(arrived) <= '2020-01-01'").unwrap().notes.is_empty());
+    assert!(compile("hour(entry)").unwrap_err().contains("no time of day"));
+    assert!(compile("entry < '2020-01-01 08:00:00'").is_err());
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Queries that request a statistical analysis instead of SQL sums: validation, public context, and the description for
 //! a data steward.
 
+use tributary_analysis_rounds::derived::is_same_name;
 use tributary_analysis_rounds::{Analysis, Context, Shape, Variable, VariableKind};
 
-use super::{Column, QuerySpec, Selection};
+use super::{Column, Methods, QuerySpec, Selection};
 use crate::validation::{SpecError, require};
 use tributary_value::terminal::printable;
 
@@ -19,6 +20,35 @@ impl QuerySpec {
     #[must_use]
     pub fn without_display(self) -> Self {
         Self { analysis: self.analysis.map(Analysis::without_display), ..self }
+    }
+
+    /// Sets the methods, given the newest that all parties support. A query that version 15 does not change keeps
+    /// version 14, so that older clients can read it and an earlier answer is found again.
+    #[must_use]
+    pub fn with_methods(self, newest: Methods) -> Self {
+        let limit = if self.differs_in_version_15() { newest } else { Methods::Version14 };
+        Self { methods: newest.min(limit), ..self }
+    }
+
+    fn differs_in_version_15(&self) -> bool {
+        let is_timestamp = |name: &str| self.columns.get(name).is_some_and(Column::is_timestamp);
+        self.computed_columns().into_iter().any(is_timestamp)
+    }
+
+    /// Returns the columns with whose values an analysis or a derived variable computes.
+    pub fn computed_columns(&self) -> Vec<&str> {
+        let mut names = self.analysis.as_ref().map_or_else(Vec::new, |own| own.method().columns());
+        names.extend(self.derived.overlap.iter().flat_map(|overlap| overlap.columns()));
+        let variables = self.derived.variables.iter();
+        names.extend(variables.flat_map(|variable| variable.expression.columns()).cloned());
+        let columns = self.columns.keys().map(String::as_str);
+        columns.filter(|column| names.iter().any(|name| is_same_name(name, column))).collect()
+    }
+
+    /// Returns the number by which a column's cells are divided before an analysis sees them, so that a timestamp is
+    /// a number of days with a fraction.
+    pub fn cell_divisor(&self, column: &Column) -> f64 {
+        column.units_per_day().filter(|_| self.methods.is_15()).unwrap_or(1.0)
     }
 
     /// Whether this is an analysis without noise.
@@ -56,8 +86,9 @@ impl QuerySpec {
     /// Returns a column as an analysis sees it.
     pub(super) fn variable(&self, name: String) -> Option<Variable> {
         let kind = match self.columns.get(&name)? {
-            Column::Number { min, max } | Column::Time { min, max, .. } => {
-                VariableKind::Number { min: *min, max: *max }
+            column @ (Column::Number { min, max } | Column::Time { min, max, .. }) => {
+                let divisor = self.cell_divisor(column);
+                VariableKind::Number { min: min / divisor, max: max / divisor }
             }
             Column::Text { values } => VariableKind::Category { values: values.clone() },
         };

@@ -48,7 +48,16 @@ impl QuerySpec {
     /// # Errors
     /// If an expression does not suit its columns, or names one that the query does not list.
     pub fn compile_derived(&self) -> Result<Program, SpecError> {
-        let column_type = |name: &str| match self.find_input(name) {
+        Program::compile(&self.derived.variables, &|name| self.input_type(name))
+            .map_err(to_spec_error)
+    }
+
+    /// Returns the type with which expressions read a stored column.
+    ///
+    /// # Errors
+    /// If the query does not list the column, or reads only a part of a date.
+    pub fn input_type(&self, name: &str) -> Result<Type, String> {
+        match self.find_input(name) {
             Some((name, Column::Number { min, max })) => {
                 Ok(Type::Number(match self.derived.codes.get(name) {
                     Some(codes) => Domain::from_values(codes.iter().copied()),
@@ -59,15 +68,15 @@ impl QuerySpec {
             Some((_, column @ Column::Time { min, max, .. })) => {
                 let units =
                     column.units_per_day().ok_or("a date must be read in days or seconds")?;
-                Ok(Type::Date(Domain::from_bounds(
-                    (min / units).floor(),
-                    (max / units).floor(),
-                    true,
-                )))
+                let (min, max) = (min / units, max / units);
+                Ok(if column.is_timestamp() && self.methods.is_15() {
+                    Type::Timestamp(Domain::from_bounds(min, max, false))
+                } else {
+                    Type::Date(Domain::from_bounds(min.floor(), max.floor(), true))
+                })
             }
             None => Err(format!("it reads {name:?}, which `columns` does not list")),
-        };
-        Program::compile(&self.derived.variables, &column_type).map_err(to_spec_error)
+        }
     }
 
     /// Resolves the propensity model, if there is one, against the query's columns.
@@ -140,9 +149,9 @@ impl QuerySpec {
                 match (program.output(column.source(name)).map(|output| &output.kind), column) {
                     (None, weight) => *weight == Column::Number { min: 0.0, max: 1.0 },
                     (Some(Type::Number(_)), Column::Number { .. })
-                    | (Some(Type::Date(_)), Column::Time { .. })
+                    | (Some(Type::Date(_) | Type::Timestamp(_)), Column::Time { .. })
                     | (Some(Type::Category(_)), _) => true,
-                    (Some(Type::Number(_) | Type::Date(_)), _) => false,
+                    (Some(_), _) => false,
                 };
             require(fits, FIELD, format!("{name:?} has another type than `columns` gives it"))?;
         }
@@ -195,6 +204,11 @@ impl QuerySpec {
 }
 
 impl Column {
+    /// Whether the column is read to the second.
+    pub fn is_timestamp(&self) -> bool {
+        matches!(self, Self::Time { part: TimePart::Unit(TimeUnit::Second), .. })
+    }
+
     /// Returns how many of a date column's units make a day, if it is read in days or in seconds.
     pub fn units_per_day(&self) -> Option<f64> {
         match self {

@@ -101,7 +101,7 @@ impl TryFrom<v1::CatalogueEntry> for CatalogueEntry {
                 None => None,
             },
             away: m.away,
-            manifest_version: m.manifest_version,
+            manifest_version: m.manifest_version.min(if m.has_version_15 { u32::MAX } else { 14 }),
             limits: optional("catalogue.limits", m.limits, MAX_LIMITS_BYTES)?,
             untrusted: untrusted.collect::<Result<_, _>>()?,
         })
@@ -123,6 +123,7 @@ impl From<CatalogueEntry> for v1::CatalogueEntry {
             signature,
             away: m.away,
             manifest_version: m.manifest_version,
+            has_version_15: true,
             limits: m.limits.unwrap_or_default(),
             untrusted: m.untrusted.into_iter().map(Into::into).collect(),
         }

@@ -93,4 +93,10 @@ pub(super) static ALL: &[Feature] = &[
         name: "a prefix of labelled texts",
         outdated_message: "the installed version cannot put a prefix before an encoder's texts",
     },
+    Feature {
+        is_used_by: |spec| spec.query.as_ref().is_some_and(|query| query.methods.is_15()),
+        field: "query.methods",
+        name: "the statistical methods of release 0.6.0",
+        outdated_message: "the installed version does not have the statistical methods of release 0.6.0",
+    },
 ];
