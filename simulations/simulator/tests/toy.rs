@@ -488,7 +488,7 @@ fn adaptive_clipping_finds_its_norm_and_verifies() {
         privacy.clip_norm = 100.0;
         privacy.epsilon = Some(8.0);
         privacy.adaptive_clip =
-            Some(AdaptiveClip { quantile: 0.5, learning_rate: 0.8, count_noise: None });
+            Some(AdaptiveClip { learning_rate: 0.8, ..AdaptiveClip::default() });
         scenario.job.validate().unwrap();
     });
     assert!(summary.epsilon.unwrap() <= 8.0 + 1e-9);
@@ -567,7 +567,7 @@ fn compact_encoding_trains_as_well_on_fewer_bytes() {
             privacy.compact = Some(Compact { resolution: 4.0 });
             if adaptive {
                 privacy.adaptive_clip =
-                    Some(AdaptiveClip { quantile: 0.5, learning_rate: 0.1, count_noise: None });
+                    Some(AdaptiveClip { learning_rate: 0.1, ..AdaptiveClip::default() });
             }
             scenario.job.validate().unwrap();
         });

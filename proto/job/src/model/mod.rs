@@ -1,6 +1,7 @@
 //! The model that a job trains: its shared state, and the server's update rules.
 
 pub mod centring;
+pub(crate) mod clip_search;
 pub mod history;
 pub mod label_scale;
 pub mod person_sizes;

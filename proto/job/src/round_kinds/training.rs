@@ -7,8 +7,8 @@ use super::{OperationKind, Round, StateAccess};
 use crate::calibration::TAIL_LEN;
 use crate::family::trees::Step;
 use crate::model::centring::Centring;
-use crate::model::scaffold;
 use crate::model::state::ModelState;
+use crate::model::{clip_search, scaffold};
 use crate::operation::Operation;
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::training::scaffold::local_step_count;
@@ -99,7 +99,10 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
         sampling_rate: privacy.sampling_rate,
         // Adaptive clipping adds a noisy count to the sum. The default standard deviation of that count's noise is a
         // twentieth of the expected batch size.
-        count_noise: privacy.adaptive_clip.map(|rule| rule.count_noise.unwrap_or(job.batch / 20.0)),
+        count_noise: privacy.adaptive_clip.map(|rule| {
+            let least = rule.fixed_multiple.map_or(0.0, |_| clip_search::min_count_noise(job.spec));
+            rule.count_noise.unwrap_or(least.max(job.batch / 20.0))
+        }),
         compact: privacy.compact,
         // `room` is the magnitude that one coordinate must hold without clamping. In a round that calibrates the
         // model's predictions or centres its inputs, every sampled record may add the clip norm to the same coordinate.
@@ -173,6 +176,10 @@ pub(crate) fn step(
 ) {
     let Round { plan, spec, operation, state, survivors, .. } = *round;
     let training_round = plan.schedule.training_rounds_in(state.completed);
+    if !clip_search::remaining_steps(spec, training_round).is_empty() {
+        next.completed += 1;
+        return;
+    }
     let scale = operation.scale_at(state);
     let sum_values = || sum.clone().map(|v| v as f64);
     if let Some(mapped) = mapped {
@@ -199,6 +206,13 @@ pub(crate) fn adapt_clip(round: &Round<'_>, next: &mut ModelState) {
     if let (Some((divisor, count)), Some(rule)) =
         (scale_and_count, &round.spec.privacy.adaptive_clip)
     {
-        next.adapt_clip(rule, *count as f64 / divisor, round.plan.batch);
+        let (count, batch) = (*count as f64 / divisor, round.plan.batch);
+        let Some(multiple) = rule.fixed_multiple else {
+            return next.adapt_clip(rule, count, batch);
+        };
+        let training_round = round.plan.schedule.training_rounds_in(round.state.completed);
+        let steps = clip_search::remaining_steps(round.spec, training_round);
+        let change = clip_search::change(steps, count / batch + 0.5 < rule.quantile, multiple);
+        next.clip_factor = Some(next.clip_factor() * change);
     }
 }

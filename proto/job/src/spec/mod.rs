@@ -354,6 +354,12 @@ impl JobSpec {
             "training.weight_decay",
             "does not apply to trees: remove it",
         );
+        errors.require(
+            self.model.has_own_loss()
+                || self.privacy.adaptive_clip.is_none_or(|rule| rule.fixed_multiple.is_none()),
+            "privacy.adaptive_clip.fixed_multiple",
+            "applies only to a network with `model.loss`: remove it",
+        );
         let is_privacy_valid = errors.check(self.privacy.validate());
         let is_local_training_valid =
             training && is_privacy_valid && errors.check(self.validate_local());

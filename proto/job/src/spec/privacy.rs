@@ -161,11 +161,15 @@ pub struct AdaptiveClip {
     /// a twentieth of the expected batch size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count_noise: Option<f64>,
+    /// If set, the first six training rounds (at most a quarter) take no step, and search for the quantile instead. The
+    /// clip norm then stays at this multiple of it, and `learning_rate` has no effect. Needs `model.loss`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fixed_multiple: Option<f64>,
 }
 
 impl Default for AdaptiveClip {
     fn default() -> Self {
-        Self { quantile: 0.5, learning_rate: 0.2, count_noise: None }
+        Self { quantile: 0.5, learning_rate: 0.2, count_noise: None, fixed_multiple: None }
     }
 }
 
@@ -245,6 +249,8 @@ impl AdaptiveClip {
         errors.require(rate_is_valid, &field("learning_rate"), "must be in (0, 1]");
         let noise_is_valid = self.count_noise.is_none_or(|v| (1e-3..=1e9).contains(&v));
         errors.require(noise_is_valid, &field("count_noise"), "must be between 0.001 and 1e9");
+        let multiple_is_valid = self.fixed_multiple.is_none_or(|v| (0.1..=10.0).contains(&v));
+        errors.require(multiple_is_valid, &field("fixed_multiple"), "must be between 0.1 and 10");
         errors.into_result()
     }
 }

@@ -88,7 +88,7 @@ impl DataSpec {
             return Ok(());
         }
         let problem = match model.family().custom_network() {
-            Some(_) => format!("{NO_LABEL}; to predict numeric features, set `model.target`"),
+            Some(_) => format!("{NO_LABEL}; a network that predicts features needs `model.loss`"),
             None => NO_LABEL.to_owned(),
         };
         Err(SpecError::new("data.label", problem))

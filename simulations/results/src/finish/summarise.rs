@@ -140,7 +140,7 @@ pub(super) fn summarise(
         epsilon_by_round: epsilon_by_round(job_log, plan).map_err(refuse)?,
         noise_multiplier: plan.main().release().map(|release| release.parameters.noise_multiplier),
         sampling_rate: spec.privacy.sampling_rate,
-        clip_norm: spec.privacy.clip_norm,
+        clip_norm: spec.privacy.clip_norm * replayed.state.clip_factor(),
         parameters: plan.full_layout().total() as u64,
         personal: plan.personal_names(),
         tables: task.scenario.and_then(Scenario::table_format),

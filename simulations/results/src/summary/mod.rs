@@ -189,7 +189,7 @@ pub struct Summary {
     pub noise_multiplier: Option<f64>,
     /// Sampling rate of a training round.
     pub sampling_rate: f64,
-    /// L2 bound of a record's gradient.
+    /// L2 bound of a record's gradient. With adaptive clipping, it is the final one.
     pub clip_norm: f64,
     /// Number of model parameters.
     pub parameters: u64,

@@ -264,6 +264,25 @@ weight_decay = 0.1
 "#;
 
     #[test]
+    fn an_omitted_clip_norm_is_searched_for_at_any_size_of_batch() {
+        let job = |privacy: &str, records: u64| {
+            let text = JOB.replace("mode = \"none\"", privacy).replace("rounds = 2\n", "");
+            JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&[records; 5])
+        };
+        let multiple = |job: &JobSpec| job.privacy.adaptive_clip?.fixed_multiple;
+        for (epsilon, records, expected) in [(4.0, 1000, 4.0), (0.1, 20, 0.5), (50.0, 10, 0.5)] {
+            let job = job(&format!("mode = \"record\"\nepsilon = {epsilon:?}"), records);
+            assert_eq!(multiple(&job), Some(expected), "{epsilon}");
+            job.validate().unwrap();
+            let plan = crate::Plan::expected(&job, &[records; 5], false).unwrap();
+            assert!(plan.epsilon().unwrap().unwrap().epsilon <= epsilon);
+        }
+        for privacy in ["mode = \"none\"", "mode = \"record\"\nepsilon = 4.0\nclip_norm = 1.0"] {
+            assert_eq!(multiple(&job(privacy, 1000)), None, "{privacy}");
+        }
+    }
+
+    #[test]
     fn a_loss_must_fit_its_graph_and_its_columns() {
         let check = |text: &str| {
             let job = JobSpec::from_toml(text).map_err(|error| error.to_string())?;

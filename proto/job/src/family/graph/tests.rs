@@ -197,7 +197,7 @@ fn numeric_targets_replace_the_label_and_are_validated() {
         category,
         "data.features: cost is categorical, and cannot be a regression target",
     );
-    let missing = "data.label: is missing: specify the column to predict; to predict numeric features, set `model.target`";
+    let missing = "data.label: is missing: specify the column to predict; a network that predicts features needs `model.loss`";
     assert_message(FORECAST, "target = \"features\"\n", "", missing);
     let label = "[data]\nlabel = { column = \"y\", positive = \"1\", negative = \"0\" }";
     assert_message(FORECAST, "[data]", label, "data.label: cannot be combined with `model.target`");

@@ -294,7 +294,7 @@ impl ModelState {
             }
             _ => (None, rest),
         };
-        if clip_factor.is_some_and(|f| !(1e-3..=1e3).contains(&f)) {
+        if clip_factor.is_some_and(|f| !(1e-6..=1e6).contains(&f)) {
             return Err(StateError("the adaptive clip norm is out of bounds".into()));
         }
         let (row_counts, rest) = ROW_COUNTS.decode(rest).ok_or_else(length_error)?;
@@ -377,7 +377,7 @@ mod tests {
 
     #[test]
     fn clip_norm_follows_the_quantile_and_is_encoded_with_the_state() {
-        let rule = AdaptiveClip { quantile: 0.5, learning_rate: 0.2, count_noise: None };
+        let rule = AdaptiveClip { quantile: 0.5, learning_rate: 0.2, ..AdaptiveClip::default() };
         let mut s = state();
         let plain = s.encode();
         // The clip norm shrinks if none of the 100 units is clipped, grows if all are, and is unchanged if half are.

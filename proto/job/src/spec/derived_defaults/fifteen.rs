@@ -2,7 +2,7 @@
 
 use tributary_dp::Unit;
 
-use super::JobSpec;
+use super::{JobSpec, networks};
 use crate::data::{MAX_DOCUMENTS_PER_NODE, MAX_RECORDS_PER_PERSON};
 use crate::spec::training::Weighting;
 use crate::spec::{DataSpec, PLACEHOLDER_RECORDS};
@@ -87,6 +87,8 @@ pub(super) fn fill(job: &mut JobSpec, declared: &[u64]) {
     if job.allows_version_15() && job.can_weight_updates() {
         job.training.weighting.get_or_insert(Weighting::Records);
     }
+    let records = declared.iter().fold(0u64, |sum, records| sum.saturating_add(*records));
+    job.privacy.adaptive_clip = job.privacy.adaptive_clip.or(networks::clip_search(job, records));
     let inherits_split = job.open.inherits_split.unwrap_or(job.from_job.is_some());
     job.data.secret_split |= job.splits_records() && job.allows_version_15() && !inherits_split;
 }

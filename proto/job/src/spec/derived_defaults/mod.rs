@@ -353,6 +353,9 @@ impl JobSpec {
             clip_norm: privacy.clip_norm,
             sampling_rate: privacy.sampling_rate,
         };
+        if self.open.clip_norm && self.model.has_own_loss() {
+            self.privacy.adaptive_clip = self.privacy.adaptive_clip.or(privacy.adaptive_clip);
+        }
         self.data.secret_split |= resolved.data.secret_split;
         self.training.weighting = self.training.weighting.or(training.weighting);
         self.data.max_windows_per_text =
@@ -385,7 +388,10 @@ impl JobSpec {
             }
             "optimiser" => (training.optimiser == OptimiserKind::Adam)
                 .then(|| "optimiser = \"adam\"".to_owned()),
-            "clip_norm" => Some(format!("clip_norm = {:?}", privacy.clip_norm)),
+            "clip_norm" => Some(match privacy.adaptive_clip.and_then(|rule| rule.fixed_multiple) {
+                Some(multiple) => format!("adaptive_clip = {{ fixed_multiple = {multiple:?} }}"),
+                None => format!("clip_norm = {:?}", privacy.clip_norm),
+            }),
             _ => Some(format!("sampling_rate = {:?}", privacy.sampling_rate)),
         };
         // Without noise, the privacy defaults are constants and not worth listing.

@@ -8,10 +8,12 @@
 //! tables. Below, a flag in `job.open` is true if the job file omits that setting. `job.open.optimiser` is true only if
 //! the file also omits the momentum, both learning rates, `server` and `local`.
 
+use tributary_dp::Unit;
+
 use super::measurements::concentrated_mu;
 use super::{CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE, heads, round_to_two_digits};
 use crate::family::{Graph, ModelSpec};
-use crate::spec::{LabelValues, OptimiserKind, PrivacyMode, PrivacySpec};
+use crate::spec::{AdaptiveClip, LabelValues, OptimiserKind, PrivacyMode, PrivacySpec};
 
 /// Noise that each weight may accumulate, as a standard deviation. Measured on tables of 5,000 to 50,000 records.
 const MAX_WEIGHT_NOISE: f64 = 0.15;
@@ -145,9 +147,12 @@ const REGRESSION_RATE: (f64, f64) = (0.1, 0.4);
 /// Adam's momentum for that regression, which may have only a few rounds.
 const REGRESSION_MOMENTUM: f32 = 0.7;
 
-/// Clip norm for a network without a label, whose loss can have any scale. It is below most gradient norms, so the noise
-/// is in proportion to the gradients (Bu et al. 2022, "Automatic clipping").
-const SCALE_FREE_CLIP_NORM: f64 = 0.1;
+/// Clip norm for a network with `model.target`. It is below most gradient norms, so the noise is in proportion to the
+/// gradients (Bu et al. 2022, "Automatic clipping").
+const TARGET_CLIP_NORM: f64 = 0.1;
+
+/// The norm of the noise on a round's mean gradient, in clip norms, at which an own loss is clipped at its median.
+const BALANCED_NOISE: f64 = 0.2;
 
 /// Returns the defaults for a job whose agencies declare `records` records in total.
 pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
@@ -299,9 +304,24 @@ fn graph_defaults(job: &JobSpec, model: &Graph) -> DefaultSettings {
     DefaultSettings {
         learning_rate: rate as f32,
         final_learning_rate: Some(round_to_two_digits(rate / 3.0) as f32),
-        clip_norm: if job.data.has_label() { defaults.clip_norm } else { SCALE_FREE_CLIP_NORM },
+        clip_norm: if model.target.is_some() { TARGET_CLIP_NORM } else { defaults.clip_norm },
         ..defaults
     }
+}
+
+/// Returns the default search for the clip norm of a network with its own loss, whose gradients can have any scale.
+///
+/// A rare class needs a clip norm of several times the median, which only a network with little noise can afford.
+pub(super) fn clip_search(job: &JobSpec, records: u64) -> Option<AdaptiveClip> {
+    let clips_gradients = job.training.local.is_none() && job.unit() != Unit::Silo;
+    let is_wanted = job.open.clip_norm && job.privacy.mode.is_private() && !job.only_evaluates();
+    if !(job.model.has_own_loss() && clips_gradients && is_wanted) {
+        return None;
+    }
+    let parameters = job.model.parameters(0, 0)? as f64;
+    let noise = (f64::from(job.training.rounds) * parameters).sqrt() / (mu(job) * records as f64);
+    let multiple = round_to_two_digits((BALANCED_NOISE / noise).powi(2).clamp(0.5, 4.0));
+    Some(AdaptiveClip { fixed_multiple: Some(multiple), ..AdaptiveClip::default() })
 }
 
 /// Returns Adam's rate for layers with `fan_in` inputs, whose initial weights are about `1 / sqrt(fan_in)`.
