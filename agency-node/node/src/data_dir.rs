@@ -14,6 +14,7 @@ use tributary_data::query::pushdown::QueryOutcome;
 use tributary_data::{Assets, DataError};
 use tributary_dp::SecretRng;
 use tributary_job::query::{Grid, QuerySpec};
+use tributary_model_files::merged::job_of_weights;
 use tributary_secagg::{Identity, VerifyingKey};
 use tributary_training::TrainerKind;
 use tributary_training::remote::{Library, Program};
@@ -291,7 +292,7 @@ impl DataDir {
         let trainers = self.trainers(config, trainer, &policy);
         let (policy, trainers) =
             (Policy { machine: trainers.machine(), ..policy }, trainers.factory());
-        let threads = policy.threads(config.threads());
+        let (threads, assets) = (policy.threads(config.threads()), self.assets());
         Ok(EngineSetup {
             agency: config.agency.clone(),
             identity: Arc::new(self.identity()?),
@@ -299,6 +300,7 @@ impl DataDir {
             policy,
             datasets: self.sources(datasets, salt),
             trainers,
+            base_origin: Box::new(move |sha256| job_of_weights(&assets.find("base", sha256).ok()?)),
             threads,
             constant_time: true,
             simulated: false,

@@ -125,6 +125,9 @@ pub async fn preview(
         // Agencies accept other text settings only from a job that names its base in this way.
         resolved_spec.from_job.get_or_insert_with(|| parent.hash().to_string());
     }
+    if spec.allows_version_15() {
+        predecessor::list_base_stages(store, &mut resolved_spec).await?;
+    }
     notes.extend(older_software::limit_to_version_14(&mut resolved_spec, &versions));
     resolved_spec.from_round = match from_job.filter(|_| resolved_spec.allows_version_15()) {
         Some(id) => store.summed_rounds(id).await?.last().map(|round| round + 1),
@@ -167,8 +170,8 @@ pub async fn preview(
             "note: the job continues from the model of {parent_job}; for records that are in both jobs the privacy \
              costs add up, and the plan covers only this job"
         ));
-        notes.extend(predecessor::warnings(store, parent_job, spec).await?);
     }
+    notes.extend(predecessor::warnings(store, from_job, spec).await?);
     let mut refusals = Vec::new();
     let project_check = projects::check_job(view, spec).await;
     for check_result in

@@ -126,6 +126,7 @@ impl JobInput {
                 format!("{problem}, or run `tributary node model fetch {short_hash}`")
             }));
         }
+        check_base_is_a_stage(setup, job)?;
         let (data, version) = load(source, job)?;
         // The error's text stays local, because a tensor library's message may reveal details of this machine.
         let trainer = trainer.map_err(|error| {
@@ -155,6 +156,21 @@ impl JobInput {
             }
         }
         Ok(version)
+    }
+}
+
+/// Refuses a job that omits the stage that trained its base, because its card would understate the model's epsilon.
+fn check_base_is_a_stage(setup: &EngineSetup, job: &Job) -> Result<(), Refusal> {
+    let must_list = job.version().states_model_total() && !job.spec().only_evaluates();
+    let origin = job.spec().model.base_sha256().filter(|_| must_list).and_then(&setup.base_origin);
+    match origin.filter(|hash| job.earlier_stages().iter().all(|stage| stage.job_hash != *hash)) {
+        Some(hash) => Err(Refusal::new(
+            RefusalCode::BadManifest,
+            format!(
+                "job {hash:.12} trained the base, but base_stages omits it: name that job's exported folder as the base"
+            ),
+        )),
+        None => Ok(()),
     }
 }
 

@@ -74,6 +74,8 @@ pub struct EngineSetup {
     pub datasets: BTreeMap<String, DatasetSource>,
     /// Creates the trainer for a job's model.
     pub trainers: TrainerFactory,
+    /// Tells which job trained an installed base.
+    pub base_origin: BaseOrigin,
     /// Threads that mask and hash a vector.
     pub threads: NonZeroUsize,
     /// Whether training rounds are padded with extra gradient computations so that their duration hides the sample
@@ -85,6 +87,9 @@ pub struct EngineSetup {
     /// Makes a source of secret randomness.
     pub randomness: Box<dyn Fn() -> Result<SecretRng, DpError> + Send>,
 }
+
+/// Returns the hash of the job that the installed file of weights with this SHA-256 names as its origin.
+pub type BaseOrigin = Box<dyn Fn(&str) -> Option<String> + Send>;
 
 /// Loads a dataset's rows according to a job's data specification.
 pub type DatasetLoader = Box<dyn Fn(&DataSpec) -> Result<Dataset, DatasetProblem> + Send>;

@@ -7,6 +7,8 @@ use tributary_control_plane::jobs::job_list::{JobFilter, JobMatches};
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::jobs::{older_software, omitted_settings};
 use tributary_job::JobSpec;
+use tributary_job::family::{Graph, ModelSpec};
+use tributary_model_files::release::stages_of_weights;
 use tributary_wire::control::{
     ArrangeJob, CatalogueSearch, JobAction, JobName, SubmissionReply, SubmitJob,
 };
@@ -192,9 +194,16 @@ impl Client {
 
 /// Lists the stages of a custom network's base. Unlike other jobs with a base, such a job needs no `model pin`.
 fn with_base_stages(spec: &JobSpec) -> anyhow::Result<JobSpec> {
-    let base = spec.model.family().custom_network().and_then(|network| network.base.as_ref());
-    let Some(base) = base.filter(|_| spec.base_stages.is_empty()) else { return Ok(spec.clone()) };
-    let weights = std::path::Path::new(&base.name).join(&base.file.name);
-    let base_stages = tributary_model_files::release::stages_of_weights(&weights)?;
-    Ok(JobSpec { base_stages, ..spec.clone() })
+    let mut spec = spec.clone();
+    let ModelSpec::Graph(Graph { base: Some(base), .. }) = &mut spec.model else { return Ok(spec) };
+    let folder = std::path::PathBuf::from(&base.name);
+    if spec.base_stages.is_empty() {
+        spec.base_stages = stages_of_weights(&folder.join(&base.file.name))?;
+    }
+    // The Python package puts an earlier model into a temporary folder of this name, whose path means nothing to a steward.
+    let name = spec.base_stages.last().map(|stage| format!("model-of-job-{:.12}", stage.job_hash));
+    if let Some(name) = name.filter(|name| folder.ends_with(name)) {
+        base.name = name;
+    }
+    Ok(spec)
 }

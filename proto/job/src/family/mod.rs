@@ -291,6 +291,15 @@ impl ModelSpec {
         Some(pretrained::BaseFiles { name, revision, licence, files })
     }
 
+    /// Returns the SHA-256 of the base of a custom network or an encoder, which may be the model file of an earlier job.
+    pub fn base_sha256(&self) -> Option<&str> {
+        match self {
+            Self::Encoder(model) => model.base.as_deref(),
+            Self::Graph(model) => Some(&model.base.as_ref()?.file.sha256),
+            _ => None,
+        }
+    }
+
     /// Whether the model is a pretrained language model that is fine-tuned to generate text.
     pub fn tunes_language_model(&self) -> bool {
         match self {
@@ -404,8 +413,8 @@ fn check_plain_label(data: &DataSpec, family: &dyn Family) -> Result<(), SpecErr
     if data.label.is_number() {
         let alternatives = match family.custom_network() {
             Some(_) => {
-                "\"mlp\" and \"trees\" do. A custom network learns numeric targets without a label: put the column \
-                 in data.features after the network's input features, and set model.target = \"features\""
+                "\"mlp\" and \"trees\" do. A custom network learns numeric targets without a label: export it with \
+                 its own loss, as `tributary.fit(model=...)` does"
             }
             None => "\"mlp\" and \"trees\" do",
         };

@@ -213,7 +213,7 @@ impl ReleaseChecker<'_> {
             Ok(metadata) => metadata,
             Err(error) => return self.report(MODEL, format!("not in safetensors format: {error}")),
         };
-        let predecessor = lineage.earlier.first().map(|predecessor| &predecessor.job_hash);
+        let predecessor = lineage.continued_job();
         let matches = metadata.get(KEY_JOB) == Some(&lineage.job_hash);
         self.require(matches, MODEL, format!("belongs to a different job than {LINEAGE}"));
         let matches = metadata.get(KEY_FROM_JOB) == predecessor;
@@ -224,7 +224,7 @@ impl ReleaseChecker<'_> {
         let is_supported =
             [card::FORMAT, crate::legacy::CARD_FORMAT].contains(&card.format.as_str());
         self.require(is_supported, card::JSON, "has a format that this software does not support");
-        let predecessor = lineage.earlier.first().map(|predecessor| &predecessor.job_hash);
+        let predecessor = lineage.continued_job();
         let matches =
             card.job_hash == lineage.job_hash && card.training.from_job.as_ref() == predecessor;
         self.require(matches, card::JSON, format!("belongs to a different job than {LINEAGE}"));

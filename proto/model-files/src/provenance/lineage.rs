@@ -42,10 +42,11 @@ pub struct Lineage {
     /// The terms that the model inherits from all its training datasets.
     pub terms: InheritedTerms,
     /// The hashes of the jobs that trained the weights of the job's base, oldest first, as its submitter has stated them.
-    /// Their datasets and terms are in their own lineages.
+    /// Those that ran at the same aggregator are also in `earlier`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub base_jobs: Vec<String>,
-    /// Lineages of the predecessor jobs, newest first. The list is flat: their own `earlier` is empty.
+    /// Lineages of the jobs that the model's weights come from, newest first: each job continues the next one's model, or
+    /// has it as its base. The list is flat: their own `earlier` is empty.
     #[serde(default, rename = "from", with = "super::predecessors")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<Lineage>,
@@ -94,7 +95,7 @@ impl Lineage {
     /// Builds a job's lineage from its certified rounds with their survivors, the source statements (the agencies'
     /// signed declarations of dataset and approval, oldest first) and the withdrawal dates by agency. `model_rounds` is
     /// the result of [`Self::contributing_rounds`], and `predecessor` is the lineage of the job that this one
-    /// continues.
+    /// continues, or else optionally of the one that trained its base.
     ///
     /// # Errors
     /// If a source statement was not signed for this job by one of its agencies, or `predecessor` does not match
@@ -138,14 +139,10 @@ impl Lineage {
         predecessor: Option<Self>,
     ) -> Result<Self, ProvenanceError> {
         let (spec, manifest) = (job.spec(), job.manifest());
-        let expected_predecessor_hash = manifest
-            .start
-            .as_ref()
-            .map(|expected_predecessor_hash| expected_predecessor_hash.job.clone());
-        if expected_predecessor_hash
-            != predecessor.as_ref().map(|predecessor| predecessor.job_hash.clone())
-        {
-            return Err(ProvenanceError::Predecessor(expected_predecessor_hash));
+        let base = predecessor.as_ref().and(spec.base_stages.last()).map(|stage| &stage.job_hash);
+        let expected_hash = manifest.start.as_ref().map(|start| &start.job).or(base);
+        if expected_hash != predecessor.as_ref().map(|predecessor| &predecessor.job_hash) {
+            return Err(ProvenanceError::Predecessor(expected_hash.cloned()));
         }
         let mut stated: BTreeMap<String, Vec<VerifiedSource>> = BTreeMap::new();
         for source in sources {
@@ -182,6 +179,11 @@ impl Lineage {
     pub fn contributing_rounds(job: &Job, state: &ModelState) -> u32 {
         let sums = state.evaluations.as_ref().map_or(&[][..], |evaluations| &evaluations.sums[..]);
         job.plan().contributing_rounds(state.completed, sums)
+    }
+
+    /// Returns the hash of the job whose model this job continues.
+    pub(super) fn continued_job(&self) -> Option<&String> {
+        self.earlier.first().map(|job| &job.job_hash).filter(|hash| !self.base_jobs.contains(hash))
     }
 
     /// Iterates over this job and its predecessors, newest first.

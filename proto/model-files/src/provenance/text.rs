@@ -18,7 +18,7 @@ use super::lineage::{DatasetUse, Lineage};
 const MAX_NAMED_AGENCIES: usize = 5;
 
 impl Lineage {
-    /// Returns one section of datasets per job: first this job, and then each earlier job whose model it continues.
+    /// Returns one section of datasets per job: first this job, and then each earlier job that its weights come from.
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {
         let section = |(index, (job, predecessors)): (usize, (&Self, &[Self]))| {
@@ -31,8 +31,10 @@ impl Lineage {
                 ("hash", job.job_hash.clone()),
             ];
             let bases = job.base_jobs.iter().map(|hash| {
-                let hash = printable(hash);
-                ("base", format!("the model of job {hash}; see its lineage for further datasets, terms and withdrawals"))
+                let is_known = predecessors.iter().any(|job| job.job_hash == *hash);
+                let gap =
+                    if is_known { "" } else { ", whose datasets and terms are not known here" };
+                ("base", format!("the model of job {}{gap}", printable(hash)))
             });
             let section = Section::new(title).facts(facts.into_iter().chain(bases).chain(terms));
             section.table(job.table()).warn(job.withdrawal_warning())

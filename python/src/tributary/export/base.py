@@ -103,7 +103,10 @@ def find_stage(module: nn.Module, base: Any) -> Optional[Path]:
         return None
     if len(models) > 1 or any("base" in model.description["model"] for model in models.values()):
         raise ExportError("a network can build on only one earlier model, which must not have a base of its own")
-    return next((model.save(temporary_folder()) / WEIGHTS for model in models.values()), None)
+    for model in models.values():
+        # A submitted job names its base by the last part of this path.
+        return model.save(temporary_folder() / f"model-of-job-{model.description['job_hash'][:12]}") / WEIGHTS
+    return None
 
 
 def complete(

@@ -210,6 +210,8 @@ impl VirtualNode {
                         .map_err(|e| MakeTrainerError::Factory(e.to_string())),
                 )
             }),
+            // Reading the scenario has listed the stages of its base.
+            base_origin: Box::new(|_| None),
             threads: std::num::NonZeroUsize::MIN,
             constant_time: false,
             simulated: true,

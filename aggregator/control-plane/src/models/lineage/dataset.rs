@@ -8,7 +8,7 @@ use tributary_job::JobSpec;
 use tributary_settings::nearest::nearest;
 use tributary_value::calendar::format_utc_date;
 
-use super::{ExportEntry, planned_job, rounds};
+use super::{ExportEntry, load_parent, planned_job, rounds};
 use crate::error::OperationError;
 use crate::jobs::StoredJob;
 use crate::jobs::archived::ArchiveSummary;
@@ -33,7 +33,7 @@ pub struct DatasetUses {
 pub struct DatasetUse {
     /// The job's identifier.
     pub job: String,
-    /// The predecessor job that trained on the dataset, if this job used the dataset only indirectly, by continuing
+    /// The predecessor job that trained on the dataset, if this job used the dataset only indirectly, by building on
     /// that job's model.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub through: Option<String>,
@@ -82,9 +82,13 @@ pub async fn find_uses(
             direct_job_ids.insert(&job.id);
         }
     }
-    let by_id: BTreeMap<&str, &StoredJob> = jobs.iter().map(|job| (job.id.as_str(), job)).collect();
+    let mut parents: BTreeMap<&str, StoredJob> = BTreeMap::new();
     for job in &jobs {
-        let predecessor_of = |job: &&StoredJob| by_id.get(job.from_job.as_deref()?).copied();
+        let parent = load_parent(&View::unrestricted(store), job).await?;
+        parents.extend(parent.map(|parent| (job.id.as_str(), parent)));
+    }
+    for job in &jobs {
+        let predecessor_of = |job: &&StoredJob| parents.get(job.id.as_str());
         let mut ancestry = successors(Some(job), predecessor_of);
         // An evaluation makes no model. Its figures are an answer about the dataset that it read itself.
         let is_source = |other: &&StoredJob| {

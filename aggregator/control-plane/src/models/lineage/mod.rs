@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
+use tributary_job::JobSpec;
 use tributary_model_files::provenance::Lineage;
 use tributary_store::{Job, ModelExport, Store, StoredWithdrawal};
 use tributary_value::calendar::{format_utc, format_utc_date};
@@ -73,7 +74,13 @@ pub async fn report(view: &View, subject: &LineageSubject) -> Result<String, Ope
             &load_report(store, job_names::find_by_id(view, id.as_str()).await?).await?,
         ),
         LineageSubject::JobHash(hash) => {
-            serde_json::to_string(&load_report(store, find_by_hash(view, hash).await?).await?)
+            let hash = hex::encode(hash);
+            let job = find_by_hash(view, &hash).await?.ok_or_else(|| {
+                OperationError::Unknown(format!(
+                    "no job with the hash {hash}: it may have run at another aggregator"
+                ))
+            })?;
+            serde_json::to_string(&load_report(store, job).await?)
         }
         LineageSubject::Dataset(agency, dataset) => {
             let uses = dataset::find_uses_of_known(view, agency.as_str(), dataset.as_str()).await?;
@@ -118,8 +125,8 @@ async fn load_report(store: &Store, job: StoredJob) -> Result<LineageReport, Ope
     Ok(LineageReport { id: job.id.clone(), lineage, given: exports })
 }
 
-/// Loads the current lineage of a job's model or answer, including the job's predecessors (the earlier jobs whose model
-/// it continues).
+/// Loads the current lineage of a job's model or answer, including the job's predecessors (the earlier jobs that its
+/// weights come from).
 ///
 /// # Errors
 /// [`OperationError::Refused`] if the job has no certified round, or the stored data is invalid.
@@ -143,13 +150,13 @@ async fn load_with_predecessors(
 ) -> Result<Lineage, OperationError> {
     let withdrawals = store.withdrawals().await?;
     let mut predecessors: Vec<StoredJob> = Vec::new();
-    let mut next = job.from_job.clone();
-    while let Some(id) = next {
-        // A user who may see a job is also allowed to see its predecessors, because a project's model can be continued
-        // only within that project.
-        let predecessor = job_names::find_by_id(&View::unrestricted(store), &id).await?;
-        next = predecessor.from_job.clone();
-        predecessors.push(predecessor);
+    // A user who may see a job is also allowed to see its predecessors, because a project's model can be built on only
+    // within that project.
+    let view = View::unrestricted(store);
+    while let Some(parent) =
+        load_parent(&view, predecessors.last().map_or(job, |last| last)).await?
+    {
+        predecessors.push(parent);
     }
     let mut parent_lineage = None;
     for predecessor in predecessors.iter().rev() {
@@ -160,7 +167,28 @@ async fn load_with_predecessors(
     extend_lineage(store, job, &withdrawals, parent_lineage, read_mode).await
 }
 
-/// Builds one job's lineage on top of `parent_lineage`, the lineage of the job whose model it continues.
+/// Loads the job that a job's weights come from: the one whose model it continues, or else the one that trained its base.
+async fn load_parent(view: &View, job: &Job) -> Result<Option<StoredJob>, OperationError> {
+    if let Some(id) = &job.from_job {
+        return job_names::find_by_id(view, id).await.map(Some);
+    }
+    // Searching the text first saves parsing the manifests of all other jobs.
+    if !job.manifest.as_ref().is_some_and(|manifest| manifest.contains("base_stages")) {
+        return Ok(None);
+    }
+    load_base_job(view, planned_job(job)?.spec()).await
+}
+
+/// Loads the job that trained the base of `spec`, if it ran at this aggregator.
+pub(super) async fn load_base_job(
+    view: &View,
+    spec: &JobSpec,
+) -> Result<Option<StoredJob>, OperationError> {
+    let Some(stage) = spec.base_stages.last() else { return Ok(None) };
+    find_by_hash(view, &stage.job_hash).await
+}
+
+/// Builds one job's lineage on top of `parent_lineage`, that of the job from [`load_parent`].
 async fn extend_lineage(
     store: &Store,
     job: &Job,
@@ -266,15 +294,9 @@ pub fn planned_job(job: &Job) -> Result<tributary_job::Job, OperationError> {
 }
 
 /// Finds a job that `view` permits the user to see by its manifest hash, which exported model files contain.
-async fn find_by_hash(view: &View, hash: &[u8; 32]) -> Result<StoredJob, OperationError> {
-    let hash = hex::encode(hash);
-    let has_hash = |job: &StoredJob| job_names::hash_of(job).as_ref() == Some(&hash);
-    let unknown = || {
-        OperationError::Unknown(format!(
-            "no job with the hash {hash}: it may have run at another aggregator"
-        ))
-    };
-    view.jobs().await?.into_iter().find(has_hash).ok_or_else(unknown)
+async fn find_by_hash(view: &View, hash: &str) -> Result<Option<StoredJob>, OperationError> {
+    let has_hash = |job: &StoredJob| job_names::hash_of(job).as_deref() == Some(hash);
+    Ok(view.jobs().await?.into_iter().find(has_hash))
 }
 
 impl ExportEntry {

@@ -36,7 +36,8 @@ pub(crate) async fn add_job_with_rounds(
     add_submitted_job(store, JOB, id, from, rounds).await
 }
 
-/// Like [`add_job_with_rounds`], for a job that was submitted as `text`. Its manifest is always that of the toy job.
+/// Like [`add_job_with_rounds`], for a job that was submitted as `text`. Its manifest is that of the toy job, with the
+/// text's base stages.
 async fn add_submitted_job(
     store: &Store,
     text: &str,
@@ -44,7 +45,8 @@ async fn add_submitted_job(
     from: Option<(&str, &Planned)>,
     rounds: &[&[&str]],
 ) -> Planned {
-    let spec = JobSpec::from_toml(JOB).unwrap();
+    let base_stages = JobSpec::from_toml(text).map(|spec| spec.base_stages).unwrap_or_default();
+    let spec = JobSpec { base_stages, ..JobSpec::from_toml(JOB).unwrap() };
     let entry = |(i, agency): (u8, &String)| RosterEntry {
         agency: agency.clone(),
         signing_key: key(i).verifying_key().to_string(),
@@ -58,6 +60,7 @@ async fn add_submitted_job(
     });
     // A manifest that continues another job's model (`start`) needs version 4.
     let (version, aggregator_key) = (if start.is_some() { 4 } else { 3 }, "63".repeat(32));
+    let version = if spec.base_stages.is_empty() { version } else { 15 };
     let manifest = Manifest { version, spec, roster, aggregator_key, nonce: "00".into(), start };
     let job = Planned::new(manifest).unwrap();
     let at = store.jobs().await.unwrap().len() as i64;
@@ -250,6 +253,40 @@ async fn mistyped_dataset_is_an_error_with_a_suggestion() {
     assert!(report_for("flights").await.unwrap().contains("\"models\":[]"));
     let mistyped = report_for("flight").await.unwrap_err();
     assert!(mistyped.contains("did you mean nih/flights?"), "{mistyped}");
+}
+
+#[tokio::test]
+async fn a_model_inherits_from_the_job_that_trained_its_base() {
+    let (_dir, store) = store().await;
+    let encoder = add_job_with_rounds(&store, "encoder", None, &[&["north", "east"]]).await;
+    let mut spec =
+        JobSpec { base_stages: encoder.stages().unwrap(), ..JobSpec::from_toml(JOB).unwrap() };
+    let text = spec.to_full_toml().unwrap();
+    let head = add_submitted_job(&store, &text, "head", None, &[&["east"]]).await;
+    add_job_with_rounds(&store, "later", Some(("head", &head)), &[&["east"]]).await;
+    let withdrawal = StoredWithdrawal {
+        agency: "north".into(),
+        dataset: "toy".into(),
+        at: 86_400,
+        signature: [0; 64],
+    };
+    store.put_withdrawal(&withdrawal).await.unwrap();
+
+    for (id, jobs) in [("head", 2), ("later", 3)] {
+        let job = store.job(id).await.unwrap().unwrap();
+        assert_eq!(load_if_withdrawn(&store, &job).await.unwrap().unwrap().jobs().count(), jobs);
+    }
+    let uses = find_uses(&View::unrestricted(&store), "north", "toy").await.unwrap().models;
+    let through: Vec<_> = uses.iter().map(|used| used.through.as_deref()).collect();
+    assert_eq!(through, [None, Some("encoder"), Some("encoder")]);
+    let warnings = crate::models::predecessor::warnings(&store, None, &spec).await.unwrap();
+    assert!(warnings.concat().contains("encoder were withdrawn"), "{warnings:?}");
+
+    // A base from another aggregator is only named.
+    spec.base_stages[0].job_hash = "ab".repeat(32);
+    add_submitted_job(&store, &spec.to_full_toml().unwrap(), "other", None, &[&["east"]]).await;
+    let lineage = load_lineage(&store, &store.job("other").await.unwrap().unwrap()).await.unwrap();
+    assert_eq!((lineage.earlier.len(), lineage.base_jobs), (0, vec!["ab".repeat(32)]));
 }
 
 #[tokio::test]

@@ -172,6 +172,14 @@ fn continued_model_inherits_its_predecessors_lineage() {
         .unwrap_err()
         .to_string();
     assert!(missing.contains(&first.hash().to_string()), "{missing}");
+    let head = job(|manifest| {
+        (manifest.version, manifest.spec.base_stages) = (15, first.stages().unwrap());
+    });
+    let on_base =
+        Lineage::from_rounds(&head, 1, &rounds, &[], &no_withdrawals, Some(earlier.clone()))
+            .unwrap();
+    assert_eq!(on_base.terms.permissions, ["HMB"]);
+    assert!(on_base.continued_job().is_none() && lineage.continued_job().is_some());
     assert!(Lineage::from_rounds(&first, 1, &rounds, &[], &no_withdrawals, Some(earlier)).is_err());
 }
 
