@@ -3,8 +3,6 @@
 
 use std::path::PathBuf;
 
-use crate::source::row::{Defect, Row};
-
 /// The message for text that is not UTF-8.
 pub(crate) const NOT_UTF8: &str = "the text is not UTF-8: save the file as UTF-8, or set its encoding in the [file] \
     section of a mapping (encoding = \"windows-1252\")";
@@ -54,7 +52,7 @@ pub enum DataError {
     Unsupported(String),
     /// A row has a different number of cells from the header.
     #[error("{}the row has {found} {}, but the header has {expected}: quote fields that contain the \
-        separator, and skip notes with --skip-rows notes and titles with --lines-above", line_prefix(*.line), if *.found == 1 { "cell" } else { "cells" })]
+        separator, and skip a note with --skip-rows COLUMN=TEXT and titles with --lines-above", line_prefix(*.line), if *.found == 1 { "cell" } else { "cells" })]
     Ragged {
         /// Line in the file, 1-based.
         line: u64,
@@ -232,23 +230,9 @@ fn suggestion(nearest: &Option<String>) -> String {
 }
 
 impl DataError {
-    /// Converts a structural defect of a row to an error.
-    pub(crate) fn from_defect(defect: Defect, line: u64) -> Self {
-        match defect {
-            Defect::Ragged { expected, found } => Self::Ragged { line, expected, found },
-            Defect::Malformed(problem) => Self::Unreadable { line, problem },
-        }
-    }
-
     /// Returns the error for a row that is not UTF-8 and has no declared encoding.
     pub(crate) fn not_utf8(line: u64) -> Self {
         Self::Unreadable { line, problem: NOT_UTF8 }
-    }
-
-    /// Returns the error that makes the row unreadable, if there is one.
-    pub fn from_row(row: &Row) -> Option<Self> {
-        let defect = row.defect().map(|defect| Self::from_defect(defect, row.line()));
-        defect.or_else(|| (!row.is_utf8()).then(|| Self::not_utf8(row.line())))
     }
 
     /// Returns whether the error is about text that is not UTF-8.

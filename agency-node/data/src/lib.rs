@@ -19,6 +19,7 @@ pub mod source;
 pub mod sparse;
 pub mod sums;
 
+mod chunked;
 mod error;
 mod holdout;
 mod person_key;

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use tributary_job::spec::DataSpec;
 
-use crate::dataset::chunked::ChunkedRows;
+use crate::chunked::ChunkedRows;
 use crate::person_key::PersonKey;
 use crate::person_sample::{
     MAX_ROWS, move_fixed_sample_to_front, move_sample_to_front, replaced_position,

@@ -17,9 +17,6 @@ type Modules = BTreeMap<String, String>;
 /// Cycles between top-level modules that are tolerated, as `crate: modules`. Remove a module from this list when it
 /// leaves its cycle. Do not add to the list.
 const KNOWN_CYCLES: &[&str] = &[
-    "agency-node/data: dataset, persons",
-    "agency-node/data: error, source",
-    "agency-node/data: query, report",
     "agency-node/torch: compute, frozen_cache, private, workers",
     "aggregator/sql: compare, range",
     "aggregator/sql: condition, value",

@@ -9,11 +9,11 @@ use tributary_job::plan::{MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE};
 use tributary_job::spec::{DataSpec, FeatureSpec, RowCause, RowOutcome, Scaling};
 
 use super::arrays::Arrays;
-use super::chunked::ChunkedRows;
 use super::codes::Codes;
 use super::inputs::Inputs;
 use super::row_log::{Origin, RowLog};
 use super::{CategoryCoverage, Dataset, Feature, TableId};
+use crate::chunked::ChunkedRows;
 use crate::holdout::{ContentHash, SplitSecret};
 use crate::person_sample::MAX_ROWS;
 use crate::persons::{Grouping, Groups, WindowGrouping};

@@ -3,7 +3,7 @@
 //! A categorical column with a dozen values takes one byte per record instead of four. For three million records and
 //! ten such columns, that is 30 MB instead of 120.
 
-use super::chunked::ChunkedRows;
+use crate::chunked::ChunkedRows;
 
 /// A growable list of optional codes, each below a limit that is fixed in advance.
 #[derive(Debug, Clone, PartialEq)]

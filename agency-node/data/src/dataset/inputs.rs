@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use super::chunked::ChunkedRows;
+use crate::chunked::ChunkedRows;
 use crate::sparse::{SparseRow, SparseRows};
 
 /// Rows with fewer inputs than this always stay dense, because sparse storage would cost more than it saves.

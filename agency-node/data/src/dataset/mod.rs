@@ -6,7 +6,6 @@
 
 mod arrays;
 mod builder;
-pub(crate) mod chunked;
 mod codes;
 mod columns;
 mod extra_columns;
@@ -23,12 +22,12 @@ use std::sync::OnceLock;
 
 use tributary_job::{LabelRange, LabelScale, Normalisation};
 
+use crate::chunked::ChunkedRows;
 pub use crate::error::{DATE_ADVICE, DataError};
 use crate::holdout::{ContentHash, SplitSecret};
 use crate::person_sample::splitmix;
 use crate::persons::Persons;
 use arrays::Arrays;
-use chunked::ChunkedRows;
 use codes::Codes;
 use inputs::Inputs;
 use row_log::RowLog;

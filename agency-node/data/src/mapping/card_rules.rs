@@ -21,6 +21,8 @@ const MAX_VARIANT_BYTES: usize = 1024;
 pub struct CardRules {
     /// The columns that have a rule, and those without one whose names differ from these only in case.
     columns: Arc<BTreeMap<String, Option<CellRule>>>,
+    /// Each category column with one of its values or codes. These change no cell, and do not count for equality.
+    listed: Arc<Vec<(String, String)>>,
 }
 
 /// The reading rule of one column.
@@ -59,7 +61,17 @@ impl CardRules {
         let with_rule = columns.iter().filter(|(_, rule)| rule.is_some());
         let keys: BTreeSet<String> = with_rule.map(|(name, _)| fold(name)).collect();
         columns.retain(|name, _| keys.contains(&fold(name)));
-        Self { columns: Arc::new(columns) }
+        let mut listed = Vec::new();
+        for (name, card) in &codebook.columns {
+            let values = card.category.iter().flat_map(|all| all.values.iter().chain(&all.codes));
+            listed.extend(values.map(|value| (name.clone(), value.clone())));
+        }
+        Self { columns: Arc::new(columns), listed: Arc::new(listed) }
+    }
+
+    /// Returns each category column with each of its values and codes.
+    pub(super) fn listed(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.listed.iter().map(|(column, value)| (column.as_str(), value.as_str()))
     }
 
     /// Whether a column's description changes how any cell is read.

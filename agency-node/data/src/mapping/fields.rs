@@ -58,8 +58,8 @@ pub(super) struct File {
     pub lines_above: Option<usize>,
     /// Whether the positions of `layout` count `characters` or `bytes`; inferred at registration if left out.
     pub positions: Option<Positions>,
-    /// The rows to skip because they are not records, such as `"totals,notes"`: a comma-separated list of `totals`,
-    /// `notes`, `headers` and `COLUMN=TEXT`. Adding `no-others` confirms that all other rows are
+    /// The rows to skip because they are not records, such as `"ward=Total"`: a comma-separated list of `COLUMN=TEXT`,
+    /// `totals`, `notes` and `headers`. Adding `no-others` confirms that all other rows are
     /// records, and `"none"` that all rows are.
     pub skip_rows: Option<String>,
     /// The quoting convention of a CSV file; inferred at registration if left out.

@@ -37,6 +37,7 @@ use self::rule::Rule;
 pub use self::table::MappedTable;
 pub use crate::error::MappingError;
 use crate::source::column_format::ColumnFormat;
+use crate::source::non_records::ListedValues;
 use crate::source::{
     Appearance, ColumnTypes, CsvDialect, Format, Layout, Part, Quoting, ReadOptions, Shape, Zone,
     column_key,
@@ -220,10 +221,29 @@ impl Mapping {
             types: self.types.clone(),
             stored_encoding: self.stored_encoding,
             folder_columns: self.folder_columns.clone().or_else(|| self.detected.columns.clone()),
+            listed: ListedValues::new(self.listed_values()),
             // A workbook that an earlier release registered is read as it was then.
             skips_declared_rows: self.detected.skip_declared_rows || !self.has_detected_format(),
             ..from_file_name
         }
+    }
+
+    /// Returns the card's category values with their columns, as the file writes both.
+    fn listed_values(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.card_rules.listed().flat_map(|(column, value)| {
+            let Some((_, rule)) = self.rule(column) else { return vec![(column, value)] };
+            let spellings: Vec<&str> = rule.codes_of(value).chain([value]).collect();
+            let inputs = rule.inputs().iter();
+            inputs
+                .flat_map(|input| spellings.iter().map(move |text| (input.as_str(), *text)))
+                .collect()
+        })
+    }
+
+    /// Returns the card's values, with their columns, that may keep a row from being skipped by `skip_rows`.
+    pub fn spared_values(&self) -> BTreeSet<(&str, &str)> {
+        let Some(rules) = &self.part.skip_rows else { return BTreeSet::new() };
+        self.listed_values().filter(|(column, value)| rules.may_skip_for(column, value)).collect()
     }
 
     /// Returns the table's location within the file (sheet, archive member, layout and lines to skip), as declared

@@ -183,6 +183,12 @@ impl Rule {
         matches!(self.origin, Origin::Column(_)) && !self.may_merge_values()
     }
 
+    /// Returns the codes that the code table translates to `value`.
+    pub(super) fn codes_of<'a>(&'a self, value: &'a str) -> impl Iterator<Item = &'a str> {
+        let entries = self.codes.iter().flat_map(|codes| &codes.values);
+        entries.filter(move |(_, own)| *own == value).map(|(code, _)| code.as_str())
+    }
+
     /// Returns whether the rule has a code table.
     pub(super) fn has_codes(&self) -> bool {
         self.codes.is_some()

@@ -113,6 +113,8 @@ pub fn read_analysis_table(
         let values = counts.vector().map(|steps| weight * steps as f64).collect();
         BoundedSum::trust_query_account(values, spec.account_weight())
     };
+    // Skipped rows are added only now, because they are no part of what the node sends.
+    let account = account.with_non_records(table.notes().non_record_count());
     let (bad_numbers, clamped_columns) = (cells.bad_numbers, cells.clamped_columns(spec));
     let sums =
         QuerySums { sums: Vec::new(), rows, skipped_rows, bad_numbers, clamped_columns, account };

@@ -8,9 +8,8 @@ use tributary_value::matching::{ValueIndex, is_missing};
 use super::account::CellChecks;
 use super::cell_value::CellValue;
 use super::derived::DerivedCells;
-use super::is_clamped;
+use super::{NOTABLE_FRACTION, is_clamped};
 use crate::error::DataError;
-use crate::report::NOTABLE_FRACTION;
 use crate::source::batch::MAX_BATCH_ROWS;
 use crate::source::{Cell, Number, Row, Zone};
 

@@ -36,6 +36,9 @@ use crate::error::DataError;
 use crate::source::{Row, Table};
 use tributary_value::matching::fold;
 
+/// A problem is reported if it affects at least this fraction of the rows, or of a column's cells.
+pub(crate) const NOTABLE_FRACTION: f64 = 0.05;
+
 /// A table's contribution to a query. Every field depends on records and must not leave the agency without noise.
 #[derive(Debug, Clone, PartialEq)]
 pub struct QuerySums {
@@ -179,7 +182,7 @@ fn scan(
         skipped_rows: read.unreadable + read.unidentified,
         bad_numbers: cells.bad_numbers,
         clamped_columns: cells.clamped_columns(spec),
-        account: counts.exact(read.all),
+        account: counts.exact(read.all).with_non_records(table.notes().non_record_count()),
     })
 }
 

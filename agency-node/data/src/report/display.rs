@@ -5,12 +5,10 @@ use std::fmt::{self, Display, Formatter};
 use tributary_value::number::format_thousands;
 
 use super::{ColumnReport, GroupReport, Report};
+use crate::query::NOTABLE_FRACTION;
 
 /// Maximum unlisted values that are shown per column.
 const MAX_SHOWN_CODES: usize = 20;
-
-/// A problem is reported if it affects at least this fraction of the rows, or of a column's cells.
-pub(crate) const NOTABLE_FRACTION: f64 = 0.05;
 
 /// The warning about missing cells in a column that is a training target.
 const MISSING_TARGET_WARNING: &str = "missing, and the model learns the imputed value";

@@ -29,7 +29,6 @@ use crate::table::date_parts::DatePartsTable;
 use tributary_value::matching::{ValueIndex, is_missing};
 use tributary_value::number::{NumberFormat, detect_format};
 
-pub(crate) use self::display::NOTABLE_FRACTION;
 pub use self::groups::GroupReport;
 
 /// Maximum distinct unlisted values that are recorded per column.
@@ -194,7 +193,7 @@ impl Report {
         report.single_label_warning =
             missing_class.map(|missing_class| format!("{}: {missing_class}", spec.label.column));
         let notes = table.notes();
-        report.non_records = notes.non_records.map_or(0, |skipped| skipped.rows);
+        report.non_records = notes.non_record_count();
         (report.filtered, report.unmapped) = (notes.filtered, notes.unmapped);
         report.persons = grouping.map(|persons| persons.len() as u64);
         report.columns = features.into_iter().map(|feature| feature.report).collect();

@@ -39,6 +39,7 @@ impl Report {
                 count_date_cell(column, row.cell(at), &zone);
             }
         }
+        report.non_records = table.notes().non_record_count();
         report.columns =
             features.into_iter().map(|feature| feature.report).chain(date_reports).collect();
         for column in &mut report.columns {

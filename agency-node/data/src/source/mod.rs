@@ -36,7 +36,7 @@ pub use self::array::ArrayProblem;
 pub use self::batch::Batch;
 pub use self::column_type::{ColumnType, ColumnTypes};
 pub use self::names::{Names, column_key};
-use self::non_records::{AllColumns, SkipRows, SkippingTable};
+use self::non_records::{AllColumns, ListedValues, SkipRows, SkippingTable};
 pub use self::part::Part;
 use self::restored::TypeRestoringTable;
 pub use self::restored::restore_numbers;
@@ -173,6 +173,8 @@ pub struct ReadOptions {
     /// Whether the table is a registered dataset. If so, one invalid file in a folder must not make the whole table
     /// unreadable.
     pub is_registered: bool,
+    /// The values that the dataset card lists, for which no rule skips a row.
+    pub listed: ListedValues,
     /// Whether a workbook's rows are skipped if one of their formulas summarises its own column.
     pub skips_declared_rows: bool,
     /// Whether the totals row of a workbook's declared table, and notes below that table, are skipped too. A node never
@@ -205,6 +207,7 @@ impl ReadOptions {
             stored_encoding: None,
             folder_columns: None,
             is_registered: false,
+            listed: ListedValues::default(),
             skips_declared_rows: true,
             trusts_table_range: true,
             uncalculated: Vec::new(),
@@ -227,6 +230,7 @@ pub fn open(path: &Path, options: ReadOptions) -> Result<Box<dyn Table>, DataErr
     let (types, zone) = (options.types.clone(), options.zone.clone());
     let rules = options.part.skip_rows.clone().filter(SkipRows::has_rules);
     let rules = rules.filter(|_| options.format.may_have_totals());
+    let listed = options.listed.clone();
     let reads_all_columns =
         options.format == Format::Parquet && (options.needs_whole_rows || rules.is_some());
     let table: Result<Box<dyn Table>, DataError> = match (options.format, options.shape) {
@@ -262,7 +266,7 @@ pub fn open(path: &Path, options: ReadOptions) -> Result<Box<dyn Table>, DataErr
         table = Box::new(AllColumns::new(table, names));
     }
     if let Some(rules) = rules {
-        table = Box::new(SkippingTable::new(table, rules));
+        table = Box::new(SkippingTable::new(table, rules, listed));
     }
     Ok(if types.is_empty() { table } else { Box::new(TypeRestoringTable::new(table, types, zone)) })
 }

@@ -170,6 +170,13 @@ pub struct Notes {
     pub unmapped: Vec<UnmappedCodes>,
 }
 
+impl Notes {
+    /// Returns the number of rows that were skipped because they are not records.
+    pub fn non_record_count(&self) -> u64 {
+        self.non_records.map_or(0, |skipped| skipped.rows)
+    }
+}
+
 /// Properties of a file's structure whose detection can depend on its data rows. Registering a dataset stores these
 /// properties or asks the operator to set them, so that they are not detected again at reading time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -87,7 +87,10 @@ fn the_range_of_a_table_suffices_locally_and_names_a_rule_at_a_node() {
             with_table(&format!("{table}|Both,,3"), "ref=\"A1:C4\" totalsRowCount=\"1\""),
             "ward=Both",
         ),
-        (with_table(&format!("Some|like,to|{table}|write|,here"), "ref=\"A3:C5\""), "n="),
+        (
+            with_table(&format!("Some|like,to|{table}|write|,here"), "ref=\"A3:C5\""),
+            "ward=write,age=here",
+        ),
     ] {
         assert_eq!(read("t.xlsx", &content, "").unwrap(), table);
         let (export, line) = (Export::new("t.xlsx", content), format!("skip_rows = \"{setting}\""));

@@ -12,6 +12,7 @@ use tributary_data::mapping::Mapping;
 use tributary_data::records::{Records, Registration, RegistrationError, Source, examine_rows};
 use tributary_data::source::non_records::{Depth, SkipRows};
 use tributary_data::source::{Number, ReadOptions, Row};
+use tributary_job::catalogue::Codebook;
 
 use super::sheet;
 use super::writers::{gzip, zip};
@@ -102,7 +103,7 @@ fn assert_remedy<T: AsRef<[u8]>>(
 
 #[test]
 fn government_downloads_need_one_setting() {
-    assert_remedy("wonder.txt", "", "totals,notes", |n| {
+    assert_remedy("wonder.txt", "", "Notes=Total,County=&n=&Rate=", |n| {
         let group = |year, n: &[i64]| {
             lines(&format!("\t\"{year}\"\t\"County #\"\t$\t7.5"), n)
                 + &total(&format!("\"Total\"\t\"{year}\"\t\t$\t7.5"), n)
@@ -114,16 +115,20 @@ fn government_downloads_need_one_setting() {
             total("\"Total\"\t\t\t$\t7.5", n)
         )
     });
-    assert_remedy("wisqars.csv", "", "totals,notes", |n| {
-        let sum = tributary_value::number::format_thousands(n.iter().sum::<i64>());
-        let notes =
-            "\"\",\"\",\"\"\n\"Injury Outcome: Fatal\",\"\",\"\"\n\"Data sources:\",\"\",\"\"\n";
-        format!(
-            "\"Year\",\"n\",\"Rate\"\n{}\"Total\",\"{sum}\",\"1.25\"\n{notes}",
-            lines("\"19#\",\"$\",\"1.25\"", n)
-        )
-    });
-    assert_remedy("profiles.csv", "", "notes", |n| {
+    assert_remedy(
+        "wisqars.csv",
+        "",
+        "Year=Total,Year=Injury Outcome: Fatal,Year=Data sources:",
+        |n| {
+            let sum = tributary_value::number::format_thousands(n.iter().sum::<i64>());
+            let notes = "\"\",\"\",\"\"\n\"Injury Outcome: Fatal\",\"\",\"\"\n\"Data sources:\",\"\",\"\"\n";
+            format!(
+                "\"Year\",\"n\",\"Rate\"\n{}\"Total\",\"{sum}\",\"1.25\"\n{notes}",
+                lines("\"19#\",\"$\",\"1.25\"", n)
+            )
+        },
+    );
+    assert_remedy("profiles.csv", "", "n=&Trend=&Lower=", |n| {
         let titles = "Incidence Report by County\n\n\"All Sites, 2017-2021\"\n\nSorted by Rate\n\n";
         let rate = "Age-Adjusted Incidence Rate([rate note]) - cases per 100,000 of the population";
         let notes =
@@ -145,20 +150,17 @@ fn government_downloads_need_one_setting() {
 fn totals_are_found_with_any_caption_or_none() {
     let records = |n: &[i64]| format!("ward,sex,n\n{}", lines("w#,f,$", n));
     for (last, setting) in [
-        ("TOTAL:,,$", "totals"),
-        ("all,Total,$", "totals"),
-        ("Total,$", "totals"),
+        ("TOTAL:,,$", "ward=TOTAL:"),
+        ("all,Total,$", "ward=all"),
+        ("Total,$", "ward=Total"),
         ("All wards,both,$", "ward=All wards"),
         (",,$", "ward=&sex="),
     ] {
         assert_remedy("t.csv", "", setting, |n| records(n) + &total(last, n));
     }
-    assert_remedy("t.csv", "", "ward=Average", |n| {
-        records(n) + &format!("Average,,{:.1}\n", n.iter().sum::<i64>() as f64 / n.len() as f64)
-    });
     for (subtotal, setting) in [
-        ("w@ Total,,$", "totals"),
-        ("Total w@,,$", "ward=Total *"),
+        ("w@ Total,,$", "ward=* Total&sex="),
+        ("Total w@,,$", "ward=Total *&sex="),
         ("w@,All,$", "sex=All"),
         ("w@,,$", "sex="),
     ] {
@@ -181,12 +183,12 @@ fn totals_are_found_with_any_caption_or_none() {
     });
 }
 
-/// Checks that a table is accepted with a warning, and that the setting in it leaves exactly the records `n`.
+/// Checks that a table is refused, and that the setting in the error leaves exactly the records `n`.
 #[track_caller]
-fn assert_warning(table: &str, setting: &str, n: &[i64]) {
-    let export = Export::new("t.csv", table);
-    let (line, remarks) = (format!("skip_rows = \"{setting}\""), export.register("").unwrap().1);
-    assert!(remarks.iter().any(|remark| remark.contains(&line)), "{line}: {remarks:?}");
+fn assert_setting(table: &str, setting: &str, n: &[i64]) {
+    let (export, line) = (Export::new("t.csv", table), format!("skip_rows = \"{setting}\""));
+    let error = export.register("").map(drop).unwrap_err().to_string();
+    assert!(error.contains(&line) && error.contains("may have further totals"), "{error}");
     let (records, _) = export.register(&format!("[file]\n{line}")).unwrap();
     assert_eq!(count_and_sum(&records), (n.len() as u64, n.iter().sum()));
     assert_eq!(records.suspicious_rows(Depth::AllRows), [""; 0]);
@@ -203,7 +205,7 @@ fn counties_and_nation(n: &[i64]) -> String {
 #[test]
 fn a_category_that_sums_the_others_is_found() {
     let n = numbers(80);
-    assert_warning(&counties_and_nation(&n), "area=United States", &n);
+    assert_setting(&counties_and_nation(&n), "area=United States", &n);
     let by_sex = |(at, n): (usize, &[i64])| {
         total(&format!("C{at},T,$"), n) + &lines(&format!("C{at},sex #,$"), n)
     };
@@ -233,7 +235,7 @@ fn a_numeric_code_that_sums_the_others_is_found() {
     // Sorted by sex, no total stands beside its parts.
     let sums: Vec<i64> = n.iter().take(40).zip(&n[40..]).map(|(a, b)| a + b).collect();
     let parts = [lines("#,1,$", &n[..40]), lines("#,9,$", &sums), lines("#,2,$", &n[40..])];
-    assert_warning(&format!("area,sex,n\n{}", parts.concat()), "sex=9", &n);
+    assert_setting(&format!("area,sex,n\n{}", parts.concat()), "sex=9", &n);
 }
 
 #[test]
@@ -249,32 +251,85 @@ fn a_caption_in_the_middle_of_a_large_text_is_found() {
 }
 
 #[test]
-fn a_row_that_numbers_the_columns_is_a_second_header() {
-    for (numbering, setting) in
-        [("1,2,3", "ward=1&sex=2&n=3"), ("(1),(2),(3)", "ward=(1)&sex=(2)&n=(3)")]
-    {
-        assert_remedy("t.csv", "", setting, |n| {
-            format!("ward,sex,n\n{numbering}\n{}", lines("w#,f,$", n))
-        });
+fn every_margin_of_a_cross_table_is_named() {
+    let n = numbers(36);
+    let mut cells = std::collections::BTreeMap::<_, i64>::new();
+    for (at, number) in n.iter().enumerate() {
+        for state in [format!("S{}", at % 4), "US-Total".to_owned()] {
+            for owner in [["public", "private", "mixed"][at / 4 % 3], "Total Industry"] {
+                for fuel in [["coal", "gas", "wind"][at / 12], "Total"] {
+                    *cells.entry((state.clone(), owner, fuel)).or_default() += number * 101;
+                }
+            }
+        }
     }
-    let n = numbers(30);
-    let table = format!("a,b,c,n\n1,2,3,4\n{}", lines("5#,7,8,$", &n));
-    assert_warning(&table, "a=1&b=2&c=3&n=4", &n);
-    let short = Export::new("t.csv", format!("a,b,n\n1,2,3\n{}", lines("5#,7,$", &n)));
-    assert_eq!(short.register("").unwrap().1, [""; 0]);
+    let rows =
+        cells.iter().map(|((state, owner, fuel), n)| format!("{state},{owner},{fuel},{n}\n"));
+    let table = format!("state,owner,fuel,n\n{}", rows.collect::<String>());
+    let n: Vec<i64> = n.iter().map(|n| n * 101).collect();
+    assert_setting(&table, "owner=Total Industry,fuel=Total,state=US-Total", &n);
 }
 
 #[test]
-fn summaries_and_subtotals_without_strong_evidence_give_a_warning() {
-    let n = numbers(40);
-    let records = format!("ward,sex,n\n{}", lines("w#,f,$", &n));
-    assert_warning(&format!("{records}Median,,500\nMax,,999\n"), "sex=", &n);
-    assert_warning(&format!("{records}\n\nNorth,,3366\nSouth,,3062\n"), "sex=", &n);
-    let region = |name: &str, n: &[i64]| {
-        total(&format!("{name},{name},$"), n) + &lines(&format!("c#,{name},$"), n)
+fn a_rounded_total_and_a_total_above_numeric_identifiers_are_found() {
+    let n = numbers(30);
+    let (records, sum) = (lines("1#,$", &n), n.iter().sum::<i64>());
+    assert_setting(&format!("id,n\n{records}Total,{}\n", sum + 3), "id=Total", &n);
+    assert_setting(&format!("id,n\nTotal,{sum}\n{records}"), "id=Total", &n);
+}
+
+#[test]
+fn a_header_below_a_long_title_is_named_with_its_setting() {
+    for delimiter in [",", "\t"] {
+        let records = lines("w#,f,$", &numbers(30));
+        let table = format!("{}ward,sex,n\n{records}", lines("Remark #", &numbers(25)));
+        let export = Export::new("t.csv", table.replace(',', delimiter));
+        let error = export.register("").map(drop).unwrap_err().to_string();
+        assert!(error.contains("--lines-above 25 "), "{error}");
+        assert_eq!(count_and_sum(&export.register("[file]\nlines_above = 25").unwrap().0).0, 30);
+    }
+}
+
+#[test]
+fn a_value_that_the_card_lists_never_causes_a_skip() {
+    let table = "id,test,n\na,Glucose,1\nb,\"Cholesterol, Total\",2\nc,None,4\n,Not done for a reason,\nTotal,Glucose,7\n";
+    let export = Export::new("t.csv", table);
+    let card = |column: &str, values: &str| {
+        Codebook::from_toml(&format!("columns.{column}.category.values = [{values}]")).unwrap()
     };
-    let table = format!("area,region,n\n{}{}", region("East", &n[..20]), region("West", &n[20..]));
-    assert_warning(&table, "area=East,area=West", &n);
+    let listed = card("test", "'Glucose', 'cholesterol, total', 'None', 'Not done for a reason'");
+    for (rules, without_card, with_card) in [
+        ("totals", (3, 5), (4, 7)),
+        ("notes", (4, 14), (5, 14)),
+        ("test=* Total,id=Total", (3, 5), (4, 7)),
+        ("test=", (4, 10), (5, 14)),
+        ("test=Glucose&id=Total", (4, 7), (4, 7)),
+    ] {
+        let records = export.records(&format!("[file]\nskip_rows = '{rules}'"));
+        assert_eq!(count_and_sum(&records), without_card, "{rules}");
+        assert_eq!(count_and_sum(&records.with_codebook(&listed)), with_card, "{rules}");
+    }
+    let mapping = "[file]\nskip_rows = 'totals'\n[columns.lab]\nfrom = 'test'\nvalues = { 'Cholesterol, Total' = 'chol' }";
+    let mapped = export.records(mapping).with_codebook(&card("lab", "'chol', 'other'"));
+    assert_eq!(count_and_sum(&mapped), (4, 7));
+    assert_eq!(Vec::from_iter(mapped.mapping().spared_values()), [("test", "Cholesterol, Total")]);
+}
+
+#[test]
+fn a_rule_that_skips_records_gives_a_warning() {
+    let n = numbers(30);
+    let export = Export::new(
+        "t.csv",
+        format!("kind,n\n{}{}", lines("Total,$", &n[..9]), lines("Part,$", &n[9..])),
+    );
+    let remarks = |rules: &str| {
+        export.register(&format!("[file]\nskip_rows = '{rules}'")).unwrap().1.concat()
+    };
+    assert!(
+        remarks("kind=Total")
+            .contains("9 of the rows that --skip-rows skips in this table look like records")
+    );
+    assert!(!remarks("kind=Total,no-others").contains("warning"));
 }
 
 #[test]
@@ -303,21 +358,22 @@ fn every_format_is_examined() {
             total("Total,,$", n)
         )
     };
-    assert_remedy("t.csv.gz", "", "totals,notes", |n| gzip(csv(n).as_bytes()));
-    assert_remedy("t.zip", "", "totals,notes", |n| zip(&[("t.csv", csv(n))]));
-    assert_remedy("t.xlsx", "", "totals,notes", |n| sheet(&csv(n).replace('\n', "|")));
-    assert_remedy("t.jsonl", "", "totals,notes", |n| {
+    let setting = "ward=Total,ward=* Provisional figures.";
+    assert_remedy("t.csv.gz", "", setting, |n| gzip(csv(n).as_bytes()));
+    assert_remedy("t.zip", "", setting, |n| zip(&[("t.csv", csv(n))]));
+    assert_remedy("t.xlsx", "", setting, |n| sheet(&csv(n).replace('\n', "|")));
+    assert_remedy("t.jsonl", "", "ward=Total,note=Source: *", |n| {
         lines(r#"{"ward": "w#", "n": $}"#, n)
             + &total(r#"{"n": $, "ward": "Total"}"#, n)
             + r#"{"note": "Source: registry"}"#
     });
     let layout = "[file]\nlayout = [{ name = 'ward', width = 6 }, { name = 'n', width = 6 }]";
-    assert_remedy("t.txt", layout, "totals,notes", |n| {
+    assert_remedy("t.txt", layout, "ward=Total,ward=Source: *", |n| {
         let records: String = n.iter().map(|n| format!("heart {n:6}\n")).collect();
         format!("{records}Total {:6}\nSource: made up in 2024\n", n.iter().sum::<i64>())
     });
-    assert_remedy("t.parquet", "", "totals", |n| parquet(n, true));
-    assert_remedy("months.csv.gz", "", "headers", |n| {
+    assert_remedy("t.parquet", "", "ward=Total", |n| parquet(n, true));
+    assert_remedy("months.csv.gz", "", "ward=ward", |n| {
         let month = |n| gzip(format!("\u{feff}ward,n\n{}", lines("w#,$", n)).as_bytes());
         n.chunks(12).flat_map(month).collect::<Vec<u8>>()
     });
@@ -357,6 +413,13 @@ fn ordinary_tables_get_no_remark() {
     });
     for table in [
         format!("procedure,n\n{knees}"),
+        // A kind of loss with large amounts and empty cells, a disability in the last row, and a ranking.
+        format!(
+            "loss,days,n\n{}",
+            groups(&n, |_, n| lines("Partial,1#,$", &n[1..]) + &lines("Total,,9$", &n[..1]))
+        ),
+        format!("extent,n\n{}Permanent Total,98765\n", lines("Temporary,$", &n)),
+        format!("a,b,c,n\n1,2,3,4\n{}", "2,1,4,3\n4,3,1,2\n3,4,2,1\n".repeat(9)),
         format!("grade,n\n{}", lines("better,$\naverage,555", &n)),
         // Equal sums that follow from the design, and sums that are too small to mean anything.
         format!("arm,n\n{}", lines("control,$\nlow,$\ncontrol,$\nhigh,$", &n)),
@@ -426,7 +489,7 @@ fn a_rule_that_would_skip_a_record_is_not_proposed() {
     let error = Export::new("t.csv", reordered).register("").map(drop).unwrap_err().to_string();
     assert!(
         error.contains("line 11 looks like a header with other columns")
-            && error.contains("No rule"),
+            && error.contains("Export the table with one header"),
         "{error}"
     );
 }
@@ -439,7 +502,8 @@ fn a_registered_table_is_read_as_before_and_its_suspicious_rows_are_named() {
     let (records, _) = export.register("").unwrap();
     export.replace(table + &total("Everywhere,$", &n));
     assert_eq!(count_and_sum(&records).0, 31);
-    let expected = "not every row seems to be a record: line 32 looks like a total of other rows";
+    let expected = "not every row seems to be a record: line 32 looks like a total of other rows. \
+        The table may have further totals that were not found";
     assert_eq!(records.suspicious_rows(Depth::AllRows), [expected]);
 }
 

@@ -104,12 +104,35 @@ impl VersionTracker {
 /// Derives a dataset's salt from the node's `salt` and the dataset's format, mapping and card rules, so that these affect
 /// the dataset's version.
 pub fn source_salt(source: &Source, salt: &[u8]) -> Vec<u8> {
-    let salt = mapping_salt(source, salt);
+    let mut salt = mapping_salt(source, salt);
+    if let Some(values) = spared_values(source) {
+        salt = tributary_secagg::hash(
+            "tributary/dataset-spared-values/v1",
+            &[&salt, values.as_bytes()],
+        )
+        .0
+        .to_vec();
+    }
     if source.card_rules.is_empty() {
         return salt;
     }
     let rules = source.card_rules.to_canonical();
     tributary_secagg::hash("tributary/dataset-card-rules/v1", &[&salt, rules.as_bytes()]).0.to_vec()
+}
+
+/// Whether two sources read every file alike, so that they give it the same version.
+pub fn read_alike(a: &Source, b: &Source) -> bool {
+    source_salt(a, &[]) == source_salt(b, &[])
+}
+
+/// Lists the values of the card that may keep a row from being skipped, if there are any.
+fn spared_values(source: &Source) -> Option<String> {
+    let text = source.mapping.as_deref().filter(|text| text.contains("skip_rows"))?;
+    let mapping = tributary_data::mapping::Mapping::parse(text)
+        .ok()?
+        .with_card_rules(source.card_rules.clone());
+    let values = mapping.spared_values();
+    (!values.is_empty()).then(|| serde_json::json!(values).to_string())
 }
 
 fn mapping_salt(source: &Source, salt: &[u8]) -> Vec<u8> {

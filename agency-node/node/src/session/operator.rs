@@ -13,7 +13,7 @@ use crate::engine::{Engine, Now};
 use crate::policy_file::PolicyWatcher;
 use crate::state::audit::Event;
 use crate::state::clock::Clock;
-use crate::state::storage::{DatasetRow, DurableStore, Storage, StorageError};
+use crate::state::storage::{DatasetRow, DurableStore, Source, Storage, StorageError};
 
 /// Maximum interval between reloads of the operator's and data stewards' decisions, even if the database reports no
 /// change.
@@ -156,11 +156,12 @@ impl OperatorState {
         let Some(dir) = &self.data_dir else { return Ok(()) };
         for stored in storage.datasets().await? {
             let known = self.datasets.iter_mut().find(|known| known.name == stored.name);
-            let Some(row) = known.filter(|row| row.source.card_rules != stored.source.card_rules)
-            else {
+            let Some(row) = known else { continue };
+            let source = Source { card_rules: stored.source.card_rules, ..row.source.clone() };
+            if crate::datasets::version::read_alike(&row.source, &source) {
                 continue;
-            };
-            row.source.card_rules = stored.source.card_rules;
+            }
+            row.source = source;
             engine.replace_datasets(dir.sources(std::slice::from_ref(row), &storage.salt().await?));
             self.retired_datasets.mark_replaced(&row.name);
             tracing::info!(dataset = %row.name, "the dataset is read with its new card from now on");

@@ -59,6 +59,14 @@ impl Conformance {
             let text = "the table has no rows, so it adds only noise to every result".to_owned();
             findings.push(Finding { column: None, is_serious: true, text });
         }
+        findings.extend(self.non_records.map(|skipped| {
+            let share = format_share(skipped.rows, self.rows + self.unreadable_rows + skipped.rows);
+            let text = format!(
+                "{skipped} ({share} of the table). Researchers cannot see this: check that none is a record, and that \
+                 no other totals remain"
+            );
+            Finding { column: None, is_serious: false, text }
+        }));
         let depth = self.picture_depth.clone();
         findings.extend(depth.map(|text| Finding { column: None, is_serious: false, text }));
         findings.extend(self.absent.iter().map(|name| Finding {

@@ -15,7 +15,7 @@ mod tests;
 use tributary_data::DataError;
 use tributary_data::mapping::MappedTable;
 use tributary_data::records::Records;
-use tributary_data::source::{Names, Row, Table as _};
+use tributary_data::source::{Names, Notes, Row, SkippedRows, Table as _};
 use tributary_job::catalogue::{Codebook, ColumnCard};
 
 pub use self::counter::{ColumnCounter, ColumnCounts};
@@ -33,6 +33,8 @@ pub struct Conformance {
     pub rows: u64,
     /// Number of malformed rows, which jobs skip.
     pub unreadable_rows: u64,
+    /// The rows that jobs skip because they are not records.
+    pub non_records: Option<SkippedRows>,
     /// The counts of the person identifiers.
     pub persons: PersonCounts,
     /// The counts of the person column and of each column that has bounds or values, sorted by name.
@@ -103,7 +105,8 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
         }
     }
     conformance.persons = persons.finish();
-    let unmapped = table.notes().unmapped;
+    let Notes { unmapped, non_records, .. } = table.notes();
+    conformance.non_records = non_records;
     for mut counts in counters.into_iter().map(ColumnCounter::finish) {
         let rule = records.mapping().mapped_name(&counts.name);
         let codes = unmapped.iter().find(|codes| Some(codes.column.as_str()) == rule);

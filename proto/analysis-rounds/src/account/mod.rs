@@ -91,6 +91,8 @@ pub enum Omission {
     FilterUnparsable,
     /// It does not meet the condition, which tests a number outside the bounds that may have another unit.
     FilterOutOfBounds,
+    /// A rule or a workbook marks it as a total, a note or a header. Only exact accounts have this entry.
+    NotARecord,
     /// It is malformed.
     Unreadable,
     /// It has no person identifier.
@@ -199,6 +201,15 @@ impl RowAccount {
         ReportedAccount { account, summary: self.summary() }
     }
 
+    /// Adds to an exact account the rows that the reader skipped because they are not records.
+    #[must_use]
+    pub fn with_non_records(mut self, rows: u64) -> Self {
+        let entry = Entry { reason: Omission::NotARecord, column: None, rows: Count::exact(rows) };
+        self.read = self.read.plus(entry.rows);
+        merge_entries(&mut self.left_out, (rows > 0).then_some(entry).as_slice());
+        self
+    }
+
     /// Adds the used rows of an exact account whose contributions were clipped.
     pub fn add_clipped(&mut self, rows: u64) {
         let entry = Entry { reason: Change::Clipped, column: None, rows: Count::exact(rows) };
@@ -216,7 +227,7 @@ impl RowAccount {
     ) -> Result<S::Ok, S::Error> {
         let with_summary = |account: &Self| ReportedAccount {
             account: account.clone(),
-            summary: account.summary(),
+            summary: account.counts_line(),
         };
         account.as_ref().map(with_summary).serialize(serializer)
     }

@@ -23,6 +23,15 @@ pub fn unchecked_sampling(limit: u32) -> Option<String> {
 impl RowAccount {
     /// Returns the account as one line, such as "Rows: 1,000 read, 990 used; left out: 10 (age missing)."
     pub fn summary(&self) -> String {
+        let mut line = self.counts_line();
+        if !self.is_exact() && self.detected(&self.left_out).next().is_none() {
+            line += " Rows that agencies skip by their own rules are not counted.";
+        }
+        line
+    }
+
+    /// Returns the summary without its caveat. Stored model cards are verified against this text.
+    pub fn counts_line(&self) -> String {
         let list = |title: &str, parts: Vec<String>| {
             if parts.is_empty() {
                 String::new()
@@ -155,6 +164,7 @@ impl Omission {
             Self::FilterUnlisted => "not listed, condition not met",
             Self::FilterUnparsable => "unparsable, condition not met",
             Self::FilterOutOfBounds => "out of bounds, condition not met",
+            Self::NotARecord => "skipped as total, note or header",
             Self::Unreadable => "malformed",
             Self::NoPerson | Self::Missing => "missing",
             Self::Unlisted => "not listed",
@@ -183,6 +193,9 @@ impl Omission {
                 "which treats a value of {column} that cannot be parsed or computed as missing. Such rows may belong in the \
                  result. Correct the cells, or declare their text as coded or missing in the dataset card."
             ),
+            Self::NotARecord => "a skip rule or the workbook marks such rows as totals, notes or headers. Check that \
+                none is a record, and that no other totals remain: not every total can be found."
+                .to_owned(),
             Self::Unreadable => "the lines are malformed. Repair the file.".to_owned(),
             Self::NoPerson => format!("{column}, which identifies persons, is missing."),
             Self::Missing => {

@@ -388,7 +388,7 @@ impl ModelCard {
         let rows = silos.named.iter().map(|(name, records)| [name.clone(), records.to_string()]);
         let section =
             Section::new("Data").paragraph(Text::from_markdown(intro)).table(table.rows(rows));
-        let account = self.row_account.iter().map(|account| Text::from(account.summary()));
+        let account = self.row_account.iter().map(|account| Text::from(account.counts_line()));
         let section = account
             .chain(self.row_warnings.iter().map(|warning| Text::strong(warning)))
             .fold(section, Section::paragraph);

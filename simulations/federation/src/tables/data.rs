@@ -12,6 +12,7 @@ use tributary_job::account::{Omission, RowAccount, RowCounter};
 use tributary_job::spec::{DataSpec, PrivacyMode};
 
 use crate::error::SimulationError;
+use crate::tables::text_table::DroppedRows;
 use crate::tables::text_table::TextTable;
 use crate::tables::user_tables::TableFile;
 
@@ -27,9 +28,9 @@ pub struct DataDir {
     person_column: Option<String>,
     /// The folder of public files, if it is not `assets` beside the tables.
     assets: Option<PathBuf>,
-    /// Number of rows that the scenario's filter dropped while these tables were written.
-    filtered_rows: u64,
-    /// The columns that this filter reads.
+    /// The rows that were dropped while these tables were written.
+    dropped_rows: DroppedRows,
+    /// The columns that the scenario's filter reads.
     filter_columns: Vec<String>,
     /// Whether the test rows were held out from the user's training table, and did not come as a table of their own.
     is_test_held_out: bool,
@@ -57,7 +58,7 @@ impl DataDir {
             root: root.into(),
             person_column: None,
             assets: None,
-            filtered_rows: 0,
+            dropped_rows: DroppedRows::default(),
             filter_columns: Vec::new(),
             is_test_held_out: false,
         }
@@ -73,10 +74,14 @@ impl DataDir {
         Self { assets: assets.map(Path::to_owned), ..self }
     }
 
-    /// Sets the number of rows that the scenario's filter has dropped.
-    pub(crate) fn with_filtered_rows(self, filtered_rows: u64, table: Option<&TableFile>) -> Self {
+    /// Sets the numbers of rows that were dropped from the user's tables.
+    pub(crate) fn with_dropped_rows(
+        self,
+        dropped_rows: DroppedRows,
+        table: Option<&TableFile>,
+    ) -> Self {
         let columns = table.map(|table| table.mapping().filter_columns().to_vec());
-        Self { filtered_rows, filter_columns: columns.unwrap_or_default(), ..self }
+        Self { dropped_rows, filter_columns: columns.unwrap_or_default(), ..self }
     }
 
     /// Sets whether the test rows were held out from the user's training table.
@@ -239,9 +244,10 @@ impl Tables {
     /// Returns the exact account of the user's training tables. Rows that were held out from them count as used.
     pub fn row_account(&self, job: &JobSpec) -> RowAccount {
         let mut filter = RowCounter::new(vec![self.data.filter_columns.join(" + ")]);
-        filter.count_read(self.data.filtered_rows);
-        filter.count_left_out(Omission::Filter, Some(0), self.data.filtered_rows);
-        let mut account = filter.account();
+        let DroppedRows { filtered, non_records } = self.data.dropped_rows;
+        filter.count_read(filtered);
+        filter.count_left_out(Omission::Filter, Some(0), filtered);
+        let mut account = filter.account().with_non_records(non_records);
         let clips_units = job.privacy.mode.is_private() && job.unit() != Unit::Silo;
         for (_, data) in &self.silos {
             account.merge(&data.row_account(&job.data, clips_units));

@@ -16,6 +16,22 @@ use tributary_data::source::{Cell, Defect, Number, Row, Table, column_key};
 use crate::error::SimulationError;
 use crate::tables::user_tables::TableFile;
 
+/// The numbers of rows that a table's copy lacks.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct DroppedRows {
+    /// The rows that do not pass the scenario's filter.
+    pub(crate) filtered: u64,
+    /// Totals, notes and headers.
+    pub(crate) non_records: u64,
+}
+
+impl std::ops::AddAssign for DroppedRows {
+    fn add_assign(&mut self, other: Self) {
+        self.filtered += other.filtered;
+        self.non_records += other.non_records;
+    }
+}
+
 /// A table that is read once, from the first row to the last.
 pub struct TextTable<'a> {
     file: &'a TableFile,
@@ -73,9 +89,10 @@ impl<'a> TextTable<'a> {
         &self.table
     }
 
-    /// Returns the number of rows that the mapping's filter has dropped so far.
-    pub fn filtered_rows(&self) -> u64 {
-        self.table.notes().filtered
+    /// Returns the numbers of rows that were dropped so far.
+    pub(crate) fn dropped_rows(&self) -> DroppedRows {
+        let notes = self.table.notes();
+        DroppedRows { filtered: notes.filtered, non_records: notes.non_record_count() }
     }
 
     /// Returns the column names in order.

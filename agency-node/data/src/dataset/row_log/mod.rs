@@ -9,7 +9,7 @@ use tributary_job::spec::{DataSpec, RowCause, RowOutcome};
 use tributary_job::sum::{Accumulator, Bound, BoundedSum};
 
 use super::Dataset;
-use super::chunked::ChunkedRows;
+use crate::chunked::ChunkedRows;
 use crate::persons::Persons;
 
 /// The fixed-point representation of a weight of 1. Shares are rounded down, so a unit's shares add up to at most 1.

@@ -21,8 +21,7 @@ use crate::error::DataError;
 use crate::query::cell_value::CellValue;
 use crate::query::condition::{column_index, value_at};
 use crate::query::sums::Sums;
-use crate::query::{QuerySums, is_clamped};
-use crate::report::NOTABLE_FRACTION;
+use crate::query::{NOTABLE_FRACTION, QuerySums, is_clamped};
 use crate::source::Row;
 
 /// The running sums of a query over the groups received so far.

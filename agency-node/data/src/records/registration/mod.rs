@@ -30,7 +30,7 @@ pub struct Registration {
     /// The survey's findings, except for settings that the mapping declares. Remaining `ambiguous` columns do not
     /// prevent registration.
     pub findings: Findings,
-    /// Remarks on the rows that are skipped, and on rows that may not be records.
+    /// Remarks on the rows that are skipped, and on rows that may be misread.
     pub remarks: Vec<String>,
 }
 
@@ -135,13 +135,11 @@ impl Records {
                 return Err(DataError::Unsupported(problem).into());
             }
             remarks.extend(rows.skipped.map(|skipped| skipped.to_string()));
-            remarks.extend(rows.merged_cells_warning().map(|text| format!("warning: {text}")));
-            match rows.found {
-                Some(found) if found.is_certain => {
-                    return Err(RegistrationError::NonRecords(Box::new(found)));
-                }
-                found => remarks
-                    .extend(found.map(|found| format!("warning: {}", found.message(FILE_SECTION)))),
+            let warnings =
+                rows.merged_cells_warning().into_iter().chain(rows.skipped_records_warning());
+            remarks.extend(warnings.map(|text| format!("warning: {text}")));
+            if let Some(found) = rows.found {
+                return Err(RegistrationError::NonRecords(Box::new(found)));
             }
         } else if options.part.skip_rows.as_ref().is_some_and(|rules| !rules.is_none()) {
             let problem =

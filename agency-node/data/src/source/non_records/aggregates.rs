@@ -1,14 +1,13 @@
-//! Finds a category that is the sum of all others, as "United States" is among counties or "Persons" beside the sexes.
-//! The category may be a numeric code, such as sex 0 or age 999. In a long table such rows lie anywhere, so only their
-//! sum over the whole table shows what they are.
+//! Finds a category whose rows add up to all other rows, as "Total" does, or "United States" among counties. The
+//! category may be a numeric code or an empty cell. Such rows can lie anywhere, so only their sum shows what they are.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::findings::Certainty;
 use super::shape::Shape;
-use super::sums::resolution;
+use super::totals::{bits_of_agreement, bits_of_size, is_sum, resolution};
 use super::view::{Content, RowView};
+use super::words::{Caption, caption};
 
 /// Maximum numbers of text columns and of columns of codes, of values in each, of bytes in a value, and of summed
 /// columns.
@@ -27,35 +26,51 @@ const LARGE_SHARE: f64 = 1.0 / 128.0;
 /// The number of a column's first numbers that show how finely it is written.
 const STEP_CELLS: f64 = 200.0;
 
-/// The evidence in bits from which a category is perhaps, and certainly, the sum of the others.
-const DOUBTFUL_BITS: f64 = 10.0;
-const CERTAIN_BITS: f64 = 24.0;
+/// The evidence in bits from which a category is the sum of the others: without any other sign, and captioned "Total".
+const BITS: f64 = 15.0;
+const CAPTIONED_BITS: f64 = 8.0;
+
+/// The sum of all other rows as a multiple of an aggregate's. Each further level of totals repeats the records' sum.
+const MULTIPLES: [f64; 3] = [1.0, 2.0, 0.5];
+
+/// The relative difference up to which a row captioned "Total" counts as the sum of all others.
+const NEAR: f64 = 0.01;
+
+/// The category of all captions in a column, such as "North Total" and "South Total". No trimmed cell equals it.
+const CAPTIONS: &str = " ";
 
 /// A value of a column whose rows add up to all other rows.
 pub(super) struct Aggregate {
     column: usize,
     value: String,
-    pub(super) certainty: Certainty,
+    /// The numeric column that shows it.
+    summed: usize,
 }
 
 impl Aggregate {
-    pub(super) fn includes(&self, row: &RowView) -> bool {
-        category_of(row, self.column, &mut String::new()) == Some(&self.value)
+    /// Returns what a row adds to the aggregate's sum, or `None` if the row has another category.
+    pub(super) fn share_of(&self, row: &RowView) -> Option<f64> {
+        let is_member =
+            categories_of(row, self.column, &mut String::new()).any(|v| v == self.value);
+        is_member.then(|| row.number(self.summed).unwrap_or(0.0))
     }
 }
 
-/// Returns a cell as the name of a category, if it is a short text or a whole number.
-fn category_of<'a>(row: &'a RowView, at: usize, digits: &'a mut String) -> Option<&'a str> {
-    match row.content(at) {
-        Content::Text | Content::Code => {
-            Some(row.text(at)).filter(|text| (1..=MAX_VALUE_BYTES).contains(&text.len()))
-        }
+/// Returns the categories of a cell that is empty, a short text or a whole number.
+fn categories_of<'a>(
+    row: &'a RowView,
+    at: usize,
+    digits: &'a mut String,
+) -> impl Iterator<Item = &'a str> {
+    let value = match row.content(at) {
         Content::Number(number) if number.fract() == 0.0 => {
             digits.clear();
             write!(digits, "{}", number as i64).ok().map(|()| digits.as_str())
         }
-        Content::Number(_) | Content::Empty => None,
-    }
+        Content::Number(_) => None,
+        _ => Some(row.text(at)).filter(|text| text.len() <= MAX_VALUE_BYTES),
+    };
+    value.into_iter().chain(row.caption.filter(|(_, own)| *own == at).map(|_| CAPTIONS))
 }
 
 /// The sum of some cells of one column.
@@ -82,12 +97,13 @@ struct Summed {
     addends: f64,
     /// The finest step between its numbers.
     step: f64,
-    has_negatives: bool,
 }
 
 /// The rows with one value, and their sums in each numeric column.
 struct Category {
     rows: usize,
+    /// The number of its rows that are the sum of the records above them.
+    totals: usize,
     tallies: Vec<Tally>,
 }
 
@@ -106,10 +122,9 @@ impl Aggregates {
             all: Tally::default(),
             addends: 0.0,
             step: f64::INFINITY,
-            has_negatives: false,
         });
         let summed: Vec<Summed> = summed.collect();
-        let is_text = |at: &usize| 2 * shape.column(*at).numbers < shape.column(*at).filled;
+        let is_text = |at: &usize| 2 * shape.column(*at).numbers <= shape.column(*at).filled;
         let limit = if summed.is_empty() { 0 } else { MAX_TEXT_COLUMNS };
         let texts = (0..shape.columns.len()).filter(is_text).take(limit);
         let has_codes = |at: &usize| summed.len() > 1 && shape.column(*at).repeats_whole_numbers;
@@ -118,33 +133,40 @@ impl Aggregates {
         Self { summed, categories, digits: String::new() }
     }
 
-    pub(super) fn add(&mut self, row: &RowView) {
+    /// Adds a row, of which it is known whether it is the sum of the records above it.
+    pub(super) fn add(&mut self, row: &RowView, is_total: bool) {
         for column in &mut self.summed {
             let Some(number) = row.number(column.at) else { continue };
             column.all.add(number);
-            column.has_negatives |= number < 0.0;
             column.addends += f64::from(u8::from(number != 0.0));
             if number != 0.0 && column.addends <= STEP_CELLS {
-                column.step = column.step.min(resolution(number.abs()));
+                column.step = column.step.min(resolution(number));
             }
+        }
+        // A caption can also stand in a column of numbers, such as that of the identifiers.
+        if let Some((Caption::Total, at)) = row.caption
+            && self.categories.len() <= MAX_TEXT_COLUMNS + MAX_CODE_COLUMNS
+        {
+            self.categories.entry(at).or_default();
         }
         // A column may have more values than can be followed. Further room is kept for rows as large as an aggregate's.
         let is_large = |column: &Summed| {
-            let number = row.number(column.at).filter(|_| !column.has_negatives);
-            number.is_some_and(|number| number > LARGE_SHARE * column.all.sum)
+            row.number(column.at).is_some_and(|number| number > LARGE_SHARE * column.all.sum.abs())
         };
         let room = if self.summed.iter().any(is_large) { 2 * MAX_VALUES } else { MAX_VALUES };
         for (at, categories) in &mut self.categories {
-            let Some(value) = category_of(row, *at, &mut self.digits) else { continue };
-            if categories.len() < room && !categories.contains_key(value) {
-                let tallies = vec![Tally::default(); self.summed.len()];
-                categories.insert(value.to_owned(), Category { rows: 0, tallies });
-            }
-            let Some(category) = categories.get_mut(value) else { continue };
-            category.rows += 1;
-            for (tally, column) in category.tallies.iter_mut().zip(&self.summed) {
-                if let Some(number) = row.number(column.at).filter(|_| column.at != *at) {
-                    tally.add(number);
+            for value in categories_of(row, *at, &mut self.digits) {
+                if categories.len() < room && !categories.contains_key(value) {
+                    let tallies = vec![Tally::default(); self.summed.len()];
+                    categories.insert(value.to_owned(), Category { rows: 0, totals: 0, tallies });
+                }
+                let Some(category) = categories.get_mut(value) else { continue };
+                category.rows += 1;
+                category.totals += usize::from(is_total);
+                for (tally, column) in category.tallies.iter_mut().zip(&self.summed) {
+                    if let Some(number) = row.number(column.at).filter(|_| column.at != *at) {
+                        tally.add(number);
+                    }
                 }
             }
         }
@@ -153,9 +175,8 @@ impl Aggregates {
     /// Whether a few rows outweigh all others, as an aggregate does in an excerpt of its table.
     pub(super) fn has_outsized_category(&self) -> bool {
         let is_outsized = |(own, column): (&Tally, &Summed)| {
-            !column.has_negatives
-                && 10.0 * own.cells <= column.addends
-                && 2.0 * own.sum > column.all.sum
+            let is_small = column.all.sum.abs() < column.addends * column.step;
+            !is_small && 10.0 * own.cells <= column.addends && own.sum / column.all.sum > 0.4
         };
         let mut categories = self.categories.values().flat_map(BTreeMap::values);
         categories.any(|category| category.tallies.iter().zip(&self.summed).any(is_outsized))
@@ -163,38 +184,66 @@ impl Aggregates {
 
     pub(super) fn finish(&self) -> Vec<Aggregate> {
         let mut found = Vec::new();
-        // Of two categories with equal sums, neither is a total.
-        for (column, categories) in self.categories.iter().filter(|(_, all)| all.len() > 2) {
+        for (column, categories) in &self.categories {
             for (value, category) in categories.iter().filter(|(_, own)| own.rows <= MAX_ROWS) {
-                let bits = self.evidence(category);
-                if bits >= DOUBTFUL_BITS {
-                    let certainty =
-                        if bits >= CERTAIN_BITS { Certainty::Certain } else { Certainty::Doubtful };
-                    found.push(Aggregate { column: *column, value: value.clone(), certainty });
+                let is_captioned = caption(value) == Some(Caption::Total);
+                // Of two categories with equal sums, neither is a total unless it is called so.
+                if is_captioned || categories.len() > 2 || value.trim().is_empty() {
+                    let summed = self.matching_column(category, is_captioned);
+                    let column = *column;
+                    found.extend(summed.map(|summed| Aggregate {
+                        column,
+                        value: value.clone(),
+                        summed,
+                    }));
                 }
             }
         }
         found
     }
 
-    /// Returns the evidence in bits that a category is the sum of all other rows.
-    fn evidence(&self, category: &Category) -> f64 {
-        // Any pair of a text column and a numeric column could have agreed.
-        let pairs = (self.summed.len() * self.categories.len()) as f64;
-        let (mut bits, mut counted) = (0.0, Vec::new());
+    /// Returns a numeric column that shows the category to be the sum of the other rows, if the evidence suffices.
+    fn matching_column(&self, category: &Category, is_captioned: bool) -> Option<usize> {
+        // Suppressed cells keep some subtotals from matching. They are totals if most rows with their caption are.
+        if is_captioned && 2 * category.totals > category.rows {
+            return self.summed.first().map(|column| column.at);
+        }
+        let comparisons = self.summed.len() * self.categories.len();
+        let (mut bits, mut size, mut matches) = (0.0, 0.0_f64, Vec::<(f64, usize)>::new());
         for (own, column) in category.tallies.iter().zip(&self.summed) {
-            let error = (column.all.sum - 2.0 * own.sum).abs();
-            let is_equal = own.sum > 0.0 && error <= 1e-9 * own.sum && !column.has_negatives;
+            let (rest, parts) =
+                (column.all.sum - own.sum, (column.all.cells - own.cells) / own.cells);
             // Half of the rows of a balanced design have half of its years. A total has fewer rows than its parts.
-            let is_smaller = 2.0 * (column.all.cells - own.cells) >= 3.0 * own.cells;
+            let fits = |multiple: &f64| {
+                parts >= 1.5 * multiple.max(1.0) && is_sum(multiple * own.sum, rest)
+            };
+            // Rounded and suppressed cells make a single total differ slightly from the sum of its parts.
+            if is_captioned
+                && category.rows == 1
+                && column.addends > 5.0
+                && (rest / own.sum - 1.0).abs() < NEAR
+            {
+                return Some(column.at);
+            }
             // A number that the category determines, such as a dose, is not a measurement.
-            let is_measured = own.varies || (category.rows == 1 && column.addends > 5.0);
+            let is_measured = own.varies || (category.rows == 1 && column.addends > 2.0);
             // Two columns with the same numbers are one piece of evidence.
-            if is_equal && is_smaller && is_measured && !counted.contains(&own.sum) {
-                counted.push(own.sum);
-                bits += (own.sum / column.step.max(2.0 * error) / pairs).log2().max(0.0);
+            let is_new = matches.iter().all(|(sum, _)| *sum != own.sum);
+            if let Some(multiple) =
+                MULTIPLES.into_iter().find(fits).filter(|_| is_measured && is_new)
+            {
+                matches.push((own.sum, column.at));
+                bits += bits_of_agreement(own.sum, column.step, comparisons);
+                size = size.max(if multiple == 1.0 {
+                    (column.addends - own.cells) / own.cells
+                } else {
+                    0.0
+                });
             }
         }
-        bits
+        let needed = if is_captioned { CAPTIONED_BITS } else { BITS };
+        // Counts that are mostly 0 or 1 agree too easily, however many they are.
+        let bits = bits + bits_of_size(size).min(bits);
+        matches.first().map(|(_, at)| *at).filter(|_| bits >= needed)
     }
 }

@@ -58,7 +58,7 @@ pub(super) fn is_clear(path: &Path, options: &ReadOptions) -> Result<bool, DataE
 
 fn has_only_records(table: Box<dyn Table>) -> Result<bool, DataError> {
     let scan = scan(&mut Rows::new(table)?)?;
-    Ok(scan.suspects.is_empty() && scan.aggregates.is_empty() && !scan.has_outsized_edge)
+    Ok(scan.suspects.is_empty() && scan.aggregates.is_empty() && !scan.has_outsized_rows)
 }
 
 /// Returns a table of the first and last lines of a large text. Returns `None` if the whole file must be examined.

@@ -8,41 +8,37 @@ use crate::source::signature::shell_word;
 /// What a row seems to be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
+    /// The first of many rows that have more cells than the header, which is therefore a title.
+    TrueHeader,
     Labels,
     Header,
     /// A header with the columns in another order. Skipping it would mix up the columns of the rows below.
     OtherHeader,
     Total,
-    /// A statistic other than a sum, or a row of a second table.
-    Summary,
     Note,
-}
-
-/// How sure a finding is. A certain finding stops a command, and a doubtful one gives a warning.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Certainty {
-    Doubtful,
-    Certain,
-}
-
-/// A row that does not look like a record.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Suspect {
-    pub(super) kind: Kind,
-    pub(super) certainty: Certainty,
 }
 
 /// The rows of a table that do not look like records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NonRecords {
-    /// Whether the table must not be used until its owner has decided. Otherwise a warning suffices.
-    pub is_certain: bool,
     /// The lines and what they look like. It contains no cell.
     pub problem: String,
-    /// The setting that skips these rows and no record, if there is one. It may contain the caption of such a row.
-    pub skip_rows: Option<SkipRows>,
+    /// How to leave these rows out.
+    pub(super) remedy: Remedy,
     /// The setting that confirms that these rows are records.
-    pub keep_rows: SkipRows,
+    pub(super) keep_rows: SkipRows,
+}
+
+/// How to leave out the rows that are not records.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Remedy {
+    /// A setting that skips them and no record. It may contain the caption of such a row.
+    Rules(SkipRows),
+    /// The owner has to write the rules.
+    OwnRules,
+    /// The number of lines above the true header.
+    LinesAbove(u64),
+    Export,
 }
 
 impl NonRecords {
@@ -50,13 +46,19 @@ impl NonRecords {
     pub fn message(&self, section: &str) -> String {
         let option =
             |setting: &SkipRows| format!("--skip-rows {}", shell_word(&setting.to_string()));
-        let remedy = match &self.skip_rows {
-            Some(setting) => format!(
+        let remedy = match &self.remedy {
+            Remedy::Rules(setting) => format!(
                 "To skip such rows, use {} ({section}: skip_rows = {})",
                 option(setting),
                 toml::Value::from(setting.to_string())
             ),
-            None => "No rule can skip such rows: export the table without them".to_owned(),
+            Remedy::OwnRules => "To skip such rows, name a value that only they have and that the dataset card does not \
+                list. --skip-rows takes COLUMN=TEXT, where a * at the start or the end of the text matches anything"
+                .to_owned(),
+            Remedy::LinesAbove(lines) => {
+                format!("If it is, use --lines-above {lines} ({section}: lines_above = {lines})")
+            }
+            Remedy::Export => "Export the table with one header".to_owned(),
         };
         format!("{}. {remedy}. If they are records, use {}", self.problem, option(&self.keep_rows))
     }
@@ -68,6 +70,7 @@ pub(super) fn describe(rows: &BTreeMap<u64, Kind>) -> String {
     rows.iter().for_each(|(line, kind)| by_kind.entry(*kind).or_default().push(*line));
     let phrases = by_kind.into_iter().map(|(kind, lines)| {
         let (one, several) = match kind {
+            Kind::TrueHeader => ("the header of a table below a title", "headers"),
             Kind::Labels => {
                 ("a second header row of labels or units", "header rows of labels or units")
             }
@@ -77,7 +80,6 @@ pub(super) fn describe(rows: &BTreeMap<u64, Kind>) -> String {
                 "headers with other columns or another order",
             ),
             Kind::Total => ("a total of other rows", "totals of other rows"),
-            Kind::Summary => ("a summary of other rows", "summaries of other rows"),
             Kind::Note => ("a note", "notes"),
         };
         match lines.as_slice() {
@@ -96,5 +98,9 @@ pub(super) fn describe(rows: &BTreeMap<u64, Kind>) -> String {
             [] => String::new(),
         }
     });
-    format!("not every row seems to be a record: {}", phrases.collect::<Vec<_>>().join("; "))
+    let phrases = phrases.collect::<Vec<_>>().join("; ");
+    let has_totals = rows.values().any(|kind| *kind == Kind::Total);
+    let caveat =
+        if has_totals { ". The table may have further totals that were not found" } else { "" };
+    format!("not every row seems to be a record: {phrases}{caveat}")
 }

@@ -2,19 +2,17 @@
 //!
 //! The module has two halves. [`examine`] compares rows with each other to find such rows, and proposes a value of the
 //! setting [`SkipRows`]. Its result never changes how a row is read. Only the setting does, and each of its rules is
-//! decided by one row and the header, so that adding or removing a record never affects another.
+//! decided by one row, the header and the card, so that adding or removing a record never affects another.
 
 mod aggregates;
 mod excerpt;
 mod findings;
-mod footer;
-mod leading;
+mod listed;
 mod proposal;
 mod rules;
 mod scan;
 mod shape;
 mod skipping;
-mod sums;
 mod texts;
 mod totals;
 mod view;
@@ -23,11 +21,15 @@ mod words;
 use std::path::Path;
 
 pub use self::findings::NonRecords;
+pub use self::listed::ListedValues;
 pub use self::rules::SkipRows;
 use self::scan::Rows;
 pub(super) use self::skipping::{AllColumns, SkippingTable};
 use super::{ReadOptions, SkippedRows, Table};
 use crate::error::DataError;
+
+/// The number of skipped rows from which they are checked to be no records, which takes further passes.
+const MIN_CHECKED_ROWS: u64 = 5;
 
 /// How much of a table is examined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +48,8 @@ pub struct Examination {
     pub found: Option<NonRecords>,
     /// The rows that are already skipped, by the setting or because a workbook declares that they are not records.
     pub skipped: Option<SkippedRows>,
+    /// Those of the skipped rows that look like records.
+    pub skipped_records: Option<SkippedRows>,
     /// The columns of a workbook whose formulas have only placeholders as results.
     pub uncalculated: Vec<String>,
     /// The columns of a workbook in which a cell is merged over several records.
@@ -53,6 +57,16 @@ pub struct Examination {
 }
 
 impl Examination {
+    /// Returns the warning that the rules skip rows that look like records, if they do.
+    pub fn skipped_records_warning(&self) -> Option<String> {
+        self.skipped_records.map(|SkippedRows { rows, first_line }| {
+            format!(
+                "{rows} of the rows that --skip-rows skips in this table look like records, the first at line \
+                 {first_line}. Narrow the rule with &COLUMN=TEXT, or confirm it by adding no-others"
+            )
+        })
+    }
+
     /// Returns the warning about merged cells, if there are any.
     pub fn merged_cells_warning(&self) -> Option<String> {
         let names: Vec<String> = self.merged.iter().map(|name| format!("{name:?}")).collect();
@@ -91,20 +105,48 @@ pub fn examine(
     if depth == Depth::Bounded && !declared.has_rules() && excerpt::is_clear(path, &options)? {
         return Ok(Examination::default());
     }
-    let open = || Rows::new(filter(super::open(path, options.clone())?));
-    let first_pass = ReadOptions { finds_merged_cells: true, ..options.clone() };
-    let mut rows = Rows::new(filter(super::open(path, first_pass)?))?;
+    let open = |options: &ReadOptions| Rows::new(filter(super::open(path, options.clone())?));
+    let mut rows = open(&ReadOptions { finds_merged_cells: true, ..options.clone() })?;
     let mut scan = scan::scan(&mut rows)?;
     let notes = rows.notes();
-    if !scan.aggregates.is_empty() && !declared.keeps_other_rows() {
-        scan.locate_aggregates(&mut open()?)?;
+    let (mut found, mut skipped_records) = (None, None);
+    if !declared.keeps_other_rows() {
+        if !scan.aggregates.is_empty() {
+            scan.locate_aggregates(&mut open(&options)?)?;
+        }
+        if !scan.suspects.is_empty() {
+            found = Some(proposal::propose(&scan, &declared, &options.listed, &|| open(&options))?);
+        } else if notes.non_records.is_some_and(|skipped| skipped.rows >= MIN_CHECKED_ROWS) {
+            let mut unskipped = options.clone();
+            unskipped.part.skip_rows = None;
+            skipped_records = count_records(&declared, &options.listed, &|| open(&unskipped))?;
+        }
     }
-    let has_suspects = !scan.suspects.is_empty() && !declared.keeps_other_rows();
-    let found = has_suspects.then(|| proposal::propose(&scan, &declared, &open)).transpose()?;
     Ok(Examination {
         found,
         skipped: notes.non_records,
+        skipped_records,
         uncalculated: notes.structure.uncalculated_columns,
         merged: notes.structure.merged_columns,
     })
+}
+
+/// Counts the rows that `rules` skip although they look like records. `open` opens the table without the rules.
+fn count_records<'a>(
+    rules: &SkipRows,
+    listed: &ListedValues,
+    open: &dyn Fn() -> Result<Rows<'a>, DataError>,
+) -> Result<Option<SkippedRows>, DataError> {
+    let mut scan = scan::scan(&mut open()?)?;
+    if !scan.aggregates.is_empty() {
+        scan.locate_aggregates(&mut open()?)?;
+    }
+    let (mut rows, mut records) = (open()?, None);
+    while rows.advance()? {
+        let row = &rows.view;
+        if scan.is_record(row.line()) && !row.is_note && rules.matches(row, &rows.header, listed) {
+            SkippedRows::count(&mut records, row.line());
+        }
+    }
+    Ok(records)
 }

@@ -1,148 +1,159 @@
 //! Chooses the rules that skip the rows that a scan has found, and no record.
 //!
-//! General rules come first, because they also fit the next export. Every rule is tried on the whole table.
+//! A proposed rule always names a column and its value, so that it cannot catch another kind of row in a later export
+//! or in another agency's table. Every rule is tried on the whole table.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use super::findings::{Certainty, Kind, NonRecords, describe};
+use super::findings::{Kind, NonRecords, Remedy, describe};
+use super::listed::ListedValues;
 use super::rules::{Condition, Rule, SkipRows};
 use super::scan::{Rows, Scan};
 use super::view::{Content, RowView};
+use super::words::caption;
 use crate::error::DataError;
+
+/// The kinds of row that rules can skip.
+const SKIPPABLE: [Kind; 4] = [Kind::Labels, Kind::Header, Kind::Total, Kind::Note];
 
 /// The number of rows of each kind, from either end, whose cells suggest rules.
 const EXAMPLE_ROWS: usize = 6;
 
-/// The number of a row's cells that suggest rules.
+/// The number of a row's cells that suggest rules, and of its empty cells that a rule names.
 const EXAMPLE_CELLS: usize = 6;
+const NAMED_GAPS: usize = 3;
 
-/// Maximum number of rules about cells in a proposal.
-const MAX_CELL_RULES: usize = 6;
+/// Maximum number of rules for one kind of row, and the number up to which rules that name a text are preferred.
+const MAX_RULES: usize = 6;
+const PREFERRED_RULES: usize = 3;
 
 /// A rule, and the lines that it matches.
 struct Candidate {
     rule: Rule,
+    /// Whether it names a text, which is safer than a number or empty cells.
+    names_text: bool,
     lines: BTreeSet<u64>,
 }
 
-/// Describes the certain findings of a scan or, if there are none, the doubtful ones. `open` opens the table again.
+/// Describes the findings of a scan, with their remedy. `open` opens the table again.
 pub(super) fn propose<'a>(
     scan: &Scan,
     declared: &SkipRows,
+    listed: &ListedValues,
     open: &dyn Fn() -> Result<Rows<'a>, DataError>,
 ) -> Result<NonRecords, DataError> {
-    let certainty = scan.suspects.values().map(|suspect| suspect.certainty).max();
-    let targets = scan.suspects.iter().filter(|(_, suspect)| Some(suspect.certainty) == certainty);
-    let targets: BTreeMap<u64, Kind> =
-        targets.map(|(line, suspect)| (*line, suspect.kind)).collect();
-    let general =
-        [(Kind::Header, Rule::Headers), (Kind::Total, Rule::Totals), (Kind::Note, Rule::Notes)];
-    let general = general.into_iter().filter(|(kind, _)| targets.values().any(|own| own == kind));
-    let rules = general.map(|(_, rule)| rule).chain(suggest_cell_rules(scan, &targets, open()?)?);
-    let mut candidates: Vec<_> =
-        rules.map(|rule| Candidate { rule, lines: BTreeSet::new() }).collect();
-    let mut rows = open()?;
-    while rows.advance()? {
-        let line = rows.view.line();
-        candidates.retain_mut(|candidate| {
-            let is_match = candidate.rule.matches(&rows.view, &rows.header);
-            candidate.lines.extend(is_match.then_some(line));
-            !is_match || scan.suspects.contains_key(&line)
-        });
-    }
-    let is_skippable = targets.values().all(|kind| *kind != Kind::OtherHeader);
-    let rules = cover(targets.keys().copied().collect(), &candidates).filter(|_| is_skippable);
-    Ok(NonRecords {
-        is_certain: certainty == Some(Certainty::Certain),
-        problem: describe(&targets),
-        skip_rows: rules.map(|rules| declared.extended(rules)),
-        keep_rows: declared.keeping_other_rows(),
-    })
+    let remedy = if let Some(line) = lines_of(scan, Kind::TrueHeader).next() {
+        Remedy::LinesAbove(line.saturating_sub(1))
+    } else if lines_of(scan, Kind::OtherHeader).next().is_some() {
+        Remedy::Export
+    } else {
+        let (mut candidates, mut rows) = (suggest(scan, open()?)?, open()?);
+        while rows.advance()? {
+            let line = rows.view.line();
+            candidates.retain_mut(|candidate| {
+                let is_match = candidate.rule.matches(&rows.view, &rows.header, listed);
+                candidate.lines.extend(is_match.then_some(line));
+                !(is_match && scan.is_record(line))
+            });
+        }
+        choose(scan, &candidates)
+            .map_or(Remedy::OwnRules, |rules| Remedy::Rules(declared.extended(rules)))
+    };
+    let (problem, keep_rows) = (describe(&scan.suspects), declared.keeping_other_rows());
+    Ok(NonRecords { problem, remedy, keep_rows })
 }
 
-/// Returns rules that together match all `lines`, if there are such.
-fn cover(mut lines: BTreeSet<u64>, candidates: &[Candidate]) -> Option<Vec<Rule>> {
-    let mut rules = Vec::new();
-    let mut choose = |candidate: &Candidate, lines: &mut BTreeSet<u64>| {
-        if !lines.is_disjoint(&candidate.lines) {
-            lines.retain(|line| !candidate.lines.contains(line));
-            rules.push(candidate.rule.clone());
-        }
-    };
-    let is_general = |candidate: &&Candidate| !matches!(candidate.rule, Rule::Cells(_));
-    candidates.iter().filter(is_general).for_each(|candidate| choose(candidate, &mut lines));
-    // A number that only one row has is probably the total itself, which the next export will not have.
-    let is_lasting = |candidate: &&Candidate| match &candidate.rule {
-        Rule::Cells(all) if matches!(&all[..], [only] if only.text.parse::<f64>().is_ok()) => {
-            candidate.lines.len() > 1
-        }
-        _ => true,
-    };
-    for _ in 0..MAX_CELL_RULES {
+fn lines_of(scan: &Scan, kind: Kind) -> impl DoubleEndedIterator<Item = u64> {
+    scan.suspects.iter().filter(move |(_, own)| **own == kind).map(|(line, _)| *line)
+}
+
+/// Returns rules that together match all suspects, if there are such.
+fn choose(scan: &Scan, candidates: &[Candidate]) -> Option<Vec<Rule>> {
+    let mut chosen: Vec<&Candidate> = Vec::new();
+    for kind in SKIPPABLE {
+        let is_left = |line: &u64| !chosen.iter().any(|candidate| candidate.lines.contains(line));
+        let lines: BTreeSet<u64> = lines_of(scan, kind).filter(is_left).collect();
+        let named = cover(lines.clone(), candidates.iter().filter(|each| each.names_text));
+        let named = named.filter(|rules| rules.len() <= PREFERRED_RULES);
+        chosen.extend(named.or_else(|| cover(lines, candidates.iter()))?);
+    }
+    Some(chosen.into_iter().map(|candidate| candidate.rule.clone()).collect())
+}
+
+/// Returns a few of the candidates that together match all `lines`.
+fn cover<'a>(
+    mut lines: BTreeSet<u64>,
+    candidates: impl DoubleEndedIterator<Item = &'a Candidate> + Clone,
+) -> Option<Vec<&'a Candidate>> {
+    let mut chosen = Vec::new();
+    while !lines.is_empty() && chosen.len() < MAX_RULES {
         // `max_by_key` returns the last maximum, and earlier candidates are preferred.
-        let lasting = candidates.iter().filter(is_lasting).rev();
-        choose(lasting.max_by_key(|each| each.lines.intersection(&lines).count())?, &mut lines);
+        let best =
+            candidates.clone().rev().max_by_key(|each| each.lines.intersection(&lines).count())?;
+        lines.retain(|line| !best.lines.contains(line));
+        chosen.push(best);
     }
-    lines.is_empty().then_some(rules)
+    lines.is_empty().then_some(chosen)
 }
 
-/// Returns the rules that the cells of a few of the `targets` suggest.
-fn suggest_cell_rules(
-    scan: &Scan,
-    targets: &BTreeMap<u64, Kind>,
-    mut rows: Rows<'_>,
-) -> Result<Vec<Rule>, DataError> {
-    let mut examples = BTreeSet::new();
-    for kind in [Kind::Labels, Kind::Total, Kind::Summary, Kind::Note] {
-        let lines = targets.iter().filter(|(_, own)| **own == kind).map(|(line, _)| *line);
-        examples.extend(lines.clone().take(EXAMPLE_ROWS).chain(lines.rev().take(EXAMPLE_ROWS)));
+/// Returns the rules that the cells of a few of the suspects suggest.
+fn suggest(scan: &Scan, mut rows: Rows<'_>) -> Result<Vec<Candidate>, DataError> {
+    let mut examples = scan.first_lines.clone();
+    for kind in SKIPPABLE {
+        examples.extend(lines_of(scan, kind).take(EXAMPLE_ROWS));
+        examples.extend(lines_of(scan, kind).rev().take(EXAMPLE_ROWS));
     }
-    let (mut rules, mut names) = (Vec::new(), scan.names.clone());
+    let (mut candidates, mut names) = (Vec::<Candidate>::new(), scan.names.clone());
     while !examples.is_empty() && rows.advance()? {
-        if examples.remove(&rows.view.line()) {
-            rows.view.align(&mut names);
-            for rule in rules_for_row(scan, &rows.view) {
-                if !rules.contains(&rule) {
-                    rules.push(rule);
-                }
+        if !examples.remove(&rows.view.line()) {
+            continue;
+        }
+        rows.view.align(&mut names);
+        for (conditions, names_text) in conditions_for(scan, &rows.view) {
+            let rule = Rule::Cells(conditions);
+            if candidates.iter().all(|known| known.rule != rule) {
+                candidates.push(Candidate { rule, names_text, lines: BTreeSet::new() });
             }
         }
     }
-    Ok(rules)
+    Ok(candidates)
 }
 
-/// Returns rules that match a row, the most specific first.
-fn rules_for_row(scan: &Scan, row: &RowView) -> Vec<Rule> {
-    let is_writable =
-        |text: &str| !text.contains([',', '&', '=']) && !text.contains(char::is_control);
+/// Returns the conditions of rules that match a row, the best first, each with whether it names a text.
+fn conditions_for(scan: &Scan, row: &RowView) -> Vec<(Vec<Condition>, bool)> {
+    let is_special = |c: char| ",&='\"".contains(c) || c.is_control();
     let condition = |at: usize, text: &str| {
-        let column = scan.names.get(at).filter(|name| !name.is_empty() && is_writable(name))?;
-        is_writable(text).then(|| Condition { column: column.clone(), text: text.to_owned() })
+        let is_writable = |name: &&String| !name.is_empty() && !name.contains([',', '&', '=']);
+        let column = scan.names.get(at).filter(is_writable)?.clone();
+        (!text.contains(is_special)).then(|| Condition { column, text: text.to_owned() })
     };
-    let mut cells = Vec::new();
-    for (at, text) in row.texts().take(EXAMPLE_CELLS).filter(|(_, text)| !text.is_empty()) {
-        cells.push(condition(at, text).or_else(|| {
-            let (start, _) = text.split_once([',', '&', '='])?;
-            condition(at, &format!("{start}*"))
-        }));
-        cells
-            .push(text.split_once(' ').and_then(|(first, _)| condition(at, &format!("{first} *"))));
-        cells.push(text.rsplit_once(' ').and_then(|(_, last)| condition(at, &format!("* {last}"))));
+    // The columns that records fill most often, and of those the last, which a note is least likely to reach.
+    let mut gaps: Vec<usize> = scan.shape.gaps(row).collect();
+    gaps.sort_by_key(|at| scan.shape.column(*at).filled);
+    let gaps = gaps.iter().skip(gaps.len().saturating_sub(NAMED_GAPS));
+    let gaps: Vec<Condition> = gaps.filter_map(|at| condition(*at, "")).collect();
+    // A pattern, or a caption that records have too, applies only to rows with the same empty cells.
+    let narrowed = |first: Condition| (std::iter::once(first).chain(gaps.clone()).collect(), true);
+    let mut rules: Vec<(Vec<Condition>, bool)> = Vec::new();
+    for (at, text) in row.texts().take(EXAMPLE_CELLS) {
+        let text = text.trim_start_matches('\u{feff}').trim_matches('"');
+        let start = text.split_once(is_special).map(|(start, _)| format!("{start}*"));
+        let first = text.split_once(' ').map(|(first, _)| format!("{first} *"));
+        let last = text.rsplit_once(' ').map(|(_, last)| format!("* {last}"));
+        // What follows "Source:" is likely to change with the next export.
+        let introduction = first.as_deref().filter(|first| first.ends_with(": *"));
+        let own = introduction.into_iter().chain([text]).filter_map(|text| condition(at, text));
+        rules.extend(own.map(|condition| (vec![condition], true)));
+        let patterns =
+            [caption(text).map(|_| text), start.as_deref(), first.as_deref(), last.as_deref()];
+        rules.extend(patterns.into_iter().filter_map(|text| condition(at, text?)).map(narrowed));
     }
-    let gaps: Vec<Condition> =
-        scan.shape.gaps(row).filter_map(|at| condition(at, "")).take(EXAMPLE_CELLS).collect();
-    let mut scratch = Vec::new();
-    let is_code = |at: &usize| row.content(*at) != Content::Text || row.is_numbering();
+    rules.extend((!gaps.is_empty()).then(|| (gaps.clone(), false)));
+    let is_code = |at: &usize| match row.content(*at) {
+        Content::Number(_) => scan.shape.column(*at).repeats_whole_numbers,
+        content => content == Content::Code,
+    };
     let codes = row.filled().filter(is_code).take(EXAMPLE_CELLS);
-    let codes = codes.map(|at| {
-        condition(at, &String::from_utf8_lossy(row.whole.cells.cell(at).text(&mut scratch)))
-    });
-    if row.is_numbering() {
-        let all: Vec<Condition> = codes.flatten().collect();
-        return (!all.is_empty()).then_some(Rule::Cells(all)).into_iter().collect();
-    }
-    let single = |condition: Condition| Rule::Cells(vec![condition]);
-    let all_gaps = (gaps.len() > 1).then(|| Rule::Cells(gaps.clone()));
-    let rules = cells.into_iter().flatten().map(single).chain(all_gaps);
-    rules.chain(gaps.into_iter().chain(codes.flatten()).map(single)).collect()
+    rules.extend(codes.filter_map(|at| Some((vec![condition(at, &row.written(at))?], false))));
+    rules
 }

@@ -5,12 +5,16 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::listed::ListedValues;
 use super::view::{Content, Header, RowView};
+use super::words::{Caption, caption, is_prose};
+use crate::source::column_key;
+use crate::source::table::Declared;
 
-const SYNTAX: &str = "expected `none`, or a comma-separated list of `totals`, `notes`, `headers`, \
-    `COLUMN=TEXT` and `no-others`. Lines above the header are skipped with --lines-above or `lines_above`";
+const SYNTAX: &str = "expected `none`, or a comma-separated list of `COLUMN=TEXT`, `totals`, `notes`, \
+    `headers` and `no-others`. Lines above the header are skipped with --lines-above or `lines_above`";
 
-/// The rules by which rows that are not records are skipped, such as `totals,notes`.
+/// The rules by which rows that are not records are skipped, such as `ward=Total,ward=Source: *`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct SkipRows {
@@ -19,7 +23,7 @@ pub struct SkipRows {
     keeps_other_rows: bool,
 }
 
-/// A rule that is decided by one row and the header.
+/// A rule that is decided by one row, the header and the card.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Rule {
     /// A cell is the caption of a total.
@@ -63,18 +67,42 @@ impl SkipRows {
         Self { rules: [self.rules.clone(), rules].concat(), ..*self }
     }
 
-    pub(super) fn matches(&self, row: &RowView, header: &Header) -> bool {
-        self.rules.iter().any(|rule| rule.matches(row, header))
+    pub(super) fn matches(&self, row: &RowView, header: &Header, listed: &ListedValues) -> bool {
+        self.rules.iter().any(|rule| rule.matches(row, header, listed))
+    }
+
+    /// Whether listing this value of a column on the card can keep a row from being skipped.
+    pub(crate) fn may_skip_for(&self, column: &str, value: &str) -> bool {
+        self.rules.iter().any(|rule| match rule {
+            Rule::Totals => caption(value) == Some(Caption::Total),
+            Rule::Notes => is_prose(value),
+            Rule::Headers => column_key(value) == column_key(column),
+            Rule::Cells(all) => all.iter().any(|one| column_key(&one.column) == column_key(column)),
+        })
     }
 }
 
 impl Rule {
-    pub(super) fn matches(&self, row: &RowView, header: &Header) -> bool {
+    /// Whether the rule skips the row. At least one cell that it reacts to must hold a value that is not `listed`.
+    pub(super) fn matches(&self, row: &RowView, header: &Header, listed: &ListedValues) -> bool {
+        let names = header.names.as_ref().unwrap_or(&row.whole.keys);
+        let is_unlisted =
+            |at: usize| !names.get(at).is_some_and(|name| listed.contains(name, &row.written(at)));
+        let has_unlisted = |is_cause: fn(&str) -> bool| {
+            row.texts().any(|(at, text)| is_cause(text) && is_unlisted(at))
+        };
         let is_match = match self {
-            Self::Totals => row.is_marked_as_total(),
-            Self::Notes => row.is_marked_as_note(),
-            Self::Headers => row.is_header,
-            Self::Cells(conditions) => conditions.iter().all(|each| each.holds(row, header)),
+            Self::Totals => {
+                let is_caption = |text: &str| caption(text) == Some(Caption::Total);
+                row.whole.declared == Some(Declared::Summary)
+                    || (row.is_marked_as_total() && has_unlisted(is_caption))
+            }
+            Self::Notes => row.is_note && (row.whole.is_ragged || has_unlisted(is_prose)),
+            Self::Headers => row.is_header && row.filled().any(is_unlisted),
+            Self::Cells(all) => {
+                all.iter().all(|each| each.holds(row, header))
+                    && all.iter().any(|each| each.position(names).is_none_or(is_unlisted))
+            }
         };
         is_match && row.filled().next().is_some()
     }
@@ -95,11 +123,13 @@ impl Rule {
 }
 
 impl Condition {
-    fn holds(&self, row: &RowView, header: &Header) -> bool {
-        let names = header.names.as_ref().unwrap_or(&row.whole.keys);
+    fn position(&self, names: &[String]) -> Option<usize> {
         let exact = names.iter().position(|name| *name == self.column);
-        let position =
-            exact.or_else(|| names.iter().position(|name| name.eq_ignore_ascii_case(&self.column)));
+        exact.or_else(|| names.iter().position(|name| name.eq_ignore_ascii_case(&self.column)))
+    }
+
+    fn holds(&self, row: &RowView, header: &Header) -> bool {
+        let position = self.position(header.names.as_ref().unwrap_or(&row.whole.keys));
         // A key that a JSON line lacks is an empty cell. A rule for a column that the header lacks matches no row,
         // because the tables of several agencies share one setting.
         let Some(at) = position else { return header.names.is_none() && self.text.is_empty() };

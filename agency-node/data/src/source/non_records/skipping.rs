@@ -1,5 +1,6 @@
 //! The table adapters that apply the setting `skip_rows` while a table is read.
 
+use super::listed::ListedValues;
 use super::rules::SkipRows;
 use super::view::{Header, RowView};
 use crate::error::DataError;
@@ -12,21 +13,26 @@ use crate::source::{Notes, Row, SkippedRows, Table};
 pub(in crate::source) struct SkippingTable {
     table: Box<dyn Table>,
     rules: SkipRows,
+    listed: ListedValues,
     header: Header,
     view: RowView,
     skipped: Option<SkippedRows>,
 }
 
 impl SkippingTable {
-    pub(in crate::source) fn new(table: Box<dyn Table>, rules: SkipRows) -> Self {
+    pub(in crate::source) fn new(
+        table: Box<dyn Table>,
+        rules: SkipRows,
+        listed: ListedValues,
+    ) -> Self {
         let header = Header::new(table.as_ref());
-        Self { table, rules, header, view: RowView::default(), skipped: None }
+        Self { table, rules, listed, header, view: RowView::default(), skipped: None }
     }
 
     /// Decides whether the row that was just read is skipped, and counts it if so.
     fn skips_latest_row(&mut self) -> bool {
         self.view.load(self.table.as_ref(), &self.header);
-        let is_skipped = self.rules.matches(&self.view, &self.header);
+        let is_skipped = self.rules.matches(&self.view, &self.header, &self.listed);
         if is_skipped {
             SkippedRows::count(&mut self.skipped, self.view.line());
         }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::findings::{Certainty, Kind, Suspect};
+use super::findings::Kind;
 use super::shape::Shape;
-use super::view::{Content, MIN_NUMBERED_COLUMNS, RowView};
+use super::view::{Content, RowView};
 use super::words::{count_words, is_marked_as_note, is_placeholder, is_unit};
 
 /// Maximum number of rows of labels below a header.
@@ -13,80 +13,65 @@ const MAX_LABEL_ROWS: usize = 4;
 /// Maximum number of consecutive notes. A longer run consists of records with few values.
 const MAX_NOTES: usize = 5000;
 
-/// A row of labels or units directly below the header.
-struct LabelRow {
-    row: RowView,
-    certainty: Certainty,
-    /// The lines of later rows with the same cells.
-    repeats: Vec<u64>,
-}
-
 /// A row with the shape of a note.
 struct Note {
     line: u64,
-    /// Whether its wording shows that it is a note.
+    /// Whether its wording shows that it is a note, and not a record with few values.
     is_worded: bool,
-    /// How clearly its length, its column or a gap above it shows that. This counts only if no record is like it.
-    by_shape: Option<Certainty>,
     is_ragged: bool,
 }
 
 /// The state of the search.
 pub(super) struct TextRows<'a> {
     shape: &'a Shape,
-    names: Vec<String>,
-    suspects: BTreeMap<u64, Suspect>,
-    labels: Vec<LabelRow>,
+    /// The position of each column name.
+    names: BTreeMap<String, usize>,
+    suspects: BTreeMap<u64, Kind>,
+    /// The rows of labels or units directly below the header, each with the lines at which it occurs.
+    labels: Vec<(RowView, Vec<u64>)>,
     /// The possible notes since the latest record.
     notes: Vec<Note>,
     records: usize,
     /// The number of possible notes above the latest record.
     inner_notes: usize,
-    has_note_like_records: bool,
     previous_line: u64,
-    /// Whether lines were left out above the latest row, and above any record after the first.
-    follows_gap: bool,
-    has_gaps_between_records: bool,
 }
 
 impl<'a> TextRows<'a> {
-    pub(super) fn new(shape: &'a Shape, names: Vec<String>) -> Self {
+    pub(super) fn new(shape: &'a Shape, names: &[String]) -> Self {
         Self {
             shape,
-            names,
+            names: names.iter().cloned().zip(0..).collect(),
             suspects: BTreeMap::new(),
             labels: Vec::new(),
             notes: Vec::new(),
             records: 0,
             inner_notes: 0,
-            has_note_like_records: false,
             previous_line: 0,
-            follows_gap: false,
-            has_gaps_between_records: false,
         }
     }
 
     /// Returns whether the row may be a header, a row of labels or a note.
     pub(super) fn claim(&mut self, row: &RowView) -> bool {
-        self.follows_gap = row.line() > self.previous_line + 1;
-        self.previous_line = row.line();
+        let line = row.line();
+        let follows_gap = line > std::mem::replace(&mut self.previous_line, line) + 1;
         if row.is_header && (self.names.len() > 1 || self.shape.column(0).holds_digits()) {
-            self.add(row.line(), Kind::Header, Certainty::Certain);
+            self.suspects.insert(line, Kind::Header);
         } else if self.is_other_header(row) {
-            self.add(row.line(), Kind::OtherHeader, Certainty::Certain);
-        } else if let Some(labels) =
-            self.labels.iter_mut().find(|own| has_same_texts(&own.row, row))
+            self.suspects.insert(line, Kind::OtherHeader);
+        } else if let Some((_, lines)) =
+            self.labels.iter_mut().find(|(labels, _)| has_same_texts(labels, row))
         {
-            labels.repeats.push(row.line());
-        } else if let Some(certainty) = self.judge_labels(row) {
-            self.labels.push(LabelRow { row: row.clone(), certainty, repeats: Vec::new() });
-        } else if row.is_note && !row.is_marked_as_total() {
+            lines.push(line);
+        } else if self.is_labels(row) {
+            self.labels.push((row.clone(), vec![line]));
+        } else if row.is_note {
             if self.notes.len() == MAX_NOTES {
                 self.notes.clear();
                 self.inner_notes += MAX_NOTES;
-                self.has_note_like_records = true;
             }
-            self.notes.push(self.judge_note(row));
+            let is_worded = self.is_worded_as_note(row, follows_gap);
+            self.notes.push(Note { line, is_worded, is_ragged: row.whole.is_ragged });
         } else {
             return false;
         }
@@ -95,126 +80,76 @@ impl<'a> TextRows<'a> {
 
     /// Takes note of a record, which shows that the rows above it are not below the table.
     pub(super) fn add_record(&mut self, row: &RowView) {
-        self.has_gaps_between_records |= self.records > 0 && self.follows_gap;
         self.records += 1;
         self.inner_notes += self.notes.len();
-        for Note { line, is_worded, is_ragged, .. } in std::mem::take(&mut self.notes) {
-            // A ragged row is no record in any case, but it may be a damaged one.
-            let certainty = if is_ragged { Certainty::Certain } else { Certainty::Doubtful };
-            if is_worded {
-                self.add(line, Kind::Note, certainty);
-            } else {
-                self.has_note_like_records = true;
-            }
-        }
+        // Between records, a row that fits the columns may be a record itself.
+        let certain = self.notes.drain(..).filter(|note| note.is_worded && note.is_ragged);
+        self.suspects.extend(certain.map(|note| (note.line, Kind::Note)));
         // A word that records also have in a column of numbers is a code, such as "absent".
         let shape = self.shape;
-        let shares_word = |own: &LabelRow| {
-            words_among_digits(shape, &own.row).any(|(at, word)| row.text(at) == word)
+        let shares_word = |(labels, _): &(RowView, Vec<u64>)| {
+            words_among_digits(shape, labels).any(|(at, word)| row.text(at) == word)
         };
         if let Some(first) = self.labels.iter().position(shares_word) {
             self.labels.truncate(first);
         }
     }
 
-    pub(super) fn finish(mut self) -> BTreeMap<u64, Suspect> {
-        if let Some(certainty) = self.labels.iter().map(|labels| labels.certainty).max() {
-            for LabelRow { row, repeats, .. } in std::mem::take(&mut self.labels) {
-                for line in repeats.into_iter().chain([row.line()]) {
-                    self.add(line, Kind::Labels, certainty);
-                }
-            }
-        }
-        let (notes, counts_shape) = (std::mem::take(&mut self.notes), !self.has_note_like_records);
-        let judge = |note: &Note| {
-            note.is_worded.then_some(Certainty::Certain).or(note.by_shape.filter(|_| counts_shape))
-        };
+    pub(super) fn finish(mut self) -> BTreeMap<u64, Kind> {
+        let labels = self.labels.iter().flat_map(|(_, lines)| lines);
+        self.suspects.extend(labels.map(|line| (*line, Kind::Labels)));
         // One clear note below the table shows what the rows around it are.
-        if let Some(certainty) = notes.iter().filter_map(judge).max() {
-            notes.iter().for_each(|note| self.add(note.line, Kind::Note, certainty));
+        if self.notes.iter().any(|note| note.is_worded) {
+            self.suspects.extend(self.notes.iter().map(|note| (note.line, Kind::Note)));
         }
         // In a collection of texts, a lone text is a record.
         if self.inner_notes >= self.records || self.names.len() < 2 {
-            self.suspects.retain(|_, suspect| suspect.kind != Kind::Note);
+            self.suspects.retain(|_, kind| *kind != Kind::Note);
         }
         self.suspects
     }
 
-    fn add(&mut self, line: u64, kind: Kind, certainty: Certainty) {
-        self.suspects.insert(line, Suspect { kind, certainty });
-    }
-
-    /// Whether most cells of the row are column names, although it does not repeat the header.
+    /// Whether most column names occur in the row, and some of them in another position.
     fn is_other_header(&self, row: &RowView) -> bool {
         if row.has_number() {
             return false;
         }
-        let named = row.texts().map(|(_, text)| text);
-        let named: BTreeSet<&str> =
-            named.filter(|text| self.names.iter().any(|n| n == text)).collect();
-        let is_moved = |(at, text): (usize, &str)| {
-            named.contains(text) && self.names.get(at).is_none_or(|name| name != text)
-        };
-        named.len() > 1 && 2 * named.len() > self.names.len() && row.texts().any(is_moved)
+        let named = row.texts().filter_map(|(at, text)| Some((*self.names.get(text)?, at)));
+        let named: BTreeMap<usize, usize> = named.collect();
+        let is_moved = named.iter().any(|(column, at)| column != at);
+        named.len() > 1 && 2 * named.len() > self.names.len() && is_moved
     }
 
-    /// Judges a row above the first record that has words wherever records have digits.
-    fn judge_labels(&self, row: &RowView) -> Option<Certainty> {
-        let is_at_top = self.records == 0 && self.notes.is_empty();
-        if self.records == 0 && row.is_numbering() {
-            return self.judge_numbering(row);
-        }
-        let is_text_collection = row.is_note && self.names.len() < 2;
-        if !is_at_top
-            || is_text_collection
-            || self.labels.len() == MAX_LABEL_ROWS
-            || row.has_number()
-        {
-            return None;
-        }
+    /// Whether the row is above the first record, and has labels or units wherever records have digits.
+    fn is_labels(&self, row: &RowView) -> bool {
+        let is_at_top =
+            self.records == 0 && self.notes.is_empty() && self.labels.len() < MAX_LABEL_ROWS;
         let has_code =
             |at| row.content(at) == Content::Code && self.shape.column(at).holds_digits();
-        if row.whole.is_ragged || row.filled().any(has_code) {
-            return None;
+        if !is_at_top || row.has_number() || row.whole.is_ragged || row.filled().any(has_code) {
+            return false;
         }
         let words: BTreeSet<&str> = words_among_digits(self.shape, row).map(|(_, w)| w).collect();
+        let Some(first) = words.first() else { return false };
         // A table with an undetected delimiter has one column, in which only a unit is a label.
-        let first = words.first().filter(|word| self.names.len() > 1 || is_unit(word))?;
+        if self.names.len() < 2 {
+            return !row.is_note && is_unit(first);
+        }
         let lacks_text =
             self.shape.gaps(row).any(|at| self.shape.column(at).texts == self.shape.rows);
-        let is_clear = words.len() > 1 || is_unit(first) || count_words(first) > 1 || lacks_text;
-        Some(if is_clear { Certainty::Certain } else { Certainty::Doubtful })
+        words.len() > 1 || is_unit(first) || count_words(first) > 1 || lacks_text
     }
 
-    /// Judges a row of column numbers above the first record. In a table of a few numeric columns it may be a record.
-    fn judge_numbering(&self, row: &RowView) -> Option<Certainty> {
-        let is_among_words = |at: usize| {
-            let column = self.shape.column(at);
-            row.number(at).is_some() && column.numbers == 1 && column.filled > 5
-        };
-        if row.filled().any(is_among_words) {
-            return Some(Certainty::Certain);
-        }
-        (row.filled().count() > MIN_NUMBERED_COLUMNS).then_some(Certainty::Doubtful)
-    }
-
-    fn judge_note(&self, row: &RowView) -> Note {
-        let (first, is_ragged) = (row.filled().next().unwrap_or(0), row.whole.is_ragged);
-        let (text, follows_gap) =
-            (row.text(first), self.follows_gap && !self.has_gaps_between_records);
-        let is_unusual = !self.shape.column(first).holds_prose();
-        let is_long = is_unusual && count_words(text) > 2;
-        let is_misplaced = !is_ragged && words_among_digits(self.shape, row).next().is_some();
-        let lacks_numbers =
-            is_ragged && self.shape.columns.iter().any(|column| column.holds_digits());
-        let is_worded =
-            (is_unusual && is_marked_as_note(text)) || (is_long && (lacks_numbers || is_misplaced));
-        let by_shape = if follows_gap || is_misplaced {
-            Some(Certainty::Certain)
+    fn is_worded_as_note(&self, row: &RowView, follows_gap: bool) -> bool {
+        let first = row.filled().next().unwrap_or(0);
+        let (text, columns) = (row.text(first), &self.shape.columns);
+        let is_misplaced = if row.whole.is_ragged {
+            columns.iter().any(|column| column.holds_digits())
         } else {
-            is_long.then_some(Certainty::Doubtful)
+            words_among_digits(self.shape, row).next().is_some()
         };
-        Note { line: row.line(), is_worded, by_shape, is_ragged }
+        let is_set_apart = count_words(text) > 2 && (follows_gap || is_misplaced);
+        !self.shape.column(first).holds_prose() && (is_marked_as_note(text) || is_set_apart)
     }
 }
 

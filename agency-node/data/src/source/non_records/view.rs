@@ -10,9 +10,6 @@ use crate::source::{Cell, Row, Table};
 /// Maximum number of keys of JSON lines that are compared between rows.
 const MAX_KEYS: usize = 256;
 
-/// Minimum number of cells in a row that numbers the columns.
-pub(super) const MIN_NUMBERED_COLUMNS: usize = 3;
-
 /// The kind of a cell.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Content {
@@ -110,6 +107,11 @@ impl RowView {
         std::str::from_utf8(self.whole.cells.untrimmed_text(at)).unwrap_or_default().trim()
     }
 
+    /// Returns a cell as text, also if the format stores it as a number.
+    pub(super) fn written(&self, at: usize) -> String {
+        String::from_utf8_lossy(self.whole.cells.cell(at).text(&mut Vec::new())).into_owned()
+    }
+
     /// Returns the cells of the kind [`Content::Text`], with their positions.
     pub(super) fn texts(&self) -> impl Iterator<Item = (usize, &str)> {
         self.filled().filter(|at| self.content(*at) == Content::Text).map(|at| (at, self.text(at)))
@@ -124,28 +126,10 @@ impl RowView {
         self.contents.iter().any(|content| matches!(content, Content::Number(_)))
     }
 
-    /// Whether the row numbers its columns, as `1, 2, 3, 4` or `A, (1), (2), (3)` do below the header of a printed table.
-    pub(super) fn is_numbering(&self) -> bool {
-        let is_letter =
-            |at: &usize| self.number(*at).is_none() && self.text(*at).chars().count() == 1;
-        let number = |at: usize| {
-            let in_brackets = || self.text(at).trim_matches(['(', ')', '[', ']']).parse().ok();
-            self.number(at).map(f64::abs).or_else(in_brackets)
-        };
-        let cells = || self.filled().skip_while(is_letter);
-        cells().zip(1..).all(|(at, position)| number(at) == Some(f64::from(position)))
-            && cells().count() >= MIN_NUMBERED_COLUMNS
-    }
-
     /// Whether a cell is the caption of a total, or has a formula that summarises its column.
     pub(super) fn is_marked_as_total(&self) -> bool {
         matches!(self.caption, Some((Caption::Total, _)))
             || self.whole.declared == Some(Declared::Summary)
-    }
-
-    /// Whether the row has both the shape and the wording of a note, or the shape and no place in the table.
-    pub(super) fn is_marked_as_note(&self) -> bool {
-        self.is_note && (self.whole.is_ragged || self.texts().any(|(_, text)| is_prose(text)))
     }
 
     /// Whether a cell is this column name. The first cell of a concatenated file may begin with a byte order mark.

@@ -32,23 +32,6 @@ const TOTALS: [&str; 24] = [
 const COLLECTIVES: [&str; 9] =
     ["all", "overall", "both", "combined", "total", "totals", "sum", "entire", "alle"];
 
-/// Captions of statistics other than sums.
-const STATISTICS: [&str; 13] = [
-    "mean",
-    "average",
-    "avg",
-    "median",
-    "min",
-    "minimum",
-    "max",
-    "maximum",
-    "std",
-    "stdev",
-    "std dev",
-    "standard deviation",
-    "variance",
-];
-
 /// Texts that stand for a number that is not shown.
 const PLACEHOLDERS: [&str; 14] = [
     "suppressed",
@@ -80,10 +63,8 @@ const MAX_CAPTION_BYTES: usize = 80;
 pub(super) enum Caption {
     /// "Total", "North Total", "Total for 2024".
     Total,
-    /// "All wards", but also "Total knee replacement".
+    /// "All wards" or "Average", but also "Total knee replacement".
     Collective,
-    /// "Mean" or "Average".
-    Mean,
 }
 
 /// Classifies a cell as a caption. Registered datasets depend on which texts are [`Caption::Total`].
@@ -111,15 +92,10 @@ pub(super) fn caption(text: &str) -> Option<Caption> {
     let is_subtotal = first == "subtotal" || matches!(last, "total" | "subtotal");
     if is_qualified || is_subtotal || TOTALS.contains(&text) {
         Some(Caption::Total)
-    } else if matches!(text, "mean" | "average") {
-        Some(Caption::Mean)
     } else {
-        COLLECTIVES.contains(&first).then_some(Caption::Collective)
+        let is_collective = COLLECTIVES.contains(&first) || matches!(text, "mean" | "average");
+        is_collective.then_some(Caption::Collective)
     }
-}
-
-pub(super) fn is_statistic(text: &str) -> bool {
-    is_listed(&STATISTICS, text.trim_end_matches([':', '.']))
 }
 
 pub(super) fn count_words(text: &str) -> usize {

@@ -66,6 +66,9 @@ pub(super) fn check_dataset(
     if let Some(query) = &spec.query {
         let report = records.report_for_query(query).with_context(error_context)?;
         report.remarks().iter().for_each(|remark| println!("warning: {remark}"));
+        if report.non_records > 0 {
+            println!("rows skipped as totals, notes or headers: {}", report.non_records);
+        }
         println!("{name} has the columns that query {} reads", spec.name);
         return Ok(());
     }

@@ -62,12 +62,13 @@ pub(super) async fn record_card_change(
 ) -> anyhow::Result<&'static str> {
     let card_rules = card.map(|card| CardRules::new(&card.codebook())).unwrap_or_default();
     let datasets = storage.datasets().await?;
-    let changed =
-        datasets.iter().find(|row| row.name == name && row.source.card_rules != card_rules);
-    let Some(before) = changed else { return Ok("") };
+    let Some(before) = datasets.iter().find(|row| row.name == name) else { return Ok("") };
+    let source = Source { card_rules, ..before.source.clone() };
+    if version::read_alike(&before.source, &source) {
+        return Ok("");
+    }
     // The version of an unreadable table is unknown. The daemon logs it at its next start.
     if let Ok(content) = duplicates::content_hash(Path::new(&before.path)) {
-        let source = Source { card_rules, ..before.source.clone() };
         let reading = NewReading { before, source: &source, content: &content };
         reading.record(storage, at, Change::None).await?;
     }

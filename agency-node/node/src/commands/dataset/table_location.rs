@@ -25,7 +25,7 @@ pub(crate) struct TableLocationArgs {
     /// Whether the positions of --layout count `characters` or `bytes`, if the lines do not show it.
     #[arg(long, value_name = "UNIT")]
     positions: Option<Positions>,
-    /// The rows to skip because they are not records, such as `totals,notes`. If the table has such rows, the command
+    /// The rows to skip because they are not records, such as `ward=Total`. If the table has such rows, the command
     /// stops and names the value. `none` reads every row as a record.
     #[arg(long, value_name = "RULE,..")]
     skip_rows: Option<SkipRows>,

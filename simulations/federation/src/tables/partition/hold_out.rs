@@ -10,7 +10,7 @@ use super::writing::TableWriter;
 use crate::draws::{stream, uniform};
 use crate::error::SimulationError;
 use crate::tables::data::DataDir;
-use crate::tables::text_table::TextTable;
+use crate::tables::text_table::{DroppedRows, TextTable};
 use crate::tables::user_tables::TableFile;
 
 /// Writes `<agency>/train.csv` and a common `test.csv` into `to`, from one table for each of the job's agencies. All
@@ -27,7 +27,7 @@ pub(crate) fn hold_out(
     let mut writer = TableWriter::new(train_paths.chain([to.test()]).collect(), &names)?;
     let held_out_paths = job.agencies.iter().map(|agency| to.held_out(agency));
     let mut own_tests = TableWriter::new(held_out_paths.collect(), &names)?;
-    let mut filtered_rows = 0;
+    let mut dropped_rows = DroppedRows::default();
     let mut rng = stream(0, "hold out", &[]);
     let mut held_out_by_person: HashMap<Vec<u8>, bool> = HashMap::new();
     let mut scratch = Vec::new();
@@ -48,11 +48,11 @@ pub(crate) fn hold_out(
                 own_tests.add(agency, row)?;
             }
         }
-        filtered_rows += reader.filtered_rows();
+        dropped_rows += reader.dropped_rows();
     }
     writer.flush()?;
     own_tests.flush()?;
-    let to = to.with_filtered_rows(filtered_rows, tables.first()).with_held_out_test(true);
+    let to = to.with_dropped_rows(dropped_rows, tables.first()).with_held_out_test(true);
     Ok(to.with_person_column(job.data.person_column.clone()))
 }
 

@@ -278,7 +278,7 @@ impl Partition {
         }
         let root = root.with_held_out_test(matches!(self.test, TestRecords::Share(_)));
         Ok(root
-            .with_filtered_rows(reader.filtered_rows(), Some(&table))
+            .with_dropped_rows(reader.dropped_rows(), Some(&table))
             .with_person_column(self.keep_together.clone()))
     }
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use tributary_data::source::Row;
 
 use crate::error::{SimulationError, make_folder, write_file};
-use crate::tables::text_table::{TextTable, add_line, cells};
+use crate::tables::text_table::{DroppedRows, TextTable, add_line, cells};
 use crate::tables::user_tables::TableFile;
 
 /// All tables are flushed when their buffers together hold this many bytes.
@@ -58,13 +58,13 @@ impl TableWriter {
     }
 }
 
-/// Writes a whole table as comma-separated CSV with one header row. Returns the number of rows that its filter drops.
-pub(crate) fn write_plain(from: &TableFile, to: &Path) -> Result<u64, SimulationError> {
+/// Writes a whole table as comma-separated CSV with one header row. Returns the numbers of rows that it drops.
+pub(crate) fn write_plain(from: &TableFile, to: &Path) -> Result<DroppedRows, SimulationError> {
     let mut reader = TextTable::open(from)?;
     let mut writer = TableWriter::new(vec![to.to_owned()], reader.names())?;
     while let Some(row) = reader.next()? {
         writer.add(0, row)?;
     }
     writer.flush()?;
-    Ok(reader.filtered_rows())
+    Ok(reader.dropped_rows())
 }

@@ -39,7 +39,7 @@ impl TableFormat {
     /// Examines a file and adjusts `options` to it.
     ///
     /// # Errors
-    /// If the file has rows that are certainly not records, or needs a setting to be read correctly.
+    /// If the file has rows that are not records, or needs a setting to be read correctly.
     pub(super) fn examine(
         &self,
         path: &Path,
@@ -49,7 +49,7 @@ impl TableFormat {
         let version = path.metadata().map(|file| (file.len(), file.modified().ok())).ok();
         let key = format!(
             "{path:?} {version:?} {:?} {:?} {:?}",
-            options.part,
+            (&options.part, &options.listed),
             options.encoding,
             (self.delimiter, &self.rows, self.tolerates_non_records)
         );
@@ -87,11 +87,11 @@ fn judge(
         }
     }
     let rows = examine_rows(path, &options, mapping, Depth::Bounded).unwrap_or_default();
-    if let Some(warning) = rows.merged_cells_warning() {
+    for warning in rows.merged_cells_warning().into_iter().chain(rows.skipped_records_warning()) {
         eprintln!("warning: {}: {warning}", path.display());
     }
     match rows.found {
-        Some(found) if found.is_certain && !format.tolerates_non_records => {
+        Some(found) if !format.tolerates_non_records => {
             return Err(found.message(SECTION));
         }
         Some(found) => eprintln!("warning: {}: {}", path.display(), found.message(SECTION)),

@@ -19,6 +19,7 @@ use super::{NumberColumns, TableFile, TableFormat, tables_named};
 use crate::error::{SimulationError, make_folder};
 use crate::tables::data::{DataDir, missing_table_error};
 use crate::tables::partition::{hold_out, write_plain};
+use crate::tables::text_table::DroppedRows;
 
 /// A user-supplied folder of tables.
 #[derive(Debug, Clone, PartialEq)]
@@ -145,17 +146,19 @@ impl UserTables {
             return Err(SimulationError::Data(text));
         }
         let to = if is_split {
-            let mut filtered_rows = 0;
+            let mut dropped_rows = DroppedRows::default();
             // The training tables come first.
             for (index, (file, (_, to))) in files.iter().zip(&copies).enumerate() {
-                let filtered = if file.is_plain() {
-                    copy(file.path(), to).map(|()| 0)?
+                let dropped = if file.is_plain() {
+                    copy(file.path(), to).map(|()| DroppedRows::default())?
                 } else {
                     write_plain(file, to)?
                 };
-                filtered_rows += if index < job.agencies.len() { filtered } else { 0 };
+                if index < job.agencies.len() {
+                    dropped_rows += dropped;
+                }
             }
-            to.with_filtered_rows(filtered_rows, files.first())
+            to.with_dropped_rows(dropped_rows, files.first())
         } else {
             hold_out(files.get(..job.agencies.len()).unwrap_or_default(), job, to)?
         };

@@ -26,7 +26,7 @@ use tributary_data::source::{
     unpacked_name,
 };
 use tributary_data::{Assets, DataError};
-use tributary_job::catalogue::Codebook;
+use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_job::spec::DataSpec;
 
 use self::encoding::is_utf8;
@@ -74,7 +74,7 @@ pub struct TableFormat {
     /// Whether the positions of --layout count `characters` or `bytes`, if the lines do not show it.
     #[arg(long, value_name = "UNIT")]
     positions: Option<Positions>,
-    /// The rows to skip because they are not records, such as `totals,notes`. If a table has such rows, the command
+    /// The rows to skip because they are not records, such as `ward=Total`. If a table has such rows, the command
     /// stops and names the value. `none` reads every row as a record.
     #[arg(long, value_name = "RULE,..")]
     skip_rows: Option<SkipRows>,
@@ -148,7 +148,9 @@ impl TableFormat {
         let found = tables.iter().find_map(|table| find_card(table).ok().flatten());
         let found = found.map(|card| {
             let mut columns = card.codebook.columns;
-            columns.retain(|_, column| CardRules::changes_cells(column));
+            let spares_rows =
+                |column: &ColumnCard| self.skip_rows.is_some() && column.category.is_some();
+            columns.retain(|_, column| CardRules::changes_cells(column) || spares_rows(column));
             Codebook { columns, ..Codebook::default() }
         });
         Self { card: found.filter(|card| !card.columns.is_empty()).or(self.card), ..self }
@@ -254,14 +256,15 @@ impl TableFormat {
                 read_options.encoding = None;
             }
         }
-        self.examine(path, &mut read_options, &mapping)?;
         let card = find_card(path).map_err(|error| SimulationError::Data(error.to_string()))?;
         let codebook = card.as_ref().map(|card| &card.codebook).or(self.card.as_ref());
+        let mapping = mapping.with_card_rules(codebook.map(CardRules::new).unwrap_or_default());
+        read_options.listed = mapping.read_options(path).listed;
+        self.examine(path, &mut read_options, &mapping)?;
         if read_options.format == Format::Images {
             read_options.shape = Some(self.picture_shape(path, codebook)?);
             read_options.appearance = tributary_data::source::Appearance::Shown;
         }
-        let mapping = mapping.with_card_rules(codebook.map(CardRules::new).unwrap_or_default());
         Ok(TableFile::new(path, read_options, mapping).with_card(card))
     }
 

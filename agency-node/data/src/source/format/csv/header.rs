@@ -19,6 +19,9 @@ const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// Maximum number of lines that are searched for the header.
 pub(super) const MAX_TITLE_LINES: usize = 20;
 
+/// Maximum number of comment lines at the top of a file. They do not count as title lines.
+const MAX_COMMENT_LINES: usize = 10_000;
+
 /// Maximum length in bytes of a column name in a header below a title.
 const MAX_NAME_BYTES: usize = 64;
 
@@ -51,11 +54,18 @@ pub(super) fn read<R: Read>(
     let mut other_above = None;
     let (above, delimiter) = match above {
         None => {
-            records.load_lines(4 * MAX_TITLE_LINES).map_err(io_error)?;
-            let lines: Vec<&[u8]> = records.buffered_lines().take(4 * MAX_TITLE_LINES).collect();
-            let found = detect(&lines, fixed);
-            other_above = detect_without_a_row(&lines, found, fixed);
-            found
+            let comments =
+                if starts_like_comment(records.buffered()) { MAX_COMMENT_LINES } else { 0 };
+            let count = comments + 4 * MAX_TITLE_LINES;
+            records.load_lines(count).map_err(io_error)?;
+            let lines: Vec<&[u8]> = records.buffered_lines().take(count).collect();
+            let comments = count_comments(&lines);
+            let lines: Vec<&[u8]> =
+                lines.into_iter().skip(comments).take(4 * MAX_TITLE_LINES).collect();
+            let (above, delimiter) = detect(&lines, fixed);
+            other_above = detect_without_a_row(&lines, (above, delimiter), fixed)
+                .map(|other| comments + other);
+            (comments + above, delimiter)
         }
         Some(above) => {
             let declared =
@@ -77,10 +87,61 @@ pub(super) fn read<R: Read>(
             return Err(DataError::Empty);
         }
         if !header.is_blank() {
-            let lines = usize::try_from(records.line() - first).unwrap_or(usize::MAX).max(1);
-            return Ok((header, HeaderPosition { above, lines, other_above }));
+            let mut spanned = usize::try_from(records.line() - first).unwrap_or(usize::MAX).max(1);
+            let may_go_on = above > 0 && lines.is_none_or(|lines| lines > spanned);
+            if may_go_on && records.buffered_lines().next().is_some_and(is_field_definition) {
+                records.skip_line().map_err(io_error)?;
+                spanned += 1;
+            }
+            return Ok((header, HeaderPosition { above, lines: spanned, other_above }));
         }
     }
+}
+
+fn starts_like_comment(line: &[u8]) -> bool {
+    matches!(line.first(), Some(b'#' | b'%'))
+}
+
+/// Returns the number of lines in a block of comments at the top. Its last line may be the header, as in `#id,age`.
+fn count_comments(lines: &[&[u8]]) -> usize {
+    let block =
+        lines.iter().take_while(|line| starts_like_comment(line) || line.is_empty()).count();
+    let (Some(comments), Some(next)) = (lines.get(..block), lines.get(block)) else { return 0 };
+    // In a table whose records begin with `#`, all of these lines have the table's columns.
+    let delimiter = best_delimiter(next);
+    let width = split_cells(next, delimiter).len();
+    let is_row = |line: &&&[u8]| split_cells(line, delimiter).len() == width;
+    let has_rows = width > 1 && 2 * comments.iter().filter(is_row).count() > block;
+    let is_spaced = comments.iter().all(|line| line.get(1).is_none_or(|byte| *byte == b' '));
+    if block < 3 || ((has_rows || width == 1) && !is_spaced) {
+        return 0;
+    }
+    let may_be_header = |last: &&[u8]| is_row(&last) && !last.starts_with(b"# ");
+    block - usize::from(comments.last().is_some_and(may_be_header))
+}
+
+/// Whether a line gives the width and type of each column (`5s`, `20d`, `14n`), as the second header line of the
+/// tab-separated RDB format does.
+fn is_field_definition(line: &[u8]) -> bool {
+    let is_definition = |cell: &[u8]| match cell {
+        [digits @ .., b's' | b'd' | b'n' | b'S' | b'D' | b'N'] => {
+            !digits.is_empty() && digits.iter().all(u8::is_ascii_digit)
+        }
+        _ => false,
+    };
+    line.contains(&b'\t') && split_cells(line, b'\t').into_iter().all(is_definition)
+}
+
+/// Returns the cells of a line without the columns that are named after three or more consecutive years.
+pub(super) fn without_years<'a>(cells: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    let year = |cell: &[u8]| {
+        let year = std::str::from_utf8(cell).ok()?.trim_matches('"').parse::<u16>().ok();
+        year.filter(|year| (1800..2200).contains(year))
+    };
+    let years: Vec<u16> = cells.iter().filter_map(|cell| year(cell)).collect();
+    let are_consecutive =
+        years.len() > 2 && years.iter().zip(years.iter().skip(1)).all(|(a, b)| a.abs_diff(*b) == 1);
+    cells.iter().copied().filter(|cell| !are_consecutive || year(cell).is_none()).collect()
 }
 
 /// Detects the number of lines above the header, and the delimiter, from the file's first lines. `fixed` is the
@@ -174,7 +235,9 @@ fn find_header_candidate(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
                 return (first, delimiter);
             }
             Some((.., padded))
-                if non_empty_names > 1 && (padded || seen_empty_line) && are_names(&names) =>
+                if non_empty_names > 1
+                    && (padded || seen_empty_line)
+                    && are_names(&without_years(&names)) =>
             {
                 let below = lines.iter().skip(above + 1).find(|line| !line.trim_ascii().is_empty());
                 // A supposed title of several lines could instead be the start of a one-column table of texts. This
@@ -274,6 +337,31 @@ mod tests {
             ("sep=;\na,b;c\n", b';'),
         ] {
             assert_eq!(header(text).1, delimiter, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn any_number_of_comments_and_a_line_of_field_widths_are_no_rows() {
+        for comment in
+            ["# Remark", "#Remark, with a comma", "#\n#  agency_cd\t-- Agency code", "% Remark"]
+        {
+            let comments = format!("{comment}\n").repeat(150);
+            let above = comments.lines().count() as u64;
+            for (widths, lines) in [("", 1), ("5s\t20d\t14n\n", 2)] {
+                let text = format!("{comments}site\tday\tflow\n{widths}A\t2020-01-01\t7\n");
+                let names = ["site", "day", "flow"].map(str::to_owned).to_vec();
+                assert_eq!(header(&text), (above + lines + 1, b'\t', names), "{comment}");
+            }
+        }
+        assert_eq!(header("# a\n# b\n# c\n#id,age\n1,2\n").2, ["#id", "age"]);
+        assert_eq!(header("#id,age\n#1,20\n#2,30\n#3,40\nx,50\n").2, ["#id", "age"]);
+    }
+
+    #[test]
+    fn a_header_below_a_title_may_name_years() {
+        for title in ["\"Output\"\n\"Source: an office\"\n", "Output,,,,\n"] {
+            let text = format!("{title}fuel,unit,2001,2002,2003\nAll,,,,\ncoal,t,5,6,7\ngas,,,,\n");
+            assert_eq!(header(&text).2, ["fuel", "unit", "2001", "2002", "2003"], "{title}");
         }
     }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use super::header::{
     MAX_TITLE_LINES, are_names, declared_delimiter, has_open_quote, header_delimiter, split_cells,
+    without_years,
 };
 use crate::source::column_key;
 
@@ -74,13 +75,14 @@ pub(super) fn line_with<'a>(
 fn is_header(names: &[&[u8]], candidate_delimiter: u8, below: &[&[u8]]) -> bool {
     let width = names.len();
     let non_empty_names = names.iter().filter(|name| !name.is_empty()).count();
+    let names = &without_years(names)[..];
     // A wide header may repeat a name, such as that of a confidence limit, and may have a long one.
     let is_name = |name: &&[u8]| are_names(&[name]) && !is_number(name);
     let distinct: BTreeSet<&[u8]> = names.iter().copied().filter(is_name).collect();
     let is_bare_number =
         |name: &&[u8]| is_number(name) && !name.iter().any(u8::is_ascii_alphabetic);
     let are_mostly_names =
-        width > 4 && 2 * distinct.len() > width && !names.iter().any(is_bare_number);
+        names.len() > 4 && 2 * distinct.len() > names.len() && !names.iter().any(is_bare_number);
     let are_all_names = are_names(names) && !names.iter().copied().any(is_number);
     if non_empty_names < 2 || !(are_all_names || are_mostly_names) {
         return false;
@@ -94,8 +96,9 @@ fn is_header(names: &[&[u8]], candidate_delimiter: u8, below: &[&[u8]]) -> bool 
         .map(|line| split_cells(line, candidate_delimiter))
         .collect();
     let has_numbers = |at: usize| {
-        let numbers = rows.iter().filter(|row| row.get(at).copied().is_some_and(is_number));
-        2 * numbers.count() > rows.len()
+        let filled =
+            || rows.iter().filter_map(|row| row.get(at).copied()).filter(|cell| !cell.is_empty());
+        2 * filled().filter(|cell| is_number(cell)).count() > filled().count()
     };
     // Notes below a short table may outnumber its rows.
     let first_rows = below.iter().take_while(|line| is_row(line)).count();

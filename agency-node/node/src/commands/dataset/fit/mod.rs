@@ -12,6 +12,7 @@ mod tests;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use tributary_data::source::non_records::Depth;
 use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_process::shell::quoted;
 use tributary_profile::conformance::{self, Conformance};
@@ -22,6 +23,7 @@ pub(crate) use self::proposal::{Agreement, Comparison, Confirmation};
 use super::{check, format_detection, identifiers};
 use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
+use crate::datasets::format_changes::row_warnings;
 use crate::state::storage::{DatasetRow, Storage};
 
 /// Number of unlisted values that `dataset check --codes` shows for a column.
@@ -98,6 +100,9 @@ pub(super) async fn check_card(
     let records = row.records().map_err(anyhow::Error::msg)?;
     let conformance = conformance::compare(&records, &codebook)?;
     let is_serious = print(dir, name, &conformance, &codebook) || has_variants;
+    for warning in row_warnings(name, &records, Depth::AllRows) {
+        eprintln!("warning: {warning}");
+    }
     for column in conformance.columns.iter().filter(|_| shows_values) {
         if !column.spellings.is_empty() {
             let spellings = column.spellings.iter().map(|(text, cells)| (text.clone(), *cells));
