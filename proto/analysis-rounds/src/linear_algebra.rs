@@ -6,11 +6,14 @@
 
 use std::ops::{Index, IndexMut};
 
+use serde::{Deserialize, Serialize};
+
 /// Jacobi's method converges quadratically and needs about ten sweeps; the limit only matters for values that are not finite.
 const MAX_SWEEPS: usize = 30;
 
-/// A square matrix, indexed by `(row, column)`.
-#[derive(Debug, Clone, PartialEq)]
+/// A square matrix, indexed by `(row, column)`. It is stored as the list of its entries, row by row.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "Vec<f64>", into = "Vec<f64>")]
 pub struct Matrix {
     size: usize,
     values: Vec<f64>,
@@ -181,6 +184,23 @@ impl Matrix {
     fn rotate(&mut self, first: (usize, usize), second: (usize, usize), cosine: f64, sine: f64) {
         let (x, y) = (self[first], self[second]);
         (self[first], self[second]) = (cosine * x - sine * y, sine * x + cosine * y);
+    }
+}
+
+impl TryFrom<Vec<f64>> for Matrix {
+    type Error = &'static str;
+
+    fn try_from(values: Vec<f64>) -> Result<Self, Self::Error> {
+        let size = values.len().isqrt();
+        (size * size == values.len())
+            .then_some(Self { size, values })
+            .ok_or("a matrix is not square")
+    }
+}
+
+impl From<Matrix> for Vec<f64> {
+    fn from(matrix: Matrix) -> Self {
+        matrix.values
     }
 }
 

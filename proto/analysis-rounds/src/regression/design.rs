@@ -38,6 +38,8 @@ pub(super) struct Design {
     weight_floor: WeightFloor,
     /// The weight up to which a noisy fit must not cap a row with typical terms; 0 until a round has measured it.
     pub kept_weight: f64,
+    /// The largest weight that is frequent among the units with an event; infinite unless a round has measured it.
+    pub event_weight: f64,
     pub cox: CoxDesign,
     /// Whether an intercept or a baseline hazard absorbs the terms' means.
     pub has_baseline: bool,
@@ -132,6 +134,7 @@ impl Design {
                 .map(|column| number(&Quantity::from_column(column)))
                 .transpose()?,
             kept_weight: 0.0,
+            event_weight: f64::INFINITY,
             weight_floor: WeightFloor::default(),
             has_baseline,
             records_per_person: context.records_per_person,

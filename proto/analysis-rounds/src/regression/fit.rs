@@ -1,6 +1,7 @@
 //! The result of a regression, in the columns' original, unstandardised units.
 
 use super::design::Design;
+use super::reliability::{Reliability, Withheld};
 use super::spline::FittedSpline;
 use crate::linear_algebra::{Matrix, dot};
 
@@ -11,6 +12,10 @@ pub struct Fit {
     pub terms: Vec<Estimate>,
     /// The sandwich covariance, in the order of `terms`.
     pub covariance: Matrix,
+    /// What decides whether a combination of the terms may be shown; `None` without noise, where all may be.
+    pub reliability: Option<Reliability>,
+    /// For each input of a noisy fit, its most frequent level if it is categorical.
+    pub largest_levels: Vec<Option<usize>>,
     /// How much data the model used.
     pub counts: Counts,
     /// Whether the clip norm was raised considerably, which widens the confidence intervals, to
@@ -88,15 +93,6 @@ pub enum Bias {
     Unchecked,
 }
 
-/// Why a term has no trustworthy estimate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Withheld {
-    /// The standard deviation of the noise in the term's Fisher information may exceed a quarter of that information.
-    NoiseDominates,
-    /// The estimate was still moving in the last rounds.
-    NotConverged,
-}
-
 /// Counts of the data that a model used. They are noisy unless the sums are exact.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Counts {
@@ -143,12 +139,24 @@ impl Fit {
         Self {
             terms,
             covariance,
+            reliability: None,
+            largest_levels: Vec::new(),
             counts,
             has_long_tail: false,
             has_coarse_times: false,
             splines: Vec::new(),
             strata: Vec::new(),
             ph_test: None,
+        }
+    }
+
+    /// Marks the terms whose own coefficients must be withheld.
+    pub(super) fn judge_terms(&mut self) {
+        let Some(reliability) = &self.reliability else { return };
+        let identity = Matrix::diagonal(self.terms.len(), 1.0);
+        for (index, term) in self.terms.iter_mut().enumerate() {
+            let standard_error = self.covariance[(index, index)].sqrt();
+            term.withheld = reliability.judge(identity.row(index), standard_error);
         }
     }
 }

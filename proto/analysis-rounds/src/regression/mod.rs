@@ -15,6 +15,7 @@ mod predictor;
 mod private;
 mod quantity;
 mod reader;
+mod reliability;
 mod row_check;
 mod scores;
 mod spec;
@@ -27,10 +28,11 @@ mod triangle;
 pub use cox::MAX_STRATA;
 use design::{Design, Standardisation};
 pub use design::{INTERCEPT, MAX_EXACT_TERMS, MAX_INTERACTION_ORDER, MAX_NOISY_TERMS};
-pub use fit::{Bias, Counts, Estimate, Fit, Precision, ScoreTest, Stratum, Withheld};
+pub use fit::{Bias, Counts, Estimate, Fit, Precision, ScoreTest, Stratum};
 pub use predictor::Predictor;
 pub use quantity::{Quantity, Transformation};
 pub(crate) use reader::Reader;
+pub use reliability::{Reliability, Withheld};
 pub use spec::{CoxOptions, Factor, Family, Input, OVERLAP_WEIGHT, Regression, Response};
 pub use spline::{Basis, FittedSpline, MAX_KNOTS, Spline, shortest_decimal};
 
@@ -99,6 +101,12 @@ impl Regression {
         context.is_exact
             && context.methods.is_14()
             && last.is_some_and(|sum| sum.values.iter().all(|value| *value == 0.0))
+    }
+
+    /// Whether manifest version 15 changes the noisy rounds of this model.
+    pub fn differs_in_version_15(&self) -> bool {
+        let numeric = self.inputs.iter().filter(|input| input.levels.is_empty());
+        self.cox.is_stratified() || numeric.count() > 1
     }
 
     /// Computes the estimates from the sums of all rounds.
@@ -243,6 +251,13 @@ impl Method for Regression {
         add(
             !context.is_exact && context.methods.is_14() && self.weight.is_some(),
             "One round counts the records in 32 intervals of their weight, so that large weights are not capped.",
+        );
+        add(
+            !context.is_exact
+                && context.methods.is_15()
+                && self.weight.is_some()
+                && self.cox.is_stratified(),
+            "That round counts the records with and without an event separately.",
         );
         add(
             is_plain_cox && !context.is_exact && !context.methods.is_14(),

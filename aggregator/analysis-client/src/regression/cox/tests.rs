@@ -81,6 +81,8 @@ fn a_test_that_had_no_rounds_left_causes_a_warning() {
     let fit = Fit {
         terms: Vec::new(),
         covariance: Matrix::diagonal(0, 0.0),
+        reliability: None,
+        largest_levels: Vec::new(),
         counts: Counts::default(),
         has_long_tail: false,
         has_coarse_times: false,

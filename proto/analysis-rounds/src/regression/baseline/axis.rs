@@ -121,8 +121,9 @@ impl TimeAxis {
     }
 
     /// Returns the axis whose hazards have slopes within the bins. `log_hazards` has the logarithm of each bin's hazard at
-    /// its pivot times its width, or `None` for a bin that is left out.
-    pub fn tilted(&self, log_hazards: &[Option<f64>]) -> Self {
+    /// its pivot times its width, or `None` for a bin that is left out. A slope follows from the bins that are `reach`
+    /// bins away, or from the first or last one if that is nearer.
+    pub fn tilted(&self, log_hazards: &[Option<f64>], reach: usize) -> Self {
         let level = |(bin, log_hazard): (usize, &Option<f64>)| {
             let (width, tied_share) = (self.width(bin), self.bins[bin].tied_share);
             let log_hazard = log_hazard.filter(|_| tied_share <= MAX_TIED_SHARE)?;
@@ -134,9 +135,11 @@ impl TimeAxis {
         };
         let levels: Vec<(usize, Level)> =
             log_hazards.iter().enumerate().filter_map(level).collect();
-        let (mut axis, at) = (self.clone(), |index: usize| levels.get(index).map(|pair| pair.1));
+        let mut axis = self.clone();
         for (index, (bin, own)) in levels.iter().enumerate() {
-            let (before, after) = (index.checked_sub(1).and_then(at), at(index + 1));
+            let at = |other: usize| (other != index).then(|| levels[other].1);
+            let before = at(index.saturating_sub(reach));
+            let after = at((index + reach).min(levels.len() - 1));
             axis.tilts[*bin] = Tilt::between(before, *own, after, self.width(*bin));
         }
         axis

@@ -98,8 +98,8 @@ pub(super) fn shape(design: &Design) -> Shape {
     } else {
         unstratified_shape(design)
     };
-    let rounds = weights::rounds(design);
-    Shape { rounds: shape.rounds + rounds as u32, length: shape.length.max(rounds * weights::BINS) }
+    let rounds = shape.rounds + weights::rounds(design) as u32;
+    Shape { rounds, length: shape.length.max(weights::length(design)) }
 }
 
 fn unstratified_shape(design: &Design) -> Shape {
@@ -252,6 +252,7 @@ pub(super) fn fit(design: &mut Design, sums: &[PublishedSum]) -> Option<Fit> {
     let events = event_share.map(|share| share * moments.units * moments.rows_per_unit);
     let counts = moments.counts(design, events);
     let mut fit = sandwich::estimate(design, &newton, &pooled, counts);
+    fit.largest_levels = moments.largest_levels();
     if !design.methods.is_14() {
         let estimates = fit.terms.iter_mut().skip(usize::from(design.has_intercept()));
         for (estimate, factors) in estimates.zip(&design.terms) {

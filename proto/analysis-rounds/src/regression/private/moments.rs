@@ -250,6 +250,15 @@ impl Moments {
         Counts { units: self.units, records, left_out: self.unusable_units, events }
     }
 
+    /// Returns the most frequent level of each input that is categorical.
+    pub fn largest_levels(&self) -> Vec<Option<usize>> {
+        let largest = |input: &InputMoments| {
+            let InputMoments::Category { shares } = input else { return None };
+            (0..shares.len()).max_by(|a, b| shares[*a].total_cmp(&shares[*b]))
+        };
+        self.inputs.iter().map(largest).collect()
+    }
+
     /// Returns the moments that are assumed when a regression's precision is estimated before it runs: every numeric
     /// column has a standard deviation of a sixth of the distance between its public bounds, levels are equally
     /// frequent, a fifth of the records have the event, and counts have a mean of 1.

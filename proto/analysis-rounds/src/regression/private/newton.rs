@@ -71,6 +71,11 @@ const EXTREMES_RIDGE: f64 = 0.4;
 /// so a stronger ridge would leave so little of it that the spline is withheld.
 const SPLINE_RIDGE: f64 = 0.08;
 
+/// From manifest version 15 on, a term's extreme values are measured again if the share of its variance that the earlier
+/// terms leave unexplained falls by more than this factor. The first round takes a column and its square to be
+/// independent, so the distances that it finds are many times too large.
+const MAX_UNEXPLAINED_FALL: f64 = 4.0;
+
 /// The limit on leverage leaves room for residuals of this many standard deviations, and at least for one event.
 const RESIDUAL_DEVIATIONS: f64 = 2.0;
 
@@ -135,6 +140,8 @@ pub(super) struct Newton {
     /// For each term with a numeric factor, its largest values that are frequent enough to be seen, as a distance in
     /// standardised coordinates given the terms before it; 0 if it has no extreme values.
     extreme_distances: Vec<Option<f64>>,
+    /// For each term, the share of its variance that the terms before it leave unexplained, in the present whitening.
+    unexplained_shares: Vec<f64>,
     /// For each term, the last two counts of its nearest extreme values. The first round's count is dropped, because
     /// that round only guesses the term's spread.
     nearest_extremes: Vec<[f64; 2]>,
@@ -240,6 +247,7 @@ impl Newton {
                 .iter()
                 .map(|term| is_numeric(term).then_some(0.0))
                 .collect(),
+            unexplained_shares: vec![0.0; term_count],
             nearest_extremes: vec![[0.0; 2]; term_count],
             variance,
             dispersion: moments.outcome_variance,
@@ -297,7 +305,12 @@ impl Newton {
         // A term's extreme values get a ridge along their own whitened coordinate. A ridge on the term itself would
         // also shrink its differences from correlated terms.
         self.extremes_ridge = Matrix::diagonal(root.size(), 0.0);
-        for (term, distance) in self.extreme_distances.iter().enumerate() {
+        for (term, distance) in self.extreme_distances.iter_mut().enumerate() {
+            let share = root[(term, term)] * root[(term, term)] / target[(term, term)];
+            let previous = std::mem::replace(&mut self.unexplained_shares[term], share);
+            if self.methods.is_15() && previous > MAX_UNEXPLAINED_FALL * share {
+                *distance = distance.map(|_| 0.0);
+            }
             let whitened = distance.unwrap_or(0.0) / root[(term, term)];
             let ordinary = ORDINARY_DEVIATIONS * ORDINARY_DEVIATIONS / self.variance;
             let excess = whitened * whitened - ordinary;
@@ -548,7 +561,7 @@ impl Newton {
         }
         let mut step = self.point.whitening.transpose().apply(&step);
         if self.methods.is_14() {
-            let scales = self.curvature_scales(&Matrix::diagonal(size, 1.0));
+            let scales = self.curvature_scales();
             for (change, scale) in step.iter_mut().zip(scales).take(self.term_count) {
                 *change *= (MAX_TERM_STEP / (length * scale * change.abs())).min(1.0);
             }
@@ -569,20 +582,24 @@ impl Newton {
         (information_noise * (self.size() / 2.0).sqrt()).clamp(1e-9, 0.5)
     }
 
-    /// Returns a scale for each coefficient, where a row of `map` combines the parameters into one coefficient. The
-    /// scale approximates the root mean square change of the linear predictor when the coefficient changes by 1 and the
-    /// other coefficients compensate as far as they can. For an indicator, the mean is over the records that have its
-    /// level. The scale is about 1 for an indicator; for a numeric term it is the standard deviation given the other
-    /// terms, or more if the term has extreme values. When the linear predictor changes by `d`, the Fisher information changes by a factor of up to `exp(d)`.
-    /// The scales are 0 for least squares, whose information is constant.
-    pub fn curvature_scales(&self, map: &Matrix) -> Vec<f64> {
-        if self.family == Family::Linear {
-            return vec![0.0; map.size()];
-        }
-        let metric = self.cell_products.plus(1.0 / self.variance, &self.information);
-        let metric = metric.plus(1.0, &self.extremes_ridge);
-        let inverse = map.sandwich(&metric.map_eigenvalues(|value| 1.0 / value.max(1e-12)));
-        (0..map.size()).map(|index| 1.0 / inverse[(index, index)].sqrt()).collect()
+    /// Returns a scale for each parameter. It approximates the root mean square change of the linear predictor when the
+    /// parameter changes by 1 and the others compensate as far as they can. For an indicator, the mean is over the
+    /// records that have its level. The scale is about 1 for an indicator; for a numeric term it is the standard
+    /// deviation given the other terms, or more if the term has extreme values. When the linear predictor changes by
+    /// `d`, the Fisher information changes by a factor of up to `exp(d)`. The scales are 0 for least squares.
+    fn curvature_scales(&self) -> Vec<f64> {
+        let curvature = self.curvature();
+        let scale = |index| curvature.as_ref().map_or(0.0, |own| 1.0 / own[(index, index)].sqrt());
+        (0..self.point.parameters.len()).map(scale).collect()
+    }
+
+    /// Returns the matrix whose quadratic form is the inverse squared scale of a combination of the parameters, or
+    /// `None` for least squares, whose information is constant.
+    pub fn curvature(&self) -> Option<Matrix> {
+        (self.family != Family::Linear).then(|| {
+            let metric = self.cell_products.plus(1.0 / self.variance, &self.information);
+            metric.plus(1.0, &self.extremes_ridge).map_eigenvalues(|value| 1.0 / value.max(1e-12))
+        })
     }
 
     /// Whether the Newton step from this measurement shows that a nonlinear model had not converged: for some term, the
@@ -597,7 +614,7 @@ impl Newton {
             whitening.sandwich(&self.information).map_eigenvalues(|value| 1.0 / value.max(floor));
         // As in the sandwich covariance, `bread` maps the whitened score to the change of the parameters.
         let bread = whitening.transpose().times(&inverse);
-        let scales = self.curvature_scales(&Matrix::diagonal(whitening.size(), 1.0));
+        let scales = self.curvature_scales();
         (0..self.term_count).any(|term| {
             let step = (self.point.parameters[term] - from.parameters[term]).abs();
             let noise = from.score_noise * dot(bread.row(term), bread.row(term)).sqrt();

@@ -10,19 +10,9 @@ use super::newton::{Measurement, Newton, shrink};
 use super::outliers::Outliers;
 use crate::linear_algebra::{Matrix, add_scaled, dot};
 use crate::regression::design::Design;
-use crate::regression::fit::{Bias, Counts, Fit, Withheld};
+use crate::regression::fit::{Bias, Counts, Fit};
+use crate::regression::reliability::Reliability;
 use crate::regression::scores::MatrixKind;
-
-/// A term is withheld if the noise in its Fisher information exceeds this fraction of that information.
-const MAX_RELATIVE_NOISE: f64 = 0.25;
-
-/// A term is withheld if its estimate from the later half of the pooled rounds differs from the estimate from all of
-/// them by more than this many standard errors.
-const MAX_DRIFT: f64 = 4.5;
-
-/// A term is withheld if the final Newton step changes the term's contribution to the linear predictor by more than
-/// this. If the term perfectly separates the outcomes, every step changes that contribution by about 1.
-const MAX_FINAL_STEP: f64 = 0.5;
 
 /// A term is reported as biased if the allowances for outliers and remote values exceed this share of its variance.
 const MAX_OUTLIER_SHARE: f64 = 0.5;
@@ -57,16 +47,16 @@ pub(super) fn estimate(
         PooledInformation::new(pooled, size);
     let (meat, meat_noise) = pool_matrices(pooled, MatrixKind::Meat, size);
     let to_original_units = design.to_original_units(&newton.point.standardisation, size);
-    let unwhiten = to_original_units.times(&newton.point.whitening.transpose());
+    let whitening = newton.point.whitening.transpose();
     let solve = |rounds: &[Measurement]| {
         let step = inverse.apply(&average(rounds.iter().map(|round| &round.score), size));
-        let mut values =
-            to_original_units.apply(&average(rounds.iter().map(|round| &round.parameters), size));
-        add_scaled(&mut values, 1.0, &unwhiten.apply(&step));
-        (values, step)
+        let mut parameters = average(rounds.iter().map(|round| &round.parameters), size);
+        add_scaled(&mut parameters, 1.0, &whitening.apply(&step));
+        (parameters, step)
     };
-    let (values, step) = solve(pooled);
-    let (later_values, _) = solve(&pooled[pooled.len() / 2..]);
+    let (parameters, step) = solve(pooled);
+    let (mut drift, _) = solve(&pooled[pooled.len() / 2..]);
+    add_scaled(&mut drift, -1.0, &parameters);
 
     let dispersion = if newton.is_dispersed {
         (meat.trace() / information.trace()).max(newton.dispersion)
@@ -86,7 +76,7 @@ pub(super) fn estimate(
             + information_variance * step[a] * step[b]
     });
     // The bread is the covariance's outer factor, `W' J⁻¹`, converted to the columns' original units.
-    let bread = unwhiten.times(&inverse);
+    let bread = to_original_units.times(&whitening).times(&inverse);
     // The direction of the clipping bias is unknown, so its square is divided evenly among all directions.
     let bias = newton.clipped_excess / newton.units;
     let squared_bias = Matrix::diagonal(size, bias * bias / size as f64);
@@ -110,44 +100,29 @@ pub(super) fn estimate(
         }
     }
 
-    // A term's scale converts a change in its coefficient to a change in the linear predictor.
-    let (scales, noise_covariance) =
-        (newton.curvature_scales(&to_original_units), bread.sandwich(&noise));
-    let mut fit = Fit::new(design, &values, &covariance, counts);
+    // Before manifest version 14, the pooled rounds' distances from the estimate do not count.
+    let scatter = Matrix::from_fn(size, |a, b| {
+        let product = |round: &Measurement| {
+            (round.parameters[a] - parameters[a]) * (round.parameters[b] - parameters[b])
+        };
+        f64::from(design.methods.is_14()) * pooled.iter().map(product).sum::<f64>() / rounds
+    });
+    let reliability = Reliability {
+        inverse_information: whitening.sandwich(&inverse),
+        noise_response: whitening.sandwich(&inverse.times(&inverse)),
+        information_noise,
+        score_noise: (noise.trace() / size as f64).sqrt(),
+        spurious_information: 0.0,
+        curvature: newton.curvature(),
+        drift,
+        final_step: whitening.apply(&step),
+        scatter,
+    };
+    let mut fit = Fit::new(design, &to_original_units.apply(&parameters), &covariance, counts);
+    fit.terms.iter_mut().zip(biases).for_each(|(term, bias)| term.bias = bias);
     fit.has_long_tail = newton.has_long_tail;
-    for (index, term) in fit.terms.iter_mut().enumerate() {
-        let row = bread.row(index);
-        let (scale, standard_error) = (scales[index], covariance[(index, index)].sqrt());
-        let noise_standard_error = noise_covariance[(index, index)].sqrt();
-        // Noise can move a rare level's coefficient to a point where its Fisher information is overestimated by the
-        // factor `inflation`.
-        let inflation = libm::exp(scale * noise_standard_error);
-        let relative_noise =
-            inflation * information_noise * dot(row, row) / dot(row, unwhiten.row(index));
-        let drift = (later_values[index] - term.value).abs() / standard_error;
-        // The error of a Newton step is about half the step's square. This error must stay below half a standard error.
-        let final_step = scale * dot(unwhiten.row(index), &step).abs();
-        // The same error arises in each pooled round that was far from the estimate.
-        let squared_distance = |round: &Measurement| {
-            let distance = dot(to_original_units.row(index), &round.parameters) - term.value;
-            distance * distance
-        };
-        let curvature_error =
-            scale * pooled.iter().map(squared_distance).sum::<f64>() / (2.0 * rounds);
-        // For the term to count as converged, the step must also be short enough to be explained by noise, or at most a
-        // tenth of a standard error.
-        let has_converged = drift < MAX_DRIFT
-            && final_step <= scale * (MAX_DRIFT * noise_standard_error).max(0.1 * standard_error)
-            && (curvature_error <= standard_error || !design.methods.is_14())
-            && final_step < MAX_FINAL_STEP
-            && final_step * final_step <= scale * standard_error;
-        term.bias = biases[index];
-        term.withheld = match (relative_noise < MAX_RELATIVE_NOISE, has_converged) {
-            (true, true) => None,
-            (true, false) => Some(Withheld::NotConverged),
-            (false, _) => Some(Withheld::NoiseDominates),
-        };
-    }
+    fit.reliability = Some(reliability.mapped(&to_original_units, fit.terms.len()));
+    fit.judge_terms();
     fit
 }
 

@@ -184,7 +184,7 @@ impl Design {
     }
 
     /// Converts a fit to the reported bases. Each reported coefficient depends on all working coefficients of its spline,
-    /// so if one of these is withheld or may be biased, that applies to the whole spline.
+    /// so if one of these may be biased, that applies to the whole spline.
     pub(in crate::regression) fn report_splines(&self, mut fit: Fit) -> Fit {
         if self.splines.is_empty() {
             return fit;
@@ -199,11 +199,12 @@ impl Design {
             };
             let mut estimate = working[index].clone();
             estimate.value = siblings().map(|(weight, other)| weight * other.value).sum();
-            estimate.withheld = siblings().find_map(|(_, other)| other.withheld);
             estimate.bias = siblings().find_map(|(_, other)| other.bias);
             fit.terms.push(estimate);
         }
         fit.covariance = change.sandwich(&fit.covariance);
+        fit.reliability = fit.reliability.map(|working| working.mapped(&change, change.size()));
+        fit.judge_terms();
         fit.splines = self.splines.iter().map(|spline| spline.fitted.clone()).collect();
         fit
     }

@@ -8,7 +8,7 @@
 use super::surface::{Effect, Surface};
 use crate::linear_algebra::{Matrix, add_scaled, dot};
 use crate::regression::design::Design;
-use crate::regression::fit::{Fit, Withheld};
+use crate::regression::fit::Fit;
 use crate::regression::private::newton::{Measurement, Newton};
 use crate::regression::private::sandwich;
 use crate::regression::scores::Point;
@@ -28,11 +28,7 @@ const UNMEASURED_BIAS: f64 = 0.02;
 const MAX_BIAS_SHARE: f64 = 0.5;
 const MAX_TREND_SHARE: f64 = 0.25;
 
-/// A term is withheld if more than this share of its information is noise in the means, as for a term that is constant
-/// within strata.
-const MAX_NOISE_SHARE: f64 = 0.3;
-
-/// A term is also withheld if its variance within risk sets is below this fraction of that between them.
+/// A term is withheld if its variance within risk sets is below this fraction of that between them.
 const MIN_WITHIN_RATIO: f64 = 0.004;
 
 /// The noise is simulated this many times for the hazards and for the means, and every pair of these gives a product.
@@ -193,20 +189,24 @@ pub(super) fn include(
     let squared_distance = dot(&moved, &newton.information.apply(&moved)) / newton.variance;
     let (mut binning, mut lag) = (bread.apply(&errors.bias), to_original_units.apply(&moved));
     let (mut is_trend, mut inflation) = (vec![false; count], vec![1.0; count]);
-    for (index, term) in fit.terms.iter_mut().enumerate() {
+    for index in 0..count {
         let trend_share = share(trends[(index, index)], index);
         let noise_share = share(errors.noise_information * spread[(index, index)], index);
         // The coefficient has absorbed part of the hazard's trend, so the trend that remains understates the bias.
         binning[index] /= newton.units * (1.0 - trend_share).max(0.1);
         lag[index] *= (squared_distance / 2.0 + noise_share).min(1.0);
-        is_trend[index] = trend_share > MAX_TREND_SHARE;
+        let within = newton.information[(index, index)] / newton.variance;
+        let between = surface.variance_between(index);
+        // Before manifest version 15, the means of a term that varies mostly between risk sets may not converge.
+        is_trend[index] =
+            trend_share > MAX_TREND_SHARE || (between > within && !design.methods.is_15());
         // The hazard's slopes follow the coefficients, so the trends within bins carry no information about them.
         inflation[index] = 1.0 / (1.0 - trend_share).max(0.5);
-        let within = newton.information[(index, index)] / newton.variance;
-        if noise_share > MAX_NOISE_SHARE
-            || within < MIN_WITHIN_RATIO * surface.variance_between(index)
-        {
-            term.withheld = Some(Withheld::NoiseDominates);
+        if let Some(reliability) = &mut fit.reliability {
+            reliability.spurious_information = errors.noise_information / newton.units;
+            if within < MIN_WITHIN_RATIO * between {
+                reliability.exclude(index);
+            }
         }
     }
     let shrinkage = |term: usize| surface.axis.shrinkage * fit.terms[term].value;
@@ -217,6 +217,7 @@ pub(super) fn include(
         let random = fit.covariance[(a, b)] + variance * spread[(a, b)];
         inflation[a] * inflation[b] * random + squared_bias[(a, b)] + lag[a] * lag[b]
     });
+    fit.judge_terms();
     fit.has_coarse_times = (0..count).any(|term| {
         let own = (term, term);
         let is_biased = is_trend[term] || squared_bias[own] > MAX_BIAS_SHARE * fit.covariance[own];

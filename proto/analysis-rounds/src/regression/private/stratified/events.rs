@@ -93,6 +93,8 @@ pub(super) struct Events {
     pub total: f64,
     /// The number of events of the units that have any.
     pub per_unit: PersonRows,
+    /// The mean of `per_unit`, for which the cells and the clip norms allow; 1 before manifest version 15.
+    pub recurrence: f64,
     pub by_stratum: Vec<f64>,
     /// The factor by which a cell needs more events than in a model with three terms and events in a fifth of the units.
     pub cell_scale: f64,
@@ -122,7 +124,8 @@ impl Events {
         // The product of the two noises adds a variance that falls with the square of a cell's events, while its sampling
         // variance grows with them.
         let rate = (units / all_units).clamp(0.0, 1.0);
-        let product = (1.0 + 1.5 * rate) * (rate * design.terms.len() as f64).sqrt();
+        let recurrence = if design.methods.is_15() { per_unit.mean } else { 1.0 };
+        let product = (1.0 + 1.5 * rate) * (rate * design.terms.len() as f64 * recurrence).sqrt();
         let increase = libm::cbrt(product * product);
         let scale = |share: f64| weight_scale * (share * increase).max(1.0);
         let bin_scale = scale(BIN_INCREASE[usize::from(by_stratum.len() > 1)]);
@@ -145,6 +148,7 @@ impl Events {
         Self {
             total: units * per_unit.mean,
             per_unit,
+            recurrence,
             by_stratum,
             cell_scale: scale(1.0),
             grid,

@@ -73,6 +73,8 @@ pub(super) fn shape(design: &Design) -> Shape {
 struct Start {
     moments: Moments,
     weights: Weights,
+    /// The typical weight of an event in relation to the mean weight, if that is below 1.
+    event_weight: f64,
     events: Events,
 }
 
@@ -87,13 +89,14 @@ impl Start {
             events: Events::decode(design, second, moments.units, weights.scale),
             moments,
             weights,
+            event_weight: (design.event_weight * factor).min(1.0),
         })
     }
 
     /// Returns the typical weighted number of events of a unit that has any.
     fn event_norm(&self) -> f64 {
         let per_unit = self.events.per_unit;
-        self.weights.scale * per_unit.mean * per_unit.inequality.sqrt()
+        self.weights.scale * per_unit.mean * per_unit.inequality.sqrt() * self.event_weight
     }
 }
 
@@ -117,10 +120,12 @@ impl State {
             units: start.moments.units,
             events: start.events.total.max(noise),
             event_norm: start.event_norm(),
+            event_weight: start.event_weight,
+            events_per_unit: start.events.recurrence,
             term_count: design.terms.len(),
             noise,
         };
-        let mut surface = Surface::new(axis, cells, counts, sizes);
+        let mut surface = Surface::new(axis, cells, counts, sizes, design.methods);
         // Splitting follow-up does not change a person's score, so a person counts as many rows as they have events.
         let (mut moments, per_unit) = (start.moments.clone(), start.events.per_unit);
         (moments.rows_per_unit, moments.row_inequality) = (per_unit.mean, per_unit.inequality);
@@ -220,6 +225,7 @@ pub(super) fn fit(design: &Design, sums: &[PublishedSum]) -> Option<Fit> {
     let mut fit = sandwich::estimate(design, newton, pooled, counts);
     errors::include(&mut fit, design, &state.surface, newton, pooled, &state.measured_at);
     fit.strata = state.strata();
+    fit.largest_levels = state.start.moments.largest_levels();
     fit.ph_test = state.trend().test(sums.get(FIRST_ROUNDS + schedule().len()..)?);
     Some(fit)
 }

@@ -43,6 +43,9 @@ pub(super) struct Sizes {
     pub events: f64,
     /// The typical weighted number of events of a unit that has any.
     pub event_norm: f64,
+    /// The factors of `event_norm` that come from the events' low weight and from their number.
+    pub event_weight: f64,
+    pub events_per_unit: f64,
     pub term_count: usize,
     /// The standard deviation of a round's noise.
     pub noise: f64,
@@ -50,13 +53,17 @@ pub(super) struct Sizes {
 
 impl Scales {
     pub fn new(cells: &Cells, sizes: Sizes) -> Self {
-        let Sizes { units, events, event_norm, term_count, noise } = sizes;
+        let Sizes { units, events, event_norm, event_weight, events_per_unit, term_count, noise } =
+            sizes;
         let parts = cells.bin_count.max(cells.count) as f64;
-        let ample = (events / (parts * AMPLE_EVENTS_PER_NOISE * event_norm * noise)).sqrt();
+        let ample =
+            (events * event_weight / (parts * AMPLE_EVENTS_PER_NOISE * event_norm * noise)).sqrt();
         let norm = event_norm * ample.clamp(1.0, MAX_CLIP_FACTOR);
         // Where events are common, a unit that survives has a residual well beyond 1.
         let residual = FRAC_1_SQRT_2 / (norm * (1.0 + 1.5 * (events / units).clamp(0.0, 1.0)));
-        let deviation = FRAC_1_SQRT_2 / (norm * DEVIATION_CLIP * (term_count as f64).sqrt());
+        // The whitening divides the terms by the root of the weighted events, so a deviation grows only with that root.
+        let typical = (term_count as f64 / (event_weight * events_per_unit)).sqrt();
+        let deviation = FRAC_1_SQRT_2 / (norm * DEVIATION_CLIP * typical);
         // A deviation that is spread over many bins has a smaller norm.
         let crossed = (cells.at_risk.iter().sum::<f64>() / units).min(cells.bin_count as f64);
         let factors = |share: f64, spread: f64| Factors {

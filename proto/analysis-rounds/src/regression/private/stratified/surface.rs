@@ -10,6 +10,7 @@ use super::cells::{Cells, EventCounts};
 use super::margins::Margins;
 use super::residuals::{Factors, Scales, Sizes};
 use super::solver::Solver;
+use crate::Methods;
 use crate::linear_algebra::{add_scaled, dot};
 use crate::regression::baseline::{Centring, Step, TimeAxis};
 use crate::regression::scores::Point;
@@ -27,6 +28,11 @@ const SWEEPS: usize = 12;
 /// One correction assumes that the expected events are between these multiples of the observed ones.
 const EXPECTED_RATIO: (f64, f64) = (0.4, 4.0);
 
+/// From manifest version 15 on, a slope follows from bins that are one further away for each this many bins, up to
+/// `MAX_REACH`. Adjacent narrow bins differ mostly by noise, which flattens the slopes.
+const BINS_PER_REACH: usize = 8;
+const MAX_REACH: usize = 3;
+
 /// The effects of one bin or cell.
 #[derive(Debug, Clone)]
 pub(super) struct Effect {
@@ -38,6 +44,10 @@ pub(super) struct Effect {
 /// How a round's sums correct the estimates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Correction {
+    /// A coarse correction of means that are still 0. From manifest version 15 on, it moves the bins' means onto a straight
+    /// line in time. A bin's own step has a large relative error, and for a term that follows the time scale, such as
+    /// the year of birth, the clipped later rounds could not remove it.
+    First,
     /// The hazards may be far off, and change by the ratio of the observed to the expected events.
     Coarse,
     /// The change is linear in the sums, so that their noise causes no bias.
@@ -48,7 +58,7 @@ pub(super) enum Correction {
 
 impl Correction {
     /// The corrections of the four rounds.
-    pub const ALL: [Self; 4] = [Self::Coarse, Self::Coarse, Self::Fine, Self::Averaged];
+    pub const ALL: [Self; 4] = [Self::First, Self::Coarse, Self::Fine, Self::Averaged];
 
     fn gain(self) -> f64 {
         if self == Self::Averaged { 0.5 } else { 1.0 }
@@ -72,11 +82,18 @@ pub(super) struct Surface {
     /// The weight of each bin. A step has the product of its bin's and its cell's weights.
     pub bin_weights: Vec<f64>,
     solver: Solver,
+    methods: Methods,
 }
 
 impl Surface {
     /// Starts from the hazards of the model without terms.
-    pub fn new(axis: TimeAxis, cells: Cells, counts: EventCounts, sizes: Sizes) -> Self {
+    pub fn new(
+        axis: TimeAxis,
+        cells: Cells,
+        counts: EventCounts,
+        sizes: Sizes,
+        methods: Methods,
+    ) -> Self {
         let (mut events, hazards) = fit_margins(&cells, &counts);
         for ((bin, cell), events) in counts.bins.iter().cycle().zip(&cells.of_step).zip(&mut events)
         {
@@ -127,6 +144,7 @@ impl Surface {
             cell_weights,
             bin_weights,
             solver,
+            methods,
         }
     }
 
@@ -150,17 +168,24 @@ impl Surface {
         let sums = |column: usize| self.scales.decode(&self.cells, values, width, column);
         let solve = |sums: &Margins| self.solver.solve(&self.cells, &self.events, sums);
         let mut residuals = sums(0);
+        let is_coarse = matches!(correction, Correction::First | Correction::Coarse);
         let ratios = residuals.zip_with(&self.solver.divisors, |residual, divisor| {
             let ratio = (1.0 - residual / divisor).clamp(EXPECTED_RATIO.0, EXPECTED_RATIO.1);
-            if correction == Correction::Coarse { ratio } else { 1.0 }
+            if is_coarse { ratio } else { 1.0 }
         });
-        if correction == Correction::Coarse {
+        if is_coarse {
             residuals = ratios.zip_with(&self.solver.divisors, |ratio, divisor| {
                 if divisor.is_finite() { -divisor * libm::log(*ratio) } else { 0.0 }
             });
         }
         let hazards = solve(&residuals);
-        let deviations = |column| solve(&sums(column).zip_with(&ratios, |sum, ratio| sum / ratio));
+        let deviations = |column| {
+            let mut shifts = solve(&sums(column).zip_with(&ratios, |sum, ratio| sum / ratio));
+            if correction == Correction::First && self.methods.is_15() {
+                shifts.bins = self.fit_line(&shifts.bins);
+            }
+            shifts
+        };
         let means: Vec<Vec<f64>> =
             (1..width).map(|column| deviations(column).iter().copied().collect()).collect();
         let root = point.whitening.invert_lower();
@@ -172,6 +197,21 @@ impl Surface {
             // Moving the mean must not change the hazard of any row.
             effect.log_hazard += gain * (hazard + dot(shift, &point.parameters));
         }
+    }
+
+    /// Returns the straight line in time that fits the bins' values by least squares, weighted by their events.
+    fn fit_line(&self, values: &[f64]) -> Vec<f64> {
+        let events = &self.solver.events.bins;
+        let total = events.iter().sum::<f64>().max(f64::MIN_POSITIVE);
+        let mut times: Vec<f64> = (0..events.len()).map(|bin| self.axis.event_time(bin)).collect();
+        let mean_time = dot(&times, events) / total;
+        times.iter_mut().for_each(|time| *time -= mean_time);
+        let weighted: Vec<f64> = times.iter().zip(events).map(|(a, b)| a * b).collect();
+        // Where a single bin is used, its distance from the mean time is rounding error.
+        let has_slope = events.iter().filter(|count| **count > 0.0).count() > 1;
+        let slope = if has_slope { dot(&weighted, values) / dot(&weighted, &times) } else { 0.0 };
+        let mean = dot(values, events) / total;
+        times.iter().map(|time| mean + slope * time).collect()
     }
 
     /// Returns the error in each step that the corrections leave, if their sums have the noise that `draw` simulates with a
@@ -216,7 +256,8 @@ impl Surface {
         let mut bins = evaluated.bins;
         let level = |(bin, events): (&Effect, &f64)| (*events > 0.0).then_some(bin.log_hazard);
         let levels: Vec<_> = bins.iter().zip(&self.solver.events.bins).map(level).collect();
-        let axis = self.axis.tilted(&levels);
+        let reach = if self.methods.is_15() { levels.len() / BINS_PER_REACH } else { 1 };
+        let axis = self.axis.tilted(&levels, reach.clamp(1, MAX_REACH));
         for (index, bin) in bins.iter_mut().enumerate() {
             bin.log_hazard += libm::log(axis.mean_over_pivot(index));
         }
