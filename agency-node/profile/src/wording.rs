@@ -1,9 +1,14 @@
 //! Formats counts, numbers and cells for notes.
 
+use tributary_data::mapping::MissingOption;
 use tributary_value::number::format_thousands;
+use tributary_value::terminal::{printable, shell_word};
 
 /// Maximum number of texts quoted in a message.
 const SHOWN_TEXTS: usize = 5;
+
+/// Maximum number of texts in an advised option.
+const ADVISED_TEXTS: usize = 20;
 
 /// Maximum number of characters quoted from a text.
 const SHOWN_CHARS: usize = 40;
@@ -22,6 +27,12 @@ pub fn quote_texts<'a>(texts: impl IntoIterator<Item = &'a str>) -> String {
         0 => shown.join(", "),
         more => format!("{} and {more} more", shown.join(", ")),
     }
+}
+
+/// Formats the option that makes the first few `texts` missing in one column, quoted for a shell.
+pub fn missing_option<T: AsRef<str>>(column: &str, texts: impl IntoIterator<Item = T>) -> String {
+    let value = MissingOption::for_column(column, texts.into_iter().take(ADVISED_TEXTS));
+    printable(&format!("--missing {}", shell_word(&value)))
 }
 
 /// Formats a number in decimal notation, or in scientific notation if the decimal form would be too long.

@@ -48,7 +48,7 @@ pub enum Reason {
     Empty,
     /// It has only one value.
     Constant,
-    /// These words, joined by commas, prevent its numbers from being read with a decimal comma.
+    /// Words prevent its numbers from being read with a decimal comma. This value of `--missing` names them.
     DecimalCommas(String),
     /// It holds sentences.
     FreeText,
@@ -203,10 +203,7 @@ impl fmt::Display for Reason {
             Self::UnequalLists => "holds lists that differ in length, or have fewer than three numbers",
             Self::Empty => "is empty",
             Self::Constant => "is the same in every row",
-            Self::DecimalCommas(words) => {
-                let word: String = words.chars().take_while(|letter| *letter != ',').take(40).collect();
-                return write!(f, "has words such as {word:?} among numbers with decimal commas");
-            }
+            Self::DecimalCommas(_) => "has words among numbers with decimal commas",
             Self::FreeText => "is free text, which needs a text model",
             Self::RowNumbers => {
                 "has a different number in each row, like a row number or an identifier"

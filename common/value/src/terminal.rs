@@ -35,6 +35,17 @@ pub fn align_columns(rows: &[Vec<String>], is_number: impl Fn(usize) -> bool) ->
     rows.iter().map(line).collect()
 }
 
+/// Quotes a text as one word of a POSIX shell command.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "-_./,=".contains(c));
+    // A word's last point or comma would look like the punctuation of the message around it.
+    if is_plain && !text.ends_with(['.', ',']) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -204,12 +204,21 @@ def _stop(child: subprocess.Popen[bytes], may_finish: bool) -> list[str]:
 
 def _option(name: str, value: Any) -> list[str]:
     """``no_comparisons=True`` is ``--no-comparisons``; what is ``None`` or ``False`` is left out. A list repeats the option."""
+    if name == "missing" and isinstance(value, Mapping):
+        value = [_missing_in(column, texts) for column, texts in value.items()]
     if isinstance(value, (list, tuple)):
         return [word for each in value for word in _option(name, each)]
     flag = "--" + name.replace("_", "-")
     if value is None or value is False:
         return []
     return [flag] if value is True else [f"{flag}={value}"]
+
+
+def _missing_in(column: object, texts: Any) -> Optional[str]:
+    """The value of ``--missing`` that makes one text, or several, missing in one column."""
+    listed = [texts] if isinstance(texts, str) or not isinstance(texts, Iterable) else texts
+    name, *quoted = ('"' + str(text).replace('"', '""') + '"' for text in (column, *listed))
+    return f"{name}={','.join(quoted)}" if quoted else None
 
 
 def _lines(stream: IO[bytes]) -> Iterator[list[str]]:

@@ -205,7 +205,8 @@ def fit(
         category: Columns to read as categories.
         number: Columns to read as numbers.
         keep_all: Whether to keep every column and class that can be read.
-        missing: A value, or several, that mean that a cell is missing, such as ``-99``.
+        missing: A value, or several, that mean that a cell is missing, such as ``-99``. For single columns, give a
+            dictionary such as ``{"smoker": [7, 9]}``.
         delimiter: The character between the cells of a CSV file.
         decimal: The decimal mark.
         encoding: The encoding of a text file that is not UTF-8.
@@ -260,7 +261,8 @@ def fit(
         **given.roles,
         **given.column_options(choices, infers_kind=kind is None and exposure is None),
         **{name: given.label_text(value) for name, value in (("positive", positive), ("event", event))},
-        "kind": kind, "family": family, "keep_all": keep_all, "missing": _texts(missing), "timezone": timezone,
+        "kind": kind, "family": family, "keep_all": keep_all, "missing": missing if isinstance(missing, Mapping) else _texts(missing),
+        "timezone": timezone,
         "network": network, **formats,
     }
     drafted = _training.draft(given.file(folder / GIVEN / "table.csv", encoding), folder / GIVEN, epsilon, options, changes)

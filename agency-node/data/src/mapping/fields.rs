@@ -15,7 +15,7 @@ pub(super) struct Fields {
     /// The format of the data file.
     #[serde(default)]
     pub file: File,
-    /// Missing-value codes that apply to every column.
+    /// Missing-value codes. `"-99"` applies to every column, and `"smoker=9"` to that column of the data file.
     #[serde(default)]
     pub missing: Vec<String>,
     /// A filter expression. Only rows for which it is true are used.

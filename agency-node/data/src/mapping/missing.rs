@@ -1,6 +1,10 @@
 //! Missing-value codes. A cell matches a code if their texts are equal, or if both are the same number in any notation.
+//!
+//! A code that is written `COLUMN=TEXT` applies to one column of the file.
 
+use super::Mapping;
 use crate::source::{Cell, Number, Row};
+use tributary_value::matching::fold;
 use tributary_value::number;
 
 /// The missing-value codes that a mapping declares.
@@ -30,6 +34,22 @@ impl MissingCodes {
     /// The codes as they are written.
     pub(super) fn texts(&self) -> &[String] {
         &self.texts
+    }
+
+    /// The codes as they are written, and the texts of those that name a column.
+    pub(super) fn all_texts(&self) -> impl Iterator<Item = String> {
+        let named = self.texts.iter().flat_map(|code| columns_and_texts(code));
+        self.texts.iter().cloned().chain(named.map(|(_, text)| text.to_owned()))
+    }
+
+    /// Returns the codes that name `column`. The `header` may have two columns whose names differ only in case.
+    pub(super) fn of_column(&self, column: &str, header: &[String]) -> Self {
+        let has = |wanted: &str| header.iter().any(|name| name.trim() == wanted);
+        let is_meant = |name: &str| {
+            name == column || (fold(name) == fold(column) && !(has(name) && has(column)))
+        };
+        let named = self.texts.iter().flat_map(|code| columns_and_texts(code));
+        Self::new(named.filter(|(name, _)| is_meant(name)).map(|(_, text)| text.into()).collect())
     }
 
     /// Whether a cell's text is a code.
@@ -79,6 +99,36 @@ impl MissingCodes {
     }
 }
 
+impl Mapping {
+    /// Returns the entries of `missing` that apply to one column of the `header`, as a card lists them.
+    pub fn missing_in(&self, column: &str, header: &[String]) -> Vec<String> {
+        let general = self.missing.texts.iter().filter(|code| !names_a_column(code, header));
+        general.cloned().chain(self.missing.of_column(column, header).texts).collect()
+    }
+
+    /// Returns a warning for each missing-value code that seems to name a column which is not in the `header`.
+    pub fn missing_column_warnings(&self, header: &[String]) -> Vec<String> {
+        let warning = |code: &String| {
+            let (name, _) = columns_and_texts(code).next()?;
+            let is_known = header.is_empty() || names_a_column(code, header);
+            (!is_known && name.contains(char::is_alphanumeric)).then(|| {
+                format!("the table has no column {name:?}, so only the text {code:?} is read as missing. Check the name")
+            })
+        };
+        self.missing.texts.iter().filter_map(warning).collect()
+    }
+}
+
+fn names_a_column(code: &str, header: &[String]) -> bool {
+    columns_and_texts(code).any(|(name, _)| header.iter().any(|other| fold(other) == fold(name)))
+}
+
+/// Returns each way to read a code as `COLUMN=TEXT`. Both parts may contain `=`.
+fn columns_and_texts(code: &str) -> impl Iterator<Item = (&str, &str)> {
+    code.match_indices('=')
+        .filter_map(|(at, _)| Some((code.get(..at)?.trim(), code.get(at + 1..)?.trim())))
+}
+
 /// Returns whether a text can be compared with codes numerically. This excludes `007`, which may be an identifier, and
 /// texts such as `99 %` and `yes`, although they parse as numbers.
 fn is_number(text: &[u8]) -> bool {
@@ -124,6 +174,24 @@ mod tests {
             assert!(!is_missing_code(&["-99"], text), "{text}");
         }
         assert!(is_missing_code(&["-99.0"], "-99") && is_missing_code(&["0.5"], "0.50"));
+    }
+
+    #[test]
+    fn code_with_a_column_changes_no_other_column() {
+        let mapping = "missing = ['Smokes=7', 'y=9', 'day=12/31/9999', 'a=b=?', 'smoke=1']\n\
+                       [written.day]\ndate = 'M/D/YYYY'\n[columns.smoker]\nfrom = 'smokes'\n";
+        let mapping = Mapping::parse(mapping).unwrap();
+        let text = "smokes,y,Y,day,a=b\n7.0,9,9,12/31/9999,?\n1,7,7,1/2/2020,7\n";
+        let table = CsvTable::new(text.as_bytes(), b',').unwrap();
+        let warnings = mapping.missing_column_warnings(&table.names().unwrap());
+        assert!(warnings.len() == 1 && warnings[0].contains("column \"smoke\""), "{warnings:?}");
+        let mut table = MappedTable::new(Box::new(table), &mapping);
+        table.select(&["smoker", "y", "Y", "day", "a=b"].map(str::to_owned)).unwrap();
+        let (mut row, mut rows) = (Row::default(), Vec::new());
+        while table.next(&mut row).unwrap() {
+            rows.push([0, 1, 2, 3, 4].map(|at| row.cell(at) == Cell::Missing));
+        }
+        assert_eq!(rows, [[true, true, false, true, true], [false; 5]]);
     }
 
     #[test]

@@ -11,6 +11,7 @@ mod declared;
 mod expression;
 mod fields;
 mod missing;
+mod missing_option;
 mod rule;
 mod table;
 mod unchanged;
@@ -33,6 +34,7 @@ use self::expression::Expression;
 pub use self::fields::Unmapped;
 use self::fields::{DetectedFormat, DetectedPart, Fields};
 use self::missing::MissingCodes;
+pub use self::missing_option::MissingOption;
 use self::rule::Rule;
 pub use self::table::MappedTable;
 pub use crate::error::MappingError;
@@ -306,7 +308,7 @@ impl Mapping {
     /// numbers. Format detection ignores them.
     pub fn missing(&self) -> Vec<String> {
         let from_rules = self.columns.values().flat_map(Rule::missing);
-        let declared = self.missing.texts().iter().chain(from_rules).cloned();
+        let declared = self.missing.all_texts().chain(from_rules.cloned());
         declared.chain(self.card_rules.special_texts()).collect()
     }
 

@@ -14,7 +14,8 @@ impl Mapping {
         let inputs: Vec<String> = self.inputs(column).iter().map(|input| fold(input)).collect();
         let has_declared_format =
             self.column_formats.keys().any(|name| inputs.contains(&fold(name)));
-        if has_declared_format || rule.is_some_and(|rule| !rule.only_renames()) {
+        let has_own_codes = inputs.iter().any(|name| !self.missing.of_column(name, &[]).is_empty());
+        if has_declared_format || has_own_codes || rule.is_some_and(|rule| !rule.only_renames()) {
             return None;
         }
         let rule_codes = rule.into_iter().flat_map(|rule| rule.missing());

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use tributary_value::terminal::shell_word;
+
 /// Number of bytes at the start of a file that are enough to recognise its format.
 pub const SIGNATURE_BYTES: usize = 512;
 
@@ -158,10 +160,4 @@ pub(super) fn is_zip(start: &[u8]) -> bool {
 
 fn has_at(bytes: &[u8], offset: usize, expected: &[u8]) -> bool {
     bytes.get(offset..).is_some_and(|rest| rest.starts_with(expected))
-}
-
-/// Quotes a text as one word of a POSIX shell command.
-pub(super) fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "-_./,:=".contains(c));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }

@@ -20,28 +20,6 @@ const EXAMINED_ROWS: usize = 1000;
 /// Maximum number of a table's columns that are examined.
 const MAX_CANDIDATES: usize = 500;
 
-/// Words that a column's name may have or lack without changing its meaning.
-const FILLERS: [&str; 18] = [
-    "id",
-    "identifier",
-    "no",
-    "nr",
-    "num",
-    "number",
-    "code",
-    "cd",
-    "name",
-    "label",
-    "desc",
-    "value",
-    "in",
-    "of",
-    "date",
-    "dt",
-    "years",
-    "yrs",
-];
-
 /// The proposed sources of the columns that a table lacks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Renames {
@@ -177,29 +155,31 @@ fn has_cells(records: &Records, name: &str) -> Result<bool, DataError> {
     Ok(false)
 }
 
-/// Whether two names differ only in punctuation, filler words or the column's unit, or one is the other's initials, or
-/// both are conventional names of conversations.
+/// Whether two names differ only in punctuation or in words that repeat the column's type or unit, or both are
+/// conventional names of conversations.
 fn is_same_name(one: &str, other: &str, card: &ColumnCard) -> bool {
     let is_conversation =
         |name: &str| CONVERSATIONS.iter().any(|known| known.eq_ignore_ascii_case(name));
     if (card.messages || !card.has_type()) && is_conversation(one) && is_conversation(other) {
         return true;
     }
-    let unit = Words::new(card.number.as_ref().map_or("", |number| &number.unit));
+    // Any other word may change the meaning: `no_insurance`, `insurance_id` and `insurance_years` are not `insurance`.
+    let fillers = Words::new(&match (&card.number, &card.category, &card.date) {
+        (Some(number), ..) if ["", "years"].contains(&number.unit.as_str()) => {
+            "in years yrs".into()
+        }
+        (Some(number), ..) => format!("in {}", number.unit),
+        (_, Some(_), _) => "code cd label desc".into(),
+        (.., Some(_)) => "date dt of".into(),
+        _ => "id identifier nr num number".to_owned(),
+    });
     let [one, other] = [one, other].map(|name| Words::new(&split_camel_case(name)));
     let without_fillers = |name: &Words| {
-        let is_filler = |word: &&String| FILLERS.contains(&word.as_str()) || unit.0.contains(word);
-        Words(name.0.iter().filter(|word| !is_filler(word)).cloned().collect())
-    };
-    let has_initials = |long: &Words, short: &Words| {
-        let initials: String = long.0.iter().filter_map(|word| word.chars().next()).collect();
-        long.0.len() >= 3 && short.0 == [initials]
+        Words(name.0.iter().filter(|word| !fillers.0.contains(word)).cloned().collect())
     };
     let essence = without_fillers(&one);
     (!one.0.is_empty() && one.is_same_as(&other))
         || (!essence.0.is_empty() && essence.is_same_as(&without_fillers(&other)))
-        || has_initials(&one, &other)
-        || has_initials(&other, &one)
 }
 
 fn split_camel_case(name: &str) -> String {

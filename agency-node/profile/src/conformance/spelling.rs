@@ -1,6 +1,7 @@
 //! Finds the listed value for which an unlisted spelling stands, such as `female` for `F`.
 //!
 //! A spelling that could stand for several values matches none, and a number matches only through the card's codes.
+//! Initials and abbreviations match nothing: `S` may be single or separated, and the card may list only one of the two.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +10,14 @@ use tributary_value::matching::{ValueIndex, exact_number, fold, unaccented};
 
 use super::ColumnCounts;
 
-/// Words that mean the same in a category.
-const SYNONYMS: [&[&str]; 4] = [
-    &["f", "w", "female", "woman", "women", "girl"],
-    &["m", "male", "man", "men", "boy"],
-    &["alive", "living"],
-    &["dead", "died", "deceased"],
+/// Words and standard codes that mean the same in a category. They apply only if a list has both sides of their pair,
+/// because elsewhere `M` may be married and `W` white.
+const SYNONYMS: [[&[&str]; 2]; 2] = [
+    [&["f", "w", "female", "woman", "women"], &["m", "male", "man", "men"]],
+    [&["alive", "living"], &["dead", "died", "deceased"]],
 ];
 
-/// Short words with a meaning of their own, which abbreviate no other word than "unknown".
-const WHOLE_WORDS: [&str; 9] = ["no", "not", "non", "yes", "nk", "dk", "ns", "nd", "unk"];
-
-/// The length up to which any selection of a value's letters may abbreviate it.
+/// Words of up to this many letters resemble each other by chance, as `ms` and `m` do.
 const SHORT_LETTERS: usize = 3;
 
 /// Maximum number of a column's values among which variants are sought. Long lists have similar values by chance.
@@ -58,32 +55,21 @@ pub fn propose_values(counts: &ColumnCounts, card: &CategoryCard) -> BTreeMap<St
 }
 
 /// Finds two of a column's own values that probably mean the same, such as `F` and `female`.
-///
-/// Short values count only if each of them stands for a longer one, so that the arms `A`, `B`, `C` and `Control` do not.
 pub(crate) fn find_variants(values: &[String]) -> Option<[&str; 2]> {
     if values.len() > MAX_COMPARED_VALUES {
         return None;
     }
-    let is_short = |value: &&String| value.chars().count() <= SHORT_LETTERS;
-    let (short, long): (Vec<&String>, Vec<&String>) = values.iter().partition(is_short);
-    let card = CategoryCard::from_values(long.iter().copied().cloned().collect());
-    let matcher = Matcher::new(&card);
-    let is_word = |value: &&String| Words::new(value).letters().is_some_and(|all| !all.is_empty());
-    let abbreviations: Option<Vec<[&str; 2]>> = (short.into_iter().filter(is_word))
-        .map(|value| Some([value.as_str(), long.get(matcher.find_variant(value)?)?.as_str()]))
-        .collect();
-    let mut listed = long.iter().zip(&matcher.words).enumerate();
-    let respelled = listed.find_map(|(at, (one, words))| {
-        let mut earlier = long.iter().zip(&matcher.words).take(at);
-        let (other, _) = earlier.find(|(other, other_words)| {
-            let has_letters = words.letters().is_some_and(|all| !all.is_empty());
-            has_letters
-                && fold(one) != fold(other)
-                && (words.is_same_as(other_words) || words.is_synonym_of(other_words))
+    let words: Vec<Words> = values.iter().map(|value| Words::new(value)).collect();
+    let listed = || values.iter().zip(&words);
+    listed().enumerate().find_map(|(at, (one, own))| {
+        own.letters().filter(|letters| letters.chars().count() > SHORT_LETTERS)?;
+        let mut others = listed().enumerate().filter(|(other_at, _)| *other_at != at);
+        let (_, (other, _)) = others.find(|(_, (other, theirs))| {
+            fold(one) != fold(other)
+                && (own.is_same_as(theirs) || own.is_synonym_of(theirs, &words))
         })?;
         Some([other.as_str(), one.as_str()])
-    });
-    abbreviations.and_then(|all| all.first().copied()).or(respelled)
+    })
 }
 
 /// The listed values of a column, prepared for matching.
@@ -121,12 +107,10 @@ impl<'a> Matcher<'a> {
         if !same.is_empty() {
             return only(&same);
         }
-        let letters = words.letters()?;
-        let is_synonym = |value: &Words| words.is_synonym_of(value);
-        // Every value that the text might abbreviate makes it ambiguous, also one that it abbreviates badly.
-        let level = only(&levels(&|value| is_synonym(value) || value.has_in_order(&letters)))?;
-        let value = self.words.get(level)?;
-        (is_synonym(value) || value.is_abbreviated_by(&words)).then_some(level)
+        // `M` is ambiguous beside "male" and "missing".
+        let level = only(&levels(&|value| words.is_synonym_of(value, &self.words)))?;
+        let rivals = levels(&|value| value.0.concat().starts_with(&words.0.concat()));
+        rivals.iter().all(|rival| *rival == level).then_some(level)
     }
 }
 
@@ -151,7 +135,7 @@ impl Words {
     }
 
     /// Returns the words without spaces, if they consist only of letters.
-    pub(super) fn letters(&self) -> Option<String> {
+    fn letters(&self) -> Option<String> {
         Some(self.0.concat()).filter(|letters| letters.chars().all(char::is_alphabetic))
     }
 
@@ -166,32 +150,12 @@ impl Words {
         one == other || is_plural(&one, &other) || is_plural(&other, &one)
     }
 
-    fn is_synonym_of(&self, other: &Self) -> bool {
-        let (one, other) = (self.0.concat(), other.0.concat());
-        SYNONYMS.iter().any(|group| group.contains(&&*one) && group.contains(&&*other))
-    }
-
-    /// Whether the text begins with the first of these letters and contains the others in their order.
-    fn has_in_order(&self, letters: &str) -> bool {
-        let text = self.0.concat();
-        let mut rest = text.chars();
-        text.chars().next() == letters.chars().next()
-            && letters.chars().all(|letter| rest.any(|other| other == letter))
-    }
-
-    /// Whether `short` is a usual abbreviation of this text: its start, its initials, or some of its consonants.
-    pub(super) fn is_abbreviated_by(&self, short: &Self) -> bool {
-        let (Some(text), Some(letters)) = (self.letters(), short.letters()) else { return false };
-        let is_roman_numeral = text.chars().all(|letter| "ivx".contains(letter));
-        let is_word = WHOLE_WORDS.contains(&&*letters) && (&*letters, &*text) != ("unk", "unknown");
-        if is_roman_numeral || is_word || !self.has_in_order(&letters) {
-            return false;
-        }
-        // Niger does not abbreviate Nigeria, nor "stage I" "stage III".
-        let is_prefix = text.strip_prefix(&letters).is_some_and(|rest| rest.len() >= SHORT_LETTERS);
-        let initials: String = self.0.iter().filter_map(|word| word.chars().next()).collect();
-        let has_only_consonants = !letters.chars().skip(1).any(|letter| "aeiou".contains(letter));
-        let is_short = letters.chars().count() <= SHORT_LETTERS;
-        is_prefix || is_short || has_only_consonants || initials == letters
+    /// Whether two texts mean the same in a column with these `values`.
+    fn is_synonym_of(&self, other: &Self, values: &[Self]) -> bool {
+        let is_in = |words: &Self, group: &[&str]| group.contains(&&*words.0.concat());
+        SYNONYMS.iter().any(|pair| {
+            pair.iter().all(|group| values.iter().any(|value| is_in(value, group)))
+                && pair.iter().any(|group| is_in(self, group) && is_in(other, group))
+        })
     }
 }

@@ -124,9 +124,14 @@ fn spellings_match_only_where_they_are_unambiguous() {
         (&["female", "male", "missing"], "M", None),
         (&["no", "yes"], "Y", Some("yes")),
         (&["normal", "high"], "no", None),
-        (&["heart", "lung"], "HRT", Some("heart")),
+        (&["heart", "lung"], "HRT", None),
         (&["heart", "lung"], "heat", None),
-        (&["cardiology", "oncology"], "cardio", Some("cardiology")),
+        (&["cardiology", "oncology"], "cardio", None),
+        (&["married", "never married", "separated"], "S", None),
+        (&["married", "widowed"], "M", None),
+        (&["hs drop out", "college"], "hs", None),
+        (&["smoker", "former"], "non-smoker", None),
+        (&["man", "woman", "child"], "boy", None),
         (&["non-Hispanic", "Hispanic"], "NON_HISPANIC", Some("non-Hispanic")),
         (&["São Paulo"], "sao paulo", Some("São Paulo")),
         (&["18-24", "25-34"], "18 - 24", Some("18-24")),
@@ -137,7 +142,7 @@ fn spellings_match_only_where_they_are_unambiguous() {
         (&["Nigeria", "Australia"], "Niger", None),
         (&["Nigeria", "Australia"], "Austria", None),
         (&states, "MO", None),
-        (&states, "NY", Some("New York")),
+        (&states, "NY", None),
     ] {
         assert_eq!(match_spelling(text, &category(values)), expected, "{text} in {values:?}");
     }
@@ -173,6 +178,10 @@ fn columns_are_renamed_by_name_or_by_values_unless_another_competes() {
     assert_eq!(renames(table, &["Gender".to_owned()]), "age=Age (years) patient=PatientID");
     assert_eq!(renames("gender,doctor,visits,mother_age\nF,M,1,30\nM,F,2,31\n", &[]), "");
     assert_eq!(renames("visits\n1\n2\n", &[]), "");
+    assert_eq!(renames("smoker_code\nyes\nno\n", &[]), "smoker=smoker_code");
+    for other in ["no_smoker", "NonSmoker", "not_smoker", "smoker_years", "smoker_id", "age_no"] {
+        assert_eq!(renames(&format!("{other}\nyes\nno\n"), &[]), "", "{other}");
+    }
 }
 
 #[test]

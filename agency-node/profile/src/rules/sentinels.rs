@@ -36,7 +36,7 @@ pub struct Strictness {
     pub(crate) gap: f64,
     /// The maximum fraction of rows that may be outliers.
     max_share: f64,
-    /// Whether -1 and 9 can be sentinels. They are too often real for any use other than a warning.
+    /// Whether 7, 8 and 9 can be sentinels. They are too often real for any use other than a warning.
     suspects_digits: bool,
 }
 
@@ -87,9 +87,7 @@ impl Sentinels {
             if distinct.len() > MIN_NUMBERS as usize {
                 low_sentinels = low_sentinels.max(negative_codes(&numbers.lowest));
             }
-            low_sentinels = low_sentinels.max(small_negative_codes(&numbers.lowest));
             if strictness.suspects_digits {
-                low_sentinels = low_sentinels.max(isolated_negative_codes(numbers, distinct.len()));
                 high_sentinels = high_sentinels.max(high_survey_codes(&numbers.highest));
             }
         }
@@ -170,35 +168,6 @@ fn negative_codes(lowest: &[(f64, u64)]) -> usize {
     if negative < lowest.len() && lowest.iter().take(negative).all(is_code) { negative } else { 0 }
 }
 
-/// How many of the lowest values are the survey codes -7, -8 and -9, in a column whose other numbers are not negative.
-/// A measurement that reaches -7 would also have values between -7 and 0.
-fn small_negative_codes(lowest: &[(f64, u64)]) -> usize {
-    let is_code = |(number, rows): &&(f64, u64)| [-9.0, -8.0, -7.0].contains(number) && *rows > 1;
-    let codes = lowest.iter().take_while(is_code).count();
-    let others = lowest.get(codes..).unwrap_or_default();
-    if others.len() >= 2 && others.iter().all(|(number, _)| *number >= 0.0) { codes } else { 0 }
-}
-
-/// How many of the lowest values are codes from -1 to -9 or such as -99, in a column that is otherwise not negative and
-/// whose distribution does not continue below zero. `distinct` is the number of distinct values.
-fn isolated_negative_codes(numbers: &Numbers, distinct: usize) -> usize {
-    let negative = numbers.lowest.iter().take_while(|(number, _)| *number < 0.0).count();
-    let (codes, others) = numbers.lowest.split_at(negative);
-    let is_code = |(number, rows): &(f64, u64)| {
-        *rows > 1 && ((number.fract() == 0.0 && *number >= -9.0) || looks_like_code(*number))
-    };
-    let (Some((last_code, code_rows)), [(next, next_rows), _, ..]) = (codes.last(), others) else {
-        return 0;
-    };
-    let has_many_values = distinct > MIN_NUMBERS as usize;
-    // A scale such as -2 to 2 has no gap, and the tail of a measurement has no heap at its end.
-    let has_gap =
-        *next > 1.0 || looks_like_code(*last_code) || (*next == 1.0 && others.len() > negative + 1);
-    let has_heap =
-        has_many_values && *code_rows > 2 * next_rows && (negative == 1 || !numbers.all_integers);
-    if codes.iter().all(is_code) && (has_gap || has_heap) { negative } else { 0 }
-}
-
 /// How many of the highest values are the survey codes 7, 8 and 9 beside a short scale such as 1 and 2, or 1 to 5.
 fn high_survey_codes(highest: &[(f64, u64)]) -> usize {
     let count = highest.iter().take_while(|(number, _)| [9.0, 8.0, 7.0].contains(number)).count();
@@ -211,16 +180,16 @@ fn high_survey_codes(highest: &[(f64, u64)]) -> usize {
     if is_scale && has_gap && has_nines { count } else { 0 }
 }
 
-/// Whether a number is written like a missing-value code: 99, 9998, 999.9, 7777, -9 or the limit of an integer type.
+/// Whether a number is written like a missing-value code: 99, 9998, 999.9, 7777 or the limit of an integer type.
+/// A single digit is not, because a study day or a score can be -7.
 fn looks_like_code(number: f64) -> bool {
     let digits: Vec<u8> = number.abs().to_string().bytes().filter(u8::is_ascii_digit).collect();
     match digits.as_slice() {
-        [digit] => number < 0.0 && *digit >= b'7',
+        [] | [_] => false,
         [leading @ .., last] => {
             let is_nines = leading.iter().all(|digit| *digit == b'9') && *last >= b'5';
             let is_repeated = *last >= b'6' && leading.iter().all(|digit| digit == last);
             is_nines || is_repeated || INTEGER_LIMITS.contains(&number.abs())
         }
-        [] => false,
     }
 }

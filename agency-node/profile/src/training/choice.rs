@@ -3,6 +3,7 @@
 //! A *word* is a non-numeric cell, a *sentinel* is a placeholder number such as -999, and a *leak* is a column that
 //! reveals the target.
 
+use tributary_data::mapping::MissingOption;
 use tributary_decisions::{Decision, Reading, Reason, Topic};
 use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::Transform;
@@ -186,7 +187,7 @@ fn check_content(
     } else if !words.is_empty() {
         let spellings =
             words.iter().flat_map(|word| word.all_spellings()).take(MAX_SUGGESTED_WORDS);
-        Err(Reason::DecimalCommas(spellings.collect::<Vec<_>>().join(",")))
+        Err(Reason::DecimalCommas(MissingOption::for_column(&column.name, spellings)))
     } else if has_dates {
         Err(Reason::Dates)
     } else if !is_numeric && has_sentences(column) && threshold.coverage(column) < GOOD_COVERAGE {
@@ -380,7 +381,8 @@ fn numeric(column: &mut Column, context: Context<'_>, plan: &mut Plan<'_>) -> Fe
             let text = format!(
                 "{sentinel_description}. Such a cell is clamped to the bounds, {min} to {max}."
             );
-            Decision::new(Topic::Bounds, &name, text).with_option("--missing", &texts.join(","))
+            let option = MissingOption::for_column(&name, texts);
+            Decision::new(Topic::Bounds, &name, text).with_option("--missing", &option)
         } else {
             cleaning.missing.extend(texts);
             Decision::new(

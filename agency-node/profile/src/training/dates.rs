@@ -1,5 +1,6 @@
 //! Proposes a column of dates as the source of features.
 
+use tributary_data::mapping::MissingOption;
 use tributary_decisions::{Decision, Topic};
 use tributary_job::catalogue::{ColumnCard, DateCard};
 use tributary_value::calendar::Moment;
@@ -58,8 +59,9 @@ pub(super) fn trim_placeholders(column: &Column, bounds: &mut DateCard, plan: &m
     );
     let is_placeholder = |text: &&str| day_of(text).is_some_and(|day| placeholders.contains(&day));
     let spellings = column.words().flat_map(|word| word.all_spellings()).filter(is_placeholder);
-    let spellings: Vec<&str> = spellings.take(MAX_SUGGESTED_SPELLINGS).collect();
-    let option = if spellings.is_empty() { texts.join(",") } else { spellings.join(",") };
+    let spellings = Vec::from_iter(spellings.take(MAX_SUGGESTED_SPELLINGS).map(str::to_owned));
+    let option =
+        MissingOption::for_column(name, if spellings.is_empty() { texts } else { spellings });
     let decision = Decision::new(Topic::Bounds, name, text).with_option("--missing", &option);
     plan.decisions.push(decision.warn_if(true));
 }

@@ -3,6 +3,7 @@
 //! A *word* is a non-numeric cell, a *limit* is a censored value such as `<6`, and a *sentinel* is a placeholder number
 //! such as -999.
 
+use tributary_data::mapping::MissingOption;
 use tributary_decisions::{Ask, Decision, JobOptions, Kind, Question, Topic};
 use tributary_job::catalogue::{ColumnCard, NumberCard};
 
@@ -87,7 +88,8 @@ pub(super) fn propose(
         let text = format!(
             "The target's classes are {classes:?}. A class that means \"unknown\" can be declared missing."
         );
-        let note = Decision::new(Topic::Kind, &column.name, text).with_option("--missing", "VALUE");
+        let option = MissingOption::for_column(&column.name, ["VALUE"]);
+        let note = Decision::new(Topic::Kind, &column.name, text).with_option("--missing", &option);
         plan.decisions.insert(0, note);
     }
     Ok(Proposed { card, kind, outcomes })

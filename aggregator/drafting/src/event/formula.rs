@@ -1,6 +1,7 @@
 //! Applies the event rule to the outcome of a formula, for `regress` and `survival`.
 
 use tributary_value::matching::{exact_number, parse_bool};
+use tributary_value::terminal::shell_word;
 
 use super::wording::names_event;
 use super::{Choice, Pair, Purpose, find_index};
@@ -44,7 +45,7 @@ impl FormulaEvent {
     ) -> Result<Option<Self>, String> {
         let ColumnInfo { name, kind, card, .. } = column;
         let known = |value: &str| Ok(Some(Self { value: value.to_owned(), warning: None }));
-        let formula = |value: &str| format!("\"{}\"", rewrite(&format_literal(value, kind)));
+        let formula = |value: &str| quote_formula(&rewrite(&format_literal(value, kind)));
         match (kind, &card.event) {
             (ColumnKind::Number { .. } | ColumnKind::Date { .. }, _) if model == Model::Mean => {
                 return Ok(None);
@@ -168,36 +169,45 @@ fn refuse_stated_event(name: &str, event: &str) -> String {
     )
 }
 
-/// Words the refusal of an outcome that does not have two values. Its example compares the column with a value that
-/// the column can have.
+/// Quotes a formula for a shell, which gives some characters a meaning even between double quotes.
+fn quote_formula(formula: &str) -> String {
+    let is_special = formula.contains(['"', '`', '$', '\\', '!']);
+    if is_special { shell_word(formula) } else { format!("\"{formula}\"") }
+}
+
+/// Words the refusal of an outcome that does not have two values. Its example has a value only if the value's own words
+/// name an event, because numbers may as well count events.
 fn refuse_many_values(
     column: &ColumnInfo,
     model: Model,
     formula: &dyn Fn(&str) -> String,
 ) -> String {
-    let values: Vec<String> = match &column.kind {
+    let ColumnInfo { name, kind, .. } = column;
+    let values: Vec<String> = match kind {
         ColumnKind::Category { values } => values.clone(),
         ColumnKind::Number { values: Some(values), .. } => {
             values.iter().map(f64::to_string).collect()
         }
         ColumnKind::Number { min, max, .. } | ColumnKind::Date { min, max } => {
-            return format!(
-                "name the event: {} must be 0 or 1, but it holds numbers from {min} to {max}. Write a comparison, as in {}",
-                column.name,
-                formula(&max.to_string())
-            );
+            vec![format!("numbers from {min} to {max}")]
         }
     };
-    let example = values.iter().find(|value| names_event(value)).or(values.last());
+    let example = values.iter().find(|value| names_event(value)).map_or("VALUE", String::as_str);
     let shown = values.get(..MAX_SHOWN_VALUES).unwrap_or(&values);
     let is_timed = matches!(model, Model::Cox | Model::Curves);
     let limit = if is_timed { ". Competing risks are not supported" } else { "" };
     let omitted = if shown.len() < values.len() { " and others" } else { "" };
+    let exposure = if is_timed { " and the time at risk as the --exposure" } else { "" };
+    let counts = match kind {
+        ColumnKind::Number { min, .. } if *min >= 0.0 => format!(
+            ". If {name} counts events, fit a Poisson regression instead: regress with --family poisson{exposure}"
+        ),
+        _ => String::new(),
+    };
     format!(
-        "name the event: {} must have two values, but it has {}{omitted}. Write a comparison, as in {}, which counts \
-         every other value as no event{limit}",
-        column.name,
+        "name the event: {name} must be 0 or 1, or have two values, but it has {}{omitted}. If one value is the event, write {}, which \
+         counts every other value as no event{limit}{counts}",
         shown.join(", "),
-        formula(example.map_or("", String::as_str))
+        formula(example)
     )
 }

@@ -95,10 +95,15 @@ impl Known {
             return (0, "value", true.into());
         }
         let Some(rest) = after.strip_prefix([' ', '=']) else { return none };
-        if let Some(length) = quotation(rest, '"').or_else(|| quotation(rest, '\'')) {
+        if let Some(length) = quotation(rest, '"') {
             let unescaped = serde_json::from_str::<String>(&rest[..length]);
             let text = unescaped.unwrap_or_else(|_| rest[1..length - 1].to_owned());
             return (1 + length, "value", text.into());
+        }
+        // Between single quotes, a shell has no escape but this one.
+        let escaped = rest.replace(r"'\''", "\0\0\0\0");
+        if let Some((text, _)) = escaped.strip_prefix('\'').and_then(|all| all.split_once('\'')) {
+            return (" ''".len() + text.len(), "value", text.replace("\0\0\0\0", "'").into());
         }
         let end = rest.find(|letter| !is_word(letter) && !".,=/".contains(letter));
         let word = rest[..end.unwrap_or(rest.len())].trim_end_matches(['.', ',']);

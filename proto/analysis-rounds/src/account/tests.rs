@@ -22,6 +22,23 @@ fn a_row_that_is_dropped_without_a_reason_is_reported() {
 }
 
 #[test]
+fn missing_values_are_judged_by_their_total() {
+    let warnings = |columns: usize| {
+        let mut counter = RowCounter::new(vec!["a".into(), "b".into(), "c".into()]);
+        for row in 0..100 {
+            match row / 4 {
+                at if at < columns => counter.read().leave_out(Omission::Missing, Some(at)),
+                _ => counter.read().keep(),
+            }
+        }
+        counter.account().warnings()
+    };
+    assert_eq!(warnings(1), [""; 0]);
+    let [warning] = warnings(3).try_into().unwrap();
+    assert!(warning.starts_with("12 rows (12 %) were left out, because a or b or c"), "{warning}");
+}
+
+#[test]
 fn changes_count_only_in_rows_that_are_kept() {
     let mut counter = RowCounter::new(vec!["school".into()]);
     for (value, is_kept) in [(-9.0, true), (12.0, true), (99.0, false), (3.0, true)] {

@@ -6,7 +6,7 @@ use tributary_value::terminal::printable;
 use super::{Change, Count, Counted, Entry, Omission, RowAccount};
 use crate::distributions::Z_95;
 
-/// Missing values are common, so they cause a warning only in a column that removes at least this share of the rows.
+/// Missing values are common, so they cause a warning only if all columns together remove this share of the rows.
 const MIN_MISSING_SHARE: f64 = 0.05;
 
 /// Returns the warning for a result without an account that samples at most `limit` rows of each person.
@@ -92,10 +92,11 @@ impl RowAccount {
         min_share: impl Fn(&Entry<Change>) -> f64,
         max_windows_per_text: Option<u32>,
     ) -> Vec<String> {
-        let left_out = self.detected(&self.left_out).filter_map(|entry| {
-            let is_minor = entry.reason == Omission::Missing
-                && entry.rows.count < MIN_MISSING_SHARE * self.selected();
-            let cause = entry.reason.cause(&entry.column_name()).filter(|_| !is_minor)?;
+        let missing = self.total_missing();
+        let others =
+            self.detected(&self.left_out).filter(|entry| entry.reason != Omission::Missing);
+        let left_out = missing.iter().chain(others).filter_map(|entry| {
+            let cause = entry.reason.cause(&entry.column_name())?;
             Some(if entry.reason.is_filter() {
                 let subject = self.subject(entry.rows, self.read.count);
                 format!("{subject} left out by the condition, {cause}")
@@ -114,6 +115,19 @@ impl RowAccount {
             Some(format!("{} {fate} {cause}", self.subject(entry.rows, self.used.count)))
         });
         left_out.chain(changed).collect()
+    }
+
+    /// Returns one entry for the rows that missing values remove in all columns, if they are many.
+    fn total_missing(&self) -> Option<Entry<Omission>> {
+        let entries = || self.left_out.iter().filter(|entry| entry.reason == Omission::Missing);
+        let rows = Count {
+            count: entries().map(|entry| entry.rows.count).sum(),
+            sd: entries().map(|entry| entry.rows.sd).fold(0.0, f64::hypot),
+        };
+        let names = entries().filter(|entry| self.is_detected(entry.rows)).map(Entry::column_name);
+        let column = names.reduce(|all, name| format!("{all} or {name}"));
+        (self.is_detected(rows) && rows.count >= MIN_MISSING_SHARE * self.selected())
+            .then_some(Entry { reason: Omission::Missing, column, rows })
     }
 
     fn detected<'a, Reason>(

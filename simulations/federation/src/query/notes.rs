@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use tributary_data::DataError;
 use tributary_data::source::{Number, Row, Table};
 use tributary_job::query::{Column, QuerySpec};
+use tributary_profile::wording::missing_option;
 use tributary_sql::{Kind, Refusal};
 use tributary_value::calendar::Moment;
 
@@ -93,7 +94,8 @@ pub(super) fn explain_refusal(refusal: &Refusal, tables: &Tables, described: &De
         text += &if numbers > invalid_count {
             format!(
                 "\n  {numbers} cells of {name} are numbers and {invalid_count} are not, the first of them {cell:?} \
-                 ({location}). If it marks a missing value, use --missing {cell:?}"
+                 ({location}). If it marks a missing value, use {}",
+                missing_option(name, [&cell])
             )
         } else {
             format!("\n  the first cell of {name} that is not a number is {cell:?} ({location})")

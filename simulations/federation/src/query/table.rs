@@ -176,6 +176,9 @@ impl AgencyTable {
             self.with_findings(settings, &without_boolean_formats(initial_findings))?;
         let (surveyed, findings) =
             provisional_table.read(columns, limits).map_err(to_table_error)?;
+        if let Some(problem) = self.file.undeclared_signs(&findings, columns).pop() {
+            return Err(self.with_agency_name(SimulationError::Data(problem)));
+        }
         let (dialect, quote_note) = (findings.dialect, self.stray_quote_note(&findings));
         let short_years = self.two_digit_year_notes(&findings, columns);
         let thousands = settings.tables.thousands_warnings(&findings, columns).into_iter();

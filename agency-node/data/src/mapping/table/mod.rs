@@ -8,6 +8,7 @@ use self::batches::Batches;
 use super::Mapping;
 use super::card_rules::CellRule;
 use super::fields::Unmapped;
+use super::missing::MissingCodes;
 use super::rule::Rule;
 use crate::error::{DataError, MappingError};
 use crate::source::batch::CellLayout;
@@ -28,6 +29,8 @@ pub struct MappedTable<'a> {
     filter_positions: Vec<usize>,
     /// The position and format of each source column that the mapping's `[written]` section declares.
     formats: Vec<(usize, &'a ColumnFormat)>,
+    /// The position and codes of each source column that has missing-value codes of its own.
+    missing: Vec<(usize, MissingCodes)>,
     /// The selected columns for which the card has a rule.
     card_columns: Vec<CardColumn<'a>>,
     /// The positions, in a source row, of the columns from which the person identifier is derived.
@@ -81,6 +84,7 @@ impl<'a> MappedTable<'a> {
             sources: Vec::new(),
             filter_positions: Vec::new(),
             formats: Vec::new(),
+            missing: Vec::new(),
             card_columns: Vec::new(),
             person_inputs: None,
             input: Row::default(),
@@ -169,18 +173,34 @@ impl<'a> MappedTable<'a> {
     /// Applies missing-value codes, column formats and the time zone before rules and the filter read the cells.
     fn prepare(&self, input: &mut Row, cells: CellLayout) {
         self.mapping.missing.clear_matching_texts(input);
+        self.clear_column_codes(input, cells, false);
         for (column, declared_format) in &self.formats {
             cells
                 .column_cells(*column)
                 .for_each(|at| declared_format.apply_in_zone(input, at, &self.zone));
         }
         self.mapping.missing.clear_matching_numbers(input);
+        self.clear_column_codes(input, cells, true);
         let person_positions = self.person_inputs.as_deref().unwrap_or_default();
         let sources_with_rules = self.sources.iter().filter(|source| source.rule.is_some());
         let input_positions =
             sources_with_rules.flat_map(|source| &source.positions).chain(&self.filter_positions);
         for column in input_positions.filter(|column| !person_positions.contains(column)) {
             cells.column_cells(*column).for_each(|at| localise(input, at, &self.zone));
+        }
+    }
+
+    /// Clears the cells that are codes of their own column. Numbers can be compared once the formats have been applied.
+    fn clear_column_codes(&self, input: &mut Row, cells: CellLayout, compares_numbers: bool) {
+        let mut scratch = Vec::new();
+        for (column, codes) in &self.missing {
+            for at in cells.column_cells(*column) {
+                if codes.matches_text(input.cell(at).text(&mut scratch))
+                    || (compares_numbers && codes.matches_number(input, at))
+                {
+                    input.set_cell(at, Cell::Missing);
+                }
+            }
         }
     }
 
@@ -289,6 +309,9 @@ impl Table for MappedTable<'_> {
             })
             .filter(|(at, _)| !person_positions.contains(at))
             .collect();
+        let header = self.inner.names().unwrap_or_default();
+        let codes = needed.names.iter().map(|name| self.mapping.missing.of_column(name, &header));
+        self.missing = codes.enumerate().filter(|(_, codes)| !codes.is_empty()).collect();
         self.inner.select(&needed.names).map_err(|error| self.attribute_to_rule(error))
     }
 

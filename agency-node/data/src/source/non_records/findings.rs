@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use tributary_value::terminal::shell_word;
+
 use super::rules::SkipRows;
-use crate::source::signature::shell_word;
 
 /// What a row seems to be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,6 +3,7 @@
 
 use tributary_value::calendar::Pattern;
 use tributary_value::matching::is_missing;
+use tributary_value::number::{parse_with_decimal_comma, parse_with_decimal_point};
 
 use super::classes::{Class, Counts, Order};
 use super::inference::{FileEvidence, Inferred, UnresolvedSetting, consists_of, has_thousands};
@@ -28,6 +29,8 @@ pub(super) struct ColumnStats {
     month_first: bool,
     /// Whether any timestamp has a UTC offset.
     pub(super) instants: bool,
+    /// Whether any cell is read as negative because of a minus sign behind its digits.
+    pub(super) has_trailing_minus: bool,
 }
 
 impl ColumnStats {
@@ -43,6 +46,7 @@ impl ColumnStats {
             return;
         }
         self.counts[class] += 1;
+        self.has_trailing_minus |= class != Class::Word && has_trailing_minus(text);
         if self.counts[class] > MAX_EXAMINED {
             return;
         }
@@ -261,4 +265,15 @@ fn short_date(text: &[u8]) -> Option<(String, Option<(u32, u32)>)> {
         .iter()
         .any(|pattern| is_date(pattern))
         .then(|| (format!("D{mark}M{mark}YY"), Some(leading_numbers)))
+}
+
+/// Whether a text such as `2,500-` is read as a negative number.
+fn has_trailing_minus(text: &[u8]) -> bool {
+    let tail = text.rsplit(u8::is_ascii_digit).next().unwrap_or_default();
+    let is_negative = |text: &str| {
+        let number = parse_with_decimal_point(text).or_else(|| parse_with_decimal_comma(text));
+        number.is_some_and(|number| number < 0.0)
+    };
+    String::from_utf8_lossy(tail).contains(['-', '\u{2212}'])
+        && std::str::from_utf8(text).is_ok_and(is_negative)
 }

@@ -30,6 +30,8 @@ pub struct Findings {
     pub outliers: Vec<(String, String)>,
     /// The columns of `outliers` whose points may separate thousands, each with the warning up to its remedy.
     pub possible_thousands: BTreeMap<String, String>,
+    /// The columns of `outliers` in which some numbers end in a minus sign.
+    pub trailing_minus: BTreeSet<String>,
     /// The decimal mark of each column whose own cells determine it.
     pub decimals: BTreeMap<String, char>,
     /// Columns of timestamps in UTC or with a UTC offset, whose local time depends on the dataset's time zone.
@@ -111,6 +113,11 @@ impl Ambiguity {
 }
 
 impl Findings {
+    /// The doubt about a column of `trailing_minus` and its remedy, as a phrase that follows the column's name.
+    pub const TRAILING_MINUS: &'static str = "has numbers with a trailing minus, which can mean \"negative\" or \"or less\". \
+        Declare the meaning on the table's card: for \"or less\", list the texts as in number.coded = { \"2,500-\" = 2500 }; \
+        for \"negative\", give the column bounds that begin below zero";
+
     /// Infers the formats of the columns. `semicolons` is true if the file's delimiter is a semicolon.
     pub(super) fn from_columns(
         columns: &[ColumnStats],
@@ -178,6 +185,11 @@ impl Findings {
         self.outliers.extend(stats.outliers(inferred).map(|remark| (name(), remark)));
         if let Inferred::Numbers(_) = inferred {
             self.decimals.extend(own_decimal_mark(&stats.counts).map(|mark| (name(), mark)));
+        }
+        // Cells such as `12-` among words are codes.
+        if stats.has_trailing_minus && 2 * stats.counts.numbers() > stats.counts.total() {
+            self.trailing_minus.insert(name());
+            self.outliers.push((name(), Self::TRAILING_MINUS.to_owned()));
         }
     }
 

@@ -120,6 +120,8 @@ pub(super) fn detect_format(
         );
     }
     findings.outliers.iter().for_each(|(column, remark)| println!("{column}: {remark}"));
+    let header = records.open().ok().and_then(|table| table.names()).unwrap_or_default();
+    explicit.missing_column_warnings(&header).iter().for_each(|text| eprintln!("warning: {text}"));
     for column in findings.instants.iter().filter(|column| explicit.lacks_time_zone(column)) {
         println!(
             "{column}: hours and days of its timestamps are taken in UTC. If another time zone is meant, name it: \

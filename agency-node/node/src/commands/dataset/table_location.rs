@@ -1,8 +1,8 @@
-//! The options that locate a table within its file. They are stored under `[file]` in the dataset's mapping.
+//! The options that locate a table within its file, and name its missing values. They are stored in the dataset's mapping.
 
 use std::path::Path;
 
-use tributary_data::mapping::Mapping;
+use tributary_data::mapping::{Mapping, MissingOption};
 use tributary_data::source::non_records::SkipRows;
 use tributary_data::source::{Layout, Part, Positions};
 
@@ -29,12 +29,26 @@ pub(crate) struct TableLocationArgs {
     /// stops and names the value. `none` reads every row as a record.
     #[arg(long, value_name = "RULE,..")]
     skip_rows: Option<SkipRows>,
+    /// Cell contents that are read as missing values: `smoker=7,9` in one column of the file, or `-999` in all.
+    #[arg(long, value_name = "[COLUMN=]TEXT,..", value_parser = MissingOption::parse, allow_hyphen_values = true)]
+    missing: Vec<MissingOption>,
 }
 
 impl TableLocationArgs {
-    /// Returns the mapping with these options added. They override keys that the mapping already has.
-    pub(crate) fn add_to_mapping(self, mapping: Option<String>) -> anyhow::Result<Option<String>> {
-        let Self { sheet, member, layout, lines_above, positions, skip_rows } = self;
+    /// Returns the mapping with these options added. They override its keys under `[file]`.
+    pub(crate) fn add_to_mapping(
+        self,
+        mut mapping: Option<String>,
+    ) -> anyhow::Result<Option<String>> {
+        let Self { sheet, member, layout, lines_above, positions, skip_rows, missing } = self;
+        if !missing.is_empty() {
+            let mut table: toml::Table = mapping.unwrap_or_default().parse()?;
+            let listed = table.entry("missing").or_insert(toml::Value::Array(Vec::new()));
+            if let Some(listed) = listed.as_array_mut() {
+                listed.extend(MissingOption::entries(&missing).into_iter().map(toml::Value::from));
+            }
+            mapping = Some(toml::to_string(&table)?);
+        }
         merge_file_settings(
             mapping,
             Part { sheet, member, layout, lines_above, positions, skip_rows }.to_table(),

@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use tributary_data::mapping::Mapping;
 use tributary_data::records::examine_rows;
 use tributary_data::source::non_records::Depth;
-use tributary_data::source::{PositionEvidence, Positions, ReadOptions};
+use tributary_data::source::{PositionEvidence, Positions, ReadOptions, open};
 
 use super::TableFormat;
 use crate::error::SimulationError;
@@ -89,6 +89,14 @@ fn judge(
     let rows = examine_rows(path, &options, mapping, Depth::Bounded).unwrap_or_default();
     for warning in rows.merged_cells_warning().into_iter().chain(rows.skipped_records_warning()) {
         eprintln!("warning: {}: {warning}", path.display());
+    }
+    // A table for predictions may lack columns of the run whose settings it is read with.
+    if !format.tolerates_non_records && !format.missing.is_empty() {
+        let header =
+            open(path, options.clone()).ok().and_then(|table| table.names()).unwrap_or_default();
+        for warning in mapping.missing_column_warnings(&header) {
+            eprintln!("warning: {}: {warning}", path.display());
+        }
     }
     match rows.found {
         Some(found) if !format.tolerates_non_records => {

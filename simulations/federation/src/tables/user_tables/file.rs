@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use tributary_data::card_file::CardFile;
 use tributary_data::mapping::{MappedTable, Mapping};
+use tributary_data::source::survey::Findings;
 use tributary_data::source::{self, Container, CsvDialect, Format, ReadOptions, Table, column_key};
 use tributary_data::{Assets, DataError, Dataset};
 use tributary_job::catalogue::Codebook;
@@ -132,6 +133,19 @@ impl TableFile {
             || mapping.has_time_zone()
             || !mapping.card_rules().is_empty();
         has_rules || !mapping.missing().is_empty()
+    }
+
+    /// Describes each of `columns` that has numbers with a trailing minus, unless the card gives it a type. The card's
+    /// bounds then either admit negative numbers, or have them reported.
+    pub(crate) fn undeclared_signs(&self, found: &Findings, columns: &[String]) -> Vec<String> {
+        let is_undeclared = |name: &&String| {
+            let card = self.card().and_then(|card| card.codebook.column(name));
+            found.trailing_minus.iter().any(|other| column_key(other) == column_key(name))
+                && card.is_none_or(|(_, card)| !card.has_type())
+        };
+        let describe =
+            |name| format!("{}: column {name:?} {}", self.path.display(), Findings::TRAILING_MINUS);
+        columns.iter().filter(is_undeclared).map(describe).collect()
     }
 
     /// Returns whether the table is a folder in which each file is a row.

@@ -331,6 +331,9 @@ impl TableFormat {
         for warning in self.thousands_warnings(&found, &wanted_columns) {
             eprintln!("warning: {}: {warning}", file.path().display());
         }
+        for problem in file.undeclared_signs(&found, &wanted_columns) {
+            eprintln!("warning: {problem}. Until then, they are read as negative");
+        }
         Ok(self.resolve_findings(found, &wanted_columns))
     }
 

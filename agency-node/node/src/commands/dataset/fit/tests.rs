@@ -35,7 +35,7 @@ async fn each_refresh_that_breaks_the_fit_is_found_and_the_proposal_repairs_it()
         "sex,age\nF,30\nM,41\n",
         "sex,age\nF,30\nman,41\n",
         "Gender,AGE_YEARS\nWoman,30\nM,41\n",
-        "sex,age\nfem.,30\nmale,41\n",
+        "sex,age\nFemales,30\nmale,41\n",
     ] {
         std::fs::write(root.path().join("t.csv"), table).unwrap();
         let before = load_row(&dir).await;
