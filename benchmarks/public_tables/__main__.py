@@ -1,6 +1,7 @@
-"""Counts the public tables on which Tributary's statistics differ from those of pandas and statsmodels without a warning.
+"""Counts the public tables on which Tributary's statistics differ from those of pandas and statsmodels without a warning,
+and those that get a false warning.
 
-    python -m benchmarks.public_tables PROGRAMS [--half held-out] [--seed 1] [--tables 300] [--all-formats]
+    python -m benchmarks.public_tables PROGRAMS [--half held-out|trials] [--seed 1] [--tables 300] [--all-formats]
 
 PROGRAMS is the folder of `simulate`. Needs the packages in tests/python/requirements/dev.txt. With `Rscript` on the PATH,
 R writes its own files; otherwise they are imitated. The exit code is 1 if a target is missed.
@@ -19,10 +20,10 @@ from pathlib import Path
 from . import sample, writers
 from .comparisons import compare
 from .program import Program, Refused, names_column
+from .true_warnings import is_true
 
-#: The targets besides that of no silent difference: the share of all tables that may be refused, and the share of the
-#: agreeing tables that may have a warning.
-MAX_REFUSED, MAX_WARNED = 0.02, 0.10
+#: The targets besides that of no silent difference: the shares of all tables that may be refused, or have a false warning.
+MAX_REFUSED, MAX_FALSE = 0.02, 0.02
 #: Like R, a regression states how many rows it omits for a missing value. That figure is compared, and is counted apart from
 #: the warnings.
 INCOMPLETE_ROWS = "is missing. The result describes only rows that have a value"
@@ -32,8 +33,9 @@ class Verdict(Enum):
     """What a table gave, from best to worst."""
 
     AGREES = "agree"
-    AGREES_WITHOUT_INCOMPLETE_ROWS = "agree, with the number of incomplete rows"
-    AGREES_WITH_WARNING = "agree, with a warning"
+    AGREES_WITH_NOTE = "agree, with a note"
+    TRUE_WARNING = "agree, with a true warning"
+    FALSE_WARNING = "agree, with a false warning"
     DIFFERS_WITH_WARNING = "differ, with a warning"
     REFUSED = "refused"
     SILENT = "differ silently"
@@ -49,15 +51,17 @@ class Outcome:
     refusals: list[str] = field(default_factory=list)
     silent: list[str] = field(default_factory=list)
 
-    def judge(self) -> tuple[Verdict, list[str]]:
-        """The worst verdict that applies, and its reasons."""
-        warnings = [warning for warning in self.warnings if INCOMPLETE_ROWS not in warning]
+    def judge(self, table: str) -> tuple[Verdict, list[str]]:
+        """The worst verdict that applies, and its reasons. A warning is false unless it is known to be true."""
+        said = [text for text in self.warnings if INCOMPLETE_ROWS not in text]
+        warnings = [text for text in said if text.lower().startswith("warning")]
         reasons = {
             Verdict.SILENT: self.silent,
             Verdict.REFUSED: self.refusals,
-            Verdict.DIFFERS_WITH_WARNING: self.explained and [self.explained[0], *warnings],
-            Verdict.AGREES_WITH_WARNING: warnings,
-            Verdict.AGREES_WITHOUT_INCOMPLETE_ROWS: self.warnings,
+            Verdict.DIFFERS_WITH_WARNING: self.explained and [self.explained[0], *said],
+            Verdict.FALSE_WARNING: [warning for warning in warnings if not is_true(table, warning)],
+            Verdict.TRUE_WARNING: warnings,
+            Verdict.AGREES_WITH_NOTE: said,
         }
         return next(((verdict, found) for verdict, found in reasons.items() if found), (Verdict.AGREES, []))
 
@@ -91,18 +95,17 @@ def report(counts: dict[str, Counter[Verdict]], figures: int) -> bool:
         label = "R (imitated)" if name == "R" and not writers.has_r() else name
         print(f"| {label} | {sum(row.values())} |", *(f"{row[verdict]} |" for verdict in Verdict))
     refused = total[Verdict.REFUSED] / sum(total.values())
-    agreeing = total[Verdict.AGREES] + total[Verdict.AGREES_WITHOUT_INCOMPLETE_ROWS] + total[Verdict.AGREES_WITH_WARNING]
-    warned = total[Verdict.AGREES_WITH_WARNING] / max(1, agreeing)
+    false = total[Verdict.FALSE_WARNING] / sum(total.values())
     print(f"\n{figures:,} figures compared. Silent: {total[Verdict.SILENT]} tables (target 0).", end=" ")
-    print(f"Refused: {refused:.1%} (at most {MAX_REFUSED:.0%}). Agreeing with a warning: {warned:.1%} (at most {MAX_WARNED:.0%}).")
-    return total[Verdict.SILENT] == 0 and refused <= MAX_REFUSED and warned <= MAX_WARNED
+    print(f"Refused: {refused:.1%} (at most {MAX_REFUSED:.0%}). False warnings: {false:.1%} (at most {MAX_FALSE:.0%}).")
+    return total[Verdict.SILENT] == 0 and refused <= MAX_REFUSED and false <= MAX_FALSE
 
 
 def main() -> int:
     """Prints each table that does not simply agree, and then the totals."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("programs", type=Path)
-    parser.add_argument("--half", choices=sample.HALVES, default=sample.HALVES[0], help="the two halves share no package")
+    parser.add_argument("--half", choices=[*sample.HALVES, sample.TRIALS], default=sample.HALVES[0], help="the two halves share no package")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--tables", type=int, default=300)
     parser.add_argument("--skip", type=int, default=0, help="leave out this many tables, which an earlier run has used")
@@ -116,17 +119,17 @@ def main() -> int:
         parser.error("--only must name tables of the sample, and the sample must not be empty")
     counts: dict[str, Counter[Verdict]] = {name: Counter() for name in writers.FORMATS}
     figures = 0
-    for table in sample.load(chosen):
+    for table in sample.load(arguments.half, chosen):
         in_turn = writers.FORMATS[names.index(table.name) % len(writers.FORMATS)]
         for file_format in writers.FORMATS if arguments.all_formats else [in_turn]:
             with tempfile.TemporaryDirectory() as temporary:
                 folder = (arguments.keep or Path(temporary)) / table.name / file_format
                 outcome = try_table(arguments.programs.resolve() / "simulate", table, file_format, folder)
-            verdict, reasons = outcome.judge()
+            verdict, reasons = outcome.judge(table.name)
             counts[file_format][verdict] += 1
             figures += outcome.figures
-            if verdict not in (Verdict.AGREES, Verdict.AGREES_WITHOUT_INCOMPLETE_ROWS):
-                print(f"{table.name} ({file_format}): {verdict.value}", *reasons[:3], sep="\n    ", flush=True)
+            if verdict not in (Verdict.AGREES, Verdict.AGREES_WITH_NOTE):
+                print(f"{table.name} ({file_format}): {verdict.value}", *reasons[:4], sep="\n    ", flush=True)
     return 0 if report(counts, figures) else 1
 
 

@@ -60,6 +60,8 @@ def compare(program: Program, frame: pandas.DataFrame, seed: str) -> Iterator[Co
     numbers = [name for name in names if is_number(frame[name]) and frame[name].nunique() > 1]
     numbers = [name for name in numbers if numpy.isfinite(frame[name].dropna()).all()]
     categories = [name for name in names if not is_number(frame[name]) and 2 <= frame[name].nunique() <= MAX_LEVELS]
+    # Analyses do not take dates for categories.
+    categories = [name for name in categories if not frame[name].dropna().astype(str).str.match(r"\d{4}-\d\d").all()]
     groups = [name for name in categories if frame[name].nunique() <= MAX_GROUPS]
     yield from _counts_and_means(program, frame, numbers)
     by = groups[0] if groups else None

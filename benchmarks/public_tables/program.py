@@ -12,6 +12,8 @@ from typing import Any
 
 #: Every exact query has this notice, which says nothing about the table.
 PRIVACY_NOTICE = "without noise every group is shown, however small: nothing is protected"
+#: Every result has a note that begins so. It explains no difference.
+RANGES = "Ranges in the files:"
 
 
 class Refused(Exception):
@@ -20,7 +22,7 @@ class Refused(Exception):
 
 @dataclass(frozen=True)
 class Answer:
-    """The JSON result of a command, and its warnings and notes."""
+    """The JSON result of a command, and its warnings and notes, each after ``warning:`` or ``note:``."""
 
     result: Any
     warnings: list[str]
@@ -50,8 +52,8 @@ class Program:
     def _ask(self, command: str, *words: str) -> Answer:
         done = self._run(command, "--data", str(self.data), *words)
         result = json.loads(done.stdout)
-        said = dict.fromkeys([*_warnings(done.stderr), *result.get("warnings", [])])
-        return Answer(result, [text for text in said if text != PRIVACY_NOTICE])
+        said = dict.fromkeys([*_warnings(done.stderr), *(f"warning: {text}" for text in result.get("warnings", []))])
+        return Answer(result, [text for text in said if PRIVACY_NOTICE not in text and RANGES not in text])
 
     def _run(self, *words: str) -> subprocess.CompletedProcess[str]:
         done = subprocess.run([self.simulate, *words], capture_output=True, text=True, stdin=subprocess.DEVNULL, check=False)
@@ -68,4 +70,4 @@ def names_column(warning: str, column: str) -> bool:
 
 
 def _warnings(stderr: str) -> list[str]:
-    return re.findall(r"^(?:warning|note): (.*)", stderr, flags=re.MULTILINE | re.IGNORECASE)
+    return re.findall(r"^(?:warning|note): .*", stderr, flags=re.MULTILINE | re.IGNORECASE)

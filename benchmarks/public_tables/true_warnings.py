@@ -1,0 +1,2 @@
+def is_true(table, warning):
+    return False
