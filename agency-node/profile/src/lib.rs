@@ -15,5 +15,5 @@ mod survey;
 pub mod training;
 pub mod wording;
 
-pub use self::proposal::{Note, NoteTopic, Proposal, Proposals, Purpose, propose_codebook};
+pub use self::proposal::{Note, NoteTopic, Proposal, Proposals, propose_codebook};
 pub use self::survey::{DistinctLimits, Profile, Profiler, Survey, survey};

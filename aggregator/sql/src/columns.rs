@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_job::query::{Column, TimeField, TimePart, TimeUnit};
 use tributary_value::calendar::{Moment, parse_time_of_day};
+use tributary_value::matching::exact_number;
 
 use crate::ast::ColumnRef;
 use crate::refusal::{Refusal, refuse};
@@ -15,7 +16,7 @@ pub(crate) type ResolvedColumn<'a> = (String, Cow<'a, Kind>);
 
 /// The columns used so far by the query being compiled.
 pub(crate) struct Columns<'a> {
-    schema: &'a Schema,
+    pub(crate) schema: &'a Schema,
     pub(crate) used_columns: BTreeMap<String, Column>,
     /// The text columns whose values are all listed.
     pub(crate) complete_lists: BTreeSet<String>,
@@ -103,6 +104,18 @@ impl<'a> Columns<'a> {
         self.check_single_use(name, column_name)
     }
 
+    /// Resolves a column whose values the query counts. Words count as values, so a column with words cannot be converted
+    /// to numbers in the same query.
+    pub(crate) fn resolve_counted(&mut self, name: &ColumnRef) -> Result<String, Refusal> {
+        let (column, kind) = self.resolve(name)?;
+        if let Kind::Text { values: Some(values), .. } = kind.as_ref()
+            && values.iter().any(|value| exact_number(value).is_none())
+        {
+            self.use_as_text(name, &column)?;
+        }
+        Ok(column)
+    }
+
     /// Records that the query uses a text column as numbers. Non-numeric cells count as missing.
     pub(crate) fn use_as_numbers(
         &mut self,
@@ -121,7 +134,7 @@ impl<'a> Columns<'a> {
     /// Rejects a column that one query uses as both text and numbers.
     fn check_single_use(&self, name: &ColumnRef, column_name: &str) -> Result<(), Refusal> {
         if self.used_as_text.contains(column_name) && self.used_as_numbers.contains(column_name) {
-            let problem = "is used as both numbers and text in one query: run two queries";
+            let problem = "is used as both numbers and text in one query: run two queries, or declare its words missing";
             return refuse(name.location, format!("{} {problem}", name.text));
         }
         Ok(())

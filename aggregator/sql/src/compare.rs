@@ -6,7 +6,7 @@
 use tributary_job::query::{Comparison, Filter, TimePart, TimeUnit};
 use tributary_settings::nearest::nearest;
 use tributary_value::calendar::Moment;
-use tributary_value::matching::{ValueIndex, exact_number, parse_bool};
+use tributary_value::matching::{ValueIndex, exact_number, fold, parse_bool};
 use tributary_value::number::MAX_EXACT_INTEGER;
 
 use crate::ast::{ColumnRef, Constant};
@@ -58,6 +58,12 @@ pub(crate) fn compare(
     constant: &Constant,
 ) -> Result<CompiledComparison, Refusal> {
     let (column, kind) = columns.resolve(name)?;
+    if let Constant::Text(text) = constant
+        && matches!(kind.as_ref(), Kind::Number { .. } | Kind::Time(_))
+        && let Some(compiled) = compare_word(columns, name, &column, comparison, text)?
+    {
+        return Ok(compiled);
+    }
     let column_name = &name.text;
     let type_error = |column_type: &str| {
         refuse(
@@ -121,6 +127,32 @@ pub(crate) fn compare(
             compile_text_range(columns, name, column, kind.as_ref(), comparison, constant)
         }
     }
+}
+
+/// Compiles a comparison with a text that the column's card reads as a number or as missing, if `text` is one.
+fn compare_word(
+    columns: &mut Columns<'_>,
+    name: &ColumnRef,
+    column: &str,
+    comparison: Comparison,
+    text: &str,
+) -> Result<Option<CompiledComparison>, Refusal> {
+    let words = columns.schema.words().iter().filter(|word| word.column == column);
+    let (same, others): (Vec<_>, Vec<_>) = words.partition(|word| fold(&word.text) == fold(text));
+    let Some(word) = same.first() else { return Ok(None) };
+    let column = column.to_owned();
+    let (filter, reading) = match word.number {
+        Some(to) => (Filter::Compare { column, is: comparison, to }, to.to_string()),
+        None if comparison == Comparison::Equal && others.iter().all(|other| other.number.is_some()) => {
+            (Filter::Missing { column }, "missing".to_owned())
+        }
+        None => {
+            let problem = format!("'{text}' is read as missing, like other texts: write {} IS NULL", name.text);
+            return refuse(name.location, problem);
+        }
+    };
+    let note = format!("'{text}' is read as {reading}, so it stands for every row in which {} is {reading}", name.text);
+    Ok(Some(CompiledComparison { remark: Some(Remark::Note(note)), ..filter.into() }))
 }
 
 /// Names a column or date part in a message.

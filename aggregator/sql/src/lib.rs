@@ -33,7 +33,7 @@ pub use compile::Options;
 pub use cost::{Cost, DELTA};
 pub use forecast::Forecast;
 pub use refusal::Refusal;
-pub use schema::{Kind, Schema, TimeDomain};
+pub use schema::{Kind, Schema, TimeDomain, Word};
 
 /// The note on every result that states an epsilon for local files.
 pub const SIMULATION_NOTE: &str = "This is a simulation on local files, and its epsilon protects nobody: row counts, and \

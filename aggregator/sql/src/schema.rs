@@ -9,7 +9,21 @@ use crate::refusal::{Refusal, refuse};
 
 /// The columns that a query may use.
 #[derive(Debug, Clone, Default)]
-pub struct Schema(Vec<(String, Kind)>);
+pub struct Schema {
+    columns: Vec<(String, Kind)>,
+    words: Vec<Word>,
+}
+
+/// A text such as `90+` or `unknown` that a column's card reads as a number or as missing.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Word {
+    /// The column.
+    pub column: String,
+    /// The text.
+    pub text: String,
+    /// Its number, or `None` if it is missing.
+    pub number: Option<f64>,
+}
 
 /// A column's type and public domain.
 #[derive(Debug, Clone, PartialEq)]
@@ -80,19 +94,29 @@ impl Kind {
 impl Schema {
     /// Creates a schema from column names and types.
     pub fn new(columns: impl IntoIterator<Item = (String, Kind)>) -> Self {
-        Self(columns.into_iter().collect())
+        Self { columns: columns.into_iter().collect(), words: Vec::new() }
+    }
+
+    /// Lets conditions name these words, which are then read as a cell with that word is.
+    #[must_use]
+    pub fn with_words(self, words: Vec<Word>) -> Self {
+        Self { words, ..self }
+    }
+
+    pub(crate) fn words(&self) -> &[Word] {
+        &self.words
     }
 
     /// Returns the columns with their names.
     pub fn columns(&self) -> &[(String, Kind)] {
-        &self.0
+        &self.columns
     }
 
     /// Finds a column by its exact name, or else by a unique case-insensitive match.
     pub(crate) fn find(&self, name: &ColumnRef) -> Result<(&str, &Kind), Refusal> {
-        let exact = self.0.iter().find(|(column_name, _)| *column_name == name.text);
+        let exact = self.columns.iter().find(|(column_name, _)| *column_name == name.text);
         let mut case_insensitive_matches =
-            self.0.iter().filter(|(column_name, _)| same_name(column_name, &name.text));
+            self.columns.iter().filter(|(column_name, _)| same_name(column_name, &name.text));
         match (exact, case_insensitive_matches.next(), case_insensitive_matches.next()) {
             (Some((name, kind)), ..) | (None, Some((name, kind)), None) => {
                 Ok((name.as_str(), kind))
@@ -106,7 +130,7 @@ impl Schema {
             }
             (None, None, _) => {
                 let suggestion =
-                    nearest(&name.text, self.0.iter().map(|(column_name, _)| column_name.as_str()));
+                    nearest(&name.text, self.columns.iter().map(|(column_name, _)| column_name.as_str()));
                 let suggestion = suggestion
                     .map(|suggestion| format!("; did you mean {suggestion}?"))
                     .unwrap_or_default();

@@ -27,7 +27,7 @@ pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, 
     }
     let selected: Vec<&str> = names.iter().map(String::as_str).collect();
     let open = || TextTable::open_columns(source.file, &selected);
-    let mut columns = source.count_with_label(open, &names, Some(&label))?;
+    let mut columns = source.count_with_codes(open, &names)?;
     let options = JobOptions {
         target: Some(label.clone()),
         kind: Some(Kind::Classes),

@@ -15,11 +15,7 @@ use crate::{DraftContents, labels};
 /// # Errors
 /// If the table cannot be read, has no usable target or feature, or the user does not answer a prompt.
 pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, SimulationError> {
-    let mut columns = source.count_with_label(
-        || source.open(),
-        &source.names,
-        source.resolved.target.as_deref(),
-    )?;
+    let mut columns = source.count_with_codes(|| source.open(), &source.names)?;
     let mut proposal = propose(source, &source.resolved, &mut columns, ask)?;
     proposal.hints.durations = labels::read_durations(source, &proposal)?;
     complete(source, proposal, &columns, ask)

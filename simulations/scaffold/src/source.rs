@@ -13,7 +13,7 @@ use tributary_federation::tables::text_table::TextTable;
 use tributary_federation::tables::user_tables::{FIRST_PIXEL, TableFile};
 use tributary_job::catalogue::{Codebook, pixel_feature};
 use tributary_job::spec::ImageShape;
-use tributary_profile::counts::{Columns, ColumnsBuilder};
+use tributary_profile::counts::{Column, Columns, ColumnsBuilder};
 use tributary_profile::training::{TextSample, TrainingProposal};
 use tributary_value::terminal::printable;
 
@@ -131,31 +131,30 @@ impl<'a> Source<'a> {
         self.count_with(table, names, |builder| builder)
     }
 
-    /// Like [`Self::count`], for the table that `open` returns. Codes of the column `label` that are equal as numbers stay
-    /// different values, unless the card describes that column. They show only after the last row, so such a table is read
-    /// twice.
+    /// Like [`Self::count`], for the table that `open` returns. Codes that are equal as numbers stay different values, unless
+    /// the card describes their column. They show only after the last row, so such a table is read twice.
     ///
     /// # Errors
     /// If the table cannot be read.
-    pub fn count_with_label<'t>(
+    pub fn count_with_codes<'t>(
         &self,
         open: impl Fn() -> Result<TextTable<'t>, SimulationError>,
         names: &[String],
-        label: Option<&str>,
     ) -> Result<Columns, SimulationError> {
         let columns = self.count(open()?, names)?;
-        let is_described =
-            |name: &&str| self.card.column(name).is_some_and(|(_, card)| card.has_type());
-        let label = label.filter(|name| !is_described(name));
-        let Some(label) = columns.all.iter().find(|column| Some(column.name.as_str()) == label)
-        else {
-            return Ok(columns);
+        let is_open = |column: &&Column| {
+            Some(&column.name) != self.resolved.site.as_ref()
+                && self.card.column(&column.name).is_none_or(|(_, card)| !card.has_type())
         };
-        let codes = label.profile.numerically_equal_codes();
+        let codes = columns.all.iter().filter(is_open);
+        let codes = codes.map(|column| (&column.name, column.profile.numerically_equal_codes()));
+        let codes: Vec<_> = codes.filter(|(_, codes)| !codes.is_empty()).collect();
         if codes.is_empty() {
             return Ok(columns);
         }
-        self.count_with(open()?, names, |builder| builder.with_codes(&label.name, &codes))
+        self.count_with(open()?, names, |builder| {
+            codes.iter().fold(builder, |builder, (name, codes)| builder.with_codes(name, codes))
+        })
     }
 
     fn count_with(

@@ -15,9 +15,7 @@ use tributary_value::number::{self, NumberFormat};
 pub use self::builder::ColumnsBuilder;
 pub use self::measurements::Measurements;
 use crate::numbers::Numbers;
-use crate::rules::codes::is_zero_padded;
-use crate::rules::missing_markers::is_real_value;
-use crate::rules::words::{FEW_NUMBERS, Mix, Word};
+use crate::rules::words::FEW_NUMBERS;
 use crate::survey::{DistinctLimits, Profile};
 use crate::wording::quote_texts;
 
@@ -181,25 +179,6 @@ impl Column {
     /// Returns the number of distinct numbers that were counted.
     pub fn distinct_numbers(&self) -> usize {
         self.values().filter_map(Value::number).count()
-    }
-
-    /// Whether a column with numbers and words is better read as numbers than as a category. A word is common if at
-    /// least `min_persons` persons have it.
-    pub fn is_mostly_numeric(&self, min_persons: u64) -> bool {
-        let words = self.words().map(|word| Word {
-            text: &word.text,
-            rows: word.rows,
-            is_common: word.persons >= min_persons,
-        });
-        let numbers = self.values().filter_map(Value::number).take(FEW_NUMBERS + 1).collect();
-        let uncounted_rows = self.texts.saturating_sub(self.words().map(|word| word.rows).sum());
-        Mix { numbers, number_rows: self.numbers.count, words: words.collect(), uncounted_rows }
-            .is_mostly_numeric()
-    }
-
-    /// Whether some values are written with leading zeros, as `007` or `02139`.
-    pub fn is_zero_padded(&self) -> bool {
-        self.numbers.all_integers && self.values().any(|value| is_zero_padded(&value.text))
     }
 
     /// Returns the words that prevented the detection of decimal commas, the most frequent first. The list is empty
@@ -378,12 +357,9 @@ impl Column {
     /// Reclassifies missing-value markers that the column's other words show to be real values (such as `NA` among
     /// two-letter country codes), and frees the maps from values to their codes.
     fn finish(&mut self, profile: Profile) {
+        let real_values = profile.real_markers();
+        self.read_markers_as_values(|marker| real_values.contains(&marker));
         self.profile = profile;
-        let is_value =
-            |marker: &&Value| is_real_value(&marker.text, self.values().map(|v| v.text.as_str()));
-        let real_values = self.missing_markers().filter(is_value).filter(|_| self.texts > 0);
-        let real_values: Vec<String> = real_values.map(|marker| marker.text.clone()).collect();
-        self.read_markers_as_values(|marker| real_values.iter().any(|text| text == marker));
         (self.number_codes, self.spelling_codes, self.word_codes) = Default::default();
     }
 

@@ -1,8 +1,11 @@
 //! Proposes the description of a column from its profile: its type, bounds, values, and how its cells are read.
 //!
-//! Every reading that the cells do not make obvious comes with a note.
+//! A proposal depends only on the column, never on the command that needs it. Every reading that the cells do not make
+//! obvious comes with a note.
 
+pub(crate) mod codes;
 mod notes;
+mod observed;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -12,30 +15,14 @@ use std::collections::BTreeMap;
 use tributary_data::DataError;
 use tributary_data::source::Table;
 use tributary_job::catalogue::{
-    ArrayCard, CategoryCard, Codebook, ColumnCard, DateCard, MAX_VALUES, NumberCard,
+    ArrayCard, CategoryCard, Codebook, ColumnCard, DateCard, MAX_VALUES,
 };
 use tributary_value::calendar::Moment;
 
 use self::notes::Notes;
 pub use self::notes::{Note, NoteTopic};
-use crate::rules::words::{FEW_NUMBERS, FEW_WORDS, parse_limit};
+use crate::rules::words::{FEW_WORDS, is_code, parse_limit};
 use crate::survey::{Dates, DistinctLimits, Profile, survey};
-
-/// What a proposal is for. The rules are the same, but the purposes differ in what a description can express.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
-    /// A valid description for a card file.
-    Card,
-    /// A variable of a statistical analysis on local tables. Its lists may be longer than those of a card.
-    Analysis {
-        /// The maximum number of levels for which codes such as `007` are a category.
-        max_codes: usize,
-    },
-    /// A column of an SQL query or condition on local tables. SQL can use a mixed column both as text and as numbers or
-    /// dates, so `category` may be set together with `number` or `date`; its list is empty if there are too many texts.
-    /// A `category` alone without values stands for an empty column.
-    Query,
-}
 
 /// The proposed description of a column.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -73,7 +60,7 @@ pub fn propose_codebook(
     for (name, profile) in names.iter().zip(survey(table, &names, DistinctLimits::CARD)?.columns) {
         let listed = described.column(name);
         let proposal =
-            profile.propose(name, Purpose::Card).completing(listed.map(|(_, card)| card));
+            profile.propose(name).completing(listed.map(|(_, card)| card));
         let name = listed.map_or(name.as_str(), |(listed, _)| listed);
         proposals.codebook.columns.insert(name.to_owned(), proposal.card);
         proposals.arrays.extend(profile.array().map(|array| (name.to_owned(), array)));
@@ -93,114 +80,90 @@ impl Proposal {
         }
         self
     }
+
+    /// Whether `card` states all of this proposal, as it does if the proposal was written to a file and not edited. It may
+    /// also declare further cells missing.
+    #[must_use]
+    pub fn is_stated_by(&self, card: &ColumnCard) -> bool {
+        let own = &self.card;
+        let has_same_numbers = match (&own.number, &card.number) {
+            (Some(own), Some(stated)) => {
+                (own.min, own.max, &own.values) == (stated.min, stated.max, &stated.values)
+                    && own.coded.iter().all(|(text, number)| stated.coded.get(text) == Some(number))
+            }
+            (own, stated) => own == stated,
+        };
+        has_same_numbers
+            && (&own.category, &own.date) == (&card.category, &card.date)
+            && own.missing.iter().all(|text| card.missing.contains(text))
+    }
 }
 
 impl Profile {
     /// Proposes the description of the column `name`.
-    pub fn propose(&self, name: &str, purpose: Purpose) -> Proposal {
-        let mut proposer = Proposer::new(self, name, purpose);
+    pub fn propose(&self, name: &str) -> Proposal {
+        let mut proposer = Proposer { profile: self, name, notes: Notes::new(name) };
         let card = proposer.describe();
-        proposer.finish(card)
-    }
-
-    /// Describes the column as numbers, whatever its other cells are. It has no type if it has no number.
-    pub fn propose_numbers(&self, name: &str, purpose: Purpose) -> Proposal {
-        let mut proposer = Proposer::new(self, name, purpose);
-        let card = proposer.as_numbers();
-        proposer.finish(card)
+        // A value with a line break, for example, cannot be written on a card.
+        let columns = [("column".to_owned(), card.clone())].into();
+        let is_valid = Codebook { columns, ..Codebook::default() }.check().is_ok();
+        Proposal {
+            card: if is_valid { card } else { ColumnCard::default() },
+            notes: proposer.notes.finish(),
+        }
     }
 }
 
 /// Applies the rules to one column.
 struct Proposer<'a> {
     profile: &'a Profile,
-    purpose: Purpose,
+    name: &'a str,
     notes: Notes<'a>,
 }
 
-impl<'a> Proposer<'a> {
-    fn new(profile: &'a Profile, name: &'a str, purpose: Purpose) -> Self {
-        Self { profile, purpose, notes: Notes::new(name) }
-    }
-
-    fn finish(self, card: ColumnCard) -> Proposal {
-        // A value with a line break, for example, cannot be written on a card.
-        let is_valid = |card: &ColumnCard| {
-            let columns = [("column".to_owned(), card.clone())].into();
-            Codebook { columns, ..Codebook::default() }.check().is_ok()
-        };
-        let card = Some(card).filter(|card| self.purpose != Purpose::Card || is_valid(card));
-        Proposal { card: card.unwrap_or_default(), notes: self.notes.finish() }
-    }
-
+impl Proposer<'_> {
     fn describe(&mut self) -> ColumnCard {
         let profile = self.profile;
-        if self.purpose == Purpose::Card && profile.message_lists > profile.cells / 2 {
+        if profile.message_lists > profile.cells / 2 {
             return ColumnCard { messages: true, ..ColumnCard::default() };
         }
-        if let Some(card) = profile.wide_card().filter(|_| self.purpose == Purpose::Card) {
+        if let Some(card) = profile.wide_card() {
             return card;
         }
         if profile.cells == 0 {
             self.notes.markers_read_as_missing(profile, &[]);
-            let category = (self.purpose == Purpose::Query).then(CategoryCard::default);
-            return ColumnCard { category, ..ColumnCard::default() };
+            return ColumnCard::default();
         }
         if profile.currencies.len() > 1 {
             self.notes.several_currencies(&profile.currencies);
             return self.as_category();
         }
-        let has_codes = profile.has_numeric_codes || profile.has_decimal_codes();
-        if profile.numbers.count == profile.cells && !has_codes {
-            return self.as_numbers();
+        let (dates, numbers) = (profile.all_dates(), profile.numbers.count);
+        if dates.count == profile.cells || profile.has_mostly_dates(&dates) {
+            return self.as_dates(&dates);
         }
-        let dates = profile.all_dates();
-        if dates.count == profile.cells {
+        if profile.has_date_only_table && dates.count + numbers == profile.cells {
+            self.notes.numbers_among_dates(numbers);
             return self.as_dates(&dates);
         }
         if profile.is_boolean() {
             self.notes.markers_read_as_missing(profile, &[]);
             return category(["false", "true"].map(str::to_owned).into());
         }
-        match self.purpose {
-            Purpose::Query => self.describe_for_sql(&dates),
-            Purpose::Card => self.describe_mixed(&dates, MAX_VALUES),
-            Purpose::Analysis { max_codes } => self.describe_mixed(&dates, max_codes),
+        let is_numeric = numbers == profile.cells || profile.mix().is_mostly_numeric();
+        if is_numeric && profile.has_spelled_codes() {
+            let card = self.as_category();
+            self.notes.spelled_codes(card.has_type());
+            return card;
         }
-    }
-
-    /// Chooses one type for a column that holds codes, or more than one kind of cell.
-    fn describe_mixed(&mut self, dates: &Dates, max_codes: usize) -> ColumnCard {
-        let profile = self.profile;
-        let word_rows = profile.cells - dates.count;
-        if dates.count > 0
-            && profile.numbers.count == 0
-            && (word_rows * 10 <= dates.count || profile.has_few_words_among_dates(dates))
-        {
-            return self.as_dates(dates);
-        }
-        if profile.has_date_only_table && word_rows == profile.numbers.count {
-            self.notes.numbers_among_dates(word_rows);
-            return self.as_dates(dates);
-        }
-        let values = profile.values().map(|values| values.len());
-        let is_numeric =
-            profile.numbers.count == profile.cells || profile.mix().is_mostly_numeric();
-        let has_decimal_codes = profile.has_decimal_codes();
-        if is_numeric && (profile.has_numeric_codes || has_decimal_codes) {
-            let max_codes = if has_decimal_codes { MAX_VALUES } else { max_codes };
-            if values.is_some_and(|values| values <= max_codes) {
-                self.notes.codes_read_as_category();
-                return self.as_category();
-            }
-            if self.purpose == Purpose::Card {
-                return ColumnCard::default();
-            }
-            self.notes.codes_read_as_numbers();
-            return self.as_numbers();
-        }
-        let has_most_numbers = 2 * profile.numbers.count > profile.cells;
-        if is_numeric || (has_most_numbers && values.is_none() && self.purpose != Purpose::Card) {
+        let has_most_numbers = 2 * numbers > profile.cells;
+        // Too many texts for a category are numbers with remarks among them, unless they are codes such as V57.
+        let has_remarks = || {
+            profile.listed_values().is_none()
+                && !profile.has_spelled_codes()
+                && !profile.mix().words.iter().any(|word| word.is_common && is_code(word.text))
+        };
+        if is_numeric || (has_most_numbers && has_remarks()) {
             return self.as_numbers();
         }
         if has_most_numbers && profile.words.len() <= FEW_WORDS {
@@ -209,39 +172,26 @@ impl<'a> Proposer<'a> {
         self.as_category()
     }
 
-    /// Describes a mixed column as text, and also as numbers or dates if those prevail.
-    fn describe_for_sql(&mut self, dates: &Dates) -> ColumnCard {
-        let profile = self.profile;
-        // The other agencies may write their dates in a format that was not recognised.
-        let has_dates =
-            dates.count > 0 && (profile.has_date_only_table || 2 * dates.count >= profile.cells);
-        let is_numeric = profile.numbers.count > 0 && profile.mix().is_mostly_numeric();
-        let has_numbers = is_numeric || 2 * profile.numbers.count > profile.cells;
-        let mut card = self.as_category();
-        if has_numbers {
-            card.number = self.bounds(is_numeric);
-        }
-        if is_numeric && !profile.has_numeric_codes && !profile.has_decimal_codes() {
-            self.notes.sentinels(profile);
-            self.notes.words_read_both_ways(profile);
-        }
-        card.date = date_bounds(dates).filter(|_| has_dates);
-        if has_numbers || has_dates {
-            card.category.get_or_insert_default();
-        }
-        card
-    }
-
     fn as_numbers(&mut self) -> ColumnCard {
         let profile = self.profile;
-        let Some(number) = self.bounds(true) else { return ColumnCard::default() };
+        let coded = profile.words.keys().filter_map(|word| Some((word.clone(), parse_limit(word)?)));
+        let Some(number) = profile.number_card(coded.collect()) else {
+            return ColumnCard::default();
+        };
+        self.notes.limits(profile, &number.coded);
         let words = profile.words.keys().filter(|word| !number.coded.contains_key(*word));
         let missing = self.read_as_missing(words, "numbers");
         self.notes.markers_read_as_missing(profile, &[]);
         self.notes.sentinels(profile);
         self.notes.merged_spellings(profile);
-        if self.purpose != Purpose::Query && profile.numeric_dates.count == profile.numbers.count {
+        if profile.numeric_dates.count == profile.numbers.count {
             self.notes.numbers_like_dates(&profile.numeric_dates);
+        } else if let Some(evidence) = codes::find_evidence(self.name, profile) {
+            let levels = codes::list(profile).filter(|_| number.coded.is_empty());
+            self.notes.plain_codes(evidence);
+            if let Some(levels) = levels {
+                return ColumnCard { missing, ..category(levels) };
+            }
         }
         ColumnCard { number: Some(number), missing, ..ColumnCard::default() }
     }
@@ -250,56 +200,20 @@ impl<'a> Proposer<'a> {
         let missing = self.read_as_missing(self.profile.words.keys(), "dates");
         self.notes.markers_read_as_missing(self.profile, &[]);
         self.notes.placeholder_dates(dates);
-        let listed = if self.purpose == Purpose::Query { dates.sorted() } else { None };
-        let listed = listed.map(|dates| dates.iter().map(Moment::to_string).collect());
-        let category = listed.map(CategoryCard::from_values);
-        ColumnCard { date: date_bounds(dates), category, missing, ..ColumnCard::default() }
+        ColumnCard { date: date_bounds(dates), missing, ..ColumnCard::default() }
     }
 
     fn as_category(&mut self) -> ColumnCard {
         let real_markers = self.profile.real_markers();
         self.notes.markers_read_as_missing(self.profile, &real_markers);
         self.notes.markers_read_as_values(self.profile, &real_markers);
-        let Some(values) = self.profile.values() else { return ColumnCard::default() };
+        let Some(values) = self.profile.listed_values() else { return ColumnCard::default() };
         self.notes.case_variants(&values);
         self.notes.variants(&values);
         if self.profile.numbers.count == 0 {
             self.notes.placeholder_signs(&values);
         }
         category(values)
-    }
-
-    /// Returns the bounds and values of the column's numbers, or `None` if it has none. With `reads_limits`, words such as
-    /// `90+` count as numbers.
-    fn bounds(&mut self, reads_limits: bool) -> Option<NumberCard> {
-        let profile = self.profile;
-        let words = profile.words.keys().filter(|_| reads_limits);
-        let coded = words.filter_map(|word| Some((word.clone(), parse_limit(word)?)));
-        let mut card = NumberCard { coded: coded.collect(), ..NumberCard::default() };
-        self.notes.limits(profile, &card.coded);
-        let mut values = profile.sorted_numbers();
-        let is_complete = values.len() <= profile.limits.numbers;
-        values.extend(card.coded.values());
-        values.extend(
-            profile
-                .numbers
-                .lowest
-                .iter()
-                .chain(&profile.numbers.highest)
-                .map(|(number, _)| number + 0.0),
-        );
-        values.sort_by(f64::total_cmp);
-        values.dedup();
-        let (min, max) = (*values.first()?, *values.last()?);
-        // Bounds must have a positive width.
-        (card.min, card.max) =
-            (min, if max > min { max } else { min + (min.abs() * 1e-6).max(1.0) });
-        card.whole =
-            profile.numbers.all_integers && card.coded.values().all(|number| number.fract() == 0.0);
-        if is_complete && (self.purpose != Purpose::Card || values.len() <= FEW_NUMBERS) {
-            card.values = values;
-        }
-        Some(card)
     }
 
     /// Returns the words that mean "missing" in a column of `kind`, and notes them.

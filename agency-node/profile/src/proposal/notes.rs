@@ -10,7 +10,7 @@ use crate::conformance::find_variants;
 use crate::rules::codes::find_trailing_zero_pair;
 use crate::rules::missing_markers::{is_doubtful_as_missing, is_doubtful_as_value};
 use crate::rules::sentinels::{CODES_ONLY, Sentinels, find_placeholder_dates};
-use crate::rules::words::{is_code, parse_limit};
+use crate::rules::words::is_code;
 use crate::survey::{Dates, Profile};
 use crate::wording::{count_of_rows, format_number, quote_texts};
 
@@ -49,6 +49,8 @@ pub enum NoteTopic {
     Sentinel,
     /// The column could have another type.
     Type,
+    /// The numbers are probably codes or identifiers, whose order and size mean nothing.
+    Codes,
     /// Two spellings are read as the same value, or as different values.
     Spelling,
     /// Two different values, such as `F` and `female`, probably mean the same.
@@ -142,19 +144,6 @@ impl<'a> Notes<'a> {
         }
     }
 
-    /// Notes the words in a column of numbers that SQL can also use as text.
-    pub(super) fn words_read_both_ways(&mut self, profile: &Profile) {
-        let words: Vec<&String> =
-            profile.words.keys().filter(|word| parse_limit(word).is_none()).collect();
-        if !words.is_empty() {
-            self.add(
-                NoteTopic::Type,
-                format!("has {}; such a cell is missing where a number is needed, and a value elsewhere, as in COUNT", describe_cells(&profile.words, &words)),
-                format!("To make it missing everywhere, use --missing or {ON_CARD}"),
-            );
-        }
-    }
-
     pub(super) fn sentinels(&mut self, profile: &Profile) {
         let sentinels =
             Sentinels::find(&profile.numbers, &profile.sorted_numbers(), Some(CODES_ONLY));
@@ -208,20 +197,27 @@ impl<'a> Notes<'a> {
         );
     }
 
-    pub(super) fn codes_read_as_category(&mut self) {
+    /// Notes codes such as `007`, which may be too many for a category.
+    pub(super) fn spelled_codes(&mut self, are_listed: bool) {
+        let reading = if are_listed {
+            "is read as a category"
+        } else {
+            "is read as text, with too many values for the category of an analysis"
+        };
         self.add(
-            NoteTopic::Type,
-            "is read as a category, because its numbers are written like codes, as 007 or 345.10 are".to_owned(),
-            format!("To use them as numbers, give the column bounds on {ON_CARD}"),
+            NoteTopic::Codes,
+            format!("{reading}, because its numbers are written like codes, as 007 or 345.10 are"),
+            format!("If they are quantities, give the column bounds on {ON_CARD}"),
         );
     }
 
-    pub(super) fn codes_read_as_numbers(&mut self) {
+    /// Notes whole numbers that are probably codes. `evidence` is a clause about the column.
+    pub(super) fn plain_codes(&mut self, evidence: &str) {
+        let column = self.column;
         self.add(
-            NoteTopic::Type,
-            "is read as numbers, although they are written like codes, as 007 or 345.10 are"
-                .to_owned(),
-            format!("To use them as a category, list its values on {ON_CARD}"),
+            NoteTopic::Codes,
+            format!("probably holds codes, because {evidence}"),
+            format!("An analysis uses them as numbers, unless it names a category, as in C({column}) or --categorical {column}"),
         );
     }
 

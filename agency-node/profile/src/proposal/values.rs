@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use tributary_job::catalogue::{MAX_VALUES, NumberCard};
 use tributary_value::matching::{canonical_key, exact_number};
 use tributary_value::spellings::merge_value_lists;
 
@@ -14,7 +15,35 @@ use crate::survey::{Dates, Profile};
 const CELLS_PER_COMMON_WORD: u64 = 1000;
 const COMMON_WORD_CELLS: (u64, u64) = (3, 10);
 
+/// The most spellings from which decimal codes are recognised. Every survey keeps this many of a narrow table, whatever
+/// its limits.
+const MAX_DECIMAL_CODES: usize = 1 << 14;
+
 impl Profile {
+    /// Returns the distinct values, unless they are too many for a card.
+    pub(super) fn listed_values(&self) -> Option<Vec<String>> {
+        self.values().filter(|values| values.len() <= MAX_VALUES)
+    }
+
+    /// Describes the numbers, and the texts that `coded` reads as numbers. Returns `None` if there are none.
+    pub(super) fn number_card(&self, coded: BTreeMap<String, f64>) -> Option<NumberCard> {
+        let mut values = self.sorted_numbers();
+        let extremes = self.numbers.lowest.iter().chain(&self.numbers.highest);
+        values.extend(extremes.map(|(number, _)| number + 0.0).chain(coded.values().copied()));
+        values.sort_by(f64::total_cmp);
+        values.dedup();
+        let (min, max) = (*values.first()?, *values.last()?);
+        Some(NumberCard {
+            min,
+            // Bounds must have a positive width.
+            max: if max > min { max } else { min + (min.abs() * 1e-6).max(1.0) },
+            whole: self.numbers.all_integers && coded.values().all(|number| number.fract() == 0.0),
+            values: if values.len() <= FEW_NUMBERS { values } else { Vec::new() },
+            coded,
+            ..NumberCard::default()
+        })
+    }
+
     /// Returns the distinct values in ascending order, or `None` if there are too many. Different spellings of one value
     /// are listed once, and markers such as `None` only if they are real values.
     pub(super) fn values(&self) -> Option<Vec<String>> {
@@ -27,7 +56,7 @@ impl Profile {
     }
 
     /// Returns the missing-value markers that the column's other texts show to be real values.
-    pub(super) fn real_markers(&self) -> Vec<&str> {
+    pub(crate) fn real_markers(&self) -> Vec<&str> {
         // Only a listed marker can be read as a value.
         let Some(tables) = self.listable_texts() else { return Vec::new() };
         let is_numeric = self.numbers.count > 0 && self.mix().is_mostly_numeric();
@@ -47,11 +76,17 @@ impl Profile {
             && self.merged_texts().is_some_and(|texts| texts.iter().all(is_truth))
     }
 
+    /// Whether the spelling of the numbers shows that they are codes.
+    pub(super) fn has_spelled_codes(&self) -> bool {
+        self.has_numeric_codes || self.has_decimal_codes()
+    }
+
     /// Whether the numbers are codes such as `038.9` and `345.10`.
-    pub(crate) fn has_decimal_codes(&self) -> bool {
+    fn has_decimal_codes(&self) -> bool {
         let is_in_range =
             self.numbers.count > 0 && self.numbers.min() >= 0.0 && self.numbers.max() < 1000.0;
-        is_in_range && self.texts.iter().flatten().any(|texts| are_decimal_codes(texts))
+        let mut tables = self.texts.iter().flatten().filter(|texts| texts.len() <= MAX_DECIMAL_CODES);
+        is_in_range && tables.any(|texts| are_decimal_codes(texts))
     }
 
     /// Returns the codes that equal another code as numbers, as `345.1` and `345.10` or `01` and `1` do.
@@ -81,10 +116,17 @@ impl Profile {
         dates
     }
 
-    /// Whether the column has many distinct dates, and a few words such as `ongoing`.
-    pub(super) fn has_few_words_among_dates(&self, dates: &Dates) -> bool {
-        self.words.len() <= FEW_WORDS
-            && dates.sorted().is_none_or(|dates| dates.len() > FEW_NUMBERS)
+    /// Whether the cells that are not dates are rare, a few words such as `ongoing` among many dates, or only zeros, as in
+    /// the `0000-00-00` with which databases write a missing date.
+    pub(super) fn has_mostly_dates(&self, dates: &Dates) -> bool {
+        let is_zero = |word: &String| !word.contains(|sign: char| sign.is_alphanumeric() && sign != '0');
+        let has_few_words = self.words.len() <= FEW_WORDS
+            && (self.words.keys().all(is_zero)
+                || dates.sorted().is_none_or(|dates| dates.len() > FEW_NUMBERS));
+        let are_numbers_zero = self.numbers.lowest.iter().all(|(number, _)| *number == 0.0);
+        dates.count > 0
+            && are_numbers_zero
+            && (has_few_words || (self.cells - dates.count) * 10 <= dates.count)
     }
 
     /// Returns the numbers and words.

@@ -1,4 +1,4 @@
-//! Proposes how a model reads a column: as numbers, as a category, as dates, or not at all.
+//! Makes a feature of a column, with the type that its proposal or an option gives it, or leaves the column out.
 //!
 //! A *word* is a non-numeric cell, a *sentinel* is a placeholder number such as -999, and a *leak* is a column that
 //! reveals the target.
@@ -15,9 +15,9 @@ use super::identifiers::{Identifier, identifier, is_dense};
 use super::label::number_card;
 use super::leaks::{Leak, MANY_VALUES, Outcomes};
 use super::plan::Plan;
-use super::{bounds, codes, dates};
+use super::{bounds, dates};
 use crate::counts::{Column, Measurements, Value, quote_values};
-use crate::proposal::{NoteTopic, Purpose};
+use crate::proposal::{Note, NoteTopic, Proposal};
 use crate::rules::sentinels::FEATURE_STRICTNESS;
 use crate::wording::count_of_rows;
 
@@ -71,9 +71,10 @@ pub(super) fn propose(
     context: Context<'_>,
     plan: &mut Plan<'_>,
 ) -> Result<Feature, Reason> {
-    let is_numeric = reads_as_numbers(column, reading, is_text, context.threshold);
+    let proposal = column.profile.propose(&column.name);
+    let is_numeric = reads_as_numbers(column, &proposal, reading, is_text);
     let may_be_dates = !is_numeric && !is_text && reading != Reading::Category;
-    let dates = may_be_dates.then(|| dates::propose(column)).flatten();
+    let dates = Some(proposal.card.clone()).filter(|card| may_be_dates && card.date.is_some());
     let identifier = identifier(column, is_numeric);
     if reading == Reading::Automatic {
         check_content(column, is_numeric, dates.is_some(), context.threshold)?;
@@ -82,8 +83,9 @@ pub(super) fn propose(
     // If the user explicitly asked for the column, a leak causes only a warning.
     let keeps_leaks = context.keeps_leaks || reading != Reading::Automatic;
     check_leak(column, identifier, Context { keeps_leaks, ..context }, plan)?;
-    report_missing_markers(column, is_numeric, plan);
-    report_spellings(column, plan);
+    if !is_text {
+        plan.decisions.extend(proposal.notes.iter().filter_map(|note| report(note, is_numeric)));
+    }
     if let Some(mut card) = dates {
         if let Some(bounds) = &mut card.date {
             dates::trim_placeholders(column, bounds, plan);
@@ -92,19 +94,21 @@ pub(super) fn propose(
         return Ok(Feature { card, is_skewed: false });
     }
     if is_numeric {
-        let evidence =
-            code_evidence(column, identifier, context).filter(|_| reading != Reading::Number);
-        let Some(evidence) = evidence else { return Ok(numeric(column, context, plan)) };
-        report_category(column, evidence, plan);
+        // A job lists only values that several persons share, so rare codes remain numbers.
+        let are_common = column.has_all_values && context.threshold.coverage(column) >= GOOD_COVERAGE;
+        if reading == Reading::Number || !has_codes(&proposal) || !are_common {
+            return Ok(numeric(column, context, plan));
+        }
+        report_category(column, "its numbers are written, named or spaced like codes", plan);
     } else if reading == Reading::Automatic && context.threshold.coverage(column) < MIN_COVERAGE {
         return Err(Reason::FewCommonValues(context.threshold.to_string()));
-    } else if reading != Reading::Category
-        && !is_text
-        && column.numbers.count > 0
-        && column.values().count() > 2
-    {
-        let evidence = format!("it has {} among its numbers", quote_values(column.words()));
-        report_category(column, &evidence, plan);
+    } else if reading != Reading::Category && column.numbers.count > 0 {
+        if is_text && column.texts == 0 {
+            report_category(column, "its numbers are declared as texts", plan);
+        } else if !is_text && column.values().count() > 2 {
+            let evidence = format!("it has {} among its numbers", quote_values(column.words()));
+            report_category(column, &evidence, plan);
+        }
     }
     let values = categories::common_values(column, context.threshold);
     if values.is_empty() {
@@ -140,8 +144,9 @@ pub(super) fn review(
 
 /// Whether `--keep` would fail for a column, because it would list no value.
 pub(super) fn has_only_rare_values(column: &Column, is_text: bool, threshold: Threshold) -> bool {
-    !reads_as_numbers(column, Reading::Keep, is_text, threshold)
-        && (is_text || dates::propose(column).is_none())
+    let proposal = column.profile.propose(&column.name);
+    !reads_as_numbers(column, &proposal, Reading::Keep, is_text)
+        && (is_text || proposal.card.date.is_none())
         && categories::common_values(column, threshold).is_empty()
 }
 
@@ -156,19 +161,19 @@ fn has_sentences(column: &Column) -> bool {
     are_sentences(inspected.len(), words.sum())
 }
 
-fn reads_as_numbers(
-    column: &Column,
-    reading: Reading,
-    is_text: bool,
-    threshold: Threshold,
-) -> bool {
+/// Whether the model may use a column's numbers, which include codes, and `true` and `false` as 1 and 0.
+fn reads_as_numbers(column: &Column, proposal: &Proposal, reading: Reading, is_text: bool) -> bool {
     match reading {
         Reading::Category => false,
         Reading::Number => true,
         Reading::Keep | Reading::Automatic => {
-            !is_text && (column.texts == 0 || column.is_mostly_numeric(threshold.min_persons))
+            !is_text && (proposal.card.number.is_some() || has_codes(proposal) || column.texts == 0)
         }
     }
+}
+
+fn has_codes(proposal: &Proposal) -> bool {
+    proposal.notes.iter().any(|note| note.topic == NoteTopic::Codes)
 }
 
 /// Leaves out columns that are empty or constant, that contain dates or free text, or that mix non-numeric cells with
@@ -291,61 +296,17 @@ fn suggest_person(column: &Column, threshold: Threshold, plan: &mut Plan<'_>) {
     }
 }
 
-/// Returns the evidence that a column's numbers are categorical codes, or `None` if they look like measurements.
-fn code_evidence(
-    column: &Column,
-    identifier: Option<Identifier>,
-    context: Context<'_>,
-) -> Option<&'static str> {
-    if !column.is_numeric()
-        || !column.has_all_values
-        || context.threshold.coverage(column) < GOOD_COVERAGE
-    {
-        None
-    } else if identifier == Some(Identifier::OfGroups)
-        && !codes::may_be_scale(column, context.outcomes)
-    {
-        Some("it has repeated whole numbers and is named like an identifier")
-    } else if column.is_zero_padded() {
-        Some("its numbers have leading zeros")
-    } else if column.numbers.all_integers && codes::is_unordered(column, context.outcomes) {
-        Some("the target depends on its values but not on their order")
-    } else {
-        None
-    }
-}
-
-/// Reports missing-value markers that might be real values: any marker in a text column, and `none` or `nil` in a
-/// numeric one.
-fn report_missing_markers(column: &Column, is_numeric: bool, plan: &mut Plan<'_>) {
-    let may_be_zero =
-        |text: &str| ["none", "nil"].iter().any(|word| text.eq_ignore_ascii_case(word));
-    let markers: Vec<&Value> = column
-        .missing_markers()
-        .filter(|marker| !is_numeric || may_be_zero(&marker.text))
-        .collect();
-    if !markers.is_empty() {
-        let rows = count_of_rows(markers.iter().map(|marker| marker.rows).sum());
-        let text = format!(
-            "Column {:?} has {} in {rows}; such a cell is read as missing.",
-            column.name,
-            quote_values(markers)
-        );
-        plan.decisions.push(Decision::new(Topic::Words, &column.name, text));
-    }
-}
-
-/// Warns of two spellings that may be one value but are read as two, and of two codes that are read as one number.
-fn report_spellings(column: &Column, plan: &mut Plan<'_>) {
-    let (profile, name) = (&column.profile, &column.name);
-    let (notes, topic) = if profile.has_decimal_codes() {
-        (profile.propose_numbers(name, Purpose::Card).notes, NoteTopic::Spelling)
-    } else {
-        (profile.propose(name, Purpose::Card).notes, NoteTopic::Variants)
-    };
-    for note in notes.iter().filter(|note| note.topic == topic) {
-        let text = format!("Column {note}.");
-        plan.decisions.push(Decision::new(Topic::Category, name, text).warn_if(true));
+/// Passes on a doubt of the proposal, unless the feature's own decisions cover it.
+fn report(note: &Note, is_numeric: bool) -> Option<Decision> {
+    let decision = |topic| Decision::new(topic, &note.column, format!("Column {note}."));
+    match note.topic {
+        NoteTopic::Marker => Some(decision(Topic::Words)),
+        NoteTopic::Variants => Some(decision(Topic::Category).warn_if(true)),
+        // The remedies of these notes are options of queries.
+        NoteTopic::Type if is_numeric => {
+            Some(Decision::new(Topic::Category, &note.column, format!("Column {}.", note.text)))
+        }
+        _ => None,
     }
 }
 

@@ -7,19 +7,12 @@ use tributary_value::calendar::Moment;
 
 use super::cleaning::Cleaning;
 use super::plan::Plan;
-use crate::Purpose;
 use crate::counts::Column;
 use crate::rules::sentinels::find_placeholder_dates;
 use crate::wording::quote_texts;
 
 /// Maximum number of spellings of placeholders that a remedy declares missing.
 const MAX_SUGGESTED_SPELLINGS: usize = 5;
-
-/// Returns the description of a column if it holds dates.
-pub(super) fn propose(column: &Column) -> Option<ColumnCard> {
-    let card = column.profile.propose(&column.name, Purpose::Card).card;
-    card.date.is_some().then_some(card)
-}
 
 /// Adds the mapping rule that reads the words among a column's dates as missing, and warns about them. `card` is the
 /// column's proposal.

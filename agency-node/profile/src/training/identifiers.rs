@@ -2,58 +2,9 @@
 //!
 //! A column's name alone never suffices: the values must also be distributed like identifiers.
 
-use tributary_decisions::split_words;
-
 use super::leaks::MANY_VALUES;
 use crate::counts::Column;
-
-/// Words that mean "identifier".
-const ID_WORDS: [&str; 9] =
-    ["id", "ids", "uuid", "guid", "key", "rownames", "rowid", "uid", "seqn"];
-
-/// Words that mean "number", which indicate an identifier only if they directly follow a word for a person or a record,
-/// as in `case_no`.
-const NUMBER_WORDS: [&str; 6] = ["no", "nr", "nbr", "num", "number", "code"];
-
-/// Words for a person, and for identifiers that only persons have.
-const PERSON_WORDS: [&str; 19] = [
-    "patient",
-    "pat",
-    "pt",
-    "person",
-    "subject",
-    "subj",
-    "usubj",
-    "participant",
-    "respondent",
-    "member",
-    "customer",
-    "cust",
-    "client",
-    "user",
-    "student",
-    "employee",
-    "mrn",
-    "ssn",
-    "seqn",
-];
-
-/// Words for a record. `p` is included so that `split_suffix` splits `pid`, which `Name::new` then recognises as a
-/// person's identifier.
-const RECORD_WORDS: [&str; 12] = [
-    "record",
-    "row",
-    "case",
-    "study",
-    "sample",
-    "encounter",
-    "visit",
-    "admission",
-    "account",
-    "order",
-    "serial",
-    "p",
-];
+use crate::proposal::codes::Name;
 
 /// Minimum number of non-missing cells. With fewer, distinct values are no evidence of an identifier.
 const MIN_CELLS: u64 = 21;
@@ -94,10 +45,10 @@ pub(super) fn identifier(column: &Column, is_numeric: bool) -> Option<Identifier
         return match name {
             Name::OfPerson if has_many => Some(Identifier::OfPersons),
             Name::OfPerson | Name::OfIdentifier => Some(Identifier::OfGroups),
-            Name::Neutral => None,
+            Name::OfCode | Name::Neutral => None,
         };
     }
-    if !is_numeric || name != Name::Neutral {
+    if !is_numeric || matches!(name, Name::OfPerson | Name::OfIdentifier) {
         return Some(Identifier::OfRows);
     }
     if rows_per_value > 1.0 {
@@ -126,61 +77,4 @@ fn expected_ties(column: &Column) -> f64 {
     let middle = numbers.get(numbers.len() / 4..numbers.len() * 3 / 4).unwrap_or_default();
     let (Some(first), Some(last)) = (middle.first(), middle.last()) else { return 0.0 };
     (middle.len() as f64).powi(2) / (2.0 * (last - first + 1.0))
-}
-
-/// The kind of identifier that a column's name suggests: that of a person (`OfPerson`), that of anything else
-/// (`OfIdentifier`), or none (`Neutral`).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Name {
-    OfPerson,
-    OfIdentifier,
-    Neutral,
-}
-
-impl Name {
-    fn new(name: &str) -> Self {
-        let words = split_words(name);
-        let words: Vec<&str> = words.iter().flat_map(|word| split_suffix(word)).collect();
-        let is_person = |word: &&str| PERSON_WORDS.contains(word);
-        let is_id = |word: &&str| ID_WORDS.contains(word);
-        let is_suffix = |word: &&str| is_id(word) || NUMBER_WORDS.contains(word);
-        match words.as_slice() {
-            ["id" | "mrn" | "ssn"] | [.., "mrn" | "ssn"] | ["p", "id"] => Self::OfPerson,
-            [word] if is_person(word) => Self::OfPerson,
-            [.., word, suffix] if is_person(word) && is_suffix(suffix) => Self::OfPerson,
-            [prefix, word] if is_id(prefix) && is_person(word) => Self::OfPerson,
-            [.., word, suffix] if RECORD_WORDS.contains(word) && is_suffix(suffix) => {
-                Self::OfIdentifier
-            }
-            _ if words.iter().any(is_id) => Self::OfIdentifier,
-            _ => Self::Neutral,
-        }
-    }
-}
-
-/// Splits `patientid` and `caseno` into two words. `paid` and `lipid` stay whole, because their stems are not known words.
-fn split_suffix(word: &str) -> Vec<&str> {
-    let split = |suffix: &&'static str| {
-        let stem = word.strip_suffix(suffix)?;
-        (PERSON_WORDS.contains(&stem) || RECORD_WORDS.contains(&stem)).then(|| vec![stem, *suffix])
-    };
-    ["id"].iter().chain(&NUMBER_WORDS).find_map(split).unwrap_or_else(|| vec![word])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_of_identifiers_are_recognised_without_separators() {
-        for name in ["PatientID", "patientid", "USUBJID", "SEQN", "patient_nbr", "subject", "ID"] {
-            assert_eq!(Name::new(name), Name::OfPerson, "{name}");
-        }
-        for name in ["clinic_id", "RecordNumber", "caseno", "MGR_ID"] {
-            assert_eq!(Name::new(name), Name::OfIdentifier, "{name}");
-        }
-        for name in ["amount_paid", "lipid", "patient_age", "number_of_visits", "num_patient"] {
-            assert_eq!(Name::new(name), Name::Neutral, "{name}");
-        }
-    }
 }

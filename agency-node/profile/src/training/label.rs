@@ -13,7 +13,7 @@ use super::classes::{self, MAX_AUTOMATIC_CLASSES};
 use super::cleaning::Cleaning;
 use super::leaks::Outcomes;
 use super::plan::{Plan, is_one_of, reference};
-use super::{codes, target_bounds};
+use super::target_bounds;
 use crate::counts::{Column, Measurements, quote_values};
 use crate::rules::sentinels::TARGET_STRICTNESS;
 use crate::rules::words::{self, FEW_NUMBERS};
@@ -118,7 +118,7 @@ fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kin
     let value_count = column.values().count();
     if value_count <= 2
         || 2 * distinct_number_count < value_count
-        || (column.is_zero_padded() && value_count <= MAX_AUTOMATIC_CLASSES)
+        || (column.profile.has_numeric_codes && value_count <= MAX_AUTOMATIC_CLASSES)
     {
         return Ok(Kind::Classes);
     }
@@ -135,7 +135,7 @@ fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kin
             format!("Column {name:?} has {} among its numbers.", quote_values(column.words()))
         } else if !is_quantity {
             return Ok(Kind::Classes);
-        } else if value_count <= MAX_AUTOMATIC_CLASSES && codes::may_be_codes(column) {
+        } else if value_count <= MAX_AUTOMATIC_CLASSES && column.profile.has_irregular_numbers() {
             let examples = quote_values(column.by_frequency());
             format!("Column {name:?} has irregularly spaced numbers that may be codes: {examples}.")
         } else {

@@ -1,5 +1,5 @@
 //! Refines the description of a local table for training: it trims bounds, omits rare values, and finds identifiers
-//! and columns that leak the target.
+//! and columns that leak the target. A feature's type is the one that [`crate::Profile::propose`] gives it.
 //!
 //! The result is a codebook and hints, from which `tributary-drafting` writes the job. A card beside the table decides
 //! about the columns that it describes. If it describes every column that the job uses, the table changes nothing in
@@ -10,7 +10,6 @@ mod categories;
 mod choice;
 mod classes;
 mod cleaning;
-mod codes;
 mod dates;
 mod described;
 mod follow_up;

@@ -1,7 +1,7 @@
 //! Proposes the target, its follow-up time and the features of a prediction job, in this order.
 
 use tributary_decisions::{Ask, Kind, LeftOut, ProposedColumn, Reading, Reason};
-use tributary_job::catalogue::ColumnCard;
+use tributary_job::catalogue::{Codebook, ColumnCard};
 
 use super::categories::{self, Threshold};
 use super::choice::{self, Context, Feature};
@@ -25,6 +25,7 @@ pub fn propose_for_prediction(
     request: &Request<'_>,
     ask: Ask<'_>,
 ) -> Result<TrainingProposal, String> {
+    let request = &Request { card: &without_proposed_types(request, columns), ..*request };
     let options = request.options;
     let has_persons = options.person.is_some();
     for column in &mut columns.all {
@@ -241,6 +242,19 @@ impl<'a> Proposer<'a> {
             }
         }
     }
+}
+
+/// Returns the card without the types that only repeat a proposal, so that writing the proposal changes no job.
+fn without_proposed_types(request: &Request<'_>, columns: &Columns) -> Codebook {
+    let mut codebook = request.card.clone();
+    for column in columns.all.iter().filter(|_| request.is_card_from_records) {
+        if let Some(card) = codebook.columns.get_mut(&column.name)
+            && column.profile.propose(&column.name).is_stated_by(card)
+        {
+            (card.number, card.date, card.category) = (None, None, None);
+        }
+    }
+    codebook
 }
 
 fn find<'a>(columns: &'a mut Columns, name: &Option<String>) -> Option<&'a mut Column> {

@@ -10,7 +10,7 @@ use tributary_job::spec::ChatRole;
 
 use super::TrainingProposal;
 use super::choice::are_sentences;
-use crate::{DistinctLimits, Profiler, Purpose};
+use crate::{DistinctLimits, Profiler};
 
 /// Number of rows from which the contents of the columns are judged.
 const SAMPLED_ROWS: usize = 1000;
@@ -68,7 +68,7 @@ impl TextSample {
                 continue;
             }
             let profile = counts.profiler.finish();
-            let proposed = profile.propose(&name, Purpose::Card).card;
+            let proposed = profile.propose(&name).card;
             (column.messages, column.vector) = (proposed.messages, proposed.vector);
             column.array = proposed.array;
             // An array is no text, so neither a prompt nor an encoder can read it.

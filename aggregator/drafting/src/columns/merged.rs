@@ -197,7 +197,8 @@ impl MergedColumn {
         self.is_proposed = true;
         // Sorted lists stay sorted, so that the reference level does not depend on which agency has which rows.
         let is_sorted = |own: &Description| list_values(&own.card).is_sorted();
-        if self.descriptions.iter().all(is_sorted)
+        if !self.is_shared_proposal
+            && self.descriptions.iter().all(is_sorted)
             && let Some(category) = &mut self.card.category
             && category.codes.is_empty()
         {

@@ -45,7 +45,7 @@ impl Columns {
         Self { merged: merged.collect(), persons: persons.collect() }
     }
 
-    /// Adds a column that no card describes, with the description that was proposed from all agencies' rows together.
+    /// Adds a column with one description for all agencies, which was read from their rows.
     /// `values` has each agency's distinct texts, if they are few enough to compare.
     pub fn add_proposed<'a>(
         &mut self,
@@ -115,9 +115,11 @@ impl Columns {
     /// Returns the schema against which SQL is compiled.
     #[must_use]
     pub fn sql_schema(&self) -> tributary_sql::Schema {
-        tributary_sql::Schema::new(self.visible().map(|column| {
+        let kinds = self.visible().map(|column| {
             (column.name().to_owned(), sql::derive_kind(column.card(), column.is_proposed()))
-        }))
+        });
+        let words = self.visible().flat_map(|column| sql::list_words(column.name(), column.card()));
+        tributary_sql::Schema::new(kinds).with_words(words.collect())
     }
 
     /// Returns the reason, if any, why an agency cannot answer a query on the column `name`.

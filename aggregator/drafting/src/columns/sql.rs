@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use tributary_job::catalogue::ColumnCard;
 use tributary_job::query::{MAX_VALUES, TimeUnit};
-use tributary_sql::{Kind, TimeDomain};
+use tributary_sql::{Kind, TimeDomain, Word};
 use tributary_value::calendar::Moment;
+use tributary_value::matching::exact_number;
 
 use super::column_type::{
     ColumnType, find_bounds, find_days, has_time_of_day, list_numbers, list_values, sort_distinct,
@@ -40,6 +41,15 @@ pub(super) fn derive_kind(card: &ColumnCard, is_proposed: bool) -> Kind {
         }
         ColumnType::Unknown => Kind::texts(None),
     }
+}
+
+/// Returns the words that a card reads as numbers or as missing.
+pub(super) fn list_words(column: &str, card: &ColumnCard) -> Vec<Word> {
+    let coded = card.number.iter().flat_map(|number| &number.coded);
+    let is_word = |text: &&String| exact_number(text).is_none() && Moment::parse(text).is_none();
+    let missing = card.missing.iter().filter(is_word).map(|text| (text, None));
+    let words = coded.map(|(text, number)| (text, Some(*number))).chain(missing);
+    words.map(|(text, number)| Word { column: column.to_owned(), text: text.clone(), number }).collect()
 }
 
 const LAST_SECOND_OF_DAY: u32 = 86_399;

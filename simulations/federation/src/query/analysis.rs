@@ -14,7 +14,7 @@ use tributary_job::account::RowAccount;
 use tributary_job::analyses::{PublishedSum, Sensitivity, Table, sum_round};
 use tributary_job::query::QuerySpec;
 use tributary_job::{OperationPlan, Plan};
-use tributary_profile::{DistinctLimits, Purpose};
+use tributary_profile::DistinctLimits;
 use tributary_sql::Cost;
 
 use super::columns::{ColumnRequest, Described, UnusedLevels};
@@ -90,21 +90,13 @@ impl LocalFiles {
         let named = question.stored_columns(&tables.column_test()).map_err(with_causes)?;
         let columns = needed_columns(question, named.clone(), person.as_ref(), tables, notes)?;
         tables.check(columns.iter().chain(&person))?;
-        let purpose = |name: &str| {
-            if question.analyses(name) {
-                Purpose::Analysis { max_codes: question.max_listed_numbers() }
-            } else {
-                Purpose::Query
-            }
-        };
         // A complete card makes the run a rehearsal, whose terms must be those at real agencies.
         let is_rehearsal = question.options.epsilon().is_some() && tables.are_fully_described();
         let drops_levels = !is_rehearsal && !question.request.needs_long_lists();
         let mut described = tables.describe(&ColumnRequest {
-            columns: columns.iter().map(|name| (name.clone(), purpose(name))).collect(),
-            limits: DistinctLimits::CARD,
+            columns: &columns,
+            lists: Some(DistinctLimits::CARD),
             settings: &self.files,
-            sql: question.options.condition.as_deref().unwrap_or_default(),
             unused_levels: if drops_levels { UnusedLevels::Drop } else { UnusedLevels::Keep },
         })?;
         tables.exclude_misfits(&mut described, &named)?;

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use tributary_data::source::table_name;
 use tributary_job::catalogue::{Codebook, ColumnCard, FROM_RECORDS_KEY, card_path};
-use tributary_profile::{DistinctLimits, Purpose};
 use tributary_value::terminal::printable;
 
 use super::columns::{ColumnRequest, UnusedLevels};
@@ -62,14 +61,7 @@ pub fn write_card(
     let is_shared = |name: &String| tables.check([name].into_iter()).is_ok();
     let (shared, lacking): (Vec<String>, Vec<String>) =
         names.into_iter().filter(|name| !name.is_empty()).partition(is_shared);
-    let columns = shared.into_iter().map(|name| (name, Purpose::Card)).collect();
-    let request = ColumnRequest {
-        columns,
-        limits: DistinctLimits::CARD,
-        settings,
-        unused_levels: UnusedLevels::Keep,
-        sql: "",
-    };
+    let request = ColumnRequest { columns: &shared, lists: None, settings, unused_levels: UnusedLevels::Keep };
     let described = tables.describe(&request)?;
     let mut codebook = described.columns.codebook();
     let max_levels = MIN_WRITTEN_LEVELS.max(described.rows.iter().sum::<u64>() / ROWS_PER_LEVEL);
@@ -93,7 +85,6 @@ pub fn write_card(
             .filter(|path| tributary_data::card_file::is_card_file(path))
             .map(|path| format!("{} takes precedence for its agency", path.display())),
     );
-    // Later commands do not repeat these notes, because the card then describes the columns.
     let comments = notes.iter().map(|note| format!("# Check: {}\n", printable(note)));
     let heading =
         format!("{INTRODUCTION}{FROM_RECORDS_KEY} = true\n{}", comments.collect::<String>());

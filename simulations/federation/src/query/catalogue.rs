@@ -10,7 +10,6 @@ use std::path::Path;
 use serde::Serialize;
 use tributary_data::source::{column_key, table_name};
 use tributary_job::catalogue::ColumnCard;
-use tributary_profile::{DistinctLimits, Purpose};
 
 use super::card::write_pooled_card;
 use super::columns::{ColumnRequest, UnusedLevels};
@@ -95,13 +94,11 @@ fn read(
         let names = TextTable::open(agency_table.file()).map_err(with_options)?.names().to_vec();
         let (agency, dataset) = (agency_table.agency.clone(), table_name(agency_table.path()));
         tables.agencies = vec![agency_table];
-        let surveyed = names.iter().filter(|_| with_ranges);
         let found = tables.describe(&ColumnRequest {
-            columns: surveyed.map(|name| (name.clone(), Purpose::Card)).collect(),
-            limits: DistinctLimits::CARD,
+            columns: if with_ranges { &names } else { &[] },
+            lists: None,
             settings,
             unused_levels: UnusedLevels::Keep,
-            sql: "",
         })?;
         let describe = |name: String| {
             let card = found.columns.find(&name).map(|column| column.card().clone());

@@ -9,7 +9,7 @@ use tributary_drafting::columns::Columns;
 use tributary_job::catalogue::{Codebook, ColumnCard, NumberCard};
 use tributary_profile::conformance::ColumnCounts;
 use tributary_profile::wording::quote_texts;
-use tributary_profile::{DistinctLimits, Note, NoteTopic, Profile, Proposal, Purpose};
+use tributary_profile::{DistinctLimits, Note, NoteTopic, Profile, Proposal};
 
 use super::files::{Tables, map_agencies};
 use super::survey::ColumnSurvey;
@@ -25,13 +25,11 @@ const MAX_COMPARED_VALUES: usize = 50;
 
 /// The columns that a command needs.
 pub(super) struct ColumnRequest<'a> {
-    /// Each column's name, and what the command does with the column.
-    pub(super) columns: Vec<(String, Purpose)>,
-    pub(super) limits: DistinctLimits,
+    pub(super) columns: &'a [String],
+    /// The limits on the values that are listed beyond those of a card, or `None` for descriptions that a card can hold.
+    pub(super) lists: Option<DistinctLimits>,
     pub(super) settings: &'a FileSettings,
     pub(super) unused_levels: UnusedLevels,
-    /// The query or condition, if there is one.
-    pub(super) sql: &'a str,
 }
 
 /// What becomes of the levels that a card lists and no table holds.
@@ -64,6 +62,12 @@ struct Findings {
     profile: Profile,
     /// Each agency's sample of cells.
     samples: Vec<Vec<f32>>,
+}
+
+impl ColumnRequest<'_> {
+    fn limits(&self) -> DistinctLimits {
+        self.lists.unwrap_or(DistinctLimits::CARD)
+    }
 }
 
 impl Described {
@@ -116,10 +120,8 @@ impl Tables {
     ) -> Result<Described, SimulationError> {
         let headers: Vec<Vec<String>> = self.agencies.iter().map(AgencyTable::names).collect();
         let mut seen = BTreeSet::new();
-        let columns =
-            request.columns.iter().map(|(name, purpose)| (self.spelling(name, &headers), *purpose));
-        let (names, purposes): (Vec<String>, Vec<Purpose>) =
-            columns.filter(|(name, _)| seen.insert(name.clone())).unzip();
+        let names = request.columns.iter().map(|name| self.spelling(name, &headers));
+        let names: Vec<String> = names.filter(|name| seen.insert(name.clone())).collect();
         let (mut described, mut findings) = self.survey(&names, request)?;
         let samples: Vec<_> =
             findings.iter_mut().map(|found| std::mem::take(&mut found.samples)).collect();
@@ -128,19 +130,25 @@ impl Tables {
         let mut readings: Vec<Codebook> =
             self.agencies.iter().map(|table| table.codebook().clone()).collect();
         let mut proposed = Vec::new();
-        for ((name, purpose), found) in names.iter().zip(purposes).zip(findings) {
+        let mut written = self.review_written_cards(&names, &headers, request.limits())?;
+        for (name, found) in names.iter().zip(findings) {
+            let written = written.remove(name);
             let mut cards = self.stated_cards(name, &found, &headers, &mut described.misfits);
-            if request.unused_levels == UnusedLevels::Drop && found.undescribed.is_empty() {
+            if request.unused_levels == UnusedLevels::Drop
+                && found.undescribed.is_empty()
+                && written.as_ref().is_none_or(|written| written.is_edited)
+            {
                 described.remarks.extend(drop_unused_levels(name, &mut cards, &found.described));
+            }
+            if let Some((written, card)) = written.zip(cards.first()) {
+                described.proposal_notes.extend(written.notes);
+                proposed.push((name, card.clone(), written.profile));
+                continue;
             }
             for ((agency, _), card) in found.described.iter().zip(cards) {
                 codebooks[*agency].columns.insert(name.clone(), card);
             }
-            let Some(proposal) =
-                self.propose(name, purpose, request.sql, &found, &headers, &mut readings)
-            else {
-                continue;
-            };
+            let Some(proposal) = self.propose(name, &found, &headers, &mut readings) else { continue };
             described.proposal_notes.extend(proposal.notes);
             if found.described.is_empty() {
                 proposed.push((name, proposal.card, found.profile));
@@ -156,6 +164,7 @@ impl Tables {
                 |lists: &&[Vec<String>]| lists.iter().all(|list| list.len() <= MAX_COMPARED_VALUES);
             let lists = profile.texts_by_table().filter(are_few).unwrap_or_default();
             let agencies = self.agencies.iter().map(|table| table.agency.as_str());
+            let card = if request.lists.is_some() { profile.add_observations(card) } else { card };
             described.columns.add_proposed(name, card, agencies.zip(lists.iter().cloned()));
         }
         for (name, samples) in names.iter().zip(samples) {
@@ -225,7 +234,7 @@ impl Tables {
         request: &ColumnRequest<'_>,
     ) -> Result<(Described, Vec<Findings>), SimulationError> {
         let surveys = map_agencies(&self.agencies, |table| {
-            table.survey(names, request.limits, request.settings)
+            table.survey(names, request.limits(), request.settings)
         })?;
         let (tables, surveys): (Vec<_>, Vec<_>) = surveys.into_iter().unzip();
         self.agencies = tables;
@@ -237,7 +246,7 @@ impl Tables {
         let empty = |_| Findings {
             described: Vec::new(),
             undescribed: Vec::new(),
-            profile: Profile::new(request.limits),
+            profile: Profile::new(request.limits()),
             samples: Vec::new(),
         };
         let mut findings: Vec<Findings> = names.iter().map(empty).collect();
@@ -263,24 +272,13 @@ impl Tables {
     fn propose(
         &self,
         name: &str,
-        purpose: Purpose,
-        sql: &str,
         found: &Findings,
         headers: &[Vec<String>],
         readings: &mut [Codebook],
     ) -> Option<Proposal> {
         let stated = |agency: usize| self.agencies[agency].stated_card(name, &headers[agency]);
         let first = *found.undescribed.first()?;
-        // Beside cards of other agencies, a proposal must be a card like theirs.
-        let purpose = if found.described.is_empty() { purpose } else { Purpose::Card };
-        let mut proposal = found.profile.propose(name, purpose);
-        if is_mixed_with_coded_numbers(&proposal.card) {
-            // A condition on a text would not see the coded numbers, so the column is text only for SQL that needs it.
-            let numeric = found.profile.propose_numbers(name, purpose);
-            if !names_a_word(sql, &numeric.card) {
-                proposal = numeric;
-            }
-        }
+        let proposal = found.profile.propose(name);
         for agency in found.undescribed.iter().copied() {
             let listed = stated(agency).map_or(name, |(listed, _)| listed);
             add_reading_rules(
@@ -303,7 +301,7 @@ impl Tables {
             return None;
         }
         // Texts in a numeric column have a warning of their own, and say nothing about its unit.
-        let is_numeric = card.number.is_some();
+        let is_numeric = card.number.is_some() && card.category.is_none();
         let cells = self.agencies.iter().zip(samples).map(|(table, mut sample)| {
             sample.retain(|cell| !(is_numeric && cell.is_infinite()));
             Cells::new(&table.agency, sample)
@@ -392,17 +390,6 @@ fn is_warning(note: &Note) -> bool {
         note.topic,
         NoteTopic::Limit | NoteTopic::Words | NoteTopic::Sentinel | NoteTopic::Variants
     )
-}
-
-fn is_mixed_with_coded_numbers(card: &ColumnCard) -> bool {
-    card.category.is_some() && card.number.as_ref().is_some_and(|number| !number.coded.is_empty())
-}
-
-/// Whether SQL quotes one of the texts that a numeric description reads as a number or as missing.
-fn names_a_word(sql: &str, card: &ColumnCard) -> bool {
-    let sql = sql.to_lowercase();
-    let mut words = card.number.iter().flat_map(|number| number.coded.keys()).chain(&card.missing);
-    words.any(|word| sql.contains(&format!("'{}'", word.to_lowercase().replace('\'', "''"))))
 }
 
 /// Adds to a description the parts of a proposal that change how cells are read.

@@ -14,6 +14,7 @@ mod release;
 mod rows;
 mod survey;
 mod table;
+mod written;
 
 use std::path::PathBuf;
 
@@ -22,7 +23,7 @@ use tributary_dp::{DpError, Release, SecretRng};
 use tributary_job::Version;
 use tributary_job::account::RowAccount;
 use tributary_job::query::{Accuracy, Answer, Formula, Grid, Key, Person, QuerySpec};
-use tributary_profile::{DistinctLimits, Purpose};
+use tributary_profile::DistinctLimits;
 use tributary_sql::{Cost, Forecast, Kind, Options, Refusal, SIMULATION_NOTE, show};
 
 pub use self::analysis::LocalFiles;
@@ -188,11 +189,10 @@ impl QueryRequest {
         let mut described = Described::default();
         if !(plan_only && columns.is_empty()) {
             described = tables.describe(&ColumnRequest {
-                columns: columns.iter().map(|name| (name.clone(), Purpose::Query)).collect(),
-                limits: if exact { EXACT_VALUE_LIMITS } else { DistinctLimits::CARD },
+                columns: &columns,
+                lists: Some(if exact { EXACT_VALUE_LIMITS } else { DistinctLimits::CARD }),
                 settings: &self.files,
                 unused_levels: UnusedLevels::Keep,
-                sql: &self.sql,
             })?;
             tables.exclude_misfits(&mut described, &columns)?;
         }

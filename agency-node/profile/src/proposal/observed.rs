@@ -1,0 +1,53 @@
+//! Adds to a card the lists and bounds that a local query needs and a card cannot hold.
+//!
+//! The card alone decides which cells are missing and what the others mean, so nothing here changes a count.
+
+use std::collections::BTreeMap;
+
+use tributary_job::catalogue::{CategoryCard, ColumnCard};
+use tributary_value::calendar::Moment;
+
+use super::date_bounds;
+use crate::rules::words::FEW_NUMBERS;
+use crate::survey::Profile;
+
+impl Profile {
+    /// Returns `card` with the values that occur, within the profile's limits, for grouping and exact quantiles. A category
+    /// of mostly numbers or dates also gets their bounds, with which SQL can convert its values.
+    pub fn add_observations(&self, mut card: ColumnCard) -> ColumnCard {
+        if let Some(number) = &mut card.number {
+            let numbers = self.sorted_numbers().into_iter().chain(number.coded.values().copied());
+            let mut values: Vec<f64> =
+                numbers.map(|value| value.max(number.min).min(number.max)).collect();
+            values.sort_by(f64::total_cmp);
+            values.dedup();
+            let is_complete = self.distinct_numbers.len() <= self.limits.numbers;
+            if is_complete && number.values.is_empty() && values.len() > FEW_NUMBERS {
+                number.values = values;
+            }
+        } else if card.date.is_some() {
+            let dates = self.all_dates().sorted();
+            let dates = dates.map(|dates| dates.iter().map(Moment::to_string).collect());
+            card.category = dates.map(CategoryCard::from_values);
+        } else {
+            card.category = card.category.or_else(|| self.values().map(CategoryCard::from_values));
+            let are_all_numbers = self.numbers.count == self.cells;
+            let is_listed = card.category.is_some();
+            // Plain numbers need no conversion, and neither do the values that `missing` has removed.
+            let has_words = self.words.keys().any(|word| !card.missing.contains(word));
+            let needs_numbers =
+                (has_words && is_listed) || (self.has_spelled_codes() && (is_listed || are_all_numbers));
+            if needs_numbers && 2 * self.numbers.count > self.cells && self.currencies.len() <= 1 {
+                card.number = self.number_card(BTreeMap::new());
+            }
+            // The other agencies may write their dates in a format that was not recognised.
+            if self.has_date_only_table || 2 * self.dates.count >= self.cells {
+                card.date = date_bounds(&self.all_dates());
+            }
+            if card.number.is_some() || card.date.is_some() {
+                card.category.get_or_insert_default();
+            }
+        }
+        card
+    }
+}
