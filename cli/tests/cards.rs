@@ -102,7 +102,7 @@ fn two_spellings_in_one_table_are_named_until_a_card_merges_them() {
 }
 
 #[test]
-fn top_coded_age_is_a_number_and_still_a_text() {
+fn top_coded_age_is_a_number_that_a_condition_may_name() {
     let age =
         |row: usize| if row / 2 == 70 { "90+".to_owned() } else { (20 + row / 2).to_string() };
     let ages =
@@ -255,7 +255,8 @@ fn written_card_gives_the_same_results_and_is_never_overwritten() {
     let before = (folder.query(sql).0, estimates(&folder.regress("y ~ age + sex")));
     folder.try_run(&["tables", "t", "--write-card"]).unwrap();
     assert!(folder.read("t.card.toml").contains("from_records = true\n# Check: age has \"90+\""));
-    assert_eq!(folder.query(sql), (before.0, String::new()));
+    let (answer, remarks) = folder.query(sql);
+    assert!(answer == before.0 && remarks.starts_with("warning: age has \"90+\""), "{remarks}");
     assert_eq!(estimates(&folder.regress("y ~ age + sex")), before.1);
     assert!(
         folder.try_run(&["tables", "t", "--write-card"]).err().unwrap().contains("already exists")

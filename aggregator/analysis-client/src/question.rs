@@ -86,16 +86,8 @@ impl<'a> AnalysisQuery<'a> {
         self.named_columns.is_none()
     }
 
-    /// Whether a column is a variable of the analysis, rather than one that only the condition reads.
-    pub fn analyses(&self, column: &str) -> bool {
-        let is_named = |name: &String| name.to_lowercase() == column.to_lowercase();
-        let is_tested =
-            self.condition.iter().any(|condition| condition.columns().iter().any(is_named));
-        !is_tested || self.named_columns.as_ref().is_none_or(|names| names.iter().any(is_named))
-    }
-
     /// Returns the maximum number of distinct numbers that the analysis can use as levels.
-    pub fn max_listed_numbers(&self) -> usize {
+    fn max_listed_numbers(&self) -> usize {
         if self.request.needs_long_lists() { MAX_VALUES } else { MAX_LISTED_NUMBERS }
     }
 

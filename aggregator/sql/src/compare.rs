@@ -131,7 +131,7 @@ pub(crate) fn compare(
 
 /// Compiles a comparison with a text that the column's card reads as a number or as missing, if `text` is one.
 fn compare_word(
-    columns: &mut Columns<'_>,
+    columns: &Columns<'_>,
     name: &ColumnRef,
     column: &str,
     comparison: Comparison,
@@ -143,15 +143,23 @@ fn compare_word(
     let column = column.to_owned();
     let (filter, reading) = match word.number {
         Some(to) => (Filter::Compare { column, is: comparison, to }, to.to_string()),
-        None if comparison == Comparison::Equal && others.iter().all(|other| other.number.is_some()) => {
+        None if comparison == Comparison::Equal
+            && others.iter().all(|other| other.number.is_some()) =>
+        {
             (Filter::Missing { column }, "missing".to_owned())
         }
         None => {
-            let problem = format!("'{text}' is read as missing, like other texts: write {} IS NULL", name.text);
+            let problem = format!(
+                "'{text}' is read as missing, like other texts: write {} IS NULL",
+                name.text
+            );
             return refuse(name.location, problem);
         }
     };
-    let note = format!("'{text}' is read as {reading}, so it stands for every row in which {} is {reading}", name.text);
+    let note = format!(
+        "'{text}' is read as {reading}, so it stands for every row in which {} is {reading}",
+        name.text
+    );
     Ok(Some(CompiledComparison { remark: Some(Remark::Note(note)), ..filter.into() }))
 }
 

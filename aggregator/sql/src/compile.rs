@@ -401,7 +401,7 @@ impl<'a> Builder<'a> {
                 Formula::Rows { table: self.count_table(tally) }
             }
             Aggregate::CountNonNull(name) => {
-                let column = self.columns.resolve(name)?.0;
+                let column = self.columns.resolve_counted(name)?;
                 Formula::Present { table: self.add_sums(filter, vec![column.clone()], &[]), column }
             }
             Aggregate::Sum(name) => {

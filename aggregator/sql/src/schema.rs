@@ -129,8 +129,10 @@ impl Schema {
                 refuse(name.location, problem)
             }
             (None, None, _) => {
-                let suggestion =
-                    nearest(&name.text, self.columns.iter().map(|(column_name, _)| column_name.as_str()));
+                let suggestion = nearest(
+                    &name.text,
+                    self.columns.iter().map(|(column_name, _)| column_name.as_str()),
+                );
                 let suggestion = suggestion
                     .map(|suggestion| format!("; did you mean {suggestion}?"))
                     .unwrap_or_default();

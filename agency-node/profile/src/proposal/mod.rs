@@ -59,8 +59,7 @@ pub fn propose_codebook(
         Proposals { codebook: described.clone(), notes: Vec::new(), arrays: BTreeMap::new() };
     for (name, profile) in names.iter().zip(survey(table, &names, DistinctLimits::CARD)?.columns) {
         let listed = described.column(name);
-        let proposal =
-            profile.propose(name).completing(listed.map(|(_, card)| card));
+        let proposal = profile.propose(name).completing(listed.map(|(_, card)| card));
         let name = listed.map_or(name.as_str(), |(listed, _)| listed);
         proposals.codebook.columns.insert(name.to_owned(), proposal.card);
         proposals.arrays.extend(profile.array().map(|array| (name.to_owned(), array)));
@@ -174,7 +173,8 @@ impl Proposer<'_> {
 
     fn as_numbers(&mut self) -> ColumnCard {
         let profile = self.profile;
-        let coded = profile.words.keys().filter_map(|word| Some((word.clone(), parse_limit(word)?)));
+        let coded =
+            profile.words.keys().filter_map(|word| Some((word.clone(), parse_limit(word)?)));
         let Some(number) = profile.number_card(coded.collect()) else {
             return ColumnCard::default();
         };

@@ -202,7 +202,7 @@ impl<'a> Notes<'a> {
         let reading = if are_listed {
             "is read as a category"
         } else {
-            "is read as text, with too many values for the category of an analysis"
+            "is read as text, which an analysis can use only as numbers"
         };
         self.add(
             NoteTopic::Codes,

@@ -35,8 +35,8 @@ impl Profile {
             let is_listed = card.category.is_some();
             // Plain numbers need no conversion, and neither do the values that `missing` has removed.
             let has_words = self.words.keys().any(|word| !card.missing.contains(word));
-            let needs_numbers =
-                (has_words && is_listed) || (self.has_spelled_codes() && (is_listed || are_all_numbers));
+            let needs_numbers = (has_words && is_listed)
+                || (self.has_spelled_codes() && (is_listed || are_all_numbers));
             if needs_numbers && 2 * self.numbers.count > self.cells && self.currencies.len() <= 1 {
                 card.number = self.number_card(BTreeMap::new());
             }

@@ -2,10 +2,9 @@
 
 use tributary_data::mapping::{MappedTable, Mapping};
 use tributary_data::source::{CsvDialect, CsvTable, JsonLines};
+use tributary_job::catalogue::NumberCard;
 
 use super::*;
-
-const ANALYSIS: Purpose = Purpose::Analysis { max_codes: 100 };
 
 /// Returns the profile of a column that has these cells in each table.
 fn profile(tables: &[&[&str]]) -> Profile {
@@ -22,11 +21,11 @@ fn profile(tables: &[&[&str]]) -> Profile {
 }
 
 /// Returns the proposal for a column with each of `numbers` and `others` five times.
-fn propose(numbers: impl IntoIterator<Item = i64>, others: &[&str], purpose: Purpose) -> Proposal {
+fn propose(numbers: impl IntoIterator<Item = i64>, others: &[&str]) -> Proposal {
     let numbers: Vec<String> = numbers.into_iter().map(|number| number.to_string()).collect();
     let cells: Vec<&str> =
         numbers.iter().map(String::as_str).chain(others.iter().copied()).collect();
-    profile(&[&cells.repeat(5)]).propose("x", purpose)
+    profile(&[&cells.repeat(5)]).propose("x")
 }
 
 fn values(proposal: &Proposal) -> Vec<&str> {
@@ -51,7 +50,7 @@ fn topics(proposal: &Proposal) -> Vec<NoteTopic> {
 #[test]
 fn plain_columns_get_their_type_without_a_note() {
     let card = |cells: &[&str]| {
-        let proposal = profile(&[cells]).propose("x", Purpose::Card);
+        let proposal = profile(&[cells]).propose("x");
         assert_eq!(proposal.notes, [], "{cells:?}");
         proposal.card
     };
@@ -81,13 +80,11 @@ fn marker_is_a_value_only_where_it_fits_the_other_values() {
         (&["yes", "?"], &["?", "yes"], true),
         (&["+", "-"], &["+", "-"], false),
     ] {
-        for purpose in [Purpose::Card, ANALYSIS, Purpose::Query] {
-            let proposal = propose([], cells, purpose);
-            assert_eq!(values(&proposal), expected);
-            assert_eq!(topics(&proposal) == [NoteTopic::Marker], is_noted, "{cells:?}");
-        }
+        let proposal = propose([], cells);
+        assert_eq!(values(&proposal), expected);
+        assert_eq!(topics(&proposal) == [NoteTopic::Marker], is_noted, "{cells:?}");
     }
-    assert_eq!(topics(&propose(1..4, &["None"], ANALYSIS)), [NoteTopic::Marker]);
+    assert_eq!(topics(&propose(1..4, &["None"])), [NoteTopic::Marker]);
 }
 
 #[test]
@@ -97,34 +94,28 @@ fn top_coded_and_suppressed_values_are_numbers() {
         (18..90, ">89", (18.0, 89.0)),
         (11..26, "<11", (11.0, 25.0)),
     ] {
-        for purpose in [Purpose::Card, ANALYSIS, Purpose::Query] {
-            let proposal = propose(numbers.clone(), &[limit], purpose);
-            assert_eq!(
-                (bounds(&proposal), topics(&proposal)),
-                (Some(expected), vec![NoteTopic::Limit])
-            );
-            assert!(proposal.card.number.as_ref().unwrap().coded.contains_key(limit));
-            assert_eq!(values(&proposal).contains(&limit), purpose == Purpose::Query);
-        }
+        let proposal = propose(numbers.clone(), &[limit]);
+        assert_eq!(
+            (bounds(&proposal), topics(&proposal)),
+            (Some(expected), vec![NoteTopic::Limit])
+        );
+        assert!(proposal.card.number.as_ref().unwrap().coded.contains_key(limit));
     }
-    assert_eq!(values(&propose(5..7, &["<5", ">6"], ANALYSIS)), ["5", "6", "<5", ">6"]);
+    assert_eq!(values(&propose(5..7, &["<5", ">6"])), ["5", "6", "<5", ">6"]);
 }
 
 #[test]
 fn words_are_missing_among_many_numbers_and_levels_among_few() {
-    let many = propose(1..40, &["unknown", "?"], ANALYSIS);
+    let many = propose(1..40, &["unknown", "?"]);
     assert_eq!((bounds(&many), topics(&many)), (Some((1.0, 39.0)), vec![NoteTopic::Words]));
     assert_eq!(many.card.missing, ["?", "unknown"]);
     assert!(many.notes[0].text.contains("\"?\", \"unknown\" in 10 rows"), "{:?}", many.notes);
-    assert_eq!(topics(&propose(1..40, &["unknown"], Purpose::Query)), [NoteTopic::Type]);
-    let few = propose(1..4, &["unknown"], ANALYSIS);
+    let few = propose(1..4, &["unknown"]);
     assert_eq!(
         (values(&few), topics(&few)),
         (vec!["1", "2", "3", "unknown"], vec![NoteTopic::Type])
     );
-    assert_eq!(topics(&propose(1..4, &["4a"], ANALYSIS)), []);
-    let in_sql = propose(1..4, &["unknown"], Purpose::Query);
-    assert_eq!((bounds(&in_sql), values(&in_sql).len()), (Some((1.0, 3.0)), 4));
+    assert_eq!(topics(&propose(1..4, &["4a"])), []);
 }
 
 #[test]
@@ -132,7 +123,7 @@ fn sentinels_are_noted_and_stay_numbers() {
     for (numbers, sentinel) in
         [(0..26, "-9"), (18..90, "999"), (0..60, "-99"), (1..4, "9"), (18..90, "-1"), (1..6, "99")]
     {
-        let proposal = propose(numbers, &[sentinel], Purpose::Query);
+        let proposal = propose(numbers, &[sentinel]);
         assert_eq!(topics(&proposal), [NoteTopic::Sentinel], "{sentinel}");
         assert!(proposal.notes[0].remedy.contains(&format!("--missing {sentinel},")));
         assert!(proposal.card.number.unwrap().contains(sentinel.parse().unwrap()));
@@ -140,9 +131,9 @@ fn sentinels_are_noted_and_stay_numbers() {
     for (numbers, other) in
         [(-12..30, "31"), (0..99, "99"), (0..9, "9"), (0..2, "-1"), (1..40, "5000")]
     {
-        assert_eq!(topics(&propose(numbers, &[other], Purpose::Query)), [], "{other}");
+        assert_eq!(topics(&propose(numbers, &[other])), [], "{other}");
     }
-    let dates = propose([], &["2020-01-05", "2020-03-01", "9999-12-31"], ANALYSIS);
+    let dates = propose([], &["2020-01-05", "2020-03-01", "9999-12-31"]);
     assert_eq!(topics(&dates), [NoteTopic::Sentinel]);
 }
 
@@ -154,19 +145,52 @@ fn codes_keep_their_leading_and_trailing_zeros() {
         &["03.09", "36.1"],
         &["250.00", "345.1", "345.10"],
     ] {
-        let proposal = propose([], codes, ANALYSIS);
+        let proposal = propose([], codes);
         assert_eq!((values(&proposal), bounds(&proposal)), (codes.to_vec(), None));
-        let in_sql = propose([], codes, Purpose::Query);
-        assert_eq!((values(&in_sql), bounds(&in_sql).is_some()), (codes.to_vec(), true));
     }
-    let measured = propose([], &["2.5", "2.50", "12"], ANALYSIS);
+    let measured = propose([], &["2.5", "2.50", "12"]);
     assert_eq!(
         (bounds(&measured), topics(&measured)),
         (Some((2.5, 12.0)), vec![NoteTopic::Spelling])
     );
     // Two agencies may write the same number with different precision.
-    let apart = profile(&[&["345.1", "120.5"], &["345.10", "120.50"]]).propose("x", ANALYSIS);
+    let apart = profile(&[&["345.1", "120.5"], &["345.10", "120.50"]]).propose("x");
     assert_eq!((bounds(&apart), topics(&apart)), (Some((120.5, 345.1)), vec![]));
+}
+
+#[test]
+fn plain_numbers_are_codes_by_their_name_or_their_spacing() {
+    let irregular = (1..16).map(|at| 10_000 + 131 * at * at);
+    let spaced = propose(irregular, &[]);
+    assert_eq!((values(&spaced).len(), topics(&spaced)), (15, vec![NoteTopic::Codes]));
+    assert_eq!(topics(&propose((1..16).map(|at| 500 * at * at), &[])), []);
+    let cells = ["10", "9", "11"].repeat(5);
+    assert_eq!(values(&profile(&[&cells]).propose("ZipCode")), ["9", "10", "11"]);
+    assert_eq!(profile(&[&cells]).propose("visits").notes, []);
+    let unique = profile(&[&["1", "2", "3"]]).propose("patient_id");
+    assert_eq!((bounds(&unique), unique.notes[0].topic), (Some((1.0, 3.0)), NoteTopic::Codes));
+}
+
+#[test]
+fn zero_dates_are_no_dates_however_few_the_others_are() {
+    for zero in ["0000-00-00", "00.00.0000", "0000-00-00 00:00:00", "0"] {
+        let card = propose([], &["2021-05-01", zero, zero, zero]).card;
+        assert_eq!(card.describe_range(), "2021-05-01 to 2021-05-01", "{zero}");
+    }
+}
+
+#[test]
+fn observations_add_lists_and_bounds_but_no_rule() {
+    let observe = |cells: &[&str]| {
+        let profile = profile(&[&cells.repeat(5)]);
+        profile.add_observations(profile.propose("x").card)
+    };
+    let rating = observe(&["1", "2", "3", "unknown"]);
+    assert_eq!((rating.describe_range().as_str(), rating.missing.len()), ("1 to 3", 0));
+    assert_eq!(rating.category.unwrap().values.len(), 4);
+    let ages: Vec<String> = (20..90).map(|age| age.to_string()).chain(["90+".to_owned()]).collect();
+    let ages = observe(&Vec::from_iter(ages.iter().map(String::as_str)));
+    assert_eq!((ages.number.unwrap().values.len(), ages.category), (71, None));
 }
 
 #[test]
@@ -181,14 +205,14 @@ fn two_spellings_of_one_value_are_noted() {
         (&["no", "none", "not sure", "yes"], false),
         (&["stage I", "stage II", "stage III"], false),
     ] {
-        let topics = topics(&propose([], cells, ANALYSIS));
+        let topics = topics(&propose([], cells));
         assert_eq!(topics.contains(&NoteTopic::Variants), is_noted, "{cells:?}");
     }
 }
 
 #[test]
 fn spellings_are_merged_across_tables() {
-    let merged = |tables: &[&[&str]]| profile(tables).propose("x", Purpose::Query);
+    let merged = |tables: &[&[&str]]| profile(tables).propose("x");
     assert_eq!(
         values(&merged(&[&["male"], &["Male", "female"], &["MALE", "male"]])),
         ["female", "male"]
@@ -200,22 +224,19 @@ fn spellings_are_merged_across_tables() {
 
 #[test]
 fn dates_are_recognised_whatever_the_other_tables_and_the_row_order() {
-    let merged = |tables: &[&[&str]]| profile(tables).propose("x", Purpose::Query);
+    let merged = |tables: &[&[&str]]| profile(tables).propose("x");
     let digits = merged(&[&["20130210", "20130211"], &["2013-02-10T00:00:00"]]);
-    assert_eq!(
-        (values(&digits), digits.card.date.is_some()),
-        (vec!["2013-02-10", "2013-02-11"], true)
-    );
+    assert_eq!(digits.card.describe_range(), "2013-02-10 to 2013-02-11");
     // These numbers are Excel's serial day numbers.
     assert!(merged(&[&["41315", "41316", "41317"], &["2013-02-10"]]).card.date.is_some());
-    let serial = profile(&[&["41315", "41316", "41317"], &["2013-02-10"]]).propose("x", ANALYSIS);
+    let serial = profile(&[&["41315", "41316", "41317"], &["2013-02-10"]]).propose("x");
     assert!(serial.card.date.is_some() && serial.notes[0].remedy.contains("Excel"), "{serial:?}");
     assert_eq!(merged(&[&["20130210", "5"]]).card.date, None);
-    let (gaps, days) = (["unknown"; 1200].to_vec(), ["2013-02-10"; 1300].to_vec());
+    let (gaps, days) = (["unknown"; 1200].to_vec(), ["2013-02-10"; 13_000].to_vec());
     let [first, last] =
         [[&gaps[..], &days], [&days, &gaps]].map(|parts| merged(&[&parts.concat()]));
     assert!(first.card.date.is_some() && first == last, "{first:?}");
-    assert_eq!(topics(&propose(20_130_201..20_130_228, &[], ANALYSIS)), [NoteTopic::Type]);
+    assert_eq!(topics(&propose(20_130_201..20_130_228, &[])), [NoteTopic::Type]);
 }
 
 #[test]
@@ -224,7 +245,7 @@ fn counts_stay_exact_beyond_the_limit_on_distinct_values() {
     let mut cells = vec!["n.d.", "n.d."];
     cells.extend(numbers.iter().map(String::as_str).chain(["n.d.", "NA"]));
     let profile = profile(&[&cells]);
-    let proposal = profile.propose("x", ANALYSIS);
+    let proposal = profile.propose("x");
     assert_eq!((profile.numbers.count, bounds(&proposal)), (40_000, Some((0.0, 19_999.0))));
     assert!(proposal.notes[0].text.contains("\"n.d.\" in 3 rows"), "{:?}", proposal.notes);
     assert!(proposal.card.number.is_some_and(|number| number.whole && number.values.is_empty()));
@@ -236,7 +257,7 @@ fn json_cells_are_codes_if_reading_them_as_numbers_would_merge_values() {
         let text = cells.map(|cell| format!("{{\"x\": {cell}}}\n")).concat();
         let found =
             survey(&mut JsonLines::new(text.as_bytes()), &["x".to_owned()], DistinctLimits::CARD);
-        found.unwrap().columns[0].propose("x", Purpose::Card).card
+        found.unwrap().columns[0].propose("x").card
     };
     for (cells, is_code) in [
         (["\"01001\"", "\"1001\""], true),

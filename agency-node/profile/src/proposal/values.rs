@@ -85,7 +85,8 @@ impl Profile {
     fn has_decimal_codes(&self) -> bool {
         let is_in_range =
             self.numbers.count > 0 && self.numbers.min() >= 0.0 && self.numbers.max() < 1000.0;
-        let mut tables = self.texts.iter().flatten().filter(|texts| texts.len() <= MAX_DECIMAL_CODES);
+        let mut tables =
+            self.texts.iter().flatten().filter(|texts| texts.len() <= MAX_DECIMAL_CODES);
         is_in_range && tables.any(|texts| are_decimal_codes(texts))
     }
 
@@ -119,7 +120,8 @@ impl Profile {
     /// Whether the cells that are not dates are rare, a few words such as `ongoing` among many dates, or only zeros, as in
     /// the `0000-00-00` with which databases write a missing date.
     pub(super) fn has_mostly_dates(&self, dates: &Dates) -> bool {
-        let is_zero = |word: &String| !word.contains(|sign: char| sign.is_alphanumeric() && sign != '0');
+        let is_zero =
+            |word: &String| !word.contains(|sign: char| sign.is_alphanumeric() && sign != '0');
         let has_few_words = self.words.len() <= FEW_WORDS
             && (self.words.keys().all(is_zero)
                 || dates.sorted().is_none_or(|dates| dates.len() > FEW_NUMBERS));

@@ -95,7 +95,8 @@ pub(super) fn propose(
     }
     if is_numeric {
         // A job lists only values that several persons share, so rare codes remain numbers.
-        let are_common = column.has_all_values && context.threshold.coverage(column) >= GOOD_COVERAGE;
+        let are_common =
+            column.has_all_values && context.threshold.coverage(column) >= GOOD_COVERAGE;
         if reading == Reading::Number || !has_codes(&proposal) || !are_common {
             return Ok(numeric(column, context, plan));
         }

@@ -125,11 +125,8 @@ impl ColumnInfo {
                 let (min, max) = TimePart::Unit(TimeUnit::Day).bounds(days.first, days.last);
                 ColumnKind::Date { min: min as f64, max: max.max(min + 1) as f64 }
             }
-            // A column that mixes numbers with words is analysed as numbers unless it has few values. Its words then count
-            // as missing, which a note reports.
-            Kind::Text { numbers: Some((min, max)), values, .. }
-                if min < max && values.as_ref().is_none_or(|values| values.len() > max_listed) =>
-            {
+            // Numbers with leading zeros that are too many for a category may be amounts of a fixed width.
+            Kind::Text { numbers: Some((min, max)), values: None, .. } => {
                 ColumnKind::Number { min, max, is_whole: None, values: None }
             }
             Kind::Text { values, .. } => ColumnKind::Category {

@@ -49,7 +49,9 @@ pub(super) fn list_words(column: &str, card: &ColumnCard) -> Vec<Word> {
     let is_word = |text: &&String| exact_number(text).is_none() && Moment::parse(text).is_none();
     let missing = card.missing.iter().filter(is_word).map(|text| (text, None));
     let words = coded.map(|(text, number)| (text, Some(*number))).chain(missing);
-    words.map(|(text, number)| Word { column: column.to_owned(), text: text.clone(), number }).collect()
+    words
+        .map(|(text, number)| Word { column: column.to_owned(), text: text.clone(), number })
+        .collect()
 }
 
 const LAST_SECOND_OF_DAY: u32 = 86_399;

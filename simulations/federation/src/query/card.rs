@@ -61,7 +61,12 @@ pub fn write_card(
     let is_shared = |name: &String| tables.check([name].into_iter()).is_ok();
     let (shared, lacking): (Vec<String>, Vec<String>) =
         names.into_iter().filter(|name| !name.is_empty()).partition(is_shared);
-    let request = ColumnRequest { columns: &shared, lists: None, settings, unused_levels: UnusedLevels::Keep };
+    let request = ColumnRequest {
+        columns: &shared,
+        lists: None,
+        settings,
+        unused_levels: UnusedLevels::Keep,
+    };
     let described = tables.describe(&request)?;
     let mut codebook = described.columns.codebook();
     let max_levels = MIN_WRITTEN_LEVELS.max(described.rows.iter().sum::<u64>() / ROWS_PER_LEVEL);

@@ -148,7 +148,9 @@ impl Tables {
             for ((agency, _), card) in found.described.iter().zip(cards) {
                 codebooks[*agency].columns.insert(name.clone(), card);
             }
-            let Some(proposal) = self.propose(name, &found, &headers, &mut readings) else { continue };
+            let Some(proposal) = self.propose(name, &found, &headers, &mut readings) else {
+                continue;
+            };
             described.proposal_notes.extend(proposal.notes);
             if found.described.is_empty() {
                 proposed.push((name, proposal.card, found.profile));

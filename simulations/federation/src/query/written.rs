@@ -37,8 +37,13 @@ impl Tables {
         let cards: BTreeMap<&String, &ColumnCard> = cards.collect();
         // A card's rules remove the words and limits that its proposal had doubts about.
         let with_rules = cards.iter().filter(|(_, card)| CardRules::changes_cells(card));
-        let tables = self.agencies.iter().map(|table| table.clone().reading_by(&Codebook::default()));
-        let raw = profile_columns(&tables.collect::<Vec<_>>(), with_rules.map(|(name, _)| *name), limits)?;
+        let tables =
+            self.agencies.iter().map(|table| table.clone().reading_by(&Codebook::default()));
+        let raw = profile_columns(
+            &tables.collect::<Vec<_>>(),
+            with_rules.map(|(name, _)| *name),
+            limits,
+        )?;
         let mut profiles = profile_columns(&self.agencies, cards.keys().copied(), limits)?;
         let review = |(name, card): (&&String, &&ColumnCard)| {
             let profile = profiles.remove(*name)?;
@@ -48,8 +53,11 @@ impl Tables {
             let is_edited = !proposal.is_stated_by(card);
             // A number that means "unknown" is resolved only by declaring it missing, or by bounds that exclude it.
             let bounds = card.number.as_ref().zip(proposal.card.number.as_ref());
-            let admits_all = bounds.is_some_and(|(own, all)| own.contains(all.min) && own.contains(all.max));
-            proposal.notes.retain(|note| !is_edited || (admits_all && note.topic == NoteTopic::Sentinel));
+            let admits_all =
+                bounds.is_some_and(|(own, all)| own.contains(all.min) && own.contains(all.max));
+            proposal
+                .notes
+                .retain(|note| !is_edited || (admits_all && note.topic == NoteTopic::Sentinel));
             Some(((*name).clone(), WrittenColumn { profile, is_edited, notes: proposal.notes }))
         };
         Ok(cards.iter().filter_map(review).collect())
@@ -57,7 +65,9 @@ impl Tables {
 
     fn written_card(&self, name: &str, headers: &[Vec<String>]) -> Option<&ColumnCard> {
         let mut cards = self.agencies.iter().zip(headers).map(|(table, header)| {
-            table.typed_card(name, header).filter(|_| table.file().card().is_some_and(|card| card.is_from_records))
+            table
+                .typed_card(name, header)
+                .filter(|_| table.file().card().is_some_and(|card| card.is_from_records))
         });
         let first = cards.next()??;
         (!first.hidden && cards.all(|card| card == Some(first))).then_some(first)
