@@ -1,7 +1,8 @@
-//! Recognises formulas that ask for a method which Tributary does not have, so that the refusal can name it. It reads only
-//! the formula's text, since the grammar of such a formula is often one that no parser here accepts.
+//! Recognises formulas that ask for a method which Tributary does not have, so that the refusal can name it.
 
 use anyhow::{Error, Result, anyhow};
+
+use crate::expression::syntax::{Expression, Node, parse_tree};
 
 /// A kind of analysis that is not supported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,59 +43,35 @@ impl Unsupported {
     }
 }
 
-/// Checks that a formula asks for no unsupported method.
+/// Checks that a formula asks for no unsupported method. The command reports a formula that is malformed.
 pub(crate) fn check_formula(formula: &str) -> Result<()> {
-    let text = without_quoted_text(formula);
-    // For each open parenthesis, the function that it belongs to, which is empty if it only groups.
-    let mut calls: Vec<&str> = Vec::new();
-    for (index, letter) in text.char_indices() {
-        let is_in_surv = calls.last() == Some(&"Surv");
-        match letter {
-            '(' => {
-                let before = text[..index].trim_end();
-                let is_name =
-                    |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '.');
-                let name = &before[before.trim_end_matches(is_name).len()..];
-                if let Some(method) = Unsupported::from_function(name) {
-                    return Err(method.refuse(&format!("{name}()")));
-                }
-                // In R, an event that is a factor has one level for each kind of event.
-                if is_in_surv && matches!(name, "factor" | "as.factor") {
-                    return Err(
-                        Unsupported::CompetingRisks.refuse("a factor as the event of Surv()")
-                    );
-                }
-                calls.push(name);
-            }
-            ')' => drop(calls.pop()),
-            // Within a function's arguments, and to the left of ~, `|` means "or".
-            '|' if text[..index].contains('~') && calls.iter().all(|name| name.is_empty()) => {
-                return Err(Unsupported::MixedModel.refuse("a term such as (1 | site)"));
-            }
-            _ => {}
-        }
-    }
-    if text.contains("Surv") && ["'mstate'", "\"mstate\""].iter().any(|kind| formula.contains(kind))
-    {
-        return Err(Unsupported::CompetingRisks.refuse("type = \"mstate\""));
-    }
-    Ok(())
+    parse_tree(formula).map_or(Ok(()), |tree| check_part(&tree, false))
 }
 
-/// Replaces each text in quotes or backquotes by `#`.
-fn without_quoted_text(formula: &str) -> String {
-    let (mut text, mut quote) = (String::new(), None);
-    for letter in formula.chars() {
-        match quote {
-            Some(open) => quote = Some(open).filter(|open| *open != letter),
-            None if matches!(letter, '`' | '\'' | '"') => {
-                quote = Some(letter);
-                text.push('#');
-            }
-            None => text.push(letter),
+/// Within a function's arguments, and to the left of `~`, a part is not a term and `|` means "or".
+fn check_part(part: &Expression, is_term: bool) -> Result<()> {
+    match &part.node {
+        Node::Binary("~", left, right) => check_part(left, false).and(check_part(right, true)),
+        Node::Binary("|", ..) if is_term => {
+            Err(Unsupported::MixedModel.refuse("a term such as (1 | site)"))
         }
+        Node::Call(name, arguments) => {
+            if let Some(method) = Unsupported::from_function(name) {
+                return Err(method.refuse(&format!("{name}()")));
+            }
+            arguments.iter().try_for_each(|(_, argument)| match (name.as_str(), &argument.node) {
+                // In R, an event that is a factor has one level for each kind of event.
+                ("Surv", Node::Call(inner, _)) if inner == "factor" || inner == "as.factor" => {
+                    Err(Unsupported::CompetingRisks.refuse("a factor as the event of Surv()"))
+                }
+                ("Surv", Node::Text(kind)) if kind == "mstate" => {
+                    Err(Unsupported::CompetingRisks.refuse("type = \"mstate\""))
+                }
+                _ => check_part(argument, false),
+            })
+        }
+        _ => part.children().into_iter().try_for_each(|child| check_part(child, is_term)),
     }
-    text
 }
 
 #[cfg(test)]

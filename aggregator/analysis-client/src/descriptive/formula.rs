@@ -1,16 +1,16 @@
 //! Parses `Surv(time, event) ~ group + group` and `Surv(start, stop, event) ~ group`.
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use tributary_analysis_rounds::regression::Quantity;
 
 use crate::Schema;
 use crate::descriptive::groups::check_distinct;
-use crate::expression::inline::quote_expressions;
 use crate::expression::quantity::resolve_quantity;
-use crate::expression::syntax::parse_expression;
+use crate::expression::syntax::{self, Expression, FormulaPart as _, Node};
+use crate::expression::text::{abbreviate, split, unquote};
 
 /// A parsed formula, before its columns are checked against the schema.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub(super) struct Formula {
     /// The time at which follow-up begins, if `Surv` has three arguments.
     pub(super) entry: Option<Term>,
@@ -22,37 +22,49 @@ pub(super) struct Formula {
 }
 
 /// A column, or an expression on one column such as `days / 365.25` or `I(age > 65)`.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub(super) struct Term {
     pub(super) column: String,
-    expression: Option<String>,
+    text: String,
+    expression: Expression,
 }
 
 impl Term {
-    fn parse(text: &str) -> Result<Self, String> {
-        column_name(text).map(|column| Self { column, expression: None }).or_else(|problem| {
-            let mut columns = Vec::new();
-            let has_dot = parse_expression(text).map(|parsed| parsed.collect_columns(&mut columns));
-            match (has_dot, <[String; 1]>::try_from(columns)) {
-                (Ok(false), Ok([column])) => Ok(Self { column, expression: Some(text.to_owned()) }),
-                _ => Err(problem),
-            }
-        })
+    fn parse(text: &str, parse: fn(&str) -> Result<Expression>) -> Result<Self> {
+        ensure!(!text.is_empty(), "a column's name is missing");
+        // A column may be named by a number, such as a year.
+        let is_digits = text.bytes().all(|letter| letter.is_ascii_digit());
+        let expression = if is_digits { parse(&format!("`{text}`")) } else { parse(text) }?;
+        let mut columns = Vec::new();
+        match (expression.collect_columns(&mut columns), <[String; 1]>::try_from(columns)) {
+            (false, Ok([column])) => Ok(Self { column, text: text.to_owned(), expression }),
+            _ => bail!(
+                "{:?} is not a column's name; join groups with +, and put unusual names in backticks",
+                abbreviate(text)
+            ),
+        }
     }
 
     /// Returns the column with its operations.
     pub(super) fn resolve(&self, schema: &Schema) -> Result<Quantity> {
-        let Some(text) = &self.expression else { return Ok(Quantity::from_column(&self.column)) };
-        let mut expression = parse_expression(text)?;
+        if matches!(self.expression.node, Node::Name(_)) {
+            return Ok(Quantity::from_column(&self.column));
+        }
+        let mut expression = self.expression.clone();
         expression.respell_columns(schema);
-        resolve_quantity(&expression, schema).map_err(|error| anyhow!("in {text}, {error}"))
+        resolve_quantity(&expression, schema).map_err(|error| anyhow!("in {}, {error}", self.text))
+    }
+
+    fn label(&self) -> String {
+        if matches!(self.expression.node, Node::Name(_)) { &self.column } else { &self.text }.clone()
     }
 }
 
 impl Formula {
     pub(super) fn parse(text: &str) -> Result<Self> {
         crate::unsupported::check_formula(text)?;
-        let formula = parse_parts(&quote_expressions(text)?).map_err(|problem| {
+        let formula = parse_parts(text).map_err(|problem| {
+            let text = abbreviate(text);
             anyhow!("cannot read the formula {text:?}: {problem}. Write \"Surv(time, event) ~ group\", or \
                 \"Surv(time, event) ~ 1\" for all records together")
         })?;
@@ -84,92 +96,57 @@ impl Formula {
         ensure!(
             self.entry
                 .as_ref()
-                .is_none_or(|entry| *entry != self.time && entry.column != self.event),
+                .is_none_or(|entry| entry.label() != self.time.label() && entry.column != self.event),
             "Surv needs three different arguments: the start, the stop, and whether the event occurred"
         );
-        let text = |term: &Term| term.expression.as_ref().unwrap_or(&term.column).clone();
-        check_distinct(&self.groups.iter().map(text).collect::<Vec<_>>(), "the formula")?;
+        check_distinct(&self.groups.iter().map(Term::label).collect::<Vec<_>>(), "the formula")?;
         Ok(self)
     }
 }
 
 /// Returns a valid formula with its event column compared to a literal.
 pub(super) fn name_event(text: &str, literal: &str) -> String {
-    let sides = split_unquoted(text, "~");
+    let sides = split(text, "~");
     let arguments = sides.first().and_then(|left| call_argument(left, "Surv")).unwrap_or_default();
     format!("Surv({arguments} == {literal}) ~ {}", sides.last().unwrap_or(&"1"))
 }
 
-fn parse_parts(text: &str) -> Result<Formula, String> {
-    let [left, right] = split_unquoted(text, "~")[..] else {
-        return Err("it needs exactly one ~".to_owned());
-    };
-    let arguments = call_argument(left, "Surv").ok_or("its left side is not Surv(...)")?;
-    let (entry, time, event) = match split_unquoted(arguments, ",")[..] {
+/// Divides the formula as text, because the level of the event needs no quotes and `+` only separates groups.
+fn parse_parts(text: &str) -> Result<Formula> {
+    let [left, right] = split(text, "~")[..] else { bail!("it needs exactly one ~") };
+    let arguments = call_argument(left, "Surv").context("its left side is not Surv(...)")?;
+    let (entry, time, event) = match split(arguments, ",")[..] {
         [time, event] => (None, time, event),
         [entry, time, event] => (Some(entry), time, event),
-        _ => return Err("Surv takes two or three arguments".to_owned()),
+        _ => bail!("Surv takes two or three arguments"),
     };
     let event = call_argument(event, "I").unwrap_or(event);
-    let (event, event_level) = match split_unquoted(event, "==")[..] {
-        [column, level] if !level.is_empty() => {
-            (column, Some(unquote(level, '\'').or(unquote(level, '"')).unwrap_or(level).to_owned()))
-        }
+    let is_column = |text| syntax::parse_tree(text).is_ok_and(|tree| matches!(tree.node, Node::Name(_)));
+    let is_level = |text: &str| !text.is_empty() && ["&", "|"].iter().all(|or| split(text, or).len() == 1);
+    let (event, event_level) = match split(event, "==")[..] {
+        [column, level] if is_column(column) && is_level(level) => (column, Some(unquote(level).to_owned())),
         _ => (event, None),
     };
-    let terms = split_unquoted(right, "+").into_iter().filter(|term| *term != "1");
-    // Every grouping column is already a factor, so R's `factor(x)` and patsy's `C(x)` are accepted and have no
-    // effect.
-    let groups = terms.map(|term| {
-        Term::parse(call_argument(term, "factor").or(call_argument(term, "C")).unwrap_or(term))
-    });
+    // Every grouping column is already a factor, so R's `factor(x)` and patsy's `C(x)` have no effect.
+    let group = |term: &str| {
+        let inner = call_argument(term, "factor").or(call_argument(term, "C"));
+        match inner.filter(|inner| split(inner, ",").len() == 1) {
+            Some(inner) => Term::parse(inner, syntax::parse_variable),
+            None => Term::parse(term, syntax::parse_term),
+        }
+    };
     Ok(Formula {
-        entry: entry.map(Term::parse).transpose()?,
-        time: Term::parse(time)?,
-        event: column_name(event)?,
+        entry: entry.map(|entry| Term::parse(entry, syntax::parse_variable)).transpose()?,
+        time: Term::parse(time, syntax::parse_variable)?,
+        event: Term::parse(event, syntax::parse_column)?.column,
         event_level,
-        groups: groups.collect::<Result<_, _>>()?,
+        groups: split(right, "+").into_iter().filter(|term| *term != "1").map(group).collect::<Result<_>>()?,
     })
 }
 
 /// Returns the text inside the parentheses of `function(...)`.
 fn call_argument<'a>(text: &'a str, function: &str) -> Option<&'a str> {
-    Some(text.strip_prefix(function)?.trim_start().strip_prefix('(')?.strip_suffix(')')?.trim())
-}
-
-fn unquote(text: &str, quote: char) -> Option<&str> {
-    text.strip_prefix(quote)?.strip_suffix(quote).filter(|inner| !inner.contains(quote))
-}
-
-fn column_name(text: &str) -> Result<String, String> {
-    let is_plain =
-        text.chars().all(|letter| letter.is_alphanumeric() || matches!(letter, '_' | '.'));
-    let quoted = text.strip_prefix('`').and_then(|text| text.strip_suffix('`'));
-    // A doubled backquote is a part of the name.
-    match quoted.filter(|name| !name.replace("``", "").contains('`')) {
-        Some(name) => Ok(name.replace("``", "`")),
-        None if text.is_empty() => Err("a column's name is missing".to_owned()),
-        None if is_plain => Ok(text.to_owned()),
-        None => Err(format!(
-            "{text:?} is not a column's name; join groups with +, and put unusual names in backticks"
-        )),
-    }
-}
-
-/// Splits at the separators outside quotation marks and backticks, and trims the parts.
-fn split_unquoted<'a>(text: &'a str, separator: &str) -> Vec<&'a str> {
-    let (mut parts, mut start, mut open_quote) = (Vec::new(), 0, None);
-    for (index, letter) in text.char_indices() {
-        if open_quote.is_some() {
-            open_quote = open_quote.filter(|quote| *quote != letter);
-        } else if matches!(letter, '`' | '\'' | '"') {
-            open_quote = Some(letter);
-        } else if index >= start
-            && text.get(index..).is_some_and(|rest| rest.starts_with(separator))
-        {
-            parts.extend(text.get(start..index));
-            start = index + separator.len();
-        }
-    }
-    parts.into_iter().chain(text.get(start..)).map(str::trim).collect()
+    let inside = text.strip_prefix(function)?.trim_start().strip_prefix('(')?.strip_suffix(')')?;
+    // In `I(a) | I(b)`, the parentheses are not one pair.
+    (split(text, " ").len() <= 2 || split(inside, ")").len() == 1).then_some(inside.trim())
 }

@@ -9,7 +9,8 @@ use tributary_job::query::{Column, MAX_VALUES, Methods, QuerySpec};
 use tributary_value::terminal::printable;
 
 use super::cards::{input_type, query_column};
-use super::inline::{collapse_spaces, is_expression};
+use super::inline::is_expression;
+use super::text::{abbreviate, normalise};
 use crate::ColumnInfo;
 
 /// Maximum length of a chain of variables that use each other.
@@ -55,16 +56,17 @@ impl Derivations {
             };
             let Some((name, text)) = parts.filter(is_definition) else {
                 bail!(
-                    "--derive {option:?} has no name; write NAME = EXPRESSION, as in \"bmi = weight / height^2\""
+                    "--derive {:?} has no name; write NAME = EXPRESSION, as in \"bmi = weight / height^2\"",
+                    abbreviate(option)
                 );
             };
             ensure!(
                 derivations.find(name).is_none(),
                 "--derive defines {name} twice; remove one definition"
             );
-            let text = collapse_spaces(text);
+            let text = normalise(text);
             let expression = Expression::try_from(text.clone()).map_err(|problem| {
-                anyhow!("the expression of {name}, {text}, is malformed: {problem}")
+                anyhow!("the expression of {}, {}, is malformed: {problem}", abbreviate(name), abbreviate(&text))
             })?;
             derivations.definitions.push(Definition { name: name.to_owned(), expression });
         }

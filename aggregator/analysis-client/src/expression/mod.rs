@@ -6,3 +6,4 @@ pub(crate) mod inline;
 pub(crate) mod quantity;
 pub(crate) mod sql;
 pub(crate) mod syntax;
+pub(crate) mod text;

@@ -3,19 +3,12 @@
 use anyhow::{Result, bail};
 use tributary_analysis_rounds::regression::{Quantity, Transformation};
 
-use super::syntax::{Expression, Node};
+use super::syntax::{Expression, FormulaPart as _, Node};
+use super::text::numeric_constant;
 use crate::{ColumnKind, Schema};
 
 pub(crate) fn column_kind<'a>(schema: &'a Schema, name: &str) -> Result<&'a ColumnKind> {
     Ok(&schema.column(name)?.kind)
-}
-
-pub(crate) fn numeric_constant(expression: &Expression) -> Option<f64> {
-    match &expression.node {
-        Node::Number(number) => Some(*number),
-        Node::Negation(inner) => numeric_constant(inner).map(|number| -number),
-        _ => None,
-    }
 }
 
 /// Returns the text of a literal that names a category level.

@@ -7,7 +7,7 @@ use tributary_drafting::event::{FormulaEvent, Model};
 use crate::expression::quantity::{
     column_kind, find_level, is_comparison, level_literal, resolve_quantity,
 };
-use crate::expression::syntax::{Expression, Node};
+use crate::expression::syntax::{Expression, FormulaPart as _, Node};
 use crate::{ColumnKind, Schema};
 
 /// Resolves the outcome, and adds a warning to `cautions` if its event is only a default. `rewrite` returns the formula

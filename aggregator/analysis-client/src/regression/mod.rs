@@ -20,7 +20,7 @@ use tributary_drafting::event::Model;
 
 pub(crate) use self::report::report;
 use crate::expression::quantity::resolve_quantity;
-use crate::expression::syntax::{self, Expression};
+use crate::expression::syntax::{self, Expression, FormulaPart as _};
 use crate::request::overlap_weight;
 use crate::unsupported::{self, Unsupported};
 use crate::{Forecast, Outcome, Report, Request, Schema};
@@ -148,10 +148,11 @@ impl RegressArgs {
             _ => Model::Mean,
         };
         let rewrite = |literal: &str| {
-            syntax::replace_token(&self.formula, formula.outcome.column_position(), |column| {
-                let comparison = format!("{column} == {literal}");
-                if model == Model::Cox { comparison } else { format!("I({comparison})") }
-            })
+            let (mut text, column) = (self.formula.clone(), formula.outcome.column_span());
+            let test = format!("{} == {literal}", &text[column.clone()]);
+            let test = if model == Model::Cox { test } else { format!("I({test})") };
+            text.replace_range(column, &test);
+            text
         };
         let outcome = inputs::resolve_outcome(&formula.outcome, schema, model, &rewrite, cautions)?;
         let reserved: Vec<String> =

@@ -3,8 +3,9 @@
 use anyhow::{Result, ensure};
 use tributary_analysis_rounds::regression::{Basis, Factor, Input, MAX_KNOTS, Regression, Spline};
 
-use crate::expression::quantity::{column_kind, is_comparison, numeric_constant, resolve_quantity};
-use crate::expression::syntax::{Expression, Node};
+use crate::expression::quantity::{column_kind, is_comparison, resolve_quantity};
+use crate::expression::syntax::{Expression, FormulaPart as _, Node};
+use crate::expression::text::numeric_constant;
 use crate::{ColumnKind, Schema};
 
 /// The number of knots of `rcs(x)`, as in R's package rms.

@@ -9,7 +9,7 @@ use tributary_analysis_rounds::regression::{
 use super::inputs;
 use crate::Schema;
 use crate::expression::quantity::{is_comparison, resolve_quantity};
-use crate::expression::syntax::{Expression, Node};
+use crate::expression::syntax::{Expression, FormulaPart as _, Node};
 
 /// Maximum number of columns that the refusal of a large model names.
 const MAX_NAMED_COLUMNS: usize = 3;
@@ -254,10 +254,7 @@ impl Expansion<'_> {
                 let (schema, reserved) = (self.schema, self.reserved_columns);
                 let others =
                     schema.columns.iter().filter(|column| !reserved.contains(&column.name));
-                let names = others.map(|column| Expression {
-                    position: expression.position,
-                    node: Node::Name(column.name.clone()),
-                });
+                let names = others.map(|column| expression.with_node(Node::Name(column.name.clone())));
                 return names.map(|name| Ok(vec![self.register_input(&name)?])).collect();
             }
             Node::Negation(_) => return Err(expression.error("expected a column, but found -")),
@@ -314,10 +311,7 @@ impl Expansion<'_> {
             )));
         }
         if self.inputs[index] != input && !matches!(expression.node, Node::Name(_)) {
-            let bare_column = Expression {
-                position: expression.position,
-                node: Node::Name(input.quantity.column.clone()),
-            };
+            let bare_column = expression.with_node(Node::Name(input.quantity.column.clone()));
             if inputs::resolve_input(&bare_column, self.schema, &mut Vec::new())?
                 != self.inputs[index]
             {

@@ -113,9 +113,9 @@ fn mistakes_are_found_before_any_round() {
     let nested = format!("event ~ {}time", "(".repeat(200));
     for (options, expected) in [
         (&["event time"][..], "has no ~"),
-        (&["event ~ time +"], "character 15: expected a column, but found the end"),
-        (&["event ~ time arm"], "character 14: expected an operator"),
-        (&["event ~ C(arm, ref='a)"], "character 20: this ' is not closed"),
+        (&["event ~ time +"], "the expression ends too early"),
+        (&["event ~ time arm"], "arm at character 14; expected an operator"),
+        (&["event ~ C(arm, ref='a)"], "the ' at character 20 is never closed"),
         (&["event ~ tme"], "did you mean time?"),
         (&["event ~ time + time"], "time occurs twice"),
         (&["event ~ time + I(2 * time)"], "I(time * 2) is collinear with time"),
@@ -128,7 +128,7 @@ fn mistakes_are_found_before_any_round() {
         (&["time ~ arm", "--family=logistic"], "must be 0 or 1"),
         (&["time ~ arm", "--family=cox"], "needs Surv(time, event)"),
         (&["event ~ arm + offset(log(time))"], "needs --family poisson"),
-        (&[nested.as_str()], "nested too deeply"),
+        (&[nested.as_str()], "levels deep"),
     ] {
         let error = compile(options).unwrap_err().to_string();
         assert!(error.contains(expected), "{options:?}: {error}");

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use tributary_analysis_rounds::regression::{Factor, Predictor, Regression};
 
-use super::text::{is_name, split, unquote};
+use crate::expression::text::{is_name, split, unquote};
 use super::{StoredColumn, StoredFit};
 use crate::expression::quantity::find_level;
 

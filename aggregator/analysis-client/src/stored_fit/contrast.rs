@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use super::StoredFit;
 use super::comparison::Columns;
-use super::text::split;
+use crate::expression::text::split;
 
 impl StoredFit {
     /// Returns a contrast's weights. `at` has the values of interacting columns.

@@ -6,7 +6,7 @@ use tributary_analysis_rounds::regression::{Factor, Input, Regression};
 
 use super::StoredFit;
 use super::comparison::AGENCY;
-use super::text::{is_name, split, unquote};
+use crate::expression::text::{is_name, split, unquote};
 use super::wald::Test;
 
 impl StoredFit {

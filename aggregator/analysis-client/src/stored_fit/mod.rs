@@ -13,7 +13,6 @@ pub(crate) mod propensity;
 pub(crate) mod splines;
 #[cfg(test)]
 mod tests;
-mod text;
 mod wald;
 
 use std::collections::BTreeSet;

@@ -3,7 +3,7 @@
 use anyhow::{Result, bail, ensure};
 use tributary_analysis_rounds::regression::{Input, Quantity, Regression, Transformation};
 
-use crate::expression::syntax::{Expression, Node};
+use crate::expression::syntax::{Expression, FormulaPart as _, Node};
 use crate::regression::inputs;
 use crate::{ColumnInfo, ColumnKind, Schema};
 
@@ -53,16 +53,13 @@ pub(in crate::regression) fn take_strata(
     right: Expression,
     strata: &mut Vec<Expression>,
 ) -> Result<Expression> {
-    let position = right.position;
-    Ok(remove_strata(right, strata)?.unwrap_or(Expression { position, node: Node::Number(1.0) }))
+    let intercept = right.with_node(Node::Number(1.0));
+    Ok(remove_strata(right, strata)?.unwrap_or(intercept))
 }
 
 fn remove_strata(sum: Expression, strata: &mut Vec<Expression>) -> Result<Option<Expression>> {
-    let position = sum.position;
-    let join = |sign, left, right| Expression {
-        position,
-        node: Node::Binary(sign, Box::new(left), right),
-    };
+    let place = sum.with_node(Node::Dot);
+    let join = |sign, left, right| place.with_node(Node::Binary(sign, Box::new(left), right));
     match sum.node {
         Node::Call(ref function, ref arguments) if function == "strata" => {
             if arguments.is_empty() || arguments.iter().any(|(name, _)| name.is_some()) {
@@ -89,31 +86,20 @@ fn remove_strata(sum: Expression, strata: &mut Vec<Expression>) -> Result<Option
 
 /// Refuses `strata()` within another term, and those special terms of R's `coxph` that are written differently here.
 fn refuse_special_terms(term: &Expression) -> Result<()> {
-    match &term.node {
-        Node::Call(function, arguments) => {
-            let problem = match function.as_str() {
-                "strata" => {
-                    "strata() must be a term of its own; for an effect in each stratum, write x:C(site) + strata(site)"
-                }
-                "cluster" => {
-                    "use --person instead of cluster(), which also protects each person's rows together"
-                }
-                "tt" => {
-                    "tt() is not supported; for an effect that changes with time, split the follow-up and write \
-                     Surv(start, stop, event)"
-                }
-                _ => {
-                    return arguments.iter().try_for_each(|(_, inner)| refuse_special_terms(inner));
-                }
-            };
-            Err(term.error(problem))
+    let function = if let Node::Call(function, _) = &term.node { function.as_str() } else { "" };
+    Err(term.error(match function {
+        "strata" => {
+            "strata() must be a term of its own; for an effect in each stratum, write x:C(site) + strata(site)"
         }
-        Node::Binary(_, left, right) => {
-            [left, right].into_iter().try_for_each(|side| refuse_special_terms(side))
+        "cluster" => {
+            "use --person instead of cluster(), which also protects each person's rows together"
         }
-        Node::Negation(inner) => refuse_special_terms(inner),
-        Node::Name(_) | Node::Number(_) | Node::Text(_) | Node::Dot => Ok(()),
-    }
+        "tt" => {
+            "tt() is not supported; for an effect that changes with time, split the follow-up and write \
+             Surv(start, stop, event)"
+        }
+        _ => return term.children().into_iter().try_for_each(refuse_special_terms),
+    }))
 }
 
 /// Resolves the stratifying variables, each of which is categorical as if it were written in `C()`.
@@ -124,8 +110,7 @@ pub(in crate::regression) fn resolve_strata(
 ) -> Result<Vec<Input>> {
     let mut resolved: Vec<Input> = Vec::new();
     for variable in strata {
-        let node = Node::Call("C".to_owned(), vec![(None, variable.clone())]);
-        let category = Expression { position: variable.position, node };
+        let category = variable.with_node(Node::Call("C".to_owned(), vec![(None, variable.clone())]));
         // A variable that is valid as a number, but not as a category, has too many values.
         let is_number = inputs::resolve_input(variable, schema, &mut Vec::new()).is_ok();
         let input = match inputs::resolve_input(&category, schema, cautions) {

@@ -17,7 +17,8 @@ pub(crate) use self::report::report;
 use super::{forecast, preflight};
 use crate::descriptive::groups::{check_distinct, compile_groups};
 use crate::expression::quantity::resolve_quantity;
-use crate::expression::syntax::{self, Expression, Node};
+use crate::expression::syntax::{self, Expression, FormulaPart as _, Node};
+use crate::expression::text::split;
 use crate::{Forecast, Report, Schema};
 
 /// The options of `tributary regress` for subgroups.
@@ -97,10 +98,10 @@ impl SubgroupArgs {
             if text.contains(['(', '`', '<', '>', '=']) {
                 syntax::parse_variable(text)
             } else {
-                Ok(Expression { position: 1, node: Node::Name(text.to_owned()) })
+                Ok(Expression { position: 1, span: 0..text.len(), node: Node::Name(text.to_owned()) })
             }
         };
-        let groups = self.by.iter().flat_map(|list| split_list(list)).map(parse);
+        let groups = self.by.iter().flat_map(|list| split(list, ",")).map(parse);
         groups.collect::<Result<_>>().context("--by")
     }
 }
@@ -124,20 +125,4 @@ pub(super) fn forecast(subgroups: &Subgroups, forecast: &Forecast) -> Result<Rep
 
 fn labels(subgroups: &Subgroups) -> Vec<String> {
     subgroups.by.iter().map(Factor::label).collect()
-}
-
-/// Splits at the commas outside parentheses and quotation marks, and trims the parts.
-fn split_list(text: &str) -> Vec<&str> {
-    let (mut depth, mut open_quote) = (0, None);
-    let is_separator = |letter: char| {
-        match (open_quote, letter) {
-            (Some(quote), _) => open_quote = (quote != letter).then_some(quote),
-            (None, '`' | '\'' | '"') => open_quote = Some(letter),
-            (None, '(') => depth += 1,
-            (None, ')') => depth -= 1,
-            (None, _) => return letter == ',' && depth == 0,
-        }
-        false
-    };
-    text.split(is_separator).map(str::trim).collect()
 }

@@ -4,7 +4,7 @@ use tributary_analysis_rounds::Methods;
 use tributary_analysis_rounds::linear_algebra::Matrix;
 
 use super::heterogeneity::{Estimates, Test};
-use super::split_list;
+use crate::expression::text::split;
 use crate::descriptive::testing::{Row, assert_close, parse, schema};
 use crate::regression::tests::run;
 use crate::{RegressArgs, Request, Schema};
@@ -118,5 +118,5 @@ fn a_dot_leaves_out_the_grouping_column() {
 
 #[test]
 fn a_list_is_split_outside_parentheses_and_quotes() {
-    assert_eq!(split_list("a, cut(b, c(1, 2)),`c,d`"), ["a", "cut(b, c(1, 2))", "`c,d`"]);
+    assert_eq!(split("a, cut(b, c(1, 2)),`c,d`", ","), ["a", "cut(b, c(1, 2))", "`c,d`"]);
 }
