@@ -39,6 +39,6 @@ pub use query_args::{AnswerFormat, LocalQuestion, QueryArgs, answer_as_markdown}
 pub use question::AnalysisQuery;
 pub use regression::RegressArgs;
 pub use request::Request;
-pub use stored_fit::ContrastArgs;
+pub use stored_fit::{ContrastArgs, Variables};
 pub use synthetic::{SynthesizeArgs, read_declared_sizes};
 pub use tributary_drafting::columns::{ColumnInfo, ColumnKind, Schema};

@@ -7,6 +7,7 @@ use tributary_analysis_rounds::{Analysis, Context, PublishedSum};
 use tributary_render::Section;
 use tributary_sql::{SIMULATION_CELL, SIMULATION_COLUMN, SIMULATION_NOTE};
 
+use crate::Variables;
 use crate::plot::Figure;
 
 /// An analysis with the published sums of all its rounds. The result is a function of these alone.
@@ -16,6 +17,8 @@ pub struct Outcome {
     pub analysis: Analysis,
     /// The analysis's public inputs, such as the column definitions and the agencies.
     pub context: Context,
+    /// The derived variables among the columns.
+    pub variables: Variables,
     /// One sum for each round.
     pub sums: Vec<PublishedSum>,
     /// What became of the rows; `None` before manifest version 14.
@@ -101,6 +104,7 @@ impl Outcome {
         (sums.len() == job.plan().rounds as usize).then(|| Self {
             analysis: analysis.clone(),
             context,
+            variables: Variables::from_query(query),
             sums,
             row_account,
         })

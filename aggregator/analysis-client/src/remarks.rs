@@ -3,7 +3,7 @@
 use serde_json::json;
 use tributary_analysis_rounds::Analysis;
 use tributary_analysis_rounds::account::{NOT_ACCOUNTED, RowAccount, unchecked_sampling};
-use tributary_analysis_rounds::derived::{Derived, Program};
+use tributary_analysis_rounds::derived::Program;
 use tributary_analysis_rounds::regression::{Family, Quantity, Response, Transformation};
 use tributary_analysis_rounds::subgroups::Subgroups;
 use tributary_drafting::columns::Columns;
@@ -13,7 +13,7 @@ use tributary_value::terminal::printable;
 
 use crate::expression::derivations::describe_variables;
 use crate::stored_fit::propensity::{Imbalance, warn_about_withheld_levels};
-use crate::{ColumnInfo, ColumnKind, Outcome, Report};
+use crate::{ColumnInfo, ColumnKind, Outcome, Report, Variables};
 
 /// What the intervals of an analysis with overlap weights do and do not include.
 const OVERLAP_NOTE: &str = "The result describes the overlap population: those who could plausibly have had either \
@@ -25,11 +25,9 @@ impl Report {
     /// Adds the query's derived variables with their bounds or levels, and says what overlap weights mean.
     #[must_use]
     pub fn with_derived(mut self, query: &QuerySpec) -> Self {
-        let Derived { variables, overlap, .. } = &query.derived;
-        if let Some(note) = describe_variables(query) {
-            self.notes.push(note);
-            self.json.insert("derived".to_owned(), json!(variables));
-        }
+        let overlap = &query.derived.overlap;
+        self.notes.extend(describe_variables(query));
+        Variables::from_query(query).add_to_json(&mut self.json);
         // The query has been validated, so its variables compile.
         let program = query.compile_derived().unwrap_or_default();
         self.notes.extend(program.notes.iter().map(|note| printable(note)));

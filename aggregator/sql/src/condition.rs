@@ -1,19 +1,17 @@
-//! Parses conditions: row conditions in `WHERE` and `FILTER`, and group conditions in `HAVING`.
+//! Parses the conditions on rows in `WHERE` and `FILTER`.
 
 use sqlparser::ast::{BinaryOperator, Expr, InTarget, UnaryOperator, Value as Literal};
 use tributary_job::query::Comparison;
 
-use crate::ast::{Condition, Constant, Having};
+use crate::ast::{Condition, Constant};
 use crate::refusal::{Refusal, refuse};
-use crate::value::{
-    Scope, parse_column, parse_number_with_text, parse_value, start_location, unsupported_message,
-};
+use crate::operand::{Scope, parse_number_with_text, parse_row_value, start_location, unsupported_message};
 
 const FUNCTION_IN_CONDITION_MESSAGE: &str = "functions cannot be used here: conditions on groups go into HAVING, as \
     in HAVING COUNT(*) > 100";
 
 /// Flattens a chain of `AND` or `OR` of any length into its operands.
-fn flatten_chain<'a>(expr: &'a Expr, operator: &BinaryOperator) -> Vec<&'a Expr> {
+pub(crate) fn flatten_chain<'a>(expr: &'a Expr, operator: &BinaryOperator) -> Vec<&'a Expr> {
     let (mut pending, mut parts) = (vec![expr], Vec::new());
     while let Some(expr) = pending.pop() {
         match expr {
@@ -27,7 +25,7 @@ fn flatten_chain<'a>(expr: &'a Expr, operator: &BinaryOperator) -> Vec<&'a Expr>
 }
 
 /// Returns an operator's comparison and whether it is negated.
-fn parse_comparison(op: &BinaryOperator) -> Option<(Comparison, bool)> {
+pub(crate) fn parse_comparison(op: &BinaryOperator) -> Option<(Comparison, bool)> {
     Some(match op {
         BinaryOperator::Eq => (Comparison::Equal, false),
         BinaryOperator::NotEq => (Comparison::Equal, true),
@@ -47,7 +45,7 @@ pub(crate) fn parse_condition(expr: &Expr, scope: &Scope) -> Result<Condition, R
         flatten_chain(expr, op).into_iter().map(|part| parse_condition(part, scope)).collect()
     };
     let column_operand =
-        |expr: &Expr| parse_column(expr, scope).ok_or_else(|| invalid_operand(expr));
+        |expr: &Expr| parse_row_value(expr, scope).ok_or_else(|| invalid_operand(expr));
     let missing = |expr: &Expr| Ok::<_, Refusal>(Condition::Missing(column_operand(expr)?));
     // `IS TRUE` and related tests never yield NULL.
     let boolean_test = |expr: &Expr, truth: bool| {
@@ -83,14 +81,17 @@ pub(crate) fn parse_condition(expr: &Expr, scope: &Scope) -> Result<Condition, R
                 return refuse(start_location(expr), problem);
             };
             let (name, relation, constant) = match (
-                parse_column(left, scope),
-                parse_column(right, scope),
+                parse_row_value(left, scope),
+                parse_row_value(right, scope),
             ) {
                 (Some(name), None) => (name, relation, parse_constant(right)?),
                 (None, Some(name)) => (name, relation.swapped(), parse_constant(left)?),
+                (Some(_), Some(_)) if relation != Comparison::Equal => {
+                    return Ok(Condition::BooleanColumn(column_operand(expr)?));
+                }
                 (Some(_), Some(other)) => {
                     let problem = format!(
-                        "columns can only be compared with constants; did you mean '{}', in single quotation marks?",
+                        "= and <> compare only with constants; did you mean '{}', in single quotation marks?",
                         other.text
                     );
                     return refuse(other.location, problem);
@@ -141,7 +142,7 @@ pub(crate) fn parse_condition(expr: &Expr, scope: &Scope) -> Result<Condition, R
 fn invalid_operand(expr: &Expr) -> Refusal {
     let problem = match expr {
         Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Value(_) => {
-            "conditions must compare a plain column with a constant, as in x > 5".to_owned()
+            "conditions compare columns, arithmetic on them and constants, as in x - y > 5".to_owned()
         }
         Expr::Function(_) => FUNCTION_IN_CONDITION_MESSAGE.to_owned(),
         other => unsupported_message(other),
@@ -176,45 +177,5 @@ fn parse_constant(expr: &Expr) -> Result<Constant, Refusal> {
             start_location(expr),
             "expected a number, a string in single quotation marks, TRUE or FALSE",
         ),
-    }
-}
-
-/// Parses a `HAVING` condition.
-pub(crate) fn parse_having(expr: &Expr, scope: &Scope) -> Result<Having, Refusal> {
-    let not = |having: Having| Having::Not(Box::new(having));
-    let negate_if = |having, negated: bool| if negated { not(having) } else { having };
-    let parse_operands = |op: &BinaryOperator| -> Result<Vec<Having>, Refusal> {
-        flatten_chain(expr, op).into_iter().map(|part| parse_having(part, scope)).collect()
-    };
-    match expr {
-        Expr::Nested(inner) => parse_having(inner, scope),
-        Expr::BinaryOp { op: op @ BinaryOperator::And, .. } => Ok(Having::All(parse_operands(op)?)),
-        Expr::BinaryOp { op: op @ BinaryOperator::Or, .. } => Ok(Having::Any(parse_operands(op)?)),
-        Expr::UnaryOp { op: UnaryOperator::Not, expr } => Ok(not(parse_having(expr, scope)?)),
-        Expr::BinaryOp { left, op, right } => {
-            let Some((relation, negated)) = parse_comparison(op) else {
-                return refuse(
-                    start_location(expr),
-                    format!("{op} is not a comparison: use =, <>, <, <=, > or >="),
-                );
-            };
-            let (left, right) = (parse_value(left, scope)?, parse_value(right, scope)?);
-            Ok(negate_if(Having::Compare(Box::new(left), relation, Box::new(right)), negated))
-        }
-        Expr::Between { expr, negated, low, high } => {
-            let compare_with = |relation: Comparison, bound: &Expr| {
-                let (value, bound) = (parse_value(expr, scope)?, parse_value(bound, scope)?);
-                Ok::<_, Refusal>(Having::Compare(Box::new(value), relation, Box::new(bound)))
-            };
-            let low = compare_with(Comparison::GreaterOrEqual, low)?;
-            let high = compare_with(Comparison::LessOrEqual, high)?;
-            Ok(negate_if(Having::All(vec![low, high]), *negated))
-        }
-        Expr::IsNull(inner) => Ok(Having::Missing(parse_value(inner, scope)?)),
-        Expr::IsNotNull(inner) => Ok(not(Having::Missing(parse_value(inner, scope)?))),
-        other => {
-            let problem = "HAVING compares aggregates, as in COUNT(*) > 100; conditions on rows go into WHERE";
-            refuse(start_location(other), problem)
-        }
     }
 }

@@ -18,7 +18,7 @@ mod condition;
 mod cost;
 mod filters;
 mod forecast;
-mod range;
+mod operand;
 mod refusal;
 pub mod report;
 mod schema;

@@ -9,10 +9,11 @@ use sqlparser::tokenizer::Location;
 use tributary_job::query::{MAX_DEPTH, MAX_OUTPUTS};
 
 use crate::ast::{GroupKey, Order, Output, ParsedQuery, Value, same_name};
-use crate::condition::{parse_condition, parse_having};
+use crate::condition::parse_condition;
+use crate::operand::{Scope, parse_number, start_location};
 use crate::refusal::{Refusal, refuse};
 use crate::text::{SqlText, run_on_parser_thread};
-use crate::value::{Scope, parse_group_key, parse_number, parse_value, start_location};
+use crate::value::{parse_group_key, parse_having, parse_value};
 
 /// The error message for joins, which only an agency can perform, on its own tables.
 const NO_JOIN: &str = "JOIN: records of two tables cannot be matched across agencies. Each agency can join its own \

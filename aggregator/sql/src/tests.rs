@@ -374,7 +374,7 @@ fn unsupported_sql_is_refused_with_a_remedy() {
             "text patterns are not supported: name the values",
         ),
         ("SELECT SUM(CASE WHEN cancelled THEN 1 END) FROM f", "FILTER (WHERE x > 5)"),
-        ("SELECT AVG(dep_delay * 2) FROM f", "AVG takes a plain column"),
+        ("SELECT AVG(LN(dep_delay)) FROM f", "name any other expression with --derive"),
         ("SELECT SUM(distance * distance) FROM f", "two different columns"),
         ("SELECT WEIGHTED_AVG(distance, dep_delay) FROM f", "negative weights"),
         ("SELECT AVG(origin) FROM f", "origin holds text"),

@@ -1,114 +1,17 @@
-//! Parses result expressions: aggregates and arithmetic on them.
+//! Parses result expressions: aggregates, arithmetic on them, and conditions on them in `HAVING`.
 
 use sqlparser::ast::{
     BinaryOperator, CeilFloorKind, DateTimeField, DuplicateTreatment, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArguments, OrderBySort, Spanned, UnaryOperator, Value as Literal,
+    FunctionArgExpr, FunctionArguments, OrderBySort, Spanned, UnaryOperator,
 };
 use sqlparser::tokenizer::Location;
-use tributary_job::query::{Operator, TimePart, TimeUnit};
+use tributary_job::query::{Comparison, Operator};
 
-use crate::ast::{Aggregate, CappedColumn, ColumnRef, GroupKey, Value, same_name};
-use crate::condition;
+use crate::ast::{Aggregate, CappedColumn, ColumnRef, GroupKey, Having, Value, same_name};
+use crate::condition::{flatten_chain, parse_comparison, parse_condition};
+use crate::operand::{Scope, parse_column, parse_number, parse_row_value, start_location, unsupported_message};
 use crate::refusal::{Refusal, refuse};
 use crate::time;
-
-/// The names that an expression can refer to.
-pub(crate) struct Scope {
-    /// The table's name and alias.
-    pub(crate) table_names: Vec<String>,
-    /// Names and indices of the output columns; empty in clauses that cannot refer to them.
-    pub(crate) outputs: Vec<(String, usize)>,
-}
-
-/// Returns an expression's start location, without recursion so that a deeply nested expression cannot overflow the
-/// stack.
-pub(crate) fn start_location(expr: &Expr) -> Location {
-    let mut expr = expr;
-    loop {
-        expr = match expr {
-            Expr::Nested(inner)
-            | Expr::UnaryOp { expr: inner, .. }
-            | Expr::IsNull(inner)
-            | Expr::IsNotNull(inner)
-            | Expr::IsTrue(inner)
-            | Expr::IsFalse(inner)
-            | Expr::IsNotTrue(inner)
-            | Expr::IsNotFalse(inner)
-            | Expr::Between { expr: inner, .. }
-            | Expr::In { expr: inner, .. }
-            | Expr::Like { expr: inner, .. }
-            | Expr::ILike { expr: inner, .. }
-            | Expr::Cast { expr: inner, .. }
-            | Expr::Floor { expr: inner, .. }
-            | Expr::Ceil { expr: inner, .. }
-            | Expr::BinaryOp { left: inner, .. } => inner.as_ref(),
-            Expr::Function(function) => return function.name.span().start,
-            other => return other.span().start,
-        }
-    }
-}
-
-/// Parses a column reference, optionally with a date or time part.
-pub(crate) fn parse_column(expr: &Expr, scope: &Scope) -> Option<ColumnRef> {
-    if let Some((operand, part)) = time::parse_time_part(expr) {
-        let name = parse_column(operand, scope)?;
-        return match (name.part, part) {
-            (None, part) => Some(ColumnRef { part: Some(part), ..name }),
-            // A value truncated to a day or a longer unit is already a date, so casting it to a date has no effect.
-            (Some(operand @ TimePart::Unit(_)), TimePart::Unit(TimeUnit::Day))
-                if operand.is_date_part() =>
-            {
-                Some(name)
-            }
-            _ => None,
-        };
-    }
-    let part = None;
-    match expr {
-        Expr::Nested(inner) => parse_column(inner, scope),
-        Expr::Identifier(name) => {
-            Some(ColumnRef { text: name.value.clone(), part, location: name.span.start })
-        }
-        Expr::CompoundIdentifier(names) => match names.as_slice() {
-            [table, name]
-                if scope.table_names.iter().any(|known| same_name(known, &table.value)) =>
-            {
-                Some(ColumnRef { text: name.value.clone(), part, location: table.span.start })
-            }
-            _ => None,
-        },
-        _ => None,
-    }
-}
-
-/// Parses a numeric literal and returns it with its source text.
-pub(crate) fn parse_number_with_text(expr: &Expr) -> Option<(f64, String)> {
-    let value = parse_number(expr)?;
-    let text = match expr {
-        Expr::Value(literal) => literal.value.to_string(),
-        _ => value.to_string(),
-    };
-    Some((value, text))
-}
-
-/// Parses a numeric literal.
-pub(crate) fn parse_number(expr: &Expr) -> Option<f64> {
-    match expr {
-        Expr::Nested(inner) | Expr::UnaryOp { op: UnaryOperator::Plus, expr: inner } => {
-            parse_number(inner)
-        }
-        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
-            parse_number(expr).map(|number| -number)
-        }
-        Expr::Value(value) => match &value.value {
-            Literal::Number(text, _) => {
-                text.replace('_', "").parse().ok().filter(|number: &f64| number.is_finite())
-            }
-            _ => None,
-        },
-        _ => None,
-    }
-}
 
 /// Parses a grouping expression: a column, or a column binned with `FLOOR`.
 pub(crate) fn parse_group_key(expr: &Expr, scope: &Scope) -> Option<GroupKey> {
@@ -188,39 +91,6 @@ pub(crate) fn parse_value(expr: &Expr, scope: &Scope) -> Result<Value, Refusal> 
     }
 }
 
-/// Explains why an expression is unsupported, and suggests an alternative.
-pub(crate) fn unsupported_message(expr: &Expr) -> String {
-    let text = match expr {
-        Expr::Subquery(_) | Expr::Exists { .. } | Expr::AnyOp { .. } | Expr::AllOp { .. } => {
-            "subqueries are not supported: run two separate queries"
-        }
-        Expr::Case { .. } => {
-            "CASE is not supported: count or sum with a condition, as in COUNT(*) FILTER (WHERE x > 5), or define a column with --derive and ifelse"
-        }
-        Expr::Cast { .. } | Expr::Convert { .. } => {
-            "type conversions are not needed: columns are already numbers, dates, text or booleans, and 1 / 2 is 0.5"
-        }
-        Expr::Like { .. } | Expr::ILike { .. } | Expr::SimilarTo { .. } | Expr::RLike { .. } => {
-            "text patterns are not supported: name the values, as in x IN ('a', 'b')"
-        }
-        Expr::Extract { .. } => time::SUPPORTED_PARTS,
-        Expr::Ceil { .. } | Expr::Floor { .. } => {
-            "write FLOOR of a column, or of a column divided by a number: FLOOR(x / 15) * 15"
-        }
-        Expr::Value(_) | Expr::TypedString(_) => {
-            "a constant that is not a number cannot be used here; conditions on a column go into WHERE"
-        }
-        Expr::CompoundIdentifier(_) => {
-            "there is only one table: write the name of the column alone"
-        }
-        Expr::Wildcard(_) | Expr::QualifiedWildcard(..) => {
-            "*: single rows are never shown. Use COUNT(*), or AVG of a column"
-        }
-        _ => "this expression is not supported: docs/reference/sql.md lists the supported SQL",
-    };
-    text.to_owned()
-}
-
 /// Returns a function's arguments, omitting `*`.
 fn arguments(function: &Function) -> Result<Vec<&Expr>, Refusal> {
     let location = function.name.span().start;
@@ -260,7 +130,7 @@ fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal>
         return Ok(Value::SquareRoot(Box::new(parse_value(operand, scope)?)));
     }
     let argument = |index: usize| match arguments.get(index) {
-        Some(expr) => parse_column(expr, scope).ok_or_else(|| non_column_argument(&name, expr)),
+        Some(expr) => parse_row_value(expr, scope).ok_or_else(|| non_column_argument(&name, expr)),
         None => refuse(location, format!("{name} needs a column")),
     };
     let capped_argument = || match arguments.first() {
@@ -332,7 +202,7 @@ fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal>
     {
         return refuse(y.location, format!("{name} needs two different columns"));
     }
-    let filter = function.filter.as_ref().map(|filter| condition::parse_condition(filter, scope));
+    let filter = function.filter.as_ref().map(|filter| parse_condition(filter, scope));
     let value = Value::Aggregate(aggregate, filter.transpose()?, location);
     Ok(if name.starts_with("STDDEV") { Value::SquareRoot(Box::new(value)) } else { value })
 }
@@ -350,8 +220,7 @@ fn factors(expr: &Expr, scope: &Scope) -> Option<(ColumnRef, ColumnRef)> {
 fn non_column_argument(name: &str, expr: &Expr) -> Refusal {
     let problem = match expr {
         Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Function(_) => format!(
-            "{name} takes a plain column: apply arithmetic to the aggregate's result, as in {name}(x) * 2, or name the \
-             expression with --derive \"NAME = EXPRESSION\""
+            "{name} takes a column, or +, -, * and / of columns: name any other expression with --derive \"NAME = EXPRESSION\""
         ),
         other => unsupported_message(other),
     };
@@ -374,7 +243,7 @@ fn parse_capped_column(
     {
         return Ok(CappedColumn { name, cap: Some(cap) });
     }
-    let name = parse_column(expr, scope).ok_or_else(|| non_column_argument(aggregate, expr))?;
+    let name = parse_row_value(expr, scope).ok_or_else(|| non_column_argument(aggregate, expr))?;
     Ok(CappedColumn { name, cap: None })
 }
 
@@ -434,5 +303,45 @@ fn unknown_function_message(name: &str, argument: Option<&Expr>, scope: &Scope) 
             "there is no function {name}: COUNT, SUM, AVG, WEIGHTED_AVG, VARIANCE, STDDEV, CORR, REGR_SLOPE, \
              MEDIAN and PERCENTILE_CONT are supported"
         ),
+    }
+}
+
+/// Parses a `HAVING` condition.
+pub(crate) fn parse_having(expr: &Expr, scope: &Scope) -> Result<Having, Refusal> {
+    let not = |having: Having| Having::Not(Box::new(having));
+    let negate_if = |having, negated: bool| if negated { not(having) } else { having };
+    let parse_operands = |op: &BinaryOperator| -> Result<Vec<Having>, Refusal> {
+        flatten_chain(expr, op).into_iter().map(|part| parse_having(part, scope)).collect()
+    };
+    match expr {
+        Expr::Nested(inner) => parse_having(inner, scope),
+        Expr::BinaryOp { op: op @ BinaryOperator::And, .. } => Ok(Having::All(parse_operands(op)?)),
+        Expr::BinaryOp { op: op @ BinaryOperator::Or, .. } => Ok(Having::Any(parse_operands(op)?)),
+        Expr::UnaryOp { op: UnaryOperator::Not, expr } => Ok(not(parse_having(expr, scope)?)),
+        Expr::BinaryOp { left, op, right } => {
+            let Some((relation, negated)) = parse_comparison(op) else {
+                return refuse(
+                    start_location(expr),
+                    format!("{op} is not a comparison: use =, <>, <, <=, > or >="),
+                );
+            };
+            let (left, right) = (parse_value(left, scope)?, parse_value(right, scope)?);
+            Ok(negate_if(Having::Compare(Box::new(left), relation, Box::new(right)), negated))
+        }
+        Expr::Between { expr, negated, low, high } => {
+            let compare_with = |relation: Comparison, bound: &Expr| {
+                let (value, bound) = (parse_value(expr, scope)?, parse_value(bound, scope)?);
+                Ok::<_, Refusal>(Having::Compare(Box::new(value), relation, Box::new(bound)))
+            };
+            let low = compare_with(Comparison::GreaterOrEqual, low)?;
+            let high = compare_with(Comparison::LessOrEqual, high)?;
+            Ok(negate_if(Having::All(vec![low, high]), *negated))
+        }
+        Expr::IsNull(inner) => Ok(Having::Missing(parse_value(inner, scope)?)),
+        Expr::IsNotNull(inner) => Ok(not(Having::Missing(parse_value(inner, scope)?))),
+        other => {
+            let problem = "HAVING compares aggregates, as in COUNT(*) > 100; conditions on rows go into WHERE";
+            refuse(start_location(other), problem)
+        }
     }
 }

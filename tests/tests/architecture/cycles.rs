@@ -18,8 +18,6 @@ type Modules = BTreeMap<String, String>;
 /// leaves its cycle. Do not add to the list.
 const KNOWN_CYCLES: &[&str] = &[
     "agency-node/torch: compute, frozen_cache, private, workers",
-    "aggregator/sql: compare, range",
-    "aggregator/sql: condition, value",
 ];
 
 #[test]

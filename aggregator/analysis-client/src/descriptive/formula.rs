@@ -56,7 +56,8 @@ impl Term {
     }
 
     fn label(&self) -> String {
-        if matches!(self.expression.node, Node::Name(_)) { &self.column } else { &self.text }.clone()
+        let is_column = matches!(self.expression.node, Node::Name(_));
+        if is_column { self.column.clone() } else { self.text.clone() }
     }
 }
 
@@ -146,7 +147,8 @@ fn parse_parts(text: &str) -> Result<Formula> {
 
 /// Returns the text inside the parentheses of `function(...)`.
 fn call_argument<'a>(text: &'a str, function: &str) -> Option<&'a str> {
-    let inside = text.strip_prefix(function)?.trim_start().strip_prefix('(')?.strip_suffix(')')?;
-    // In `I(a) | I(b)`, the parentheses are not one pair.
-    (split(text, " ").len() <= 2 || split(inside, ")").len() == 1).then_some(inside.trim())
+    let rest = text.strip_prefix(function)?.trim_start();
+    // An empty separator matches whatever stands outside the parentheses, as in `I(a) | I(b)`.
+    let inside = rest.strip_prefix('(')?.strip_suffix(')')?;
+    (split(rest, "").len() == 1).then_some(inside.trim())
 }

@@ -93,7 +93,7 @@ pub(crate) fn run(
         values.iter_mut().for_each(|value| *value += noise * random.normal());
         sums.push(PublishedSum { values, noise });
     }
-    Ok(Outcome { analysis, context, sums, row_account: None })
+    Ok(Outcome { analysis, context, variables: Default::default(), sums, row_account: None })
 }
 
 /// A linear congruential generator, which makes the simulations repeatable.

@@ -3,7 +3,7 @@
 //!
 //! Arithmetic on one column with constants is left as it is, because agencies with older software can compute that.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, anyhow, ensure};
 use tributary_value::expression::tree::{Expression, Node};
 use tributary_value::expression::{Dialect, Function, Syntax};
 
@@ -53,19 +53,18 @@ impl<'a> Inliner<'a> {
 
     /// Makes an expression a column, unless it is one.
     pub fn column(&mut self, value: &mut Expression) -> Result<()> {
-        let text = normalise(&self.text[value.span.clone()]);
-        match Syntax::parse(&text, Dialect::Derived) {
-            _ if matches!(value.node, Node::Name(_) | Node::Dot) => Ok(()),
-            Ok(syntax) if !syntax.columns.is_empty() => {
-                let name = if is_call(value) { text } else { format!("I({text})") };
-                self.name(name).map(|name| value.node = name)
-            }
-            Err(problem) if text.contains(['(', '&', '|', '!']) => {
-                bail!("the formula is malformed in {}: {problem}", abbreviate(&text))
-            }
-            // The resolution of the formula explains what is wrong with a constant or an unusual name.
-            _ => Ok(()),
+        if matches!(value.node, Node::Name(_) | Node::Dot) {
+            return Ok(());
         }
+        let text = normalise(&self.text[value.span.clone()]);
+        let syntax = Syntax::parse(&text, Dialect::Derived).map_err(|problem| {
+            anyhow!("the formula is malformed in {}: {problem}", abbreviate(&text))
+        })?;
+        // The resolution of the formula explains what is wrong with a constant.
+        if !syntax.columns.is_empty() {
+            value.node = self.name(if is_call(value) { text } else { format!("I({text})") })?;
+        }
+        Ok(())
     }
 
     /// Writes an offset as the logarithm of an exposure.

@@ -167,6 +167,7 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
         let noise = outcome.sums.first().map_or(0.0, |sum| sum.noise);
         cox::add_to_report(&mut report, model, &fit, context, noise);
     }
+    outcome.variables.add_to_json(&mut report.json);
     stored_fit::splines::add_to_report(&mut report, &fit.splines, &context.agencies)?;
     Ok(report.with_cautions(bias::warnings(model, context, &biased)))
 }

@@ -96,13 +96,13 @@ impl<'a> Curve<'a> {
         );
 
         let mut at = columns.parse(at).context("--at")?;
-        let partners = columns.partners(column);
+        let partners = columns.partners(column, &at);
         for partner in &partners {
             if !at.has(*partner) {
                 at = at.with(*partner, default_cell(fit, &columns, *partner).unwrap_or(f64::NAN));
             }
         }
-        let only = |value: f64| Setting(vec![f64::NAN; columns.all.len()]).with(column, value);
+        let only = |value: f64| Setting::empty(columns.all.len()).with(column, value);
         let weights = |value: f64| columns.difference(&only(value), &only(reference), &at);
         let step =
             |index: usize| round_float_error(from + (to - from) * index as f64 / STEPS as f64);

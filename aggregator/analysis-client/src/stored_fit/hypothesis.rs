@@ -81,10 +81,14 @@ impl StoredFit {
         }
     }
 
-    /// Selects each term that has a factor for every one of the names, including interactions with further factors.
+    /// Selects each term that has a factor for every one of the names, including interactions with further factors and
+    /// the variables that are derived from a named column.
     fn terms_with(&self, model: &Regression, names: &[&str]) -> Result<Vec<Vec<f64>>> {
         let is_named = |factor: &Factor, name: &str| match model.inputs.get(factor.input) {
-            Some(input) => denotes(name, input),
+            Some(input) => {
+                let sources = self.variables.sources_of(&input.quantity.column);
+                denotes(name, input) || sources.iter().any(|source| is_name(name, source))
+            }
             None => is_name(name, AGENCY),
         };
         let has_all = |term: &[Factor]| {

@@ -13,20 +13,20 @@ pub(crate) mod propensity;
 pub(crate) mod splines;
 #[cfg(test)]
 mod tests;
+mod variables;
 mod wald;
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tributary_analysis_rounds::derived::{Definition, find_ancestors};
 use tributary_analysis_rounds::regression::{Predictor, Regression};
 use tributary_analysis_rounds::{Context, Methods, Variable, VariableKind};
 use tributary_job::query::Filter;
 
 pub use self::command::ContrastArgs;
+pub use self::variables::Variables;
 use crate::estimates::Estimate;
 
 /// The fields of a regression's JSON from which further results are computed. Other fields are ignored.
@@ -44,8 +44,8 @@ pub(crate) struct StoredFit {
     #[serde(default)]
     pub columns: Vec<StoredColumn>,
     /// The derived variables among the columns, and those that they use.
-    #[serde(default)]
-    derived: Vec<Definition>,
+    #[serde(flatten)]
+    variables: Variables,
     /// The condition of `--where`, if there was one.
     filter: Option<Filter>,
     #[serde(default)]
@@ -131,32 +131,13 @@ impl StoredFit {
             json.get("terms").is_some() && json.get("covariance").is_some(),
             "this is not a fitted regression; write one with `tributary regress --format json`, without --plan"
         );
-        let mut fit = Self::deserialize(json).context("the fit is damaged")?;
-        fit.warnings.extend(fit.warn_about_related_columns());
+        let fit = Self::deserialize(json).context("the fit is damaged")?;
         let size = fit.terms.len();
         ensure!(
             fit.covariance.len() == size && fit.covariance.iter().all(|row| row.len() == size),
             "the fit is damaged: its covariance does not match its terms"
         );
         Ok(fit)
-    }
-
-    /// Returns a warning for each derived term whose expression reads another column of the model. A contrast or a curve
-    /// changes only the columns that it names.
-    fn warn_about_related_columns(&self) -> Vec<String> {
-        let inputs = self.model.iter().flat_map(|model| &model.inputs);
-        let columns: BTreeSet<&String> = inputs.map(|input| &input.quantity.column).collect();
-        let warning = |derived: &&String| {
-            let roots = BTreeSet::from([derived.to_lowercase()]);
-            let ancestors = find_ancestors(&self.derived, &roots);
-            let source =
-                columns.iter().find(|column| ancestors.contains(&column.to_lowercase()))?;
-            Some(format!(
-                "{derived} is derived from {source}, but a contrast or a curve of one holds the other fixed. Give both a \
-                 value on each side of `vs`."
-            ))
-        };
-        columns.iter().filter_map(warning).collect()
     }
 
     /// Returns the model.

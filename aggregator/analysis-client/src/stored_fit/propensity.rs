@@ -47,7 +47,7 @@ impl Propensity {
         let coefficients = fit.terms.iter().map(|term| term.estimate.unwrap_or(0.0)).collect();
         Ok(Self {
             overlap: Overlap { model, coefficients },
-            variables: fit.derived,
+            variables: fit.variables.definitions,
             filter: fit.filter,
         })
     }

@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 use tributary_control_plane::api::caller::required_owner;
+use tributary_analysis_client::SqlQuery;
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::status::JobStatus;
@@ -120,10 +121,10 @@ pub fn covering_study<'a>(
     form: &QueryForm,
     entries: &[Entry],
 ) -> Option<&'a StudyStatus> {
-    let parsed = ParsedQuery::parse(&form.sql).ok()?;
+    let query = SqlQuery::parse(&form.sql, &[]).ok()?;
     let covers = |status: &&StudyStatus| {
         let study = &status.study;
-        if study.dataset != parsed.table() || !study.operations.iter().any(|kind| kind.is_query()) {
+        if study.dataset != query.parsed.table() || !study.operations.iter().any(|kind| kind.is_query()) {
             return false;
         }
         if study.columns.is_empty() {
@@ -133,7 +134,7 @@ pub fn covering_study<'a>(
         let person = (!person_column.is_empty())
             .then(|| Person { column: person_column.to_owned(), records: 1 });
         let noise = Noise::Multiplier(DEFAULT_NOISE);
-        let prepared = PreparedQuery::new(None, Some(status), &parsed, entries, person, noise);
+        let prepared = PreparedQuery::new(None, Some(status), &query, entries, person, noise);
         let job = prepared.and_then(|prepared| prepared.job(&prepared.connected_agencies()));
         job.is_ok_and(|job| {
             study.uncovered_columns(&job, job.person_column().map(String::as_str)).is_empty()
@@ -152,10 +153,9 @@ pub async fn prepare_query(
     entries: &[Entry],
 ) -> Result<PreparedQuery, PortalError> {
     let noise = form.noise()?;
-    let parsed =
-        ParsedQuery::parse(&form.sql).map_err(|refusal| query_field_error(refusal.into()))?;
+    let query = SqlQuery::parse(&form.sql, &[]).map_err(query_field_error)?;
     let column = form.person.trim();
-    if column.is_empty() && protects_persons(parsed.table(), entries) {
+    if column.is_empty() && protects_persons(query.parsed.table(), entries) {
         let problem = "the privacy unit of this dataset is a person, not a row: name the column that identifies each \
             person";
         return Err(FieldError::new("person", problem).into());
@@ -164,7 +164,7 @@ pub async fn prepare_query(
     let study = Some(form.study.trim()).filter(|hash| !["", ANY_STUDY].contains(hash));
     let project = Some(form.project.trim()).filter(|name| !name.is_empty());
     let agencies = AgencyChoice::from_list(&form.agencies);
-    let request = QueryRequest { query: &parsed, noise, person, study, project, agencies };
+    let request = QueryRequest { query: &query, noise, person, study, project, agencies };
     driver::prepare_query(&mut Backend::new(visitor), &request, entries).await
 }
 

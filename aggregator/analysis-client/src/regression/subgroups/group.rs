@@ -28,6 +28,7 @@ pub(super) fn fit_groups(subgroups: &Subgroups, outcome: &Outcome) -> Result<Vec
         let own = Outcome {
             analysis,
             context: context.clone(),
+            variables: outcome.variables.clone(),
             sums,
             row_account: outcome.row_account.clone(),
         };

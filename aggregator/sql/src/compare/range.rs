@@ -9,7 +9,7 @@ use tributary_value::number::MAX_EXACT_INTEGER;
 
 use crate::ast::{ColumnRef, Constant};
 use crate::columns::Columns;
-use crate::compare::{CompiledComparison, Remark, compare_date, constant_as_number};
+use super::{CompiledComparison, Remark, compare_date, constant_as_number};
 use crate::refusal::{Refusal, refuse};
 use crate::schema::Kind;
 

@@ -3,15 +3,17 @@
 //! The constant is parsed in the column's type: a number, a date, or a category code in any equivalent spelling.
 //! Constants that no row can match are reported to the user before the query is sent.
 
+mod range;
+
 use tributary_job::query::{Comparison, Filter, TimePart, TimeUnit};
 use tributary_settings::nearest::nearest;
 use tributary_value::calendar::Moment;
 use tributary_value::matching::{ValueIndex, exact_number, fold, parse_bool};
 use tributary_value::number::MAX_EXACT_INTEGER;
 
+use self::range::compile_text_range;
 use crate::ast::{ColumnRef, Constant};
 use crate::columns::Columns;
-use crate::range::compile_text_range;
 use crate::refusal::{Refusal, refuse};
 use crate::schema::{Kind, TimeDomain};
 
