@@ -4,8 +4,10 @@ use sqlparser::ast::{BinaryOperator, Expr, InTarget, UnaryOperator, Value as Lit
 use tributary_job::query::Comparison;
 
 use crate::ast::{Condition, Constant};
+use crate::operand::{
+    Scope, parse_number_with_text, parse_row_value, start_location, unsupported_message,
+};
 use crate::refusal::{Refusal, refuse};
-use crate::operand::{Scope, parse_number_with_text, parse_row_value, start_location, unsupported_message};
 
 const FUNCTION_IN_CONDITION_MESSAGE: &str = "functions cannot be used here: conditions on groups go into HAVING, as \
     in HAVING COUNT(*) > 100";
@@ -142,7 +144,8 @@ pub(crate) fn parse_condition(expr: &Expr, scope: &Scope) -> Result<Condition, R
 fn invalid_operand(expr: &Expr) -> Refusal {
     let problem = match expr {
         Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Value(_) => {
-            "conditions compare columns, arithmetic on them and constants, as in x - y > 5".to_owned()
+            "conditions compare columns, arithmetic on them and constants, as in x - y > 5"
+                .to_owned()
         }
         Expr::Function(_) => FUNCTION_IN_CONDITION_MESSAGE.to_owned(),
         other => unsupported_message(other),

@@ -90,7 +90,8 @@ pub(crate) fn parse_row_value(expr: &Expr, scope: &Scope) -> Option<ColumnRef> {
 
 fn lower(expr: &Expr, scope: &Scope, depth: usize) -> Option<String> {
     use BinaryOperator::{Divide, Gt, GtEq, Lt, LtEq, Minus, Multiply, Plus};
-    let operand = |expr: &Expr| (depth < MAX_DEPTH).then(|| lower(expr, scope, depth + 1)).flatten();
+    let operand =
+        |expr: &Expr| (depth < MAX_DEPTH).then(|| lower(expr, scope, depth + 1)).flatten();
     Some(match (parse_column(expr, scope), expr) {
         (Some(ColumnRef { text, part, .. }), _) => {
             let name = format!("`{}`", text.replace('`', "``"));
@@ -102,7 +103,14 @@ fn lower(expr: &Expr, scope: &Scope, depth: usize) -> Option<String> {
         }
         (_, Expr::Nested(inner)) => format!("({})", operand(inner)?),
         (_, Expr::UnaryOp { op: UnaryOperator::Minus, expr }) => format!("-{}", operand(expr)?),
-        (_, Expr::BinaryOp { left, op: op @ (Plus | Minus | Multiply | Divide | Lt | LtEq | Gt | GtEq), right }) => {
+        (
+            _,
+            Expr::BinaryOp {
+                left,
+                op: op @ (Plus | Minus | Multiply | Divide | Lt | LtEq | Gt | GtEq),
+                right,
+            },
+        ) => {
             format!("{} {op} {}", operand(left)?, operand(right)?)
         }
         _ => parse_number(expr)?.to_string(),

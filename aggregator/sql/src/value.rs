@@ -9,7 +9,9 @@ use tributary_job::query::{Comparison, Operator};
 
 use crate::ast::{Aggregate, CappedColumn, ColumnRef, GroupKey, Having, Value, same_name};
 use crate::condition::{flatten_chain, parse_comparison, parse_condition};
-use crate::operand::{Scope, parse_column, parse_number, parse_row_value, start_location, unsupported_message};
+use crate::operand::{
+    Scope, parse_column, parse_number, parse_row_value, start_location, unsupported_message,
+};
 use crate::refusal::{Refusal, refuse};
 use crate::time;
 

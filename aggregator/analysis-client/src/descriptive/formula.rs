@@ -95,9 +95,9 @@ impl Formula {
             "Surv needs two different columns: the time, and whether the event occurred"
         );
         ensure!(
-            self.entry
-                .as_ref()
-                .is_none_or(|entry| entry.label() != self.time.label() && entry.column != self.event),
+            self.entry.as_ref().is_none_or(
+                |entry| entry.label() != self.time.label() && entry.column != self.event
+            ),
             "Surv needs three different arguments: the start, the stop, and whether the event occurred"
         );
         check_distinct(&self.groups.iter().map(Term::label).collect::<Vec<_>>(), "the formula")?;
@@ -122,10 +122,14 @@ fn parse_parts(text: &str) -> Result<Formula> {
         _ => bail!("Surv takes two or three arguments"),
     };
     let event = call_argument(event, "I").unwrap_or(event);
-    let is_column = |text| syntax::parse_tree(text).is_ok_and(|tree| matches!(tree.node, Node::Name(_)));
-    let is_level = |text: &str| !text.is_empty() && ["&", "|"].iter().all(|or| split(text, or).len() == 1);
+    let is_column =
+        |text| syntax::parse_tree(text).is_ok_and(|tree| matches!(tree.node, Node::Name(_)));
+    let is_level =
+        |text: &str| !text.is_empty() && ["&", "|"].iter().all(|or| split(text, or).len() == 1);
     let (event, event_level) = match split(event, "==")[..] {
-        [column, level] if is_column(column) && is_level(level) => (column, Some(unquote(level).to_owned())),
+        [column, level] if is_column(column) && is_level(level) => {
+            (column, Some(unquote(level).to_owned()))
+        }
         _ => (event, None),
     };
     // Every grouping column is already a factor, so R's `factor(x)` and patsy's `C(x)` have no effect.
@@ -141,7 +145,11 @@ fn parse_parts(text: &str) -> Result<Formula> {
         time: Term::parse(time, syntax::parse_variable)?,
         event: Term::parse(event, syntax::parse_column)?.column,
         event_level,
-        groups: split(right, "+").into_iter().filter(|term| *term != "1").map(group).collect::<Result<_>>()?,
+        groups: split(right, "+")
+            .into_iter()
+            .filter(|term| *term != "1")
+            .map(group)
+            .collect::<Result<_>>()?,
     })
 }
 

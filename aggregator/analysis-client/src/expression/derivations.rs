@@ -66,7 +66,11 @@ impl Derivations {
             );
             let text = normalise(text);
             let expression = Expression::try_from(text.clone()).map_err(|problem| {
-                anyhow!("the expression of {}, {}, is malformed: {problem}", abbreviate(name), abbreviate(&text))
+                anyhow!(
+                    "the expression of {}, {}, is malformed: {problem}",
+                    abbreviate(name),
+                    abbreviate(&text)
+                )
             })?;
             derivations.definitions.push(Definition { name: name.to_owned(), expression });
         }

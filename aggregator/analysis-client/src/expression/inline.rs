@@ -161,7 +161,8 @@ mod tests {
             assert_eq!(names, expected, "{formula}");
         }
         let long = format!("y ~ I({}b)", "a + ".repeat(350));
-        for (formula, expected) in [("y ~ cut(age)", "malformed in cut(age)"), (&long, "600 names")] {
+        for (formula, expected) in [("y ~ cut(age)", "malformed in cut(age)"), (&long, "600 names")]
+        {
             let error = parse(formula).unwrap_err().to_string();
             assert!(error.contains(expected) && error.len() < 300, "{error}");
         }

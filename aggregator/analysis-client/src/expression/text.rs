@@ -84,22 +84,30 @@ pub(super) fn normalise(text: &str) -> String {
 /// Returns each shorthand's bytes and its long form, in order. `argument` is the name of the argument that it is.
 fn find_shorthands(part: &Expression, argument: Option<&str>) -> Vec<(Range<usize>, String)> {
     match (&part.node, argument) {
-        (Node::Name(name), Some("right" | "include.lowest" | "na.rm")) if name == "T" || name == "F" => {
+        (Node::Name(name), Some("right" | "include.lowest" | "na.rm"))
+            if name == "T" || name == "F" =>
+        {
             vec![(part.span.clone(), if name == "T" { "TRUE" } else { "FALSE" }.to_owned())]
         }
         (Node::Binary(":", left, to), _) => {
             // `x %in% 1:3` is parsed from the left.
             let from = if let Node::Binary("%in%", _, from) = &left.node { from } else { left };
             let ends = numeric_constant(from).zip(numeric_constant(to));
-            let Some((first, last)) = ends.filter(|(a, b)| (0.0..=MAX_RANGE).contains(&(b - a))) else {
+            let Some((first, last)) = ends.filter(|(a, b)| (0.0..=MAX_RANGE).contains(&(b - a)))
+            else {
                 return Vec::new();
             };
-            let numbers = (0..=(last - first) as u32).map(|step| (first + f64::from(step)).to_string());
-            vec![(from.span.start..to.span.end, format!("c({})", numbers.collect::<Vec<_>>().join(", ")))]
+            let numbers =
+                (0..=(last - first) as u32).map(|step| (first + f64::from(step)).to_string());
+            vec![(
+                from.span.start..to.span.end,
+                format!("c({})", numbers.collect::<Vec<_>>().join(", ")),
+            )]
         }
-        (Node::Call(_, arguments), _) => {
-            arguments.iter().flat_map(|(name, value)| find_shorthands(value, name.as_deref())).collect()
-        }
+        (Node::Call(_, arguments), _) => arguments
+            .iter()
+            .flat_map(|(name, value)| find_shorthands(value, name.as_deref()))
+            .collect(),
         _ => part.children().into_iter().flat_map(|child| find_shorthands(child, None)).collect(),
     }
 }

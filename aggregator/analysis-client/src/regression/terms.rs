@@ -254,7 +254,8 @@ impl Expansion<'_> {
                 let (schema, reserved) = (self.schema, self.reserved_columns);
                 let others =
                     schema.columns.iter().filter(|column| !reserved.contains(&column.name));
-                let names = others.map(|column| expression.with_node(Node::Name(column.name.clone())));
+                let names =
+                    others.map(|column| expression.with_node(Node::Name(column.name.clone())));
                 return names.map(|name| Ok(vec![self.register_input(&name)?])).collect();
             }
             Node::Negation(_) => return Err(expression.error("expected a column, but found -")),

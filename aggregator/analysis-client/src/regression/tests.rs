@@ -54,7 +54,8 @@ fn run_with(methods: Methods, options: &[&str], rows: &[Row], noise: f64) -> Res
         values.iter_mut().for_each(|value| *value += noise * random.normal());
         sums.push(PublishedSum { values, noise });
     }
-    let outcome = Outcome { analysis, context, variables: Default::default(), sums, row_account: None };
+    let outcome =
+        Outcome { analysis, context, variables: Default::default(), sums, row_account: None };
     Ok(outcome.account_for_rows(request.finish(&schema, &outcome)?))
 }
 

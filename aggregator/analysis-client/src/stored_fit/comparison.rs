@@ -1,13 +1,15 @@
 //! Compares a model's linear predictor at two settings of its columns, such as `age=70` and `age=50`.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use tributary_analysis_rounds::derived::{Definition, Domain, Program, State, Type, Value, is_same_name};
+use tributary_analysis_rounds::derived::{
+    Definition, Domain, Program, State, Type, Value, is_same_name,
+};
 use tributary_analysis_rounds::regression::{Factor, Predictor, Regression};
 use tributary_value::calendar::Moment;
 
-use crate::expression::text::{is_name, split, unquote};
 use super::{StoredColumn, StoredFit, Variables};
 use crate::expression::quantity::find_level;
+use crate::expression::text::{is_name, split, unquote};
 
 /// The name by which a model with agency effects knows a row's agency.
 pub(super) const AGENCY: &str = "agency";
@@ -23,7 +25,13 @@ impl Setting {
 
     /// Returns the setting with the values of `other` where it has none.
     fn or(&self, other: &Self) -> Self {
-        Self(self.0.iter().zip(&other.0).map(|(own, other)| if own.is_nan() { *other } else { *own }).collect())
+        Self(
+            self.0
+                .iter()
+                .zip(&other.0)
+                .map(|(own, other)| if own.is_nan() { *other } else { *own })
+                .collect(),
+        )
     }
 
     pub fn has(&self, column: usize) -> bool {
@@ -73,7 +81,8 @@ impl<'a> Columns<'a> {
     pub fn find(&self, name: &str) -> Result<usize> {
         let factors = self.predictor.terms().iter().flatten();
         let mut used: Vec<usize> = factors.map(|factor| self.column_of(*factor)).collect();
-        let sources = used.iter().flat_map(|column| self.variables.sources_of(self.all[*column].name()));
+        let sources =
+            used.iter().flat_map(|column| self.variables.sources_of(self.all[*column].name()));
         used.extend(sources.filter_map(|name| self.position(&name)).collect::<Vec<_>>());
         used.sort_unstable();
         used.dedup();
@@ -133,7 +142,8 @@ impl<'a> Columns<'a> {
     /// Returns the other columns on which the effect of `column` depends: those of its interactions, and those that
     /// derived variables read beside it. A column that `at` sets is not traced to its sources.
     pub fn partners(&self, column: usize, at: &Setting) -> Vec<usize> {
-        let (compared, given) = (Setting::empty(self.all.len()).with(column, 0.0), at.with(column, 0.0));
+        let (compared, given) =
+            (Setting::empty(self.all.len()).with(column, 0.0), at.with(column, 0.0));
         let mut partners = Vec::new();
         for term in self.predictor.terms() {
             let own = || term.iter().map(|factor| self.column_of(*factor));
@@ -212,7 +222,10 @@ impl<'a> Columns<'a> {
         program.run(&cells, &mut results);
         let output = program.output(name).context("the fit is damaged")?;
         let Value { number, state, .. } = results[output.position];
-        ensure!(state == State::Present, "the model has no value here, because {name} is missing or undefined");
+        ensure!(
+            state == State::Present,
+            "the model has no value here, because {name} is missing or undefined"
+        );
         match (&output.kind, &self.all[column]) {
             (Type::Category(levels), _) => {
                 self.encode(column, levels.get(number as usize).map_or("", String::as_str))
@@ -243,7 +256,11 @@ impl<'a> Columns<'a> {
         let steps = self.steps_to(column, setting);
         let names = steps.iter().flat_map(|step| step.expression.columns());
         let names = names.filter(|name| steps.iter().all(|step| !is_same_name(&step.name, name)));
-        if steps.is_empty() { vec![column] } else { names.filter_map(|name| self.position(name)).collect() }
+        if steps.is_empty() {
+            vec![column]
+        } else {
+            names.filter_map(|name| self.position(name)).collect()
+        }
     }
 
     fn steps_to(&self, column: usize, setting: &Setting) -> Vec<Definition> {

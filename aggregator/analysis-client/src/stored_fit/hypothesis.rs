@@ -6,8 +6,8 @@ use tributary_analysis_rounds::regression::{Factor, Input, Regression};
 
 use super::StoredFit;
 use super::comparison::AGENCY;
-use crate::expression::text::{is_name, split, unquote};
 use super::wald::Test;
+use crate::expression::text::{is_name, split, unquote};
 
 impl StoredFit {
     /// Tests the terms that a text names. Several parts are joined by `+`.

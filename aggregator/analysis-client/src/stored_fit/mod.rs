@@ -4,6 +4,8 @@
 //! The stored covariance is the one behind the printed intervals, so it includes the noise and the allowances for
 //! clipping.
 
+#[cfg(test)]
+mod agreement_tests;
 mod command;
 mod comparison;
 mod contrast;

@@ -20,7 +20,8 @@ pub struct Variables {
 impl Variables {
     /// Takes the variables of a valid query.
     pub fn from_query(query: &QuerySpec) -> Self {
-        let input = |name: &String| Some((query.find_input(name)?.0.clone(), query.input_type(name).ok()?));
+        let input =
+            |name: &String| Some((query.find_input(name)?.0.clone(), query.input_type(name).ok()?));
         let definitions = query.derived.variables.clone();
         let inputs = definitions.iter().flat_map(|own| own.expression.columns()).filter_map(input);
         Self { inputs: inputs.collect(), definitions }
@@ -39,7 +40,9 @@ impl Variables {
         let mut steps = self.definitions.clone();
         steps.retain(|step| !given(&step.name));
         let ancestors = find_ancestors(&steps, &BTreeSet::from([column.to_lowercase()]));
-        steps.retain(|step| is_same_name(&step.name, column) || ancestors.contains(&step.name.to_lowercase()));
+        steps.retain(|step| {
+            is_same_name(&step.name, column) || ancestors.contains(&step.name.to_lowercase())
+        });
         steps
     }
 

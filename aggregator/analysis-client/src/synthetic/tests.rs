@@ -112,7 +112,8 @@ fn measure(args: &SynthesizeArgs) -> Report {
         );
         sums.push(PublishedSum { values, noise: 4.0 });
     }
-    let outcome = Outcome { analysis, context, variables: Default::default(), sums, row_account: None };
+    let outcome =
+        Outcome { analysis, context, variables: Default::default(), sums, row_account: None };
     assert_eq!(outcome.report().unwrap().json["rows"], 6000);
     args.finish(&schema, &outcome).unwrap()
 }

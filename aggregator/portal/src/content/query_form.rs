@@ -2,8 +2,8 @@
 
 use serde::Deserialize;
 use tokio::sync::Semaphore;
-use tributary_control_plane::api::caller::required_owner;
 use tributary_analysis_client::SqlQuery;
+use tributary_control_plane::api::caller::required_owner;
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::status::JobStatus;
@@ -124,7 +124,9 @@ pub fn covering_study<'a>(
     let query = SqlQuery::parse(&form.sql, &[]).ok()?;
     let covers = |status: &&StudyStatus| {
         let study = &status.study;
-        if study.dataset != query.parsed.table() || !study.operations.iter().any(|kind| kind.is_query()) {
+        if study.dataset != query.parsed.table()
+            || !study.operations.iter().any(|kind| kind.is_query())
+        {
             return false;
         }
         if study.columns.is_empty() {

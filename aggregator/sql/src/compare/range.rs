@@ -7,9 +7,9 @@ use tributary_value::calendar::parse_time_of_day;
 use tributary_value::matching::{self, exact_number, fold, is_numeric_code};
 use tributary_value::number::MAX_EXACT_INTEGER;
 
+use super::{CompiledComparison, Remark, compare_date, constant_as_number};
 use crate::ast::{ColumnRef, Constant};
 use crate::columns::Columns;
-use super::{CompiledComparison, Remark, compare_date, constant_as_number};
 use crate::refusal::{Refusal, refuse};
 use crate::schema::Kind;
 

@@ -110,7 +110,8 @@ pub(in crate::regression) fn resolve_strata(
 ) -> Result<Vec<Input>> {
     let mut resolved: Vec<Input> = Vec::new();
     for variable in strata {
-        let category = variable.with_node(Node::Call("C".to_owned(), vec![(None, variable.clone())]));
+        let category =
+            variable.with_node(Node::Call("C".to_owned(), vec![(None, variable.clone())]));
         // A variable that is valid as a number, but not as a category, has too many values.
         let is_number = inputs::resolve_input(variable, schema, &mut Vec::new()).is_ok();
         let input = match inputs::resolve_input(&category, schema, cautions) {

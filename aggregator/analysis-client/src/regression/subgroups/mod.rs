@@ -98,7 +98,11 @@ impl SubgroupArgs {
             if text.contains(['(', '`', '<', '>', '=']) {
                 syntax::parse_variable(text)
             } else {
-                Ok(Expression { position: 1, span: 0..text.len(), node: Node::Name(text.to_owned()) })
+                Ok(Expression {
+                    position: 1,
+                    span: 0..text.len(),
+                    node: Node::Name(text.to_owned()),
+                })
             }
         };
         let groups = self.by.iter().flat_map(|list| split(list, ",")).map(parse);

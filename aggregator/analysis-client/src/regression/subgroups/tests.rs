@@ -4,8 +4,8 @@ use tributary_analysis_rounds::Methods;
 use tributary_analysis_rounds::linear_algebra::Matrix;
 
 use super::heterogeneity::{Estimates, Test};
-use crate::expression::text::split;
 use crate::descriptive::testing::{Row, assert_close, parse, schema};
+use crate::expression::text::split;
 use crate::regression::tests::run;
 use crate::{RegressArgs, Request, Schema};
 
