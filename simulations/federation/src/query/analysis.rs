@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use tributary_analysis_client::{
-    AnalysisOutput, AnalysisQuery, Figures, Outcome, Schema, read_declared_sizes,
+    AnalysisOutput, AnalysisQuery, Figures, Outcome, Schema, Variables, read_declared_sizes,
 };
 use tributary_data::source::column_key;
 use tributary_dp::{DiscreteGaussian, SecretRng};
@@ -251,7 +251,14 @@ impl LocalFiles {
             query.take_account(std::slice::from_mut(&mut sum));
             sums.push(sum);
         }
-        Ok(Outcome { analysis: analysis.clone(), context, sums, row_account: Some(account) })
+        let variables = Variables::from_query(query);
+        Ok(Outcome {
+            analysis: analysis.clone(),
+            context,
+            variables,
+            sums,
+            row_account: Some(account),
+        })
     }
 
     /// Returns an agency's random generator. `step` is 0 for reading its table, and otherwise the round number.
