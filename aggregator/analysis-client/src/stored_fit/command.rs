@@ -179,7 +179,7 @@ impl ContrastArgs {
 }
 
 fn is_comparison(text: &str) -> bool {
-    super::text::split(text, " vs ").len() > 1
+    crate::expression::text::split(text, " vs ").len() > 1
 }
 
 /// Returns the warning about a result that is withheld or may be biased.
