@@ -25,7 +25,7 @@ pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
     let mut warnings = check_machine(dir, config)?;
     // Only a warning, because the service starts even if the identity provider is unreachable.
     if let Some(Err(why)) =
-        SignIn::from_config(config, dir.path())?.map(|section| section.try_provider())
+        SignIn::from_config(config, dir.path())?.map(|section| section.provider.try_provider())
     {
         warnings.push(format!("sign-in through [sign_in] is unavailable: {why}"));
     }

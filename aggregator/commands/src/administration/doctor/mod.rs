@@ -130,7 +130,7 @@ impl DoctorContext<'_> {
         let sign_in_setup =
             SignIn::from_config(config, dir.path()).map_err(|error| format!("{error:#}"));
         if let Err(why) = sign_in_setup
-            .and_then(|sign_in| sign_in.map_or(Ok(()), |provider| provider.try_provider()))
+            .and_then(|sign_in| sign_in.map_or(Ok(()), |section| section.provider.try_provider()))
         {
             let secret = config
                 .sign_in

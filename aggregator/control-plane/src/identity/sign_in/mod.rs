@@ -44,14 +44,6 @@ impl SignIn {
         &self.settings
     }
 
-    /// Tests the connection to the provider with [`RelyingParty::try_provider`]. This call blocks.
-    ///
-    /// # Errors
-    /// With a description of the problem for the operator.
-    pub fn try_provider(&self) -> Result<(), String> {
-        self.provider.try_provider()
-    }
-
     /// Ends the portal sessions that the person with this subject began before `cutoff`, in Unix seconds.
     ///
     /// # Errors

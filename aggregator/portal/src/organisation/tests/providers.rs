@@ -95,7 +95,7 @@ async fn the_check_of_the_settings_finds_a_wrong_secret_and_an_unusable_key() {
     let mut fixture = SignInFixture::start(WITH_SECRET).await;
     let check = async || {
         let sign_in = SignIn::from_config(&fixture.config, fixture.folder.path()).unwrap().unwrap();
-        tokio::task::spawn_blocking(move || sign_in.try_provider()).await.unwrap()
+        tokio::task::spawn_blocking(move || sign_in.provider.try_provider()).await.unwrap()
     };
     check().await.unwrap();
     tributary_files::save(&fixture.folder.path().join("secret"), b"of last year", true).unwrap();
