@@ -103,12 +103,6 @@ impl Regression {
             && last.is_some_and(|sum| sum.values.iter().all(|value| *value == 0.0))
     }
 
-    /// Whether manifest version 15 changes the noisy rounds of this model.
-    pub fn differs_in_version_15(&self) -> bool {
-        let numeric = self.inputs.iter().filter(|input| input.levels.is_empty());
-        self.cox.is_stratified() || numeric.count() > 1
-    }
-
     /// Computes the estimates from the sums of all rounds.
     ///
     /// # Errors

@@ -2,7 +2,6 @@
 //! a data steward.
 
 use tributary_analysis_rounds::derived::is_same_name;
-use tributary_analysis_rounds::regression::Regression;
 use tributary_analysis_rounds::{Analysis, Context, Shape, Variable, VariableKind};
 
 use super::{Column, Methods, QuerySpec, Selection};
@@ -33,7 +32,7 @@ impl QuerySpec {
 
     fn differs_in_version_15(&self) -> bool {
         let regression = self.analysis.as_ref().and_then(Analysis::regression);
-        if !self.is_exact_analysis() && regression.is_some_and(Regression::differs_in_version_15) {
+        if !self.is_exact_analysis() && regression.is_some() {
             return true;
         }
         let is_timestamp = |name: &str| self.columns.get(name).is_some_and(Column::is_timestamp);

@@ -367,8 +367,10 @@ impl Moments {
             let split = |term: &Vec<Factor>| term.iter().copied().partition(is_indicator);
             let parts: Vec<(Vec<Factor>, Vec<Factor>)> = terms.iter().map(split).collect();
             Matrix::from_fn(terms.len(), |a, b| {
-                let is_same_cell = !parts[a].0.is_empty() && parts[a].0 == parts[b].0;
-                f64::from(is_same_cell)
+                let (left, right) = (&parts[a].0, &parts[b].0);
+                let is_comparable = !left.is_empty() && left.len() == right.len();
+                let overlaps = left.iter().zip(right).map(|(a, b)| level_overlap(design, a, b));
+                (if is_comparable { overlaps.product::<f64>() } else { 0.0 })
                     * product(&parts[a].1, &parts[b].1)
                     * factors[a]
                     * factors[b]
@@ -391,6 +393,15 @@ impl Moments {
     }
 }
 
+/// Returns the entry of the ridge for two indicators. From manifest version 15 on, it is negative for two levels of one
+/// input, so that the reference level gets the same ridge as any other, and not that of all others together.
+fn level_overlap(design: &Design, a: &Factor, b: &Factor) -> f64 {
+    if a != b && a.input == b.input && design.methods.is_15() {
+        return -1.0 / (design.inputs[a.input].codes.len() - 1) as f64;
+    }
+    f64::from(a == b)
+}
+
 /// The guessed moments of the standardised terms.
 pub(super) struct TermMoments {
     pub standardisation: Standardisation,
@@ -398,7 +409,7 @@ pub(super) struct TermMoments {
     /// The second moments: the means of the terms' pairwise products.
     pub second: Matrix,
     /// For terms with the same indicators, the mean of their product among the rows in which those indicators are
-    /// all 1. The entry is 0 for all other pairs of terms. `newton.rs` adds a multiple of this matrix to the
+    /// all 1. For other pairs of terms, see [`level_overlap`]. `newton.rs` adds a multiple of this matrix to the
     /// information matrix as a ridge.
     pub ridge: Matrix,
     /// Like `ridge`, but all binary numeric inputs count as indicators too.

@@ -110,7 +110,7 @@ pub(super) struct Measurement {
 
 /// The state of the iteration. `ridge` regularises the information matrix before whitening. If two terms contain
 /// indicators of the same category levels, their entry is the mean of their product over the rows with those levels.
-/// All other entries are 0, including those of the baseline's parameters. `cell_products` is like `ridge`, but treats
+/// The entries of the baseline's parameters are 0. `cell_products` is like `ridge`, but treats
 /// binary numeric inputs as indicators too. `trace_clip` bounds the trace of one unit's information matrix.
 #[derive(Debug, Clone)]
 pub(super) struct Newton {
