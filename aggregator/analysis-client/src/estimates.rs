@@ -3,6 +3,7 @@
 
 use serde_json::{Map, Value, json};
 use tributary_analysis_rounds::distributions::{Z_95, normal_p_value};
+use tributary_analysis_rounds::regression::Withheld;
 
 use crate::descriptive::display::{decimals_for, format_fixed, into_fields};
 
@@ -80,6 +81,19 @@ impl Estimate {
         let p_value = self.p_value().map(format_p_value).unwrap_or_default();
         [self.name.clone(), estimate, format!("{low} to {high}"), p_value]
     }
+}
+
+/// Returns why an estimate is withheld. The reasons are values in the JSON and CSV output, so their wording is fixed.
+pub(crate) fn describe_withheld(reason: Withheld) -> String {
+    match reason {
+        Withheld::NoiseDominates => {
+            "noise dominates it: too few records or events, collinear terms, or separation"
+        }
+        Withheld::NotConverged => {
+            "its estimate did not converge: separation, or bounds far wider than the data"
+        }
+    }
+    .to_owned()
 }
 
 pub(crate) fn format_p_value(value: f64) -> String {

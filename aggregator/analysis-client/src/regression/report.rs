@@ -10,9 +10,9 @@ use tributary_render::{Section, Table};
 
 use super::{bias, cox};
 use crate::descriptive::display::{format_count, into_fields};
-use crate::estimates::{CSV_FIELDS, Estimate, to_csv};
+use crate::estimates::{CSV_FIELDS, Estimate, describe_withheld, to_csv};
 use crate::plot::{Forest, ForestRow, forest};
-use crate::stored_fit::{self, StoredColumn};
+use crate::stored_fit::{self, StoredColumn, StoredFit, Unjudged};
 use crate::{Outcome, Report};
 
 /// The report warns if the number of events per term is below this many standard deviations of one round's noise. The
@@ -22,19 +22,12 @@ const EVENTS_PER_TERM_AND_NOISE: f64 = 4.5;
 fn fitted_terms(fit: &Fit) -> Vec<Estimate> {
     let terms = fit.terms.iter().enumerate().map(|(index, term)| {
         let std_error = fit.covariance[(index, index)].max(0.0).sqrt();
-        // The reasons are values in the JSON and CSV output, so their wording is fixed. The word "it" in a reason
-        // refers to the model term.
         let result = match term.withheld {
             None if term.value.is_finite() && std_error.is_finite() => Ok((term.value, std_error)),
-            Some(Withheld::NoiseDominates) => {
-                Err("noise dominates it: too few records or events, collinear terms, or separation")
-            }
-            Some(Withheld::NotConverged) | None => {
-                Err("its estimate did not converge: separation, or bounds far wider than the data")
-            }
+            reason => Err(describe_withheld(reason.unwrap_or(Withheld::NotConverged))),
         };
-        let bias = term.bias.filter(|_| result.is_ok()).map(|bias| bias::code(bias).to_owned());
-        Estimate { name: term.name.clone(), result: result.map_err(str::to_owned), bias }
+        let bias = term.bias.map(|bias| bias::code(bias).to_owned());
+        Estimate { name: term.name.clone(), result, bias }
     });
     terms.collect()
 }
@@ -148,13 +141,11 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
         "events": round_count(fit.counts.events.filter(|_| shows_events)),
         "terms": objects,
         "covariance": covariance,
+        "unjudged": Unjudged::from_fit(&fit),
         "model": model.with_knots(&fit.splines),
         "columns": context.variables.iter().cloned().map(StoredColumn::from_variable).collect::<Vec<_>>(),
         "references": references.into_iter().map(|(column, level)| (column, json!(level))).collect::<Map<_, _>>(),
     });
-    let shown = fit.terms.iter().zip(&terms).filter(|(_, term)| term.result.is_ok());
-    let biased: Vec<(&str, Bias)> =
-        shown.filter_map(|(term, _)| Some((term.name.as_str(), term.bias?))).collect();
     let mut report = Report {
         sections: vec![section],
         json: into_fields(json),
@@ -168,7 +159,15 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
         cox::add_to_report(&mut report, model, &fit, context, noise);
     }
     outcome.variables.add_to_json(&mut report.json);
-    stored_fit::splines::add_to_report(&mut report, &fit.splines, &context.agencies)?;
+    let mut stored = StoredFit::from_json(&Value::Object(report.json.clone()))?;
+    stored.agencies.clone_from(&context.agencies);
+    stored_fit::against_largest::add_to_report(&mut report, &stored, &fit.largest_levels)?;
+    stored_fit::splines::add_to_report(&mut report, stored, &fit.splines)?;
+    let shows_others = report.json["against_largest"] != json!([]);
+    let shown =
+        fit.terms.iter().zip(&terms).filter(|(_, term)| shows_others || term.result.is_ok());
+    let biased: Vec<(&str, Bias)> =
+        shown.filter_map(|(term, _)| Some((term.name.as_str(), term.bias?))).collect();
     Ok(report.with_cautions(bias::warnings(model, context, &biased)))
 }
 

@@ -163,7 +163,9 @@ impl ContrastArgs {
             warnings: fit.warnings.iter().map(|warning| printable(warning)).collect(),
             ..Report::default()
         };
-        let report = report.with_cautions(doubts.flatten().collect());
+        let report = report.with_cautions(
+            doubts.flatten().chain(curve.as_ref().and_then(Curve::describe_cut)).collect(),
+        );
         Ok(if is_simulated { report.simulated() } else { report })
     }
 
@@ -189,7 +191,7 @@ fn doubt(subject: &str, withheld: Option<&String>, is_biased: bool) -> Option<St
     withheld.or(biased).map(|warning| printable(&warning))
 }
 
-fn plot(fit: &StoredFit, contrasts: &[Estimate]) -> Option<Figure> {
+pub(super) fn plot(fit: &StoredFit, contrasts: &[Estimate]) -> Option<Figure> {
     let row = |contrast: &Estimate| ForestRow {
         label: contrast.name.clone(),
         interval: contrast.interval(fit.is_ratio()),

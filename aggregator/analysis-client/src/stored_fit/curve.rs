@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 use tributary_analysis_rounds::regression::{Transformation, shortest_decimal};
 use tributary_render::Table;
 use tributary_render::svg::Scale;
+use tributary_value::terminal::printable;
 
 use super::comparison::{Columns, Setting};
 use super::{StoredColumn, StoredFit};
@@ -43,12 +44,13 @@ pub(super) struct Curve<'a> {
     reference: f64,
     /// The columns that interact with this one, each with the value at which it is held.
     at: Vec<(String, String)>,
-    /// Empty if the curve is withheld.
+    /// The longest run of points that may be shown, and whether that leaves out any.
     points: Vec<(f64, Estimate)>,
+    is_cut: bool,
     /// The curve at round values.
     table_rows: Vec<Estimate>,
     knots: Vec<f64>,
-    /// Why there are no points. A curve is never drawn from some of its terms.
+    /// Why there are no points.
     pub withheld: Option<String>,
     pub bias: Option<String>,
 }
@@ -113,10 +115,11 @@ impl<'a> Curve<'a> {
         // A curve may begin at a bound where a function such as the logarithm is undefined.
         values.drain(..usize::from(weights(from).is_err()));
         let rows = values.iter().map(|value| weights(*value)).collect::<Result<Vec<_>>>()?;
-        let withheld = fit.withheld(&rows);
-        let points = values.iter().zip(&rows).filter(|_| withheld.is_none());
-        let points =
-            points.map(|(value, row)| (*value, fit.combine(value.to_string(), row))).collect();
+        let point = |(value, row): (&f64, &Vec<f64>)| (*value, fit.combine(value.to_string(), row));
+        let all: Vec<(f64, Estimate)> = values.iter().zip(&rows).map(point).collect();
+        let runs = all.split(|(_, point)| point.result.is_err()).filter(|run| run.len() > 1);
+        let points = runs.max_by_key(|run| run.len()).unwrap_or_default().to_vec();
+        let withheld = fit.withheld(&rows).filter(|_| points.is_empty());
 
         let ticks =
             Scale::new((from, to), (0.0, 1.0)).ticks(TABLE_ROWS).into_iter().map(round_float_error);
@@ -135,6 +138,7 @@ impl<'a> Curve<'a> {
                     (columns.all[partner].name().to_owned(), columns.decode(&at, partner))
                 })
                 .collect(),
+            is_cut: points.len() < all.len(),
             points,
             table_rows: ticks
                 .filter_map(|tick| Some(fit.combine(tick.to_string(), &weights(tick).ok()?)))
@@ -151,6 +155,15 @@ impl<'a> Curve<'a> {
             self.at.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let at = if held.is_empty() { String::new() } else { format!(", at {}", held.join(", ")) };
         format!("relative to {}={}{at}", self.column, self.reference)
+    }
+
+    /// Returns a warning if only a part of the curve is shown.
+    pub fn describe_cut(&self) -> Option<String> {
+        let ((from, _), (to, _)) = self.points.first().zip(self.points.last())?;
+        let column = printable(&self.column);
+        self.is_cut.then(|| {
+            format!("Withheld: the curve of {column}, except from {from} to {to}. The noise hides its other parts.")
+        })
     }
 
     pub fn table(&self) -> Table {

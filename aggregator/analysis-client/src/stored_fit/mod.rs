@@ -4,6 +4,7 @@
 //! The stored covariance is the one behind the printed intervals, so it includes the noise and the allowances for
 //! clipping.
 
+pub(crate) mod against_largest;
 #[cfg(test)]
 mod agreement_tests;
 mod command;
@@ -23,13 +24,14 @@ use std::path::Path;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tributary_analysis_rounds::regression::{Predictor, Regression};
+use tributary_analysis_rounds::linear_algebra::{Matrix, dot};
+use tributary_analysis_rounds::regression::{Fit, Predictor, Regression, Reliability};
 use tributary_analysis_rounds::{Context, Methods, Variable, VariableKind};
 use tributary_job::query::Filter;
 
 pub use self::command::ContrastArgs;
 pub use self::variables::Variables;
-use crate::estimates::Estimate;
+use crate::estimates::{Estimate, describe_withheld};
 
 /// The fields of a regression's JSON from which further results are computed. Other fields are ignored.
 #[derive(Debug, Clone, Deserialize)]
@@ -41,6 +43,8 @@ pub(crate) struct StoredFit {
     pub terms: Vec<StoredTerm>,
     /// The entries of withheld terms are `None`.
     pub covariance: Vec<Vec<Option<f64>>>,
+    /// `None` without noise, and in the results of releases before 0.6.0.
+    unjudged: Option<Unjudged>,
     /// The model with all of its knots; `None` in the results of release 0.4.0.
     pub model: Option<Regression>,
     #[serde(default)]
@@ -58,6 +62,14 @@ pub(crate) struct StoredFit {
     warnings: Vec<String>,
     #[serde(default)]
     notes: Vec<String>,
+}
+
+/// All coefficients of a noisy fit, including unreliable ones, with what decides which of their combinations may be shown.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Unjudged {
+    values: Vec<f64>,
+    covariance: Matrix,
+    reliability: Reliability,
 }
 
 /// One coefficient.
@@ -84,6 +96,21 @@ struct StoredSpline {
     term: String,
     /// The 1st, 50th and 99th percentile.
     percentiles: [f64; 3],
+}
+
+impl Unjudged {
+    /// Returns `None` for a fit without noise, and for one with an infinite number, which JSON cannot hold.
+    pub fn from_fit(fit: &Fit) -> Option<Self> {
+        let values = fit.terms.iter().map(|term| term.value).collect();
+        let (covariance, reliability) = (fit.covariance.clone(), fit.reliability.clone()?);
+        serde_json::from_value(serde_json::json!(Self { values, covariance, reliability })).ok()
+    }
+
+    fn has_size(&self, size: usize) -> bool {
+        self.values.len() == size
+            && self.covariance.size() == size
+            && self.reliability.has_size(size)
+    }
 }
 
 impl StoredColumn {
@@ -136,7 +163,9 @@ impl StoredFit {
         let fit = Self::deserialize(json).context("the fit is damaged")?;
         let size = fit.terms.len();
         ensure!(
-            fit.covariance.len() == size && fit.covariance.iter().all(|row| row.len() == size),
+            fit.covariance.len() == size
+                && fit.covariance.iter().all(|row| row.len() == size)
+                && fit.unjudged.as_ref().is_none_or(|own| own.has_size(size)),
             "the fit is damaged: its covariance does not match its terms"
         );
         Ok(fit)
@@ -188,12 +217,18 @@ impl StoredFit {
     }
 
     fn value(&self, weights: &[f64]) -> f64 {
+        if let Some(unjudged) = &self.unjudged {
+            return dot(weights, &unjudged.values);
+        }
         let terms = self.terms.iter().zip(weights);
         terms.map(|(term, weight)| weight * term.estimate.unwrap_or(0.0)).sum()
     }
 
     /// Returns the covariance of two linear combinations; NaN if it needs an entry that is withheld.
     fn covariance_of(&self, left: &[f64], right: &[f64]) -> f64 {
+        if let Some(unjudged) = &self.unjudged {
+            return dot(left, &unjudged.covariance.apply(right));
+        }
         let used = |weights: &[f64]| -> Vec<(usize, f64)> {
             weights.iter().copied().enumerate().filter(|(_, weight)| *weight != 0.0).collect()
         };
@@ -211,8 +246,14 @@ impl StoredFit {
         self.terms.iter().enumerate().filter(is_used).map(|(_, term)| term)
     }
 
-    /// Returns why the combinations have no estimate, if they depend on a withheld term.
+    /// Returns why one of the combinations has no estimate. Without the unjudged coefficients, any that depends on a
+    /// withheld term has none.
     fn withheld(&self, rows: &[Vec<f64>]) -> Option<String> {
+        if let Some(Unjudged { reliability, .. }) = &self.unjudged {
+            let judge =
+                |row: &Vec<f64>| reliability.judge(row, self.covariance_of(row, row).sqrt());
+            return rows.iter().find_map(judge).map(describe_withheld);
+        }
         let withheld = self.used_terms(rows).filter(|term| term.estimate.is_none());
         let names: Vec<&str> = withheld.map(|term| term.term.as_str()).collect();
         (!names.is_empty()).then(|| format!("it depends on withheld terms: {}", names.join(", ")))

@@ -10,15 +10,13 @@ use super::curve::{Curve, CurveOptions};
 use super::{StoredFit, StoredSpline, wald};
 use crate::{Figure, Report};
 
-/// Adds a section, an object in the JSON's `splines` and a plot for each spline. The report's JSON has the fit already.
+/// Adds a section, an object in the JSON's `splines` and a plot for each spline.
 pub(crate) fn add_to_report(
     report: &mut Report,
+    mut fit: StoredFit,
     splines: &[FittedSpline],
-    agencies: &[String],
 ) -> Result<()> {
-    let mut fit = StoredFit::from_json(&Value::Object(report.json.clone()))?;
     let model = fit.model()?.clone();
-    fit.agencies = agencies.to_vec();
     let stored = |spline: &FittedSpline| StoredSpline {
         term: model.inputs[spline.input].label(),
         percentiles: spline.percentiles,
@@ -36,6 +34,7 @@ pub(crate) fn add_to_report(
             ));
         }
         let curve = curve.ok();
+        report.warnings.extend(curve.as_ref().and_then(Curve::describe_cut));
         if spline.has_moved_knots {
             report.notes.push(format!(
                 "The knots of {label} are not at their usual quantiles, because many records have the same or nearly \
@@ -44,7 +43,7 @@ pub(crate) fn add_to_report(
         }
         if test.withheld.is_some() {
             report.warnings.push(format!(
-                "The joint test of {label} is withheld, because terms of that spline are. Use fewer knots, knots with \
+                "The joint test of {label} is withheld, because the noise hides part of that spline. Use fewer knots, knots with \
                  more records and events between them, or a larger epsilon."
             ));
         }

@@ -33,9 +33,24 @@ class Regression(Result):
 
         ``ratio`` is the odds, rate or hazard ratio; a linear model has none.
         """
+        return self._table(self.data["terms"])
+
+    @property
+    def against_largest(self) -> pandas.DataFrame:
+        """Like ``summary``, for a column's levels against its largest one.
+
+        It is empty unless the reference level has too few records or events for a comparison.
+        """
+        return self._table(self.data.get("against_largest", []))
+
+    def _shown(self) -> pandas.DataFrame:
+        rows = [*self.data["terms"], *self.data.get("against_largest", [])]
+        return self._table(rows).dropna(axis="columns", how="all")
+
+    def _table(self, rows: list[dict[str, Any]]) -> pandas.DataFrame:
         numbers = LINEAR_COLUMNS + (RATIO_COLUMNS if self.data["ratio_name"] else ())
         dtypes = {"term": TEXT, **dict.fromkeys(numbers, "float64"), "withheld": TEXT}
-        return frame(self.data["terms"], dtypes).set_index("term")
+        return frame(rows, dtypes).set_index("term")
 
     @property
     def params(self) -> pandas.Series[float]:
