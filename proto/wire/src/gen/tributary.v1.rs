@@ -276,6 +276,9 @@ pub struct CatalogueEntry {
     /// The agencies with this dataset whose keys this agency's node says that it would refuse.
     #[prost(string, repeated, tag = "10")]
     pub untrusted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the aggregator supports manifest version 15. Release 0.5.0 reports versions that it cannot run itself.
+    #[prost(bool, tag = "11")]
+    pub has_version_15: bool,
 }
 /// Creates a study (a data access request).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
