@@ -36,6 +36,8 @@ if TYPE_CHECKING:
 WRONG_TYPE = re.compile(r"\blong|bool|integer|scalar type|indices", re.IGNORECASE)
 #: The combinations of types that are tried at most.
 MAX_TRIALS = 27
+#: The type of an array on a card, which does not say whether its elements are whole numbers.
+UNKNOWN_TYPE = "float"
 
 
 @dataclass
@@ -116,7 +118,13 @@ class Program:
 
         module, loss, metrics = self.module, self.loss, dict(self.metrics or {})
         if self.targets and not loss:
-            loss = default_loss(columns[self.targets[0]].min, columns[self.targets[0]].max)
+            target = columns[self.targets[0]]
+            if (target.min, target.max, target.dtype) == (0, 1, UNKNOWN_TYPE):
+                raise ValueError(
+                    f"the card does not say whether {self.targets[0]!r} holds classes or amounts from 0 to 1: pass "
+                    "loss=nn.BCEWithLogitsLoss() or loss=nn.MSELoss()"
+                )
+            loss = default_loss(target.min, target.max)
         inputs = [name for name in columns if name not in self.targets]
         if len(_arguments(module)) == 1 < len(inputs) and not any(columns[name].shape for name in inputs):
             module, loss, metrics = _with_stacked_columns(module, loss, metrics, bool(self.targets))
@@ -185,7 +193,7 @@ def columns_of_cards(cards: Iterable[Mapping[str, Any]], ignored: Sequence[Any])
         if "vector" in card:
             found[name] = ArrayColumn((card["vector"]["length"],), -math.inf, math.inf, "float32")
         elif kind := card.get("array") or card.get("number"):
-            dtype = "int64" if kind.get("whole") else "float32"
+            dtype = "int64" if kind.get("whole") else UNKNOWN_TYPE if "array" in card else "float32"
             found[name] = ArrayColumn(tuple(kind.get("shape", ())), kind["min"], kind["max"], dtype)
         elif levels and all(map(str.isdigit, levels)):
             found[name] = ArrayColumn((), min(map(int, levels)), max(map(int, levels)), "int64")

@@ -268,7 +268,9 @@ impl Family for GraphFamily {
             // This reuses the language models' loss type. `nats` is the network's own loss, which counts as one token, or
             // the sum of the squared errors of `tokens` targets.
             let nats = if inputs.is_bad(row) { f64::NAN } else { loss };
-            if self.reader.has_no_target(values) && !inputs.is_bad(row) {
+            // A mean over no targets, as when `ignore_index` marks them all, is NaN. Evaluation rounds skip it too.
+            let is_undefined = self.loss.is_some() && loss.is_nan();
+            if (is_undefined || self.reader.has_no_target(values)) && !inputs.is_bad(row) {
                 return TokenLosses::default();
             }
             TokenLosses { nats, tokens, correct: 0 }

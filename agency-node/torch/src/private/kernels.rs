@@ -3,8 +3,11 @@
 //! Each result depends only on its arguments. The loops use fixed-size arrays, so that a tile stays in registers. The
 //! loops are compiled for each instruction set and selected at run time. This module knows nothing of tensors or
 //! privacy units.
+//!
+//! The innermost loops count indices. Without full optimisation of all crates, `zip` and `array::map` may be calls into
+//! another crate's unoptimised copy, which makes a kernel several times slower.
 
-use std::array;
+#![allow(clippy::needless_range_loop, reason = "see the module comment")]
 
 use pulp::Arch;
 
@@ -41,12 +44,32 @@ pub(crate) fn pack<T: Copy + Default, const N: usize>(
         let (full_chunks, rest) = row.as_chunks::<N>();
         let mut targets = panels.iter_mut().skip(row_index).step_by(rows);
         for (part, target) in full_chunks.iter().zip(&mut targets) {
-            *target = part.map(|value| convert(row_index, value));
+            for at in 0..N {
+                target[at] = convert(row_index, part[at]);
+            }
         }
         if let (false, Some(target)) = (rest.is_empty(), targets.next()) {
-            *target = array::from_fn(|at| {
-                rest.get(at).map_or(T::default(), |value| convert(row_index, *value))
-            });
+            *target = [T::default(); N];
+            for at in 0..rest.len() {
+                target[at] = convert(row_index, rest[at]);
+            }
+        }
+    }
+}
+
+/// As [`pack`], for a matrix of `rows` rows that is stored column by column.
+pub(crate) fn pack_columns<const N: usize>(
+    values: &[f32],
+    rows: usize,
+    panels: &mut Vec<[f32; N]>,
+) {
+    let rows = rows.max(1);
+    panels.clear();
+    panels.resize(rows * (values.len() / rows).div_ceil(N), [0.0; N]);
+    for (index, column) in values.chunks_exact(rows).enumerate() {
+        let panel = &mut panels[index / N * rows..][..rows];
+        for row in 0..rows {
+            panel[row][index % N] = column[row];
         }
     }
 }
@@ -126,8 +149,8 @@ pub(crate) fn add_weighted(matrices: &[Tile], weights: &[f64], sum: &mut [f64], 
                 for (values, weight) in
                     parts.iter().skip(part_index).step_by(parts_per_matrix).zip(weights)
                 {
-                    for (total, value) in total.iter_mut().zip(values) {
-                        *total = multiply_add.apply(*weight, f64::from(*value), *total);
+                    for at in 0..total.len() {
+                        total[at] = multiply_add.apply(*weight, f64::from(values[at]), total[at]);
                     }
                 }
                 add_tile(total.as_chunks::<COLUMNS>().0, sum, columns, column);
@@ -154,7 +177,9 @@ pub(crate) fn add_rows(values: &[f32], sum: &mut [f64]) {
         #[inline(always)]
         |_| {
             for row in values.chunks_exact(sum.len().max(1)) {
-                sum.iter_mut().zip(row).for_each(|(sum, v)| *sum += f64::from(*v));
+                for at in 0..sum.len().min(row.len()) {
+                    sum[at] += f64::from(row[at]);
+                }
             }
         },
     );
@@ -168,8 +193,9 @@ pub(crate) fn squared_norm(values: &[f32]) -> f64 {
             let (full_chunks, rest) = values.as_chunks::<32>();
             let mut sums = [0.0; 32];
             for values in full_chunks {
-                for (sum, value) in sums.iter_mut().zip(values) {
-                    *sum = multiply_add.apply(f64::from(*value), f64::from(*value), *sum);
+                for at in 0..sums.len() {
+                    let value = f64::from(values[at]);
+                    sums[at] = multiply_add.apply(value, value, sums[at]);
                 }
             }
             let rest: f64 = rest.iter().map(|v| f64::from(*v) * f64::from(*v)).sum();
@@ -232,10 +258,11 @@ fn outer_product_tile<T: Real, const R: usize, const C: usize>(
     multiply_add: Fused,
 ) -> [[T; C]; R] {
     let mut sums = [[T::default(); C]; R];
-    for (left, right) in left.iter().zip(right) {
-        for (sums, left) in sums.iter_mut().zip(left) {
-            for (sum, right) in sums.iter_mut().zip(right) {
-                *sum = multiply_add.apply(*left, *right, *sum);
+    for term in 0..left.len().min(right.len()) {
+        let (left, right) = (&left[term], &right[term]);
+        for row in 0..R {
+            for column in 0..C {
+                sums[row][column] = multiply_add.apply(left[row], right[column], sums[row][column]);
             }
         }
     }
@@ -284,6 +311,10 @@ mod tests {
         let (mut lefts, mut rights) = (Vec::new(), Vec::new());
         pack(left, rows, &mut lefts, |_, v| v);
         pack(right, columns, &mut rights, |_, v| v);
+        let by_column = (0..columns).flat_map(|at| right.iter().skip(at).step_by(columns));
+        let mut from_columns = vec![[f32::NAN; COLUMNS]; 3];
+        pack_columns(&by_column.copied().collect::<Vec<_>>(), terms, &mut from_columns);
+        assert_eq!(from_columns, rights);
         let mut out = Vec::new();
         outer_sums(&lefts, &rights, terms, &mut out);
         assert_eq!(out.len(), tiles(rows, columns));

@@ -9,13 +9,13 @@ use super::table::Table;
 use super::{UnitGradients, copy_units};
 use crate::private::PerSampleError;
 use crate::private::kernels::{
-    COLUMNS, ROWS, Tile, add_weighted, outer_sums, pack, squared_norm, tiles,
+    COLUMNS, ROWS, Tile, add_weighted, outer_sums, pack, pack_columns, squared_norm, tiles,
 };
 
 /// Each unit's gradient `sum_t left_t right_t^T`, where `t` ranges over positions.
 pub(super) struct Matrix {
-    left: Tensor,
-    right: Tensor,
+    left: Factor,
+    right: Factor,
     /// The embedding gradient of the same parameter, if it is also an embedding table (tied embeddings).
     table: Option<Table>,
     /// Number of positions, and thus of outer products, per unit.
@@ -24,32 +24,64 @@ pub(super) struct Matrix {
     columns: usize,
     /// The gradient matrices of the units that were last computed, as tiles, one unit after another.
     unit_tiles: Vec<Tile>,
-    /// Copies of the left and right factors of the units that are being computed.
-    buffers: [Vec<f32>; 2],
     left_panels: Vec<[f32; ROWS]>,
     right_panels: Vec<[f32; COLUMNS]>,
+}
+
+/// One factor of all units, in the order in which it lies in memory. Transposing it would cost as much as the product.
+struct Factor {
+    values: Tensor,
+    /// Whether `values` is `[units, width, positions]`, as a convolution's factors are.
+    has_positions_last: bool,
+    /// A copy of the values of the units that are being computed.
+    buffer: Vec<f32>,
+}
+
+impl Factor {
+    fn new(values: Tensor) -> Result<Self, PerSampleError> {
+        let has_positions_last = values.stride()[1] == 1;
+        let values = if has_positions_last { values.f_transpose(1, 2)? } else { values };
+        Ok(Self { values, has_positions_last, buffer: Vec::new() })
+    }
+
+    /// Packs the unit at `index` in the buffer, which has `terms` positions of `width` values.
+    fn pack<const N: usize>(
+        &self,
+        index: usize,
+        (terms, width): (usize, usize),
+        panels: &mut Vec<[f32; N]>,
+    ) {
+        let values = &self.buffer[index * terms * width..][..terms * width];
+        if self.has_positions_last {
+            pack_columns(values, terms, panels);
+        } else {
+            pack(values, width, panels, |_, v| v);
+        }
+    }
 }
 
 impl Matrix {
     /// Creates the gradients from f32 factors `left`, `[units, positions, rows]`, and `right`,
     /// `[units, positions, columns]`.
-    pub(super) fn new(left: Tensor, right: Tensor, table: Option<Table>) -> Self {
+    pub(super) fn new(
+        left: Tensor,
+        right: Tensor,
+        table: Option<Table>,
+    ) -> Result<Self, PerSampleError> {
         let [terms, rows] = [1, 2].map(|at| left.size()[at] as usize);
         let columns = right.size()[2] as usize;
         let (unit_tiles, left_panels, right_panels) = (Vec::new(), Vec::new(), Vec::new());
-        let buffers = [Vec::new(), Vec::new()];
-        Self {
-            left,
-            right,
+        Ok(Self {
+            left: Factor::new(left)?,
+            right: Factor::new(right)?,
             table,
             terms,
             rows,
             columns,
             unit_tiles,
-            buffers,
             left_panels,
             right_panels,
-        }
+        })
     }
 
     fn tiles(&self) -> usize {
@@ -64,17 +96,14 @@ impl UnitGradients for Matrix {
 
     fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
         let tiles_per_unit = self.tiles();
-        let [left, right] = &mut self.buffers;
-        copy_units(&self.left, &units, left)?;
-        copy_units(&self.right, &units, right)?;
+        for factor in [&mut self.left, &mut self.right] {
+            copy_units(&factor.values, &units, &mut factor.buffer)?;
+        }
         self.unit_tiles.clear();
         self.unit_tiles.reserve(units.len() * tiles_per_unit);
-        let factors = left
-            .chunks_exact(self.terms * self.rows)
-            .zip(right.chunks_exact(self.terms * self.columns));
-        for (left, right) in factors {
-            pack(left, self.rows, &mut self.left_panels, |_, v| v);
-            pack(right, self.columns, &mut self.right_panels, |_, v| v);
+        for index in 0..units.len() {
+            self.left.pack(index, (self.terms, self.rows), &mut self.left_panels);
+            self.right.pack(index, (self.terms, self.columns), &mut self.right_panels);
             outer_sums(&self.left_panels, &self.right_panels, self.terms, &mut self.unit_tiles);
         }
         if let Some(table) = &mut self.table {

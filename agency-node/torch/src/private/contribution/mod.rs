@@ -67,7 +67,7 @@ pub(crate) fn merge(forms: Vec<GradientForm>) -> Result<Box<dyn UnitGradients>, 
         (Some((left, right)), None, None) if left.size()[1] == 1 => {
             Ok(Box::new(Product::new(&left, &right)?))
         }
-        (Some((left, right)), table, None) => Ok(Box::new(Matrix::new(left, right, table))),
+        (Some((left, right)), table, None) => Ok(Box::new(Matrix::new(left, right, table)?)),
         (None, Some(table), None) => Ok(Box::new(table)),
         _ => Err(PerSampleError::Network("a parameter is used in incompatible ways".into())),
     }
