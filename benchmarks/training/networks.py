@@ -1,6 +1,7 @@
 """Compares ``tributary.fit`` with Opacus on five custom networks: their quality, and the processor time of a whole run.
 
-Opacus gets the noise, clip norm, sampling rate, steps and optimiser that Tributary's defaults chose. Needs opacus.
+Opacus gets the noise, clip norm, sampling rate, steps and optimiser that Tributary's defaults chose, without paying for the
+search that found the clip norm. Needs opacus.
 """
 
 from __future__ import annotations

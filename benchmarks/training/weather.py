@@ -25,6 +25,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("folder", type=Path)
     parser.add_argument("--seeds", type=int, default=3)
+    parser.add_argument("--rounds", type=int, help="default: Tributary's")
     options = parser.parse_args()
     warnings.simplefilter("ignore")
     sites = [dict(numpy.load(options.folder / name / "periods.npz")) for name in AIRPORTS]
@@ -32,7 +33,7 @@ def main() -> None:
     scores: dict[str, list[tuple[float, float]]] = {}
     for seed in range(1, options.seeds + 1):
         with contextlib.redirect_stdout(io.StringIO()), contextlib.redirect_stderr(io.StringIO()):
-            for name, logits in predict(sites, test, seed).items():
+            for name, logits in predict(sites, test, seed, options.rounds).items():
                 scores.setdefault(name, []).append(score(logits, test["rain"]))
     print("| model | log loss | AUC |\n|---|---|---|")
     for name, runs in scores.items():
@@ -40,19 +41,18 @@ def main() -> None:
         print(f"| {name} | {' | '.join(cells)} |")
 
 
-def predict(sites: list[dict[str, Any]], test: dict[str, Any], seed: int) -> dict[str, Any]:
+def predict(sites: list[dict[str, Any]], test: dict[str, Any], seed: int, rounds: int | None) -> dict[str, Any]:
     """Returns each model's logits for the test records. The seed also chooses the airport that trains alone."""
     guide: dict[str, Any] = {}
     script = next(block for block in GUIDE.read_text(encoding="utf-8").split("```python\n") if "def masked_error" in block)
     exec(script.split("federation =")[0], guide)  # noqa: S102
     pooled = {name: numpy.concatenate([site[name] for site in sites]) for name in BOUNDS}
     pooled["airport"] = numpy.repeat(AIRPORTS, [len(site["rain"]) for site in sites])
-    common: dict[str, Any] = {"bounds": BOUNDS, "test": test, "seed": seed, "progress": False}
+    common: dict[str, Any] = {"bounds": BOUNDS, "test": test, "seed": seed, "rounds": rounds, "progress": False}
 
-    def head(encoder: nn.Module, data: Any, epsilon: float | None, site: str | None = None, clip_norm: float | None = 4) -> Any:
+    def head(encoder: nn.Module, data: Any, epsilon: float | None, site: str | None = None) -> Any:
         module = nn.Sequential(encoder, nn.Linear(32, 1), nn.Flatten(0))
-        privacy: dict[str, Any] = {"site": site, "epsilon": epsilon, "clip_norm": epsilon and clip_norm}
-        model = tributary.fit(data, "rain", model=module, loss=nn.BCEWithLogitsLoss(), **privacy, **common)
+        model = tributary.fit(data, "rain", model=module, loss=nn.BCEWithLogitsLoss(), site=site, epsilon=epsilon, **common)
         return model.predict(test["hours"])
 
     autoencoder, alone, rate = guide["MaskedAutoencoder"], sites[seed % len(sites)], pooled["rain"].mean()
@@ -61,7 +61,6 @@ def predict(sites: list[dict[str, Any]], test: dict[str, Any], seed: int) -> dic
         "constant": numpy.full(len(test["rain"]), numpy.log(rate / (1 - rate))),
         "fine-tuned encoder and head, epsilon 2 + 2": head(pretrained.encoder, pooled, 2, "airport"),
         "head on the frozen encoder, epsilon 2 + 2": head(pretrained.encoder.requires_grad_(False), pooled, 2, "airport"),
-        "the same with the default clip norm": head(pretrained.encoder, pooled, 2, "airport", None),
         "from scratch, epsilon 4": head(autoencoder().encoder, pooled, 4, "airport"),
         "one airport's head on the frozen encoder, without noise": head(pretrained.encoder, alone, None),
         "one airport from scratch, without noise": head(autoencoder().encoder, alone, None),

@@ -4,6 +4,7 @@ Takes the same program as ``test_run.py``, with ``tributary-trainer`` beside it.
 """
 
 import contextlib
+import functools
 import io
 import json
 import os
@@ -117,6 +118,30 @@ class OwnModel(unittest.TestCase):
         model = tributary.fit(self.x, days, model=nn.Linear(4, 1), learning_rate=0.2, **QUICK)
         self.assertLess(numpy.mean((model.predict(self.x)[:, 0] - days) ** 2), 0.5)
         self.assertGreater(model.run.model.description["model"]["loss"]["max"], 4 * days.var())
+
+    def test_defaults_learn_a_rare_class_at_any_scale_of_the_loss(self):
+        draw = numpy.random.default_rng(1)
+        x = draw.normal(size=(3000, 4)).astype("float32")
+        y = (draw.random(3000) < 1 / (1 + numpy.exp(3 - x[:, 0]))).astype("float32")[:, None]
+        norms = []
+        for scale in (0.001, 1000):
+            loss = functools.partial(lambda scale, o, y: scale * functional.binary_cross_entropy_with_logits(o, y), scale)
+            model = tributary.fit(x, y, model=nn.Linear(4, 1), loss=loss, epsilon=4, progress=False)
+            norms.append(model.run.summary["clip_norm"] / scale)
+            logits = torch.from_numpy(model.predict(x))
+            constant = functional.binary_cross_entropy(torch.full_like(logits, y.mean()), torch.from_numpy(y))
+            self.assertLess(functional.binary_cross_entropy_with_logits(logits, torch.from_numpy(y)), constant)
+        self.assertTrue(all(1.5 < norm < 10 for norm in norms), norms)
+
+    def test_a_wholly_ignored_record_is_not_scored(self):
+        classes = numpy.where(numpy.arange(600) % 4 == 0, -100, self.classes)
+        model = tributary.fit(self.x, classes, model=nn.Linear(4, 3), loss=nn.CrossEntropyLoss(), **QUICK)
+        self.assertGreater((model.predict(self.x).argmax(1) == self.classes).mean(), 0.85)
+
+    def test_a_card_does_not_choose_the_loss_of_a_mask(self):
+        tributary.write_table({"x": self.x, "mask": self.x > 0}, "masks.parquet")
+        with self.assertRaisesRegex(ValueError, "classes or amounts"):
+            tributary.fit("masks.parquet", "mask", model=nn.Linear(4, 4))
 
     def test_what_a_job_cannot_keep_gets_a_warning(self):
         class Flipping(nn.Linear):

@@ -83,7 +83,9 @@ fn the_guide_trains_a_head_on_an_encoder_that_nodes_take_from_its_release() {
     let hash = federation.aggregator.status(first)["hash"].as_str().unwrap().to_owned();
     assert_eq!(stages[0]["job_hash"], hash);
     let lineage = tributary(&format!("model lineage {second} --json")).ok();
-    assert!(lineage.contains(&hash), "{lineage}");
+    let lineage: serde_json::Value = serde_json::from_str(&lineage).unwrap();
+    assert_eq!(lineage["lineage"]["from"]["job_hash"], hash);
+    assert_eq!(card["model"]["base"]["name"], format!("model-of-job-{hash:.12}"));
     let compared = tributary(&format!("evaluate periods --model {first} --epsilon 2")).ok();
     assert!(compared.contains("LOSS OF A CONSTANT"), "{compared}");
 }

@@ -190,7 +190,7 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
         ModelSpec::Graph(model)
             if may_choose_adam && !(model.trains_head_alone() && job.data.has_label()) =>
         {
-            graph_defaults(job, model)
+            graph_defaults(model)
         }
         ModelSpec::Mlp(_) => table_defaults(job, records),
         // Training only the classification head amounts to a regression on frozen features.
@@ -287,7 +287,7 @@ fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
 }
 
 /// Returns the defaults for a custom network.
-fn graph_defaults(job: &JobSpec, model: &Graph) -> DefaultSettings {
+fn graph_defaults(model: &Graph) -> DefaultSettings {
     // The fan-in of a typical weight is the geometric mean over the elements of all matrices and kernels.
     let (mut weights, mut logarithms) = (0.0, 0.0);
     for tensor in &model.tensors {
