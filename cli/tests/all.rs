@@ -7,6 +7,7 @@ mod cards;
 mod classifiers;
 mod command_line;
 mod disclosures;
+mod estimates;
 mod evaluate;
 mod folder;
 mod follow_up;

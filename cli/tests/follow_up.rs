@@ -75,3 +75,16 @@ fn a_negative_follow_up_and_values_outside_the_breaks_are_explained() {
         assert!(report.contains("a value of age outside (50,Inf]"), "{output:?}");
     }
 }
+
+#[test]
+fn overlap_weights_warn_of_subgroups_that_their_model_does_not_balance() {
+    let folder = write_tables();
+    for (formula, warns) in [("treated ~ age + died", true), ("treated ~ (age) * died", false)] {
+        let fit = analyse(folder.path(), &["regress", "--family", "logistic", "--json", formula]);
+        fs::write(folder.path().join("fit.json"), fit.stdout).unwrap();
+        let model = ["regress", "--overlap", "fit.json", "--by", "died", "age ~ treated"];
+        let output = analyse(folder.path(), &model);
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(says(&output, "model as treated ~ (age) * died"), warns, "{output:?}");
+    }
+}

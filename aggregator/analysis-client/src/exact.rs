@@ -9,6 +9,7 @@ use tributary_value::terminal::printable;
 
 use crate::Report;
 use crate::estimates::format_number;
+use crate::stored_fit::StoredFit;
 
 /// The probability that noise alone causes a warning about a result, however many figures it has.
 const FALSE_ALARM_RATE: f64 = 0.01;
@@ -20,6 +21,8 @@ const MAX_NAMED: usize = 3;
 #[derive(Debug, Default)]
 pub struct Figures {
     figures: Vec<Figure>,
+    /// The regressions, each with the label of its subgroup.
+    fits: Vec<(Value, StoredFit)>,
     /// The options that reduce a bias.
     remedy: &'static str,
 }
@@ -33,6 +36,8 @@ struct Figure {
     time: Option<f64>,
     /// The model of a coefficient. Those of splines with different knots cannot be compared.
     model: Value,
+    /// For a contrast, which the exact result does not list: the label of its subgroup, and its weight for each term.
+    contrast: Option<(Value, Vec<f64>)>,
     /// Whether the figure is the logarithm of the ratio that is shown.
     is_ratio: bool,
 }
@@ -59,26 +64,29 @@ impl Figures {
                 });
             }
         }
-        Self { figures, remedy: "Raise --records-per-person." }
+        Self { figures, fits: Vec::new(), remedy: "Raise --records-per-person." }
     }
 
     /// Lists the figures of an analysis, from the fields of its JSON.
     pub fn from_report(report: &Report) -> Self {
         let (result, mut figures) = (Value::Object(report.json.clone()), Vec::new());
-        let mut add = |name: &[&Value], object: &Value, estimate: &str, model: &Value| {
+        let mut add = |name: &[&Value], object: &Value, estimate: &str, fit: &Value| {
             let parts: Vec<&str> = name.iter().filter_map(|part| part.as_str()).collect();
+            let weights = serde_json::from_value(object["weights"].clone()).ok();
             figures.push(Figure {
                 name: parts.join(", "),
                 values: [estimate, "low", "high"].map(|key| object[key].as_f64()),
                 time: object["survival"].as_f64().and(object["time"].as_f64()),
-                model: model.clone(),
+                model: fit["model"].clone(),
+                contrast: weights.map(|weights| (fit["label"].clone(), weights)),
                 is_ratio: object["ratio"].is_number(),
             });
         };
-        let none = &Value::Null;
+        let (none, mut fits) = (&Value::Null, Vec::new());
         for fit in list(&result["groups"]).chain([&result]) {
-            for term in list(&fit["terms"]) {
-                add(&[&term["term"], &fit["label"]], term, "estimate", &fit["model"]);
+            fits.extend(StoredFit::from_json(fit).map(|stored| (fit["label"].clone(), stored)));
+            for term in list(&fit["terms"]).chain(list(&fit["against_largest"])) {
+                add(&[&term["term"], &fit["label"]], term, "estimate", fit);
             }
         }
         for line in list(&result["rates"]) {
@@ -109,7 +117,7 @@ impl Figures {
         } else {
             "Use a larger epsilon."
         };
-        Self { figures, remedy }
+        Self { figures, fits, remedy }
     }
 
     /// Whether there is nothing to compare.
@@ -132,12 +140,8 @@ impl Figures {
     /// Bonferroni correction for their number.
     pub fn compare(&self, exact: &Self) -> Option<String> {
         let level = FALSE_ALARM_RATE / self.figures.len() as f64;
-        let differences = self.figures.iter().filter_map(|noisy| {
-            let is_same = |other: &&Figure| {
-                other.name == noisy.name && other.time <= noisy.time && other.model == noisy.model
-            };
-            noisy.difference(exact.figures.iter().rfind(is_same)?)
-        });
+        let differences =
+            self.figures.iter().filter_map(|noisy| noisy.difference(exact.values_of(noisy)?));
         let mut found: Vec<_> = differences.filter(|(z, _)| normal_p_value(*z) < level).collect();
         found.sort_by(|a, b| b.0.total_cmp(&a.0));
         let mut named: Vec<String> =
@@ -155,16 +159,31 @@ impl Figures {
             )
         })
     }
+
+    /// Returns this result's estimate and interval for a figure of another result.
+    fn values_of(&self, figure: &Figure) -> Option<[Option<f64>; 3]> {
+        if let Some((subgroup, weights)) = &figure.contrast {
+            let is_same = |(label, fit): &&(Value, StoredFit)| {
+                label == subgroup && fit.terms.len() == weights.len()
+            };
+            let (_, fit) = self.fits.iter().find(is_same)?;
+            return Some(fit.combine(String::new(), weights).interval(false)?.map(Some));
+        }
+        let is_same = |own: &&Figure| {
+            own.name == figure.name && own.time <= figure.time && own.model == figure.model
+        };
+        Some(self.figures.iter().rfind(is_same)?.values)
+    }
 }
 
 impl Figure {
     /// Returns the difference in standard deviations of the noise and in words, if the exact value is outside the
     /// interval. Both intervals cover the sampling error, so the noise has the difference of their variances.
-    fn difference(&self, exact: &Self) -> Option<(f64, String)> {
-        let (value, truth) = (self.values[0]?, exact.values[0]?);
+    fn difference(&self, exact: [Option<f64>; 3]) -> Option<(f64, String)> {
+        let (value, truth) = (self.values[0]?, exact[0]?);
         let (own_end, other_end) = if truth < value { (1, 2) } else { (2, 1) };
         let (distance, margin) = ((truth - value).abs(), (self.values[own_end]? - value).abs());
-        let sampling = exact.values[other_end].map_or(0.0, |end| end - truth);
+        let sampling = exact[other_end].map_or(0.0, |end| end - truth);
         let noise = (margin * margin - sampling * sampling).max(0.0).sqrt() / Z_95;
         let [shown, wanted] =
             [value, truth].map(|value| if self.is_ratio { value.exp() } else { value });

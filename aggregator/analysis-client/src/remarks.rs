@@ -12,7 +12,7 @@ use tributary_job::query::{MAX_VALUES, QuerySpec};
 use tributary_value::terminal::printable;
 
 use crate::expression::derivations::describe_variables;
-use crate::stored_fit::propensity::{Imbalance, warn_about_withheld_levels};
+use crate::stored_fit::propensity::{warn_about_subgroups, warn_about_withheld_levels};
 use crate::{ColumnInfo, ColumnKind, Outcome, Report, Variables};
 
 /// What the intervals of an analysis with overlap weights do and do not include.
@@ -43,7 +43,7 @@ impl Report {
         }
         let withheld = overlap.as_deref().and_then(warn_about_withheld_levels);
         let years = warn_about_completed_years(query, &program);
-        let imbalance = Imbalance::find(query).map(|imbalance| imbalance.message);
+        let imbalance = warn_about_subgroups(query);
         self.with_cautions(withheld.into_iter().chain(imbalance).chain(years).collect())
     }
 }

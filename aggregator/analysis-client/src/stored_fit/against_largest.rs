@@ -10,6 +10,15 @@ use super::StoredFit;
 use crate::estimates::{CSV_FIELDS, Estimate, to_csv};
 use crate::{Figure, Report};
 
+/// A coefficient of the model in which the largest level is the reference.
+struct Relevelled {
+    /// The index of the term that it replaces.
+    term: usize,
+    /// Its weight for each of the fit's terms.
+    weights: Vec<f64>,
+    estimate: Estimate,
+}
+
 /// Adds the JSON's `against_largest`, and its rows to the text, the CSV and the plot. `largest_levels` has the most
 /// frequent level of each categorical input.
 pub(crate) fn add_to_report(
@@ -17,7 +26,7 @@ pub(crate) fn add_to_report(
     fit: &StoredFit,
     largest_levels: &[Option<usize>],
 ) -> Result<()> {
-    let (predictor, mut rows) = (fit.predictor()?, Vec::new());
+    let (predictor, mut rows, mut objects) = (fit.predictor()?, Vec::new(), Vec::new());
     for (input, level) in largest_levels.iter().enumerate().filter(|(_, level)| **level > Some(0)) {
         let (label, levels) = match fit.model()?.inputs.get(input) {
             Some(own) => (own.label(), &own.levels),
@@ -25,18 +34,21 @@ pub(crate) fn add_to_report(
         };
         let names: Vec<String> = levels.iter().map(|level| format!("{label}={level}")).collect();
         let own = compare(fit, predictor.terms(), Factor { input, level: *level }, &names);
-        let is_hidden = |term: &usize| fit.terms[*term].estimate.is_none();
-        if own.iter().any(|(term, row)| is_hidden(term) && row.result.is_ok()) {
+        let is_hidden = |row: &Relevelled| fit.terms[row.term].estimate.is_none();
+        if own.iter().any(|row| is_hidden(row) && row.estimate.result.is_ok()) {
             let (reference, largest) = (&names[0], &names[level.unwrap_or(0)]);
             report.warnings.push(format!(
                 "Withheld: comparisons with the reference level {reference}, which has too few records or events. The \
                  levels are also shown against the largest one, {largest}."
             ));
-            rows.extend(own.into_iter().map(|(_, row)| row));
+            for Relevelled { weights, estimate, .. } in own {
+                let mut object = estimate.to_json("term", fit.is_ratio());
+                object.insert("weights".to_owned(), weights.into());
+                objects.push(Value::Object(object));
+                rows.push(estimate);
+            }
         }
     }
-    let objects: Vec<Value> =
-        rows.iter().map(|row| Value::Object(row.to_json("term", fit.is_ratio()))).collect();
     if !rows.is_empty() {
         let headings = ["term", fit.contrast_name(), "95 % interval", "p-value"];
         let table = Table::new_numeric("Against the largest level", headings)
@@ -51,14 +63,14 @@ pub(crate) fn add_to_report(
     Ok(())
 }
 
-/// Returns the coefficients that would change if the `largest` level were the reference, except for the intercept. Each
-/// has the index of the term that it replaces. `names` has the name of each level of that input.
+/// Returns the coefficients that would change if the `largest` level were the reference, except for the intercept.
+/// `names` has the name of each level of that input.
 fn compare(
     fit: &StoredFit,
     terms: &[Vec<Factor>],
     largest: Factor,
     names: &[String],
-) -> Vec<(usize, Estimate)> {
+) -> Vec<Relevelled> {
     let mut rows = Vec::new();
     for (index, factors) in terms.iter().enumerate().filter(|(_, own)| own.contains(&largest)) {
         // Finds the term that has another level in place of the largest, or no level of this input.
@@ -76,7 +88,8 @@ fn compare(
         let mut add = |name: String, other: Option<usize>, sign: f64| {
             let weight = |term| f64::from(Some(term) == other) + sign * f64::from(term == index);
             let weights: Vec<f64> = (0..terms.len()).map(weight).collect();
-            rows.push((other.unwrap_or(index), fit.combine(name, &weights)));
+            let estimate = fit.combine(name, &weights);
+            rows.push(Relevelled { term: other.unwrap_or(index), weights, estimate });
         };
         if let Some(base) = find(None) {
             add(format!("{}, at {level_name}", fit.terms[base].term), Some(base), 1.0);

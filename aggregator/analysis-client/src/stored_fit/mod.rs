@@ -206,7 +206,7 @@ impl StoredFit {
     }
 
     /// Estimates a linear combination of the coefficients, which has a weight for each term.
-    fn combine(&self, name: String, weights: &[f64]) -> Estimate {
+    pub fn combine(&self, name: String, weights: &[f64]) -> Estimate {
         let rows = [weights.to_vec()];
         let result = self.withheld(&rows).map_or(Ok(()), Err).and_then(|()| {
             let (value, variance) = (self.value(weights), self.covariance_of(weights, weights));

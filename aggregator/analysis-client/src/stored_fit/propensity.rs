@@ -41,7 +41,7 @@ impl Propensity {
         let needed: Vec<&str> = needed.map(|(term, _)| term.term.as_str()).collect();
         ensure!(
             needed.is_empty(),
-            "these coefficients were withheld: {}. Fit the model with fewer terms or a larger epsilon",
+            "these coefficients were withheld: {}. Fit the model with frequent reference levels, fewer terms or a larger epsilon",
             needed.join(", ")
         );
         let coefficients = fit.terms.iter().map(|term| term.estimate.unwrap_or(0.0)).collect();
@@ -53,26 +53,19 @@ impl Propensity {
     }
 }
 
-/// Subgroups within which overlap weights need not balance the covariates. The weights balance the propensity model's
-/// terms, so a covariate is balanced in a subgroup only if the model has their product.
-pub(crate) struct Imbalance {
-    /// The problem, with the formula that solves it.
-    pub message: String,
-}
-
-impl Imbalance {
-    pub fn find(query: &QuerySpec) -> Option<Self> {
-        let (overlap, analysis) = (query.derived.overlap.as_ref()?, query.analysis.as_ref()?);
-        let groups = match analysis {
-            Analysis::Subgroups(subgroups) => &subgroups.by,
-            Analysis::Survival(survival) => &survival.groups,
-            Analysis::Rates(rates) => &rates.groups,
-            _ => return None,
-        };
-        let model = &overlap.model;
-        let mut subgroups =
-            groups.iter().filter(|group| group.column != overlap.treatment().column);
-        subgroups.find_map(|group| {
+/// Returns a warning about subgroups within which overlap weights need not balance the covariates. The weights balance
+/// the propensity model's terms, so a covariate is balanced in a subgroup only if the model has their product.
+pub(crate) fn warn_about_subgroups(query: &QuerySpec) -> Option<String> {
+    let (overlap, analysis) = (query.derived.overlap.as_ref()?, query.analysis.as_ref()?);
+    let groups = match analysis {
+        Analysis::Subgroups(subgroups) => &subgroups.by,
+        Analysis::Survival(survival) => &survival.groups,
+        Analysis::Rates(rates) => &rates.groups,
+        _ => return None,
+    };
+    let model = &overlap.model;
+    let mut subgroups = groups.iter().filter(|group| group.column != overlap.treatment().column);
+    subgroups.find_map(|group| {
             let is_other = |factor: &Factor| {
                 model.inputs.get(factor.input).is_some_and(|input| input.quantity.column != group.column)
             };
@@ -81,20 +74,15 @@ impl Imbalance {
             let has_product = |term: &Vec<Factor>| {
                 products.iter().any(|product| term.iter().all(|factor| product.contains(factor)))
             };
-            let interacting = terms.iter().filter(|term| has_product(term)).count();
-            let is_balanced = interacting == terms.len();
+let is_balanced = terms.iter().all(has_product);
             let (label, formula) = (group.label(), Regression { terms, ..model.clone() }.formula());
             let (treatment, covariates) = formula.split_once(" ~ ").filter(|_| !is_balanced)?;
             let factor = if group.numbers.len() > 2 { format!("C({label})") } else { label.clone() };
-            Some(Self {
-                message: printable(&format!(
-                    "The overlap weights need not balance the treatments within the subgroups of {label}, whose \
-                     comparisons may therefore be confounded. Fit the propensity model as {treatment} ~ \
-                     ({covariates}) * {factor}"
-                )),
-            })
-        })
-    }
+        Some(printable(&format!(
+            "The overlap weights need not balance the treatments within the subgroups of {label}, whose comparisons \
+             may therefore be confounded. Fit the propensity model as {treatment} ~ ({covariates}) * {factor}"
+        )))
+    })
 }
 
 /// Returns a warning about the levels whose coefficients were withheld, and are therefore 0.

@@ -55,7 +55,10 @@ impl StoredFit {
     /// Returns a basis of the combinations, by Gram and Schmidt's method. Each weight counts in units of its term's
     /// standard error, so that the rank does not depend on the columns' units.
     fn independent_rows(&self, rows: &[Vec<f64>]) -> Vec<Vec<f64>> {
-        let variance = |term: usize| self.covariance[term][term].filter(|value| *value > 0.0);
+        let variance = |term: usize| {
+            let weights = self.unit_weights(term);
+            Some(self.covariance_of(&weights, &weights)).filter(|value| *value > 0.0)
+        };
         let scales: Vec<f64> =
             (0..self.terms.len()).map(|term| variance(term).map_or(1.0, f64::sqrt)).collect();
         let mut basis: Vec<Vec<f64>> = Vec::new();

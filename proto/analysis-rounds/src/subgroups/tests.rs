@@ -36,7 +36,7 @@ fn context(is_exact: bool, has_persons: bool) -> Context {
         agencies: vec!["north".into()],
         records_per_person: has_persons.then_some(u32::MAX),
         is_exact,
-        methods: Methods::Version14,
+        methods: Methods::Version15,
     }
 }
 

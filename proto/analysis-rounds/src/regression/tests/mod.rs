@@ -68,7 +68,7 @@ pub(super) fn context(is_exact: bool, records_per_person: Option<u32>) -> Contex
         agencies: vec!["north".into()],
         records_per_person,
         is_exact,
-        methods: crate::Methods::Version14,
+        methods: crate::Methods::Version15,
     }
 }
 

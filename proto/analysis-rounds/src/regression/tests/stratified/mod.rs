@@ -64,7 +64,7 @@ impl Setup {
             agencies: vec!["north".into()],
             records_per_person: has_persons.then_some(u32::MAX),
             is_exact,
-            methods: Methods::Version14,
+            methods: Methods::Version15,
         };
         Self { model: Regression { cox, ..model(Family::Cox, &["x", "z"]) }, context }
     }

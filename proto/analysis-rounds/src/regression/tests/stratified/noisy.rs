@@ -170,6 +170,19 @@ fn a_person_has_a_norm_of_at_most_one_in_every_round() {
 }
 
 #[test]
+fn a_person_is_in_one_bin_of_the_weights_and_only_version_15_separates_events() {
+    let mut setup = Setup::new(2, true, false);
+    setup.model.weight = Some("w".into());
+    let censored = Spell { stop: 1.0, weight: 4.0, ..Spell::default() };
+    let spells = [censored, Spell { start: 1.0, stop: 2.0, event: 1.0, weight: 0.5, ..censored }];
+    for (methods, bin) in [(crate::Methods::Version14, 31), (crate::Methods::Version15, 63)] {
+        setup.context.methods = methods;
+        let values = setup.sum(&[], &table([spells.as_slice()]), Sensitivity::Unbounded);
+        assert_eq!((values[bin], dot(&values, &values)), (1.0, 1.0));
+    }
+}
+
+#[test]
 fn arbitrary_sums_cause_no_panic() {
     let mut random = Random(6);
     let rows = SPLIT.draw(40, &mut random);
