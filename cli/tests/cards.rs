@@ -39,7 +39,9 @@ impl Folder {
         let output = command.output().unwrap();
         let [stdout, stderr] =
             [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-        let stderr = stderr.lines().filter(|line| !line.contains("nothing is protected"));
+        let stderr = stderr.lines().filter(|line| {
+            !line.contains("nothing is protected") && !line.starts_with("note: Ranges")
+        });
         let stderr = stderr.collect::<Vec<_>>().join("\n");
         if output.status.success() { Ok(Printed { stdout, stderr }) } else { Err(stderr) }
     }
@@ -132,15 +134,44 @@ fn top_coded_age_is_a_number_that_a_condition_may_name() {
 
 #[test]
 fn sentinel_is_named_until_a_card_declares_it() {
-    let school = |row: usize| if row < 3 { "-9".to_owned() } else { (row - 3).to_string() };
+    let school = |row: usize| if row < 3 { "-99".to_owned() } else { (row - 3).to_string() };
     let folder = Folder::new(&[&table("school,x", 24, |row| school(row) + ",1")]);
     let remarks = folder.query("SELECT AVG(school) FROM t").1;
-    assert!(remarks.starts_with("warning: school has -9 in 3 rows"), "{remarks}");
-    folder.write("a/t.card.toml", "[columns.School]\nmissing = [\"-9.0\"]");
+    assert!(remarks.starts_with("warning: school has -99 in 3 rows"), "{remarks}");
+    folder.write("a/t.card.toml", "[columns.School]\nmissing = [\"-99.0\"]");
     assert_eq!(
         folder.query("SELECT AVG(school), COUNT(school) FROM t"),
         ("10,21".to_owned(), String::new())
     );
+}
+
+#[test]
+fn advice_about_a_code_changes_only_its_column_also_on_a_written_card() {
+    let row = |row: usize| format!("{},{}", [1, 2, 7, 9][row % 4], 1 + row % 9);
+    let folder = Folder::new(&[&table("smoker,household", 72, row)]);
+    let sql = "SELECT AVG(smoker), AVG(household) FROM t";
+    assert!(folder.query(sql).1.contains("use --missing smoker=9,7 or"));
+    let advised = ["query", "--noise=0", "--format=csv", "--missing=smoker=9,7", sql];
+    assert_eq!(folder.try_run(&advised).unwrap().stdout.lines().nth(1), Some("1.5,5"));
+    folder.try_run(&["tables", "t", "--write-card", "--missing=smoker=9,7"]).unwrap();
+    assert_eq!(folder.query(sql), ("1.5,5".to_owned(), String::new()));
+}
+
+#[test]
+fn results_show_the_range_of_the_cells_whatever_the_bounds() {
+    let folder = Folder::new(&[
+        "x,day,unused\n-0.99,2021-03-01,1\n0.2,2021-03-04,2\n",
+        "x,day,unused\n0.4,2020-01-31,3\n0.1,2021-01-01,4\n",
+    ]);
+    let bounds = "columns.x.number = { min = 0, max = 1 }\n\
+                  columns.day.date = { min = '2000-01-01', max = '2030-01-01' }";
+    let expected = "Ranges in the files: day 2020-01-31 to 2021-03-04; x -0.99 to 0.4.";
+    for card in ["", bounds] {
+        folder.write("t.card.toml", card);
+        let query = ["query", "--noise=0", "--format=report", "SELECT AVG(x), COUNT(day) FROM t"];
+        assert!(folder.try_run(&query).unwrap().stdout.contains(expected), "{card}");
+        assert!(folder.regress("x ~ year(day)")["notes"].to_string().contains(expected), "{card}");
+    }
 }
 
 #[test]

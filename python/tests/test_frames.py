@@ -130,6 +130,12 @@ class Tables(unittest.TestCase):
         self.assertIn("number=['code']", [each["option"] for each in model.decisions if each["warning"]])
         self.assertEqual(features(fit(ordered, number=["code"]))["code"]["kind"], "numeric")
 
+    def test_a_total_row_can_be_skipped(self):
+        total = {"age": sum(self.columns["age"]), "ward": "Total", "back": sum(self.columns["back"])}
+        frame = pandas.DataFrame({name: [*cells, total[name]] for name, cells in self.columns.items()})
+        for table in [frame, frame.astype({"ward": "category"})]:
+            self.assertEqual(features(fit(table, skip_rows="ward=Total")), features(fit(self.columns)))
+
     def test_a_column_of_arrays_is_read_as_vectors(self):
         # numpy would print only six of so many numbers.
         vectors = numpy.random.default_rng(4).normal(size=(100, 1001)).astype("float32")

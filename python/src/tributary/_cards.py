@@ -1,8 +1,8 @@
 """The card beside the CSV file of a table in memory. It states what CSV loses: which columns hold categories, their order,
 and that a text such as ``"None"`` is a value.
 
-The programs propose everything else, such as bounds. The card is marked as read from the records, so jobs do not treat it
-as public.
+It only repeats a frame's types: what cells mean is decided by the programs. The card is marked as read from the records, so
+jobs do not treat it as public.
 """
 
 from __future__ import annotations
@@ -17,9 +17,6 @@ from ._frames import Column, cell_text, write_csv
 
 #: The limits of a card: its columns, the values of one column, and the characters of a name or value.
 MAX_COLUMNS, MAX_VALUES, MAX_CHARACTERS = 500, 1000, 256
-PLAIN_NUMBER = re.compile(r"\s*[-+]?[0-9]+(\.[0-9]+)?\s*")
-#: A text that may be an amount, a limit such as ``90+``, a date or a time.
-PARSEABLE = re.compile(r"^\W*[0-9]|[0-9]{4}")
 
 
 def card_path(table: Path) -> Path:
@@ -39,23 +36,6 @@ def write_with_card(path: Path, columns: Sequence[Column], categories: Iterable[
     return path
 
 
-def holds_categories(column: Column) -> bool:
-    """Whether a column is categorical, or holds strings that are all numbers or that are plainly words.
-
-    Other strings, such as dates or ages that include ``"90+"``, are left to the programs to interpret.
-    """
-    if column.is_category or holds_numerals(column):
-        return True
-    texts = column.distinct_strings()
-    return any(not re.search("[0-9]", text) for text in texts) and not any(map(PARSEABLE.search, texts))
-
-
-def holds_numerals(column: Column) -> bool:
-    """Whether a column that is not categorical holds strings that all look like numbers, as postal codes do."""
-    texts = set() if column.is_category else column.distinct_strings()
-    return bool(texts) and all(map(PLAIN_NUMBER.fullmatch, texts))
-
-
 def _levels(column: Column) -> list[str]:
     """The most frequent values, in the order of the column's type or else sorted.
 
@@ -67,11 +47,7 @@ def _levels(column: Column) -> list[str]:
         if _fits(line) and len(spellings) < MAX_VALUES:
             spellings.setdefault(line.casefold(), line)
     rank = {" ".join(cell_text(level).split()): at for at, level in enumerate(column.levels)}
-
-    def position(text: str) -> tuple[int, float, str]:
-        return rank.get(text, len(rank)), float(text) if PLAIN_NUMBER.fullmatch(text) else float("inf"), text
-
-    return sorted(spellings.values(), key=position)
+    return sorted(spellings.values(), key=lambda text: (rank.get(text, len(rank)), text))
 
 
 def _fits(text: str) -> bool:

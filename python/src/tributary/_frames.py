@@ -56,11 +56,9 @@ class Column:
         """Whether its dtype is ``datetime64``, or it has non-missing cells and all of those are dates or times."""
         return self._kind() == "M" or (not self.is_numeric() and self._holds_only((datetime.date, datetime.time)))
 
-    def distinct_strings(self) -> set[str]:
-        """The distinct cells that are not blank, if every cell is a string or missing; otherwise an empty set."""
-        if self._kind() not in "OUT" or not self._holds_only((str,)):
-            return set()
-        return {value for value in self.values if isinstance(value, str) and value.strip()}
+    def holds_strings(self) -> bool:
+        """Whether every cell that is not missing is a string."""
+        return self._kind() in "OUT" and self._holds_only((str,))
 
     def _kind(self) -> str:
         return str(getattr(getattr(self.values, "dtype", None), "kind", "O"))

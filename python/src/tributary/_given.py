@@ -10,7 +10,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from ._cards import holds_categories, holds_numerals, write_with_card
+from ._cards import write_with_card
 from ._frames import (
     Column,
     cell_text,
@@ -55,7 +55,7 @@ class Given:
         return next((text for text, value in self.known_labels.items() if value == label), cell_text(label)).strip()
 
     def column_options(self, choices: Mapping[str, Any], infers_kind: bool) -> dict[str, list[str]]:
-        """The lists ``keep``, ``ignore``, ``category`` and ``number``, with the columns that are categorical by type.
+        """The lists ``keep``, ``ignore``, ``category`` and ``number``, with the columns that are categorical by type, and ``strings``.
 
         A categorical target counts as classes if ``infers_kind`` is set.
         """
@@ -66,35 +66,19 @@ class Given:
         for column in self.columns:
             if column.is_category and column.name not in decided and (column is self.labels or _has_digits(column)):
                 options["category"].append(column.name)
-        return options
+        texts = (column for column in self._modelled() if column.is_category or column.holds_strings())
+        return {**options, "strings": [column.name.strip() for column in texts]}
 
-    def file(self, path: Path, encoding: str | None = None) -> Path:
+    def file(self, path: Path, encoding: str | None = None, skips_rows: bool = False) -> Path:
         """The table's file: the one that the caller passed, or ``path`` after the table and its card have been written."""
         if not self.columns:
             return table_file(self._table, path, encoding)
-        return write_with_card(path, self.columns, filter(self._is_described, self.columns))
+        # A value that the card lists, such as "Total", would never be skipped.
+        return write_with_card(path, self.columns, (column for column in self._modelled() if column.is_category and not skips_rows))
 
-    def numeral_decisions(self, options: Mapping[str, Any]) -> list[dict[str, Any]]:
-        """A decision for each feature that is a category only because its numbers are strings."""
-        decided = {*options["ignore"], *options["category"], *options["number"], *self.roles.values()}
-        return [
-            {
-                "topic": "category",
-                "column": column.name,
-                "text": f'Column "{column.name}" holds strings, so its values are categories and not numbers.',
-                "option": f"--number {column.name}",
-                # Codes seldom have decimals, and measurements often do.
-                "warning": any("." in text for text in column.distinct_strings()),
-            }
-            for column in self.columns
-            if column.name not in decided and holds_numerals(column)
-        ]
-
-    def _is_described(self, column: Column) -> bool:
-        """Whether the card lists a column's values. Of the roles, only a target that holds no numerals can be listed."""
-        if column is self.labels:
-            return holds_categories(column) and not holds_numerals(column)
-        return column.name not in self.roles.values() and holds_categories(column)
+    def _modelled(self) -> list[Column]:
+        """The target and the possible features."""
+        return [column for column in self.columns if column is self.labels or column.name not in self.roles.values()]
 
     def _labels_of_other_frame(self) -> dict[str, Any]:
         return {str(value): value for value in self._table[self.roles["target"]].dropna().unique()}

@@ -265,8 +265,8 @@ def fit(
         "timezone": timezone,
         "network": network, **formats,
     }
-    drafted = _training.draft(given.file(folder / GIVEN / "table.csv", encoding), folder / GIVEN, epsilon, options, changes)
-    decisions = _training.show_decisions(drafted + given.numeral_decisions(options))
+    file = given.file(folder / GIVEN / "table.csv", encoding, skips_rows=skip_rows not in (None, "none"))
+    decisions = _training.show_decisions(_training.draft(file, folder / GIVEN, epsilon, options, changes))
     run = run_draft(folder, more, progress, fit)
     if program:
         module = program.load(folder)

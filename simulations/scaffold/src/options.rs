@@ -85,6 +85,9 @@ pub struct Options {
     /// Read a column as numbers, and treat non-numeric cells as missing. Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub number: Vec<String>,
+    /// A column that held strings in the data frame from which the table was written. Repeatable.
+    #[arg(long, value_name = "COLUMN", hide = true)]
+    pub strings: Vec<String>,
     /// Apply --keep to every candidate feature column that --ignore does not name, and keep every class of the target,
     /// however rare. The columns of --site, --person, --duration and --exposure do not become features.
     #[arg(long)]

@@ -35,6 +35,7 @@ pub(super) fn propose(
         options,
         card: &source.card,
         is_card_from_records: source.file.card().is_some_and(|card| card.is_from_records),
+        strings: &source.options.strings,
         mapping: source.file.mapping(),
         epsilon: source.options.epsilon.0,
         // The first model family is boosted trees.

@@ -147,7 +147,11 @@ impl<'a> Source<'a> {
                 && self.card.column(&column.name).is_none_or(|(_, card)| !card.has_type())
         };
         let codes = columns.all.iter().filter(is_open);
-        let codes = codes.map(|column| (&column.name, column.profile.numerically_equal_codes()));
+        let codes = codes.map(|column| {
+            let are_texts =
+                self.options.strings.contains(&column.name) && column.has_plain_strings();
+            (&column.name, column.profile.numerically_equal_codes(are_texts))
+        });
         let codes: Vec<_> = codes.filter(|(_, codes)| !codes.is_empty()).collect();
         if codes.is_empty() {
             return Ok(columns);

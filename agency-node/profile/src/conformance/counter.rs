@@ -31,7 +31,7 @@ pub struct ColumnCounts {
     pub spellings: BTreeMap<String, u64>,
     /// The positions of the listed values that occur.
     pub levels: BTreeSet<u32>,
-    /// The smallest and the largest number of a numeric column.
+    /// The smallest and the largest number of a numeric column, or day since 1970-01-01 of a column of dates.
     pub range: Option<(f64, f64)>,
 }
 
@@ -62,6 +62,11 @@ impl ColumnCounts {
         for (code, cells) in &codes.codes {
             *self.spellings.entry(code.clone()).or_default() += cells;
         }
+    }
+
+    fn widen_range(&mut self, number: f64) {
+        let (min, max) = self.range.unwrap_or((number, number));
+        self.range = Some((min.min(number), max.max(number)));
     }
 
     fn add_unlisted(&mut self, text: &[u8]) {
@@ -103,8 +108,7 @@ impl ColumnCounter {
                 Number::Missing => counts.missing += 1,
                 Number::Invalid => counts.unlisted += 1,
                 Number::Finite(number) => {
-                    let (min, max) = counts.range.unwrap_or((number, number));
-                    counts.range = Some((min.min(number), max.max(number)));
+                    counts.widen_range(number);
                     if !card.contains(number) {
                         counts.out_of_bounds += 1;
                     } else if !card.values.is_empty() && !card.values.contains(&number) {
@@ -128,6 +132,7 @@ impl ColumnCounter {
                 Number::Invalid => counts.unlisted += 1,
                 Number::Finite(seconds) => {
                     let day = (seconds / SECONDS_PER_DAY).floor();
+                    counts.widen_range(day);
                     counts.out_of_bounds += u64::from(!days.contains(&day));
                 }
             },

@@ -171,6 +171,13 @@ impl Column {
         self.texts == 0 && self.numbers.count > 0
     }
 
+    /// Whether the cells, if they were strings in a data frame, are all words or all numerals. Dates, amounts and ages that
+    /// include `90+` are strings only because the frame's reader did not parse them.
+    pub fn has_plain_strings(&self) -> bool {
+        self.profile.numbers.count + self.profile.dates.count == 0
+            || self.values.iter().all(|value| value.text.parse().is_ok_and(f64::is_finite))
+    }
+
     /// Whether there are more than 20 numeric cells for each non-numeric one, such as a stray unit of measurement.
     pub fn is_nearly_numeric(&self) -> bool {
         self.numbers.count > 20 * self.texts

@@ -10,9 +10,9 @@ use crate::conformance::find_variants;
 use crate::rules::codes::find_trailing_zero_pair;
 use crate::rules::missing_markers::{is_doubtful_as_missing, is_doubtful_as_value};
 use crate::rules::sentinels::{CODES_ONLY, Sentinels, find_placeholder_dates};
-use crate::rules::words::is_code;
+use crate::rules::words::{is_code, parse_limit};
 use crate::survey::{Dates, Profile};
-use crate::wording::{count_of_rows, format_number, quote_texts};
+use crate::wording::{count_of_rows, format_number, missing_option, quote_texts};
 
 /// Where every reading can be overridden.
 const ON_CARD: &str = "a card beside the table";
@@ -112,7 +112,7 @@ impl<'a> Notes<'a> {
             self.add(
                 NoteTopic::Marker,
                 format!("has {marker:?}, which counts as a value"),
-                format!("If it marks a missing value, use --missing {marker} or {ON_CARD}"),
+                self.advise_missing([marker]),
             );
         }
     }
@@ -125,7 +125,7 @@ impl<'a> Notes<'a> {
         self.add(
             NoteTopic::Limit,
             format!("has {cells}; as a number, such a cell is read as {reading}"),
-            format!("To choose another number, set number.coded on {ON_CARD}; to leave it out, use --missing"),
+            format!("To choose another number, set number.coded on {ON_CARD}"),
         );
     }
 
@@ -139,7 +139,7 @@ impl<'a> Notes<'a> {
             self.add(
                 NoteTopic::Words,
                 format!("is read as {kind}. It has {}; such a cell is read as missing", describe_cells(&profile.words, words)),
-                format!("To confirm that, use --missing; to read the column otherwise, describe it on {ON_CARD}"),
+                format!("To confirm that, use {} or, to read the column otherwise, describe it on {ON_CARD}", missing_option(self.column, words)),
             );
         }
     }
@@ -148,11 +148,10 @@ impl<'a> Notes<'a> {
         let sentinels =
             Sentinels::find(&profile.numbers, &profile.sorted_numbers(), Some(CODES_ONLY));
         if !sentinels.values.is_empty() {
-            let texts = sentinels.texts().join(",");
             self.add(
                 NoteTopic::Sentinel,
                 format!("{}. Such a cell is used as a number", sentinels.describe()),
-                format!("If it marks a missing value, use --missing {texts}, or list it under missing on {ON_CARD}"),
+                self.advise_missing(sentinels.texts()),
             );
         }
     }
@@ -166,8 +165,8 @@ impl<'a> Notes<'a> {
         if !signs.is_empty() {
             self.add(
                 NoteTopic::Marker,
-                format!("has {}, which counts as a value", quote_texts(signs)),
-                format!("If it marks a missing value, use --missing or {ON_CARD}"),
+                format!("has {}, which counts as a value", quote_texts(signs.iter().copied())),
+                self.advise_missing(signs),
             );
         }
     }
@@ -225,10 +224,17 @@ impl<'a> Notes<'a> {
         // A code such as 4a shows plainly that the numbers are levels too.
         if profile.words.keys().any(|word| !is_code(word)) {
             let words = quote_texts(profile.words.keys().map(String::as_str));
+            // Limits and codes are values, so no advice may remove them.
+            let remedy =
+                if profile.words.keys().any(|word| is_code(word) || parse_limit(word).is_some()) {
+                    format!("To use it as numbers, give it bounds and number.coded on {ON_CARD}")
+                } else {
+                    self.advise_missing(profile.words.keys())
+                };
             self.add(
                 NoteTopic::Type,
                 format!("is read as a category, because it has {words} among its numbers"),
-                format!("To use it as numbers, name the words with --missing, or give it bounds on {ON_CARD}"),
+                remedy,
             );
         }
     }
@@ -290,6 +296,12 @@ impl<'a> Notes<'a> {
                 format!("If they mean the same, list {other:?} under category.values and {one:?} under category.codes on {ON_CARD}; otherwise list both as values"),
             );
         }
+    }
+
+    /// Returns the remedy that makes `texts` missing in this column only.
+    fn advise_missing<T: AsRef<str>>(&self, texts: impl IntoIterator<Item = T>) -> String {
+        let option = missing_option(self.column, texts);
+        format!("If it marks a missing value, use {option} or list it under missing on {ON_CARD}")
     }
 
     /// Adds a note whose `text` follows the column's name.

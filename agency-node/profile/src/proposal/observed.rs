@@ -12,6 +12,22 @@ use crate::rules::words::FEW_NUMBERS;
 use crate::survey::Profile;
 
 impl Profile {
+    /// Returns the smallest and the largest value as `card` reads them, unless the column holds mostly words. Dates are days
+    /// since 1970-01-01.
+    pub fn range(&self, card: &ColumnCard) -> Option<(f64, f64)> {
+        if card.date.is_some() {
+            return self
+                .all_dates()
+                .range
+                .map(|(first, last)| (first.days as f64, last.days as f64));
+        }
+        let coded = self.words.keys().filter_map(|word| card.number.as_ref()?.coded.get(word));
+        let extremes = self.numbers.lowest.iter().chain(&self.numbers.highest);
+        let ends = extremes.map(|(number, _)| number).chain(coded).map(|end| (*end, *end));
+        let range = ends.reduce(|all, own| (all.0.min(own.0), all.1.max(own.1)));
+        range.filter(|_| card.number.is_some() || 2 * self.numbers.count > self.cells)
+    }
+
     /// Returns `card` with the values that occur, within the profile's limits, for grouping and exact quantiles. A category
     /// of mostly numbers or dates also gets their bounds, with which SQL can convert its values.
     pub fn add_observations(&self, mut card: ColumnCard) -> ColumnCard {

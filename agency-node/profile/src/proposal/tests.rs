@@ -120,17 +120,21 @@ fn words_are_missing_among_many_numbers_and_levels_among_few() {
 
 #[test]
 fn sentinels_are_noted_and_stay_numbers() {
-    for (numbers, sentinel) in
-        [(0..26, "-9"), (18..90, "999"), (0..60, "-99"), (1..4, "9"), (18..90, "-1"), (1..6, "99")]
-    {
+    for (numbers, sentinel) in [(18..90, "999"), (0..60, "-99"), (1..4, "9"), (1..6, "99")] {
         let proposal = propose(numbers, &[sentinel]);
         assert_eq!(topics(&proposal), [NoteTopic::Sentinel], "{sentinel}");
-        assert!(proposal.notes[0].remedy.contains(&format!("--missing {sentinel},")));
+        assert!(proposal.notes[0].remedy.contains(&format!("--missing x={sentinel} ")));
         assert!(proposal.card.number.unwrap().contains(sentinel.parse().unwrap()));
     }
-    for (numbers, other) in
-        [(-12..30, "31"), (0..99, "99"), (0..9, "9"), (0..2, "-1"), (1..40, "5000")]
-    {
+    for (numbers, other) in [
+        (0..26, "-7"),
+        (18..90, "-1"),
+        (-12..30, "31"),
+        (0..99, "99"),
+        (0..9, "9"),
+        (0..2, "-1"),
+        (1..40, "5000"),
+    ] {
         assert_eq!(topics(&propose(numbers, &[other])), [], "{other}");
     }
     let dates = propose([], &["2020-01-05", "2020-03-01", "9999-12-31"]);

@@ -90,14 +90,15 @@ impl Profile {
         is_in_range && tables.any(|texts| are_decimal_codes(texts))
     }
 
-    /// Returns the codes that equal another code as numbers, as `345.1` and `345.10` or `01` and `1` do.
-    pub fn numerically_equal_codes(&self) -> Vec<String> {
+    /// Returns the codes that equal another code as numbers, as `345.1` and `345.10` or `01` and `1` do. `are_texts` states
+    /// that the cells are codes, whatever their spelling.
+    pub fn numerically_equal_codes(&self, are_texts: bool) -> Vec<String> {
         let mut by_number: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for value in self.values().into_iter().flatten().filter(|text| exact_number(text).is_some())
         {
             by_number.entry(canonical_key(&value)).or_default().push(value);
         }
-        let has_decimal_codes = self.has_decimal_codes();
+        let has_decimal_codes = are_texts || self.has_decimal_codes();
         let are_codes = |texts: &Vec<String>| {
             has_decimal_codes || texts.iter().any(|text| is_zero_padded(text))
         };

@@ -313,9 +313,10 @@ fn report(note: &Note, is_numeric: bool) -> Option<Decision> {
 
 fn report_category(column: &Column, evidence: &str, plan: &mut Plan<'_>) {
     let text = format!("Column {:?} is read as a category, because {evidence}.", column.name);
-    plan.decisions.push(
-        Decision::new(Topic::Category, &column.name, text).with_option("--number", &column.name),
-    );
+    let decision = Decision::new(Topic::Category, &column.name, text);
+    // Codes seldom have decimals, and measurements often do.
+    let is_doubtful = column.is_numeric() && !column.numbers.all_integers;
+    plan.decisions.push(decision.with_option("--number", &column.name).warn_if(is_doubtful));
 }
 
 /// Builds a numeric feature: cleans non-numeric cells, handles sentinels, and chooses bounds and transform.

@@ -39,6 +39,8 @@ pub struct Request<'a> {
     /// Whether the card was itself derived from the records, as that of a data frame is. Its bounds are then not public,
     /// and its lists only say which columns hold texts, and in which order.
     pub is_card_from_records: bool,
+    /// The columns that held strings in the data frame from which the table was written.
+    pub strings: &'a [String],
     /// The mapping with which the table was read.
     pub mapping: &'a Mapping,
     /// The job's epsilon, if it has differential privacy.

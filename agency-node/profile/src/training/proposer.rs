@@ -34,6 +34,8 @@ pub fn propose_for_prediction(
         if let Some(category) = category {
             let listed = categories::index(&category.values);
             column.read_markers_as_values(|marker| listed.find(marker.as_bytes()).is_some());
+        } else if holds_texts(request, column) {
+            column.read_markers_as_values(|_| true);
         }
     }
     let names = columns.all.iter().map(|column| column.name.clone()).collect();
@@ -99,10 +101,15 @@ impl<'a> Proposer<'a> {
         (!has_raw_levels && described::is_described(card, reading)).then_some(card)
     }
 
-    /// Returns the levels that a card from the records lists for a column of texts.
+    /// Returns the levels that a card from the records lists for a column of texts. A frame's strings have no order.
     fn known_levels(&self, column: &Column) -> Option<&'a [String]> {
-        let category = self.request.card.columns.get(&column.name)?.category.as_ref()?;
-        self.request.is_card_from_records.then_some(category.values.as_slice())
+        let card = self.request.card.columns.get(&column.name);
+        match card.and_then(|card| card.category.as_ref()) {
+            Some(category) => {
+                self.request.is_card_from_records.then_some(category.values.as_slice())
+            }
+            None => holds_texts(self.request, column).then_some(&[][..]),
+        }
     }
 
     fn record(&mut self, column: &Column, card: ColumnCard, found: ProposedColumn) {
@@ -242,6 +249,13 @@ impl<'a> Proposer<'a> {
             }
         }
     }
+}
+
+/// Whether a data frame's strings are categories. The numerals of a target may still be quantities.
+fn holds_texts(request: &Request<'_>, column: &Column) -> bool {
+    let is_numeric_target =
+        request.options.target.as_ref() == Some(&column.name) && column.profile.numbers.count > 0;
+    request.strings.contains(&column.name) && column.has_plain_strings() && !is_numeric_target
 }
 
 /// Returns the card without the types that only repeat a proposal, so that writing the proposal changes no job.

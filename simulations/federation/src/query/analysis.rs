@@ -163,6 +163,7 @@ impl LocalFiles {
         let report =
             outcome.account_for_rows(report.map_err(with_causes)?).with_cautions(disagreements);
         let mut report = report.with_derived(&query);
+        report.notes.extend(described.ranges.to_note());
         let figures = Figures::from_report(&report);
         if plan.is_some() && !figures.is_empty() {
             let schema = Schema { is_exact: true, ..schema };

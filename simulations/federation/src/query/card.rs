@@ -58,6 +58,7 @@ pub fn write_card(
         )));
     }
     let names = TextTable::open(first.file()).map_err(with_options)?.names().to_vec();
+    let mapping = first.file().mapping().clone();
     let is_shared = |name: &String| tables.check([name].into_iter()).is_ok();
     let (shared, lacking): (Vec<String>, Vec<String>) =
         names.into_iter().filter(|name| !name.is_empty()).partition(is_shared);
@@ -73,7 +74,7 @@ pub fn write_card(
     for (name, column) in &mut codebook.columns {
         if tables.agencies.iter().all(|table| table.codebook().column(name).is_none()) {
             // The proposals were made without these cells, so later commands must leave them out too.
-            column.missing.extend_from_slice(settings.tables.missing());
+            column.missing.extend_from_slice(&mapping.missing_in(name, &shared));
             column.category.take_if(|category| category.values.len() as u64 > max_levels);
         }
     }

@@ -12,13 +12,11 @@ use tributary_profile::wording::quote_texts;
 use tributary_profile::{DistinctLimits, Note, NoteTopic, Profile, Proposal};
 
 use super::files::{Tables, map_agencies};
+use super::ranges::Ranges;
 use super::survey::ColumnSurvey;
 use super::table::{AgencyTable, FileSettings, column_label};
 use crate::error::SimulationError;
 use crate::tables::site_differences::{self, Cells};
-
-/// The number of agencies whose misfits in one column are described. The others are only named.
-const MAX_AGENCIES_WITH_DETAILS: usize = 2;
 
 /// The agencies' values of a column are compared only if no agency has more than this many.
 const MAX_COMPARED_VALUES: usize = 50;
@@ -45,6 +43,7 @@ pub(super) struct Described {
     /// Each agency's row count.
     pub(super) rows: Vec<u64>,
     pub(super) columns: Columns,
+    pub(super) ranges: Ranges,
     /// The readings of the proposed columns that the user should check.
     pub(super) proposal_notes: Vec<Note>,
     /// Where a table does not fit its card, or differs from the other agencies' tables.
@@ -134,6 +133,9 @@ impl Tables {
         for (name, found) in names.iter().zip(findings) {
             let written = written.remove(name);
             let mut cards = self.stated_cards(name, &found, &headers, &mut described.misfits);
+            for (card, (_, counts)) in cards.iter().zip(&found.described) {
+                described.ranges.add(name, card, counts.range);
+            }
             if request.unused_levels == UnusedLevels::Drop
                 && found.undescribed.is_empty()
                 && written.as_ref().is_none_or(|written| written.is_edited)
@@ -142,6 +144,7 @@ impl Tables {
             }
             if let Some((written, card)) = written.zip(cards.first()) {
                 described.proposal_notes.extend(written.notes);
+                described.ranges.add(name, card, written.profile.range(card));
                 proposed.push((name, card.clone(), written.profile));
                 continue;
             }
@@ -152,6 +155,7 @@ impl Tables {
                 continue;
             };
             described.proposal_notes.extend(proposal.notes);
+            described.ranges.add(name, &proposal.card, found.profile.range(&proposal.card));
             if found.described.is_empty() {
                 proposed.push((name, proposal.card, found.profile));
                 continue;
@@ -337,7 +341,7 @@ impl Tables {
         })
     }
 
-    /// Returns the description of a column on each card that has one, and reports the cells that do not fit.
+    /// Returns the description of a column on each card that has one, and adds one warning if cells do not fit.
     fn stated_cards(
         &self,
         name: &str,
@@ -345,32 +349,35 @@ impl Tables {
         headers: &[Vec<String>],
         misfits: &mut Vec<String>,
     ) -> Vec<ColumnCard> {
-        let (mut cards, mut agencies_with_misfits) = (Vec::new(), Vec::new());
+        let mut cards = Vec::new();
+        let mut warning = None;
+        let mut others = Vec::new();
         for (agency, counts) in &found.described {
             let table = &self.agencies[*agency];
             let card = table.typed_card(name, &headers[*agency]).cloned().unwrap_or_default();
             let unlisted = quote_texts(counts.spellings.keys().map(String::as_str));
             let unlisted = if unlisted.is_empty() { unlisted } else { format!(" ({unlisted})") };
             let findings = if card.hidden { Vec::new() } else { counts.findings(table.codebook()) };
-            agencies_with_misfits.extend((!findings.is_empty()).then_some(table.agency.as_str()));
-            let is_shown = agencies_with_misfits.len() <= MAX_AGENCIES_WITH_DETAILS;
-            misfits.extend(findings.into_iter().filter(|_| is_shown).map(|finding| {
-                format!(
-                    "{}: {}{unlisted}. Correct the table or {}",
-                    table.agency,
-                    finding.text,
-                    table.card_path().display()
-                )
-            }));
+            let problems =
+                Vec::from_iter(findings.into_iter().map(|finding| finding.text)).join("; ");
+            if !problems.is_empty() && warning.is_some() {
+                others.push(table.agency.as_str());
+            } else if !problems.is_empty() {
+                let path = table.card_path().display();
+                warning = Some(format!(
+                    "{}: {problems}{unlisted}. Correct the table or {path}",
+                    table.agency
+                ));
+            }
             cards.push(card);
         }
-        let others = agencies_with_misfits.get(MAX_AGENCIES_WITH_DETAILS..).unwrap_or_default();
-        if !others.is_empty() {
-            misfits.push(format!(
-                "{name} also has values that do not fit the card at {}",
+        if let Some(warning) = warning.as_mut().filter(|_| !others.is_empty()) {
+            *warning += &format!(
+                ". {name} also has values that do not fit the card at {}",
                 others.join(", ")
-            ));
+            );
         }
+        misfits.extend(warning);
         cards
     }
 

@@ -10,6 +10,7 @@ pub mod catalogue;
 mod columns;
 mod files;
 mod notes;
+mod ranges;
 mod release;
 mod rows;
 mod survey;
@@ -197,6 +198,7 @@ impl QueryRequest {
             tables.exclude_misfits(&mut described, &columns)?;
         }
         notes.extend(described.notes());
+        notes.extend(described.ranges.to_note().filter(|_| !plan_only));
         let (schema, empty) = (described.columns.sql_schema(), Kind::texts(Some(Vec::new())));
         // In files without a header, an empty column may be a mistyped name.
         let empty_columns = schema.columns().iter().filter(|(_, kind)| *kind == empty);

@@ -59,6 +59,7 @@ fn options(table: &Path, target: &str) -> Options {
         ignore: Vec::new(),
         category: Vec::new(),
         number: Vec::new(),
+        strings: Vec::new(),
         keep_all: false,
         site: None,
         person: None,

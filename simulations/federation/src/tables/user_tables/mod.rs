@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use toml::Value;
 use tributary_data::card_file::find_card;
-use tributary_data::mapping::{CardRules, Mapping, MappingError};
+use tributary_data::mapping::{CardRules, Mapping, MappingError, MissingOption};
 use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::non_records::SkipRows;
 use tributary_data::source::survey::{Ambiguity, Findings, Setting, survey_columns};
@@ -51,9 +51,10 @@ pub struct TableFormat {
     /// The decimal mark, `.` or `,`. The other of these two characters is accepted as a thousands separator.
     #[arg(long, value_name = "MARK")]
     decimal: Option<char>,
-    /// Cell contents that are read as missing values, such as -999.
-    #[arg(long, value_name = "TEXT,..", value_delimiter = ',', allow_hyphen_values = true)]
-    missing: Vec<String>,
+    /// Cell contents that are read as missing values: `-999` in every column, or `smoker=7,9` in one. Repeatable.
+    #[arg(long, value_name = "[COLUMN=]TEXT,..", value_parser = MissingOption::parse, allow_hyphen_values = true)]
+    #[serde(serialize_with = "MissingOption::serialize_all")]
+    missing: Vec<MissingOption>,
     /// The time zone to which timestamps with a UTC offset, and Parquet timestamps, are converted, such as
     /// `Europe/Berlin`. The default is UTC.
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
@@ -122,11 +123,6 @@ impl TableFormat {
             rule => format!("tables.{}: {problem}", rule.trim_start_matches("file.")),
         };
         self.mapping("").map(drop).map_err(describe_error)
-    }
-
-    /// Returns the cell contents that are read as missing values in every column.
-    pub fn missing(&self) -> &[String] {
-        &self.missing
     }
 
     /// Replaces the row filter with `conditions`, joined by `and`.
@@ -210,8 +206,10 @@ impl TableFormat {
 
     /// Converts the settings to an agency's mapping, and appends `found`, the detected settings as TOML text.
     fn mapping(&self, found: &str) -> Result<Mapping, MappingError> {
-        let (missing, columns) =
-            (Value::from(self.missing.clone()), Value::Table(self.columns.clone()));
+        let (missing, columns) = (
+            Value::from(MissingOption::entries(&self.missing)),
+            Value::Table(self.columns.clone()),
+        );
         let mut text = format!("missing = {missing}\ncolumns = {columns}\n");
         let rows = self.rows.as_deref().map(|rows| format!("rows = {}\n", Value::from(rows)));
         text += &(rows.unwrap_or_default() + "[file]\n");
