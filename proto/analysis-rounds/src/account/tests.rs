@@ -39,6 +39,23 @@ fn missing_values_are_judged_by_their_total() {
 }
 
 #[test]
+fn older_cards_judge_missing_values_by_column() {
+    let mut counter = RowCounter::new(vec!["a".into(), "b".into(), "c".into()]);
+    for row in 0..100 {
+        match row {
+            0..24 => counter.read().leave_out(Omission::Missing, Some(row / 10)),
+            _ => counter.read().keep(),
+        }
+    }
+    let expected = ["a", "b"].map(|column| {
+        format!(
+            "10 rows (10 %) were left out, because {column} is missing. The result describes only rows that have a value."
+        )
+    });
+    assert_eq!(counter.account().omission_warnings(MissingValues::ByColumn), expected);
+}
+
+#[test]
 fn changes_count_only_in_rows_that_are_kept() {
     let mut counter = RowCounter::new(vec!["school".into()]);
     for (value, is_kept) in [(-9.0, true), (12.0, true), (99.0, false), (3.0, true)] {

@@ -1,4 +1,6 @@
 //! A row account in words: one line for every result, and a warning for each entry that may have changed the result.
+//!
+//! Stored model cards are verified against these texts, so those of a training job change only with the manifest version.
 
 use tributary_value::number::format_thousands;
 use tributary_value::terminal::printable;
@@ -6,8 +8,17 @@ use tributary_value::terminal::printable;
 use super::{Change, Count, Counted, Entry, Omission, RowAccount};
 use crate::distributions::Z_95;
 
-/// Missing values are common, so they cause a warning only if all columns together remove this share of the rows.
+/// Missing values are common, so they cause a warning only if they remove this share of the rows.
 const MIN_MISSING_SHARE: f64 = 0.05;
+
+/// How warnings treat the missing values of several columns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MissingValues {
+    /// One warning, which comes first, covers all columns.
+    Total,
+    /// Each column is judged alone, as on the model cards of manifest versions before 15.
+    ByColumn,
+}
 
 /// Returns the warning for a result without an account that samples at most `limit` rows of each person.
 pub fn unchecked_sampling(limit: u32) -> Option<String> {
@@ -92,10 +103,19 @@ impl RowAccount {
         min_share: impl Fn(&Entry<Change>) -> f64,
         max_windows_per_text: Option<u32>,
     ) -> Vec<String> {
-        let missing = self.total_missing();
-        let others =
-            self.detected(&self.left_out).filter(|entry| entry.reason != Omission::Missing);
-        let left_out = missing.iter().chain(others).filter_map(|entry| {
+        let mut warnings = self.omission_warnings(MissingValues::Total);
+        warnings.extend(self.change_warnings(min_share, max_windows_per_text));
+        warnings
+    }
+
+    /// Returns the warnings about rows that were left out.
+    pub fn omission_warnings(&self, missing: MissingValues) -> Vec<String> {
+        let total = self.total_missing().filter(|_| missing == MissingValues::Total);
+        let others = self.detected(&self.left_out).filter(|entry| {
+            entry.reason != Omission::Missing
+                || (missing == MissingValues::ByColumn && self.are_many_missing(entry.rows))
+        });
+        let left_out = total.iter().chain(others).filter_map(|entry| {
             let cause = entry.reason.cause(&entry.column_name())?;
             Some(if entry.reason.is_filter() {
                 let subject = self.subject(entry.rows, self.read.count);
@@ -104,6 +124,15 @@ impl RowAccount {
                 format!("{} left out, because {cause}", self.subject(entry.rows, self.selected()))
             })
         });
+        left_out.collect()
+    }
+
+    /// Returns the warnings about changed rows. The arguments are those of [`Self::warnings_above`].
+    pub fn change_warnings(
+        &self,
+        min_share: impl Fn(&Entry<Change>) -> f64,
+        max_windows_per_text: Option<u32>,
+    ) -> Vec<String> {
         let changed = self.detected(&self.changed).filter_map(|entry| {
             let is_minor = entry.rows.count < min_share(entry) * self.used.count;
             let cause = entry.reason.cause(&entry.column_name(), max_windows_per_text);
@@ -114,7 +143,7 @@ impl RowAccount {
             };
             Some(format!("{} {fate} {cause}", self.subject(entry.rows, self.used.count)))
         });
-        left_out.chain(changed).collect()
+        changed.collect()
     }
 
     /// Returns one entry for the rows that missing values remove in all columns, if they are many.
@@ -126,8 +155,11 @@ impl RowAccount {
         };
         let names = entries().filter(|entry| self.is_detected(entry.rows)).map(Entry::column_name);
         let column = names.reduce(|all, name| format!("{all} or {name}"));
-        (self.is_detected(rows) && rows.count >= MIN_MISSING_SHARE * self.selected())
-            .then_some(Entry { reason: Omission::Missing, column, rows })
+        self.are_many_missing(rows).then_some(Entry { reason: Omission::Missing, column, rows })
+    }
+
+    fn are_many_missing(&self, rows: Count) -> bool {
+        self.is_detected(rows) && rows.count >= MIN_MISSING_SHARE * self.selected()
     }
 
     fn detected<'a, Reason>(

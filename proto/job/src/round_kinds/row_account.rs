@@ -1,7 +1,9 @@
 //! Reads the row account and the weights of persons' rows from the counts of the statistics round, and decides what a
 //! training job says about its rows.
 
-use tributary_analysis_rounds::account::{AccountLayout, Change, Counted, Entry, RowAccount};
+use tributary_analysis_rounds::account::{
+    AccountLayout, Change, Counted, Entry, MissingValues, RowAccount,
+};
 use tributary_dp::Unit;
 
 use crate::model::person_sizes::PersonScale;
@@ -102,14 +104,18 @@ impl Plan {
         let min_share = |entry: &Entry<Change>| {
             spec.data.warning_share(entry.reason, entry.column.as_deref().unwrap_or_default())
         };
-        let counted = self
-            .row_account(spec, state)
-            .map(|account| account.warnings_above(min_share, spec.data.max_windows_per_text));
-        counted
-            .into_iter()
-            .flatten()
-            .chain(self.person_weight_warning(spec, state, declared))
-            .collect()
+        let missing = if self.main().version.totals_missing_values() {
+            MissingValues::Total
+        } else {
+            MissingValues::ByColumn
+        };
+        let mut warnings = Vec::new();
+        if let Some(account) = self.row_account(spec, state) {
+            warnings.extend(account.omission_warnings(missing));
+            warnings.extend(account.change_warnings(min_share, spec.data.max_windows_per_text));
+        }
+        warnings.extend(self.person_weight_warning(spec, state, declared));
+        warnings
     }
 
     /// Returns a warning if the rows of persons who have many count much less than other rows. A forest's state must

@@ -112,3 +112,22 @@ fn a_rounded_up_record_count_does_not_suggest_large_persons() {
     assert!(!warns(3050.0, DeclaredCounts::RoundedUp));
     assert!(warns(1500.0, DeclaredCounts::RoundedUp));
 }
+
+#[test]
+fn warnings_keep_the_order_of_their_manifest_version() {
+    use crate::plan::tests::{JOB, job};
+    let job = job(&JOB.replace("[data]", "[data]\nrow_account = true"));
+    let mut spec = job.spec().clone();
+    spec.privacy.mode = crate::spec::PrivacyMode::None;
+    (spec.privacy.epsilon, spec.privacy.noise_multiplier) = (None, None);
+    let first_warning = |version| {
+        let plan = Plan::derive(&spec, &[1000; 5], version, false, [0; 32]).unwrap();
+        let (operation, counts) = plan.row_count_plan().unwrap();
+        let count = (100.0 * counts.account_weight * operation.scale()) as i64;
+        let row_counts = Some(vec![count; counts.count_len()]);
+        let state = ModelState { row_counts, ..job.initial_state() };
+        plan.row_warnings(&spec, &state, DeclaredCounts::Exact).remove(0)
+    };
+    assert!(first_warning(Version::FOURTEEN).contains("the lines are malformed"));
+    assert!(first_warning(Version::FIFTEEN).contains("is missing"));
+}

@@ -107,6 +107,12 @@ impl Version {
         self >= Self::FIFTEEN
     }
 
+    /// Whether a card has one warning for the missing values of all columns.
+    #[must_use]
+    pub fn totals_missing_values(self) -> bool {
+        self >= Self::FIFTEEN
+    }
+
     /// Whether a card's warnings allow for declared record counts that were rounded up.
     #[must_use]
     pub fn allows_for_rounded_counts(self) -> bool {
