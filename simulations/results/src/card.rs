@@ -75,12 +75,7 @@ fn terms_match(
         return Ok(true);
     }
     let derived = stated.clone().with_lineage(&lineage::build(run, replayed, None)?).origin;
-    Ok(derived.is_none_or(|derived| {
-        // The card may be newer than the evidence, and so list more withdrawals.
-        let lists_withdrawals =
-            derived.withdrawn.iter().all(|withdrawal| origin.withdrawn.contains(withdrawal));
-        lists_withdrawals && derived.terms == origin.terms && derived.markings == origin.markings
-    }))
+    Ok(derived.is_none_or(|own| origin.agrees_with(&own, &replayed.job)))
 }
 
 /// Verifies the metrics and other recomputable fields of a stored card against the run, and returns the card.

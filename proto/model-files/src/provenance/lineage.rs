@@ -330,3 +330,20 @@ impl ModelCard {
         Self { origin: Some(origin), ..self }
     }
 }
+
+impl Origin {
+    /// Whether a card may state these restrictions if the job's own datasets have the restrictions `own`. A model inherits
+    /// more from a trained base, and any card may list withdrawals that are newer than the evidence.
+    #[must_use]
+    pub fn agrees_with(&self, own: &Self, job: &Job) -> bool {
+        let includes = |all: &[String], some: &[String]| some.iter().all(|one| all.contains(one));
+        let keeps_terms = if job.spec().base_stages.is_empty() {
+            self.terms == own.terms && self.markings == own.markings
+        } else {
+            let both: Vec<Terms> =
+                split_terms(&self.terms).chain(split_terms(&own.terms)).collect();
+            InheritedTerms::combine(&both) == self.terms && includes(&self.markings, &own.markings)
+        };
+        keeps_terms && includes(&self.withdrawn, &own.withdrawn)
+    }
+}

@@ -184,6 +184,36 @@ fn continued_model_inherits_its_predecessors_lineage() {
 }
 
 #[test]
+fn a_card_on_a_trained_base_may_be_stricter_than_its_own_datasets() {
+    let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
+    let origin = |[permissions, modifiers, markings, withdrawn]: [&str; 4]| crate::card::Origin {
+        terms: tributary_job::catalogue::InheritedTerms {
+            permissions: words(permissions),
+            modifiers: words(modifiers),
+        },
+        markings: words(markings),
+        withdrawn: words(withdrawn),
+    };
+    let first = job(|_| ());
+    let head = job(|manifest| manifest.spec.base_stages = first.stages().unwrap());
+    let own = origin(["GRU", "TS:12", "CUI", "2026-01-01"]);
+    for (stated, expected) in [
+        (["GRU", "TS:12", "CUI", "2026-01-01 2026-02-01"], [true, true]),
+        (["HMB", "NCU TS:6", "CUI", "2026-01-01"], [false, true]),
+        (["GRU", "TS:12", "CUI PHI", "2026-01-01"], [false, true]),
+        (["NRES", "TS:12", "CUI", "2026-01-01"], [false, false]),
+        (["", "TS:12", "CUI", "2026-01-01"], [false, false]),
+        (["HMB", "TS:24", "CUI", "2026-01-01"], [false, false]),
+        (["HMB", "", "CUI", "2026-01-01"], [false, false]),
+        (["GRU", "TS:12", "PHI", "2026-01-01"], [false, false]),
+        (["GRU", "TS:12", "CUI", ""], [false, false]),
+    ] {
+        let agrees = [&first, &head].map(|job| origin(stated).agrees_with(&own, job));
+        assert_eq!(agrees, expected, "{stated:?}");
+    }
+}
+
+#[test]
 fn totals_of_stages_are_recomputed_if_the_lineage_names_the_agencies() {
     use tributary_job::spec::stage::{DatasetTotal, compose, totals_by_dataset};
 
