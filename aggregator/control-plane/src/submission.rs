@@ -19,7 +19,7 @@ use crate::error::{OperationError, invalid};
 use crate::jobs::job_names::find_by_id;
 use crate::jobs::resource_estimate::ResourceEstimate;
 use crate::jobs::{older_software, omitted_settings};
-use crate::models::predecessor;
+use crate::models::{base, predecessor};
 use crate::planning::forecast::{self, Allowance, Spending};
 use crate::view::View;
 use crate::{catalogue, projects, studies, unix_now};
@@ -125,8 +125,10 @@ pub async fn preview(
         // Agencies accept other text settings only from a job that names its base in this way.
         resolved_spec.from_job.get_or_insert_with(|| parent.hash().to_string());
     }
-    if spec.allows_version_15() {
-        predecessor::list_base_stages(store, &mut resolved_spec).await?;
+    // The base's project is checked first, because older software removes the stages.
+    let base_job = base::resolve_stages(store, &mut resolved_spec).await?;
+    if !spec.allows_version_15() && spec.base_stages.is_empty() {
+        notes.extend(older_software::remove_base_stages(&mut resolved_spec, "this client"));
     }
     notes.extend(older_software::limit_to_version_14(&mut resolved_spec, &versions));
     resolved_spec.from_round = match from_job.filter(|_| resolved_spec.allows_version_15()) {
@@ -171,7 +173,7 @@ pub async fn preview(
              costs add up, and the plan covers only this job"
         ));
     }
-    notes.extend(predecessor::warnings(store, from_job, spec).await?);
+    notes.extend(predecessor::warnings(store, from_job, base_job, spec).await?);
     let mut refusals = Vec::new();
     let project_check = projects::check_job(view, spec).await;
     for check_result in

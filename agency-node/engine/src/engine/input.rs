@@ -126,7 +126,9 @@ impl JobInput {
                 format!("{problem}, or run `tributary node model fetch {short_hash}`")
             }));
         }
-        check_base_is_a_stage(setup, job)?;
+        if let Some(origin) = spec.model.base_sha256().and_then(&setup.base_origin) {
+            check_base_stages(job, &origin)?;
+        }
         let (data, version) = load(source, job)?;
         // The error's text stays local, because a tensor library's message may reveal details of this machine.
         let trainer = trainer.map_err(|error| {
@@ -159,19 +161,22 @@ impl JobInput {
     }
 }
 
-/// Refuses a job that omits the stage that trained its base, because its card would understate the model's epsilon.
-fn check_base_is_a_stage(setup: &EngineSetup, job: &Job) -> Result<(), Refusal> {
-    let must_list = job.version().states_model_total() && !job.spec().only_evaluates();
-    let origin = job.spec().model.base_sha256().filter(|_| must_list).and_then(&setup.base_origin);
-    match origin.filter(|hash| job.earlier_stages().iter().all(|stage| stage.job_hash != *hash)) {
-        Some(hash) => Err(Refusal::new(
-            RefusalCode::BadManifest,
-            format!(
-                "job {hash:.12} trained the base, but base_stages omits it: name that job's exported folder as the base"
-            ),
-        )),
-        None => Ok(()),
+/// Refuses a job whose base's stages do not end with `origin`, the job that trained the base. Its card would omit that job's
+/// epsilon or terms of use.
+fn check_base_stages(job: &Job, origin: &str) -> Result<(), Refusal> {
+    let is_valid = match job.spec().base_stages.last() {
+        Some(last) => last.job_hash == origin,
+        None if !job.version().states_model_total() || job.spec().only_evaluates() => true,
+        // A job that continues another has that job's base and stages.
+        None => job.earlier_stages().iter().any(|stage| stage.job_hash == origin),
+    };
+    if is_valid {
+        return Ok(());
     }
+    let problem = format!(
+        "job {origin:.12} trained the base, but base_stages does not end with it: name that job's exported folder as the base"
+    );
+    Err(Refusal::new(RefusalCode::BadManifest, problem))
 }
 
 /// Loads the records according to the job's data specification.
@@ -223,4 +228,31 @@ fn read_consistently<T>(
     }
     let text = "the dataset was changed while it was read".to_owned();
     Err(DatasetProblem::Unreadable(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_job::spec::stage::Stage;
+
+    use super::*;
+    use crate::fixtures::{Federation, JOB};
+
+    #[test]
+    fn the_job_that_trained_the_base_must_be_its_last_stage() {
+        let mut federation = Federation::new(JOB);
+        let origin = federation.job.stages().unwrap().remove(0);
+        let other = Stage { job_hash: "ab".repeat(32), ..origin.clone() };
+        for (version, stages, is_accepted) in [
+            (15, vec![origin.clone()], true),
+            (15, vec![other.clone(), origin.clone()], true),
+            (15, vec![origin.clone(), other], false),
+            (15, Vec::new(), false),
+            (14, Vec::new(), true),
+        ] {
+            federation.change(|manifest| {
+                (manifest.version, manifest.spec.base_stages) = (version, stages);
+            });
+            assert_eq!(check_base_stages(&federation.job, &origin.job_hash).is_ok(), is_accepted);
+        }
+    }
 }

@@ -50,15 +50,23 @@ pub fn limit_to_version_14(spec: &mut JobSpec, versions: &BTreeMap<String, u32>)
 /// Removes what a job states about its base under manifest version 15, and returns warnings for the submitter. `party`
 /// names the older software.
 pub fn remove_base_settings(spec: &mut JobSpec, party: &str) -> Vec<String> {
-    let unpinned = spec.unpin_version_15().map(|loss| format!("the job {loss}"));
-    let omitted_stage = std::mem::take(&mut spec.base_stages).pop().map(|base| {
-        format!(
-            "the model's card will omit the privacy cost of job {:.12}, which trained the base",
-            base.job_hash
-        )
-    });
-    let losses = unpinned.into_iter().chain(omitted_stage);
-    losses.map(|loss| format!("warning: {party} is older than release 0.6.0, so {loss}")).collect()
+    let unpinned =
+        spec.unpin_version_15().map(|loss| warn_of_loss(party, &format!("the job {loss}")));
+    unpinned.into_iter().chain(remove_base_stages(spec, party)).collect()
+}
+
+/// Like [`remove_base_settings`], for the base's stages alone.
+pub fn remove_base_stages(spec: &mut JobSpec, party: &str) -> Option<String> {
+    let base = std::mem::take(&mut spec.base_stages).pop().filter(|_| !spec.only_evaluates())?;
+    let loss = format!(
+        "the model's card will omit the privacy cost of job {:.12}, which trained the base, and its terms and withdrawals",
+        base.job_hash
+    );
+    Some(warn_of_loss(party, &loss))
+}
+
+fn warn_of_loss(party: &str, loss: &str) -> String {
+    format!("warning: {party} is older than release 0.6.0, so {loss}")
 }
 
 /// Lists the job's agencies that are known to have older software, if there are any.

@@ -1,6 +1,7 @@
 //! Job results: models, evidence, signed releases, lineage and fairness results.
 
 pub mod archive;
+pub mod base;
 pub mod export;
 pub mod fairness;
 pub mod lineage;

@@ -59,40 +59,22 @@ pub async fn check_can_continue(
     fairness::gate::check_continuation(store, id, &predecessor, spec).await
 }
 
-/// Lists the stages of a base that is a model exported from this aggregator, if the submitter has not listed them.
+/// Returns the warnings about the job that a new job's weights come from: `from_job`, or else `base_job`.
 ///
 /// # Errors
-/// From the store, or if the stored job is invalid.
-pub async fn list_base_stages(store: &Store, spec: &mut JobSpec) -> Result<(), OperationError> {
-    let lacks_stages = spec.base_stages.is_empty() && !spec.only_evaluates();
-    let Some(sha256) = spec.model.base_sha256().filter(|_| lacks_stages) else { return Ok(()) };
-    let exports = store.exports(None).await?;
-    if let Some(export) = exports.iter().find(|export| hex::encode(export.sha256) == sha256) {
-        let job = job_names::find_by_id(&View::unrestricted(store), &export.job).await?;
-        spec.base_stages = parse_manifest(&job)?.stages().map_err(invalid)?;
-    }
-    Ok(())
-}
-
-/// Returns the warnings about the job that a new job's weights come from: `from_job`, or else the one that trained its base.
-///
-/// # Errors
-/// As [`check_can_continue`], except that compatibility is not checked, and if the base belongs to another project.
+/// As [`check_can_continue`], except that compatibility is not checked.
 pub async fn warnings(
     store: &Store,
     from_job: Option<&str>,
+    base_job: Option<StoredJob>,
     spec: &JobSpec,
 ) -> Result<Vec<String>, OperationError> {
     let parent = match from_job {
         Some(id) => Some(load_finished_job(store, id).await?),
-        None => lineage::load_base_job(&View::unrestricted(store), spec).await?,
+        None => base_job,
     };
     let Some(job) = parent else { return Ok(Vec::new()) };
     let (id, earlier) = (&job.id, parse_manifest(&job)?);
-    if earlier.spec().project.is_some() && earlier.spec().project != spec.project {
-        let problem = "the base is a project's model: submit the job in that project";
-        return Err(OperationError::Refused(problem.to_owned()));
-    }
     let stages = earlier.stages().map_err(invalid)?;
     let mut warnings = Vec::new();
     if let Some(stage) = stages.iter().find(|stage| stage.may_have_trained_on_holdout_of(spec)) {

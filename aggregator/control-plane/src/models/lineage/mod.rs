@@ -16,7 +16,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
-use tributary_job::JobSpec;
 use tributary_model_files::provenance::Lineage;
 use tributary_store::{Job, ModelExport, Store, StoredWithdrawal};
 use tributary_value::calendar::{format_utc, format_utc_date};
@@ -176,15 +175,8 @@ async fn load_parent(view: &View, job: &Job) -> Result<Option<StoredJob>, Operat
     if !job.manifest.as_ref().is_some_and(|manifest| manifest.contains("base_stages")) {
         return Ok(None);
     }
-    load_base_job(view, planned_job(job)?.spec()).await
-}
-
-/// Loads the job that trained the base of `spec`, if it ran at this aggregator.
-pub(super) async fn load_base_job(
-    view: &View,
-    spec: &JobSpec,
-) -> Result<Option<StoredJob>, OperationError> {
-    let Some(stage) = spec.base_stages.last() else { return Ok(None) };
+    let planned = planned_job(job)?;
+    let Some(stage) = planned.spec().base_stages.last() else { return Ok(None) };
     find_by_hash(view, &stage.job_hash).await
 }
 
