@@ -86,6 +86,17 @@ class Runs(unittest.TestCase):
         outputs = tributary.load(nn.Linear(4, 2), run)(torch.from_numpy(run.model.inputs(inputs)))
         numpy.testing.assert_allclose(run.model.predict(inputs), run.model.numbers(outputs).to_numpy(), rtol=1e-4, atol=1e-4)
 
+    def test_missing_targets_add_nothing_to_the_built_in_loss(self):
+        x = self.random.random((600, 2))
+        y = numpy.where(self.random.random(x.shape) < 0.6, numpy.nan, x)
+        network = tributary.export(nn.Linear(2, 2), torch.rand(1, 2), target="features")
+        data = {"features": [block("x", 2), block("y", 1), {"kind": "numeric", "column": "y1", "min": 0, "max": 1}]}
+        training = {"rounds": 80, "learning_rate": 0.2, "optimiser": "adam", "momentum": 0.8}
+        table = {**columns("x", x), **columns("y", y)}
+        run, said = self.simulate(table, {"mode": "none"}, model=network.to_dict(), data=data, training=training)
+        self.assertNotIn("imputed", said)
+        numpy.testing.assert_allclose(run.model.predict(columns("x", x)), x, atol=0.05)
+
     def test_skipped_gradients_are_counted(self):
         class Root(nn.Module):
             def __init__(self):

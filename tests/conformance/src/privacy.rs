@@ -130,7 +130,11 @@ pub(super) fn non_finite_records_contribute_exact_zeros(config: &SuiteConfig<'_>
         let width = case.inputs;
         let good = case.random_records(20, 2.0, 10);
         let expected = case.clipped_sum(&good, 0.5);
-        for poison in [f32::NAN, f32::INFINITY, f32::NEG_INFINITY] {
+        // A network that predicts features reads NaN as a missing value.
+        let accepts_nan = case.model.family().targets_are_features();
+        for poison in
+            [f32::INFINITY, f32::NEG_INFINITY].into_iter().chain((!accepts_nan).then_some(f32::NAN))
+        {
             let mut records = good.select((0..20).chain([3, 4]));
             records.values[20 * width] = poison;
             records.set_label(21, f32::NAN);

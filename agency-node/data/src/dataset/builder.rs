@@ -114,6 +114,7 @@ impl Builder {
                 has_joined_texts: spec.has_documents() && spec.person_column.is_some(),
                 unit_cause: spec.unit_cause(),
             },
+            missing_input: spec.missing_input(),
             has_labels: spec.has_label(),
             is_language_model: spec.is_language_model(),
             has_durations: times_to_event,

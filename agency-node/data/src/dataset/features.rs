@@ -19,6 +19,7 @@ impl Dataset {
     /// - Standardised features are `(u - mean) * inverse_sd` clamped to ±[`STANDARDISED_LIMIT`], or 0 if missing.
     /// - Inputs scaled only by public bounds are in `[-1, 1]` (`[0, 1]` for a block feature, which is a run of numbered
     ///   columns such as pixels), or 0 if missing.
+    /// - With `data.skip_missing_targets`, a missing cell of those two kinds is NaN instead.
     /// - A vector has the L2 norm that its feature states.
     /// - The elements of an array are clamped but not scaled, and NaN if missing.
     /// - Categories are one-hot encoded over the listed values.
@@ -70,6 +71,8 @@ impl Dataset {
                     let cell = numerics[numeric];
                     out.push_number(if skips_standardisation {
                         cell
+                    } else if cell.is_nan() {
+                        self.missing_input
                     } else {
                         standardised(cell, numeric, norm)
                     });
@@ -89,11 +92,8 @@ impl Dataset {
     }
 }
 
-/// Standardises and clamps a scaled cell. A missing cell becomes 0.
+/// Standardises and clamps a scaled cell.
 fn standardised(u: f32, feature_index: usize, norm: &Normalisation) -> f32 {
-    if u.is_nan() {
-        return 0.0;
-    }
     let value = (u - norm.mean[feature_index]) * norm.inverse_sd[feature_index];
     value.clamp(-STANDARDISED_LIMIT, STANDARDISED_LIMIT)
 }

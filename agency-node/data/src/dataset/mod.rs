@@ -72,6 +72,8 @@ pub struct Dataset {
     /// The holdout split key of each record. The keys are computed on first use, because many jobs have no holdout set.
     split_keys: OnceLock<Vec<u32>>,
     log: RowLog,
+    /// The input that a missing cell of `numerics` becomes.
+    missing_input: f32,
     has_labels: bool,
     is_language_model: bool,
     has_durations: bool,

@@ -200,15 +200,11 @@ impl Report {
         Ok(report)
     }
 
-    /// Marks the columns whose missing cells the job's model learns as imputed values. An array's missing
-    /// elements are not imputed.
+    /// Marks the columns whose missing cells the job's model learns as imputed values.
     #[must_use]
     pub fn with_job_targets(mut self, spec: &JobSpec) -> Self {
-        let columns =
-            self.columns.iter_mut().zip(spec.target_feature_mask()).zip(&spec.data.features);
-        columns.for_each(|((column, is_target), feature)| {
-            column.is_target = is_target && !feature.is_array()
-        });
+        let columns = self.columns.iter_mut().zip(spec.imputed_target_mask());
+        columns.for_each(|(column, is_target)| column.is_target = is_target);
         self
     }
 

@@ -273,7 +273,9 @@ impl<'a> Columns<'a> {
         for column in &self.unstandardised {
             match column {
                 PlainColumn::Number(numeric) => {
-                    out.plain.push(number(numeric, numeric.name.as_str()).unwrap_or(0.0));
+                    out.plain.push(
+                        number(numeric, numeric.name.as_str()).unwrap_or(self.spec.missing_input()),
+                    );
                 }
                 PlainColumn::Vector(vector) => vector.read(row, &mut out.plain)?,
             }

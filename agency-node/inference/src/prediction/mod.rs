@@ -183,7 +183,7 @@ fn input_spec(model: &ModelDescription) -> DataSpec {
         }
         feature
     });
-    DataSpec { features: features.collect(), ..model.data.clone() }
+    DataSpec { features: features.collect(), skip_missing_targets: false, ..model.data.clone() }
 }
 
 /// A name for each input of a model.

@@ -19,7 +19,7 @@ use tch::Kind;
 use tributary_data::Assets;
 use tributary_data::language::masking::Salt;
 use tributary_job::family::Family as _;
-use tributary_job::family::graph::{Graph, Target};
+use tributary_job::family::graph::Graph;
 use tributary_training::numerics::softmax;
 use tributary_training::survival::follow_up::Intervals;
 use tributary_training::trainer::NetworkValues;
@@ -83,10 +83,7 @@ impl GraphTrainer {
         let mut parameters = compute::empty_parameters();
         let network = Interpreter::new(&mut parameters, model).map_err(backend_error)?;
         base::load(model, &network, &mut parameters, assets).map_err(backend_error)?;
-        let target_width = model.target.map(|target| match target {
-            Target::Inputs => reader.width(),
-            Target::Features => reader.target_width(),
-        });
+        let target_width = reader.target_width();
         let logits = intervals.as_ref().map_or(outputs, Intervals::count);
         let (found, expected) = (network.outputs(), target_width.unwrap_or(logits));
         if model.loss.is_none() && found != expected as i64 {

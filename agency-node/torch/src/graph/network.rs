@@ -280,14 +280,8 @@ impl Interpreter {
         inputs: &[Tensor],
         mode: Mode,
     ) -> Result<Tensor, PerSampleError> {
-        let Some(target) = self.graph.target else {
-            return Err(PerSampleError::Network("the network has no regression target".into()));
-        };
-        let [features, _, targets] = self.split(inputs);
-        let output = self.forward(tape, inputs, mode)?;
-        let expected =
-            regression::target_values(target, features, targets)?.f_to_kind(output.kind())?;
-        Ok(output.f_sub(&expected)?)
+        let [_, _, targets] = self.split(inputs);
+        regression::residuals(&self.forward(tape, inputs, mode)?, targets)
     }
 
     /// Returns `[B, scores]`: the loss, the metrics, and the loss of each prediction in `constants`.
@@ -306,24 +300,20 @@ impl Interpreter {
             None => vec![regression::losses(&self.residuals(tape, inputs, mode)?)?.f_unsqueeze(1)?],
         };
         let mut scores = Tensor::f_cat(&own, 1)?;
-        let ((rows, _), [features, _, targets]) = (scores.size2()?, self.split(inputs));
+        let ((rows, _), [_, _, targets]) = (scores.size2()?, self.split(inputs));
         for constant in constants.chunks(self.outputs().max(1) as usize) {
             let constant =
                 Tensor::f_from_slice(constant)?.f_to(scores.device())?.f_repeat([rows, 1])?;
-            let loss = match (&self.graph.loss, self.graph.target) {
-                (Some(loss), _) => {
+            let loss = match &self.graph.loss {
+                Some(loss) => {
                     let replaced = Some((self.graph.prediction_value(), &constant));
                     Tensor::f_cat(
                         &self.evaluate(tape, inputs, mode, &[loss.value as usize], replaced)?,
                         1,
                     )?
                 }
-                (None, target) => {
-                    let target = target
-                        .ok_or_else(|| PerSampleError::Network("the network has a label".into()))?;
-                    let expected = regression::target_values(target, features, targets)?;
-                    regression::losses(&constant.f_sub(&expected)?)?.f_unsqueeze(1)?
-                }
+                None => regression::losses(&regression::residuals(&constant, targets)?)?
+                    .f_unsqueeze(1)?,
             };
             scores = Tensor::f_cat(&[scores, loss], 1)?;
         }

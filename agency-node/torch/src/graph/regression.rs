@@ -1,25 +1,20 @@
 //! Targets and loss of custom regression networks and autoencoders.
 
 use tch::{Kind, Tensor};
-use tributary_job::family::graph::Target;
 
+use super::elementwise::apply_padded;
 use crate::private::PerSampleError;
 
-/// Returns the targets `[B, targets per row]` of `B` rows: the inputs `features` for an autoencoder, or else the target
-/// columns in `extra`.
-pub(super) fn target_values(
-    target: Target,
-    features: &[Tensor],
-    extra: &[Tensor],
-) -> Result<Tensor, PerSampleError> {
-    match (target, extra) {
-        (Target::Inputs, []) => {
-            let rows = features.iter().map(|input| input.f_flatten(1, -1));
-            Ok(Tensor::f_cat(&rows.collect::<Result<Vec<_>, _>>()?, 1)?)
-        }
-        (Target::Features, [targets]) => Ok(targets.shallow_clone()),
-        _ => Err(PerSampleError::Examples("the rows have no regression targets".into())),
-    }
+/// Returns the differences `[B, targets per row]` between `output` and the only tensor in `targets`.
+///
+/// The residual of a missing target is 0. The others are scaled so that a row's mean square is that of its known targets.
+pub(super) fn residuals(output: &Tensor, targets: &[Tensor]) -> Result<Tensor, PerSampleError> {
+    let [targets] = crate::private::expect_inputs::<1>(targets)?;
+    let (targets, is_missing) = (targets.f_to_kind(output.kind())?, targets.f_isnan()?);
+    let known = is_missing.f_logical_not()?.f_sum_dim_intlist(1, true, output.kind())?;
+    let known_share = known.f_clamp_min(1.0)?.f_div_scalar(targets.size2()?.1)?;
+    let differences = output.f_sub(&targets)?.f_masked_fill(&is_missing, 0.0)?;
+    Ok(differences.f_div(&apply_padded(&known_share, Tensor::f_sqrt)?)?)
 }
 
 /// Returns each row's mean squared error `[B]` from the residuals `[B, targets per row]`.
@@ -32,21 +27,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn targets_are_inputs_or_extra_values_and_the_loss_is_mse() {
-        let rows = |values: &[f32], width: i64| Tensor::from_slice(values).view([-1, width]);
-        let features = [rows(&[1.0, 2.0], 1), rows(&[3.0, 4.0, 5.0, 6.0], 2)];
-        let found = target_values(Target::Inputs, &features, &[]).unwrap();
-        let expected = rows(&[1.0, 3.0, 4.0, 2.0, 5.0, 6.0], 3);
-        assert!(found.equal(&expected));
-        assert!(
-            target_values(Target::Features, &features, &features[..1]).unwrap().equal(&features[0])
-        );
-        for (target, extra) in
-            [(Target::Inputs, &features[..1]), (Target::Features, &features[..0])]
-        {
-            assert!(target_values(target, &features, extra).is_err());
-        }
-        let residuals = rows(&[1.0, -2.0, 2.0, 0.0, 0.0, 3.0], 3);
-        assert_eq!(Vec::<f32>::try_from(losses(&residuals).unwrap()).unwrap(), [3.0, 3.0]);
+    fn the_loss_is_the_mean_squared_error_of_the_known_targets() {
+        let nan = f32::NAN;
+        let targets = [[2.0, -1.0, 3.0, 2.0], [nan, 4.0, nan, nan], [nan; 4]];
+        let targets = Tensor::from_slice(targets.as_flattened()).view([3, 4]);
+        let output = targets.ones_like();
+        let found = losses(&residuals(&output, &[targets]).unwrap()).unwrap();
+        assert_eq!(Vec::<f32>::try_from(found).unwrap(), [2.5, 9.0, 0.0]);
+        assert!(residuals(&output, &[]).is_err());
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A row is *bad* if it has a non-finite value or an embedding index that is out of range. The whole row is replaced by
 //! zeros, so that libtorch never receives the invalid value, and the row's privacy unit contributes exact zeros. A network
-//! with its own loss receives NaN, which marks a missing element.
+//! without a label accepts NaN, which marks a missing element.
 
 use tributary_data::PADDING;
 use tributary_data::dropout::Dropout;
@@ -17,8 +17,8 @@ use crate::inputs::{Inputs, quasi_random};
 pub(super) struct RowReader {
     /// Number of values in each input.
     widths: Vec<usize>,
-    /// Number of trailing values that are targets and not inputs.
-    target_width: usize,
+    /// The value of `model.target`. Such a network reads a missing input as 0.
+    target: Option<Target>,
     /// Position of the first value that the network learns to predict.
     first_target: usize,
     /// The type of each value of a row.
@@ -64,7 +64,7 @@ impl RowReader {
         Self {
             value_kinds: kinds,
             widths,
-            target_width,
+            target: graph.target,
             first_target: input_len.unwrap_or(0) as usize,
         }
     }
@@ -74,9 +74,9 @@ impl RowReader {
         row.iter().skip(self.first_target).all(|value| value.is_nan())
     }
 
-    /// Number of target values per row.
-    pub(super) fn target_width(&self) -> usize {
-        self.target_width
+    /// Returns the number of target values per row of a network with `model.target`.
+    pub(super) fn target_width(&self) -> Option<usize> {
+        self.target.map(|_| self.width().saturating_sub(self.first_target))
     }
 
     /// Returns the number of values per row.
@@ -89,19 +89,27 @@ impl RowReader {
     pub(super) fn read(&self, rows: Rows<'_>, mut bad: Vec<bool>, salt: Option<&Salt>) -> Inputs {
         let mut columns: Vec<Vec<f32>> =
             self.widths.iter().map(|width| Vec::with_capacity(rows.len() * width)).collect();
-        let mut targets = Vec::with_capacity(rows.len() * self.target_width);
+        let mut targets = Vec::with_capacity(rows.len() * self.target_width().unwrap_or(0));
+        let impute = |value: f32| if self.target.is_some() && value.is_nan() { 0.0 } else { value };
         let (mut seeds, zeros) = (Vec::new(), vec![0.0; self.width()]);
+        let mut converted = zeros.clone();
         for (row, bad) in rows.values().chunks_exact(rows.width()).zip(&mut bad) {
-            let converted = self.value_kinds.iter().zip(row).map(|(kind, value)| kind.read(*value));
-            let converted = converted.collect::<Option<Vec<f32>>>().filter(|_| !*bad);
-            *bad = converted.is_none();
-            let mut rest = converted.as_deref().unwrap_or(&zeros);
+            for at in 0..converted.len().min(row.len()) {
+                match self.value_kinds[at].read(impute(row[at])) {
+                    Some(value) => converted[at] = value,
+                    None => *bad = true,
+                }
+            }
+            let (mut rest, original) =
+                if *bad { (&zeros[..], &zeros[..]) } else { (&converted[..], row) };
             for (column, width) in columns.iter_mut().zip(&self.widths) {
                 let (input_values, after) = rest.split_at(*width);
                 column.extend_from_slice(input_values);
                 rest = after;
             }
-            targets.extend_from_slice(rest);
+            if self.target.is_some() {
+                targets.extend_from_slice(&original[self.first_target..]);
+            }
             if let Some(salt) = salt {
                 seeds.extend(Dropout::from_row(row, salt).words());
             }
@@ -114,9 +122,9 @@ impl RowReader {
             Some(_) => inputs.with_integers(seeds, 4, 0),
             None => inputs,
         };
-        match self.target_width {
-            0 => inputs,
-            target_width => inputs.with_floats(targets, target_width),
+        match self.target_width() {
+            None => inputs,
+            Some(target_width) => inputs.with_floats(targets, target_width),
         }
     }
 

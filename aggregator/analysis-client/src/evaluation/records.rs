@@ -201,7 +201,8 @@ impl Selection {
             let others = others.map(|column| column.to_lowercase());
             return Self::Cells(text_column_keys(data).into_iter().chain(others).collect());
         }
-        let rest = DataSpec::default();
+        let rest =
+            DataSpec { skip_missing_targets: data.skip_missing_targets, ..DataSpec::default() };
         Self::Values(Box::new(DataSpec {
             label,
             features,

@@ -104,6 +104,11 @@ pub struct DataSpec {
     /// this setting from it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub secret_split: bool,
+    /// With `model.target`: whether missing targets add nothing to the loss. Otherwise the network learns their imputed
+    /// values. It is on in a job that omits a derived setting, if all parties have version 0.6.0. A job that continues
+    /// an evaluated model takes this setting from it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub skip_missing_targets: bool,
     /// For a count with an exposure: whether training measures each record's residual against the variation that its
     /// exposure implies, so that small exposures count and large ones are not clipped. True by default for centred trees.
     /// Needs manifest version 14.
@@ -165,6 +170,13 @@ impl DataSpec {
             balance_exposures: None,
             ..self.clone()
         }
+    }
+
+    /// Returns the value that a trainer receives for a missing number: NaN, or the imputed 0.
+    #[must_use]
+    #[inline]
+    pub fn missing_input(&self) -> f32 {
+        if self.skip_missing_targets { f32::NAN } else { 0.0 }
     }
 
     /// Whether each record of a count label has its own unit in training: see [`Self::balance_exposures`].

@@ -291,6 +291,11 @@ impl ModelSpec {
         Some(pretrained::BaseFiles { name, revision, licence, files })
     }
 
+    /// Whether the model is a custom network with `model.target`, whose loss is the built-in squared error.
+    pub(crate) fn has_built_in_target(&self) -> bool {
+        matches!(self, Self::Graph(Graph { target: Some(_), .. }))
+    }
+
     /// Returns the SHA-256 of the base of a custom network or an encoder, which may be the model file of an earlier job.
     pub fn base_sha256(&self) -> Option<&str> {
         match self {

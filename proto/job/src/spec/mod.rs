@@ -360,6 +360,11 @@ impl JobSpec {
             "privacy.adaptive_clip.fixed_multiple",
             "applies only to a network with `model.loss`: remove it",
         );
+        errors.require(
+            !self.data.skip_missing_targets || self.model.has_built_in_target(),
+            "data.skip_missing_targets",
+            "applies only to a network with `model.target`: remove it",
+        );
         let is_privacy_valid = errors.check(self.privacy.validate());
         let is_local_training_valid =
             training && is_privacy_valid && errors.check(self.validate_local());

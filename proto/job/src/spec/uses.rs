@@ -78,6 +78,15 @@ impl JobSpec {
         };
         self.data.features.iter().map(is_predicted).collect()
     }
+
+    /// Returns, for each feature, whether the model learns the imputed values of its missing cells as targets.
+    #[must_use]
+    pub fn imputed_target_mask(&self) -> Vec<bool> {
+        let imputes =
+            |feature: &FeatureSpec| !self.data.skip_missing_targets && !feature.is_array();
+        let features = self.data.features.iter().zip(self.target_feature_mask());
+        features.map(|(feature, is_target)| is_target && imputes(feature)).collect()
+    }
 }
 
 impl DataSpec {
@@ -141,6 +150,21 @@ mod tests {
         let toy = JobSpec::from_toml(crate::plan::tests::JOB).unwrap();
         assert!(toy.feature_uses().iter().all(|each| !each.is_target));
         assert_eq!(toy.feature_uses().len(), toy.data.features.len());
+    }
+
+    #[test]
+    fn only_a_new_job_of_version_15_skips_missing_targets() {
+        let text = forecast().0.to_full_toml().unwrap().replace("clip_norm = 1.0\n", "");
+        let mut job = JobSpec::from_toml(&text).unwrap();
+        let imputed = |job: &JobSpec| job.with_resolved_defaults(&[1000; 3]).imputed_target_mask();
+        assert_eq!(imputed(&job), [false; 3]);
+        let mut continued = job.clone();
+        continued.inherit_split_from(Some(&job.data));
+        job.avoid_version_15();
+        assert_eq!([imputed(&job), imputed(&continued)], [[false, true, true]; 2]);
+        let mut toy = JobSpec::from_toml(crate::plan::tests::JOB).unwrap();
+        toy.data.skip_missing_targets = true;
+        assert!(toy.validate().unwrap_err().to_string().contains("data.skip_missing_targets"));
     }
 
     #[test]

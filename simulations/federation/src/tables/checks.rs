@@ -261,7 +261,12 @@ impl Tables {
     /// Returns warnings about columns that the model predicts (as a regression or autoencoder does) and that have many
     /// imputed cells.
     fn missing_target_warnings(&self, job: &JobSpec) -> Vec<String> {
-        let features = job.data.features.iter().zip(job.target_feature_mask());
+        let features = job.data.features.iter().zip(job.imputed_target_mask());
+        let remedy = if job.model.has_own_loss() {
+            "use a feature of the kind \"array\""
+        } else {
+            "set data.skip_missing_targets = true"
+        };
         let mut warnings = Vec::new();
         for (at, (feature, _)) in features.enumerate().filter(|(_, (_, is_target))| *is_target) {
             let (mut missing, mut cells, mut agencies) = (0, 0, Vec::new());
@@ -277,7 +282,7 @@ impl Tables {
                 let column = feature.name();
                 warnings.push(format!(
                     "{}: {:.0} % of {column} is missing, and the model learns the imputed value as the target of those \
-                     cells: use a feature of the kind \"array\" and a network with its own loss, which leaves them out",
+                     cells: {remedy}",
                     join_truncated(agencies, ", "),
                     100.0 * missing as f64 / cells as f64
                 ));

@@ -199,13 +199,16 @@ fn prepare(
     out: &Path,
     on_status: &dyn Fn(&str),
 ) -> Result<PreparedTables, SimulationError> {
-    let JobSpec { agencies, data: spec, privacy, .. } = &scenario.job;
+    // The defaults are chosen after the tables are counted, but this one changes how the test table is read.
+    let mut job = scenario.job.clone();
+    job.data.skip_missing_targets = job.skips_missing_targets();
+    let JobSpec { agencies, data: spec, privacy, .. } = &job;
     let mut remarks = Vec::new();
     on_status("preparing tables");
     let data = scenario.data_with_notes(out, &mut |note| remarks.push(format!("note: {note}")))?;
     on_status("counting records");
     let tables = data.load(agencies, spec).map_err(|error| scenario.explain_error(error, spec))?;
-    let findings = tables.check(&scenario.job, &data)?;
+    let findings = tables.check(&job, &data)?;
     tables.check_test(spec)?;
     remarks.extend(findings.warnings.iter().map(|warning| format!("warning: {warning}")));
     let precision_note = xgboost::precision_note(&scenario.job.model, spec);

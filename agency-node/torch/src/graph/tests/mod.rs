@@ -90,14 +90,18 @@ fn regression_targets_come_from_the_row_not_the_label() {
         let found = clipped_sum_of_rows(&mut trainer, &parameters, &row, &[label], 1e3);
         assert_eq!(found, (expected.clone(), 0));
     }
-    let rows = [row, [2.0, 1.0, f32::NAN]].concat();
+    let rows = [row, [2.0, 1.0, f32::INFINITY], [2.0, 1.0, f32::NAN]].concat();
     assert_eq!(
-        clipped_sum_of_rows(&mut trainer, &parameters, &rows, &[0.0; 2], 1e3),
+        clipped_sum_of_rows(&mut trainer, &parameters, &rows, &[0.0; 3], 1e3),
         (expected, 1)
     );
     let rows = Rows::new(&rows, 3).unwrap();
     let losses = trainer.window_losses(&parameters, rows).unwrap();
     assert_eq!((losses[0].nats, losses[0].tokens, losses[0].correct), (9.0, 1, 0));
+    assert_eq!(losses[2].tokens, 0, "a record without a target is not scored");
+    let without_input =
+        clipped_sum_of_rows(&mut trainer, &parameters, &[f32::NAN, 1.0, 3.0], &[0.0], 1e3);
+    assert_eq!(without_input, (vec![0.0, -8.0], 0));
     assert!(losses[1].nats.is_nan() && trainer.predict(&parameters, rows).is_err());
 }
 

@@ -219,7 +219,8 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
     let (previous, current) = (&old.spec.data, &new.data);
     // From manifest version 2, the holdout is selected by record content, and duplicate records are numbered so that
     // they are held out independently.
-    let by_content = Version::new(old.version).is_some_and(Version::numbers_equal_records);
+    let by_content = Version::new(old.version).is_some_and(Version::numbers_equal_records)
+        && previous.skip_missing_targets == current.skip_missing_targets;
     let same_selection = previous.person_column == current.person_column
         && previous.secret_split == current.secret_split
         && (current.person_column.is_some() || by_content);

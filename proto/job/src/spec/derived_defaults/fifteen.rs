@@ -72,11 +72,26 @@ impl JobSpec {
         self.data.max_windows_per_text.or(default)
     }
 
+    /// Returns the value that `data.skip_missing_targets` has after [`Self::resolve_defaults`].
+    #[must_use]
+    pub fn skips_missing_targets(&self) -> bool {
+        let is_open = self.gets_defaults_of_version_14() && self.allows_version_15();
+        let is_new_training = !self.inherits_split() && !self.only_evaluates();
+        self.data.skip_missing_targets
+            || (is_open && is_new_training && self.model.has_built_in_target())
+    }
+
+    fn inherits_split(&self) -> bool {
+        self.open.inherits_split.unwrap_or(self.from_job.is_some())
+    }
+
     /// Splits the records in the same way as the job whose model this job continues or evaluates. Another split would
     /// hold out records that the model was trained on. `earlier` is `None` if that job held out nothing.
     pub fn inherit_split_from(&mut self, earlier: Option<&DataSpec>) {
         self.data.secret_split |=
             earlier.is_some_and(|data| data.secret_split) && self.splits_records();
+        // The split depends on whether a record's missing cells are imputed.
+        self.data.skip_missing_targets |= earlier.is_some_and(|data| data.skip_missing_targets);
         self.open.inherits_split = Some(earlier.is_some());
     }
 }
@@ -89,6 +104,7 @@ pub(super) fn fill(job: &mut JobSpec, declared: &[u64]) {
     }
     let records = declared.iter().fold(0u64, |sum, records| sum.saturating_add(*records));
     job.privacy.adaptive_clip = job.privacy.adaptive_clip.or(networks::clip_search(job, records));
-    let inherits_split = job.open.inherits_split.unwrap_or(job.from_job.is_some());
-    job.data.secret_split |= job.splits_records() && job.allows_version_15() && !inherits_split;
+    job.data.secret_split |=
+        job.splits_records() && job.allows_version_15() && !job.inherits_split();
+    job.data.skip_missing_targets = job.skips_missing_targets();
 }

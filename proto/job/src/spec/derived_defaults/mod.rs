@@ -357,6 +357,7 @@ impl JobSpec {
             self.privacy.adaptive_clip = self.privacy.adaptive_clip.or(privacy.adaptive_clip);
         }
         self.data.secret_split |= resolved.data.secret_split;
+        self.data.skip_missing_targets |= resolved.data.skip_missing_targets;
         self.training.weighting = self.training.weighting.or(training.weighting);
         self.data.max_windows_per_text =
             self.data.max_windows_per_text.or(resolved.data.max_windows_per_text);

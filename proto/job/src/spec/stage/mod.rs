@@ -120,6 +120,9 @@ impl Holdout {
         let (fraction, data) = (spec.evaluation.as_ref()?.holdout, &spec.data);
         let settings = match &data.person_column {
             Some(column) => json!(column),
+            None if data.skip_missing_targets => {
+                json!({ "with_gaps": [data.features, data.dates, data.groups] })
+            }
             None => json!([data.label, data.features, data.dates, data.text, data.groups]),
         };
         let settings = if data.secret_split { json!({ "secret": settings }) } else { settings };

@@ -12,6 +12,12 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot keep secret which records are held out",
     },
     Feature {
+        is_used_by: |spec| spec.data.skip_missing_targets,
+        field: "data.skip_missing_targets",
+        name: "a loss without missing targets",
+        outdated_message: "the installed version cannot leave missing targets out of the loss",
+    },
+    Feature {
         is_used_by: |spec| spec.data.has_arrays(),
         field: "data.features",
         name: "a column of arrays",
