@@ -64,7 +64,8 @@ mod tests {
     use crate::view::LOCAL;
 
     const TOY: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
-    const ENCODER: &str = include_str!("../../../../simulations/scenarios/gaps-job.toml");
+    const ENCODER: &str =
+        include_str!("../../../../simulations/scenarios/public/inventory-job.toml");
 
     /// The bytes that fill the hashes of the exported file and of another one.
     const EXPORTED: &str = "07";
@@ -85,7 +86,8 @@ mod tests {
     }
 
     fn job_on(file: &str, stages: &[Stage]) -> JobSpec {
-        let text = ENCODER.replace("[model]", &format!("[model]\nbase = {:?}", file.repeat(32)));
+        let text = ENCODER.replace(&"00".repeat(32), &file.repeat(32));
+        let text = text.replace(r#"["a", "b", "c"]"#, r#"["a", "b", "c", "d", "e", "f"]"#);
         JobSpec { base_stages: stages.to_vec(), ..JobSpec::from_toml(&text).unwrap() }
     }
 
