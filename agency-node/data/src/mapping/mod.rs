@@ -248,6 +248,18 @@ impl Mapping {
         self.listed_values().filter(|(column, value)| rules.may_skip_for(column, value)).collect()
     }
 
+    /// Returns a warning if `skip_rows` names values that the card lists.
+    pub fn excluded_values_warning(&self) -> Option<String> {
+        let rules = self.part.skip_rows.as_ref()?;
+        let excluded = self.listed_values().filter(|(column, value)| rules.excludes(column, value));
+        let names: BTreeSet<String> =
+            excluded.map(|(column, value)| format!("{value:?} in column {column:?}")).collect();
+        let names = names.into_iter().reduce(|all, name| format!("{all}, {name}"))?;
+        Some(format!(
+            "the card lists {names}, but --skip-rows skips such rows. Remove that rule if they belong in the results"
+        ))
+    }
+
     /// Returns the table's location within the file (sheet, archive member, layout and lines to skip), as declared
     /// under `[file]`.
     pub fn part(&self) -> &Part {

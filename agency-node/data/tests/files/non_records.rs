@@ -291,7 +291,7 @@ fn a_header_below_a_long_title_is_named_with_its_setting() {
 }
 
 #[test]
-fn a_value_that_the_card_lists_never_causes_a_skip() {
+fn a_value_that_the_card_lists_is_skipped_only_by_a_rule_that_names_it() {
     let table = "id,test,n\na,Glucose,1\nb,\"Cholesterol, Total\",2\nc,None,4\n,Not done for a reason,\nTotal,Glucose,7\n";
     let export = Export::new("t.csv", table);
     let card = |column: &str, values: &str| {
@@ -304,6 +304,8 @@ fn a_value_that_the_card_lists_never_causes_a_skip() {
         ("test=* Total,id=Total", (3, 5), (4, 7)),
         ("test=", (4, 10), (5, 14)),
         ("test=Glucose&id=Total", (4, 7), (4, 7)),
+        ("test=Glucose", (3, 6), (3, 6)),
+        ("test=Glu*", (3, 6), (3, 6)),
     ] {
         let records = export.records(&format!("[file]\nskip_rows = '{rules}'"));
         assert_eq!(count_and_sum(&records), without_card, "{rules}");
@@ -313,6 +315,9 @@ fn a_value_that_the_card_lists_never_causes_a_skip() {
     let mapped = export.records(mapping).with_codebook(&card("lab", "'chol', 'other'"));
     assert_eq!(count_and_sum(&mapped), (4, 7));
     assert_eq!(Vec::from_iter(mapped.mapping().spared_values()), [("test", "Cholesterol, Total")]);
+    // Spared values would change the dataset's version.
+    let named = export.records("[file]\nskip_rows = 'test=Glucose'").with_codebook(&listed);
+    assert!(named.mapping().spared_values().is_empty());
 }
 
 #[test]

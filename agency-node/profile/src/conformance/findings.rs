@@ -67,8 +67,8 @@ impl Conformance {
             );
             Finding { column: None, is_serious: false, text }
         }));
-        let depth = self.picture_depth.clone();
-        findings.extend(depth.map(|text| Finding { column: None, is_serious: false, text }));
+        let warnings = self.excluded_values.iter().chain(&self.picture_depth).cloned();
+        findings.extend(warnings.map(|text| Finding { column: None, is_serious: false, text }));
         findings.extend(self.absent.iter().map(|name| Finding {
             column: Some(name.clone()),
             is_serious: true,

@@ -35,6 +35,8 @@ pub struct Conformance {
     pub unreadable_rows: u64,
     /// The rows that jobs skip because they are not records.
     pub non_records: Option<SkippedRows>,
+    /// The warning about listed values whose rows are skipped.
+    pub excluded_values: Option<String>,
     /// The counts of the person identifiers.
     pub persons: PersonCounts,
     /// The counts of the person column and of each column that has bounds or values, sorted by name.
@@ -107,6 +109,7 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
     conformance.persons = persons.finish();
     let Notes { unmapped, non_records, .. } = table.notes();
     conformance.non_records = non_records;
+    conformance.excluded_values = non_records.and(records.mapping().excluded_values_warning());
     for mut counts in counters.into_iter().map(ColumnCounter::finish) {
         let rule = records.mapping().mapped_name(&counts.name);
         let codes = unmapped.iter().find(|codes| Some(codes.column.as_str()) == rule);

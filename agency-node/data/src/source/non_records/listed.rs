@@ -1,4 +1,4 @@
-//! The category values that a dataset card lists. Such a value belongs to a record, so it never causes a skip.
+//! The category values that a dataset card lists. Such a value belongs to a record, so only a rule that names it skips it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

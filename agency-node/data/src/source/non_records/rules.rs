@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use tributary_value::matching::canonical_key;
 
 use super::listed::ListedValues;
 use super::view::{Content, Header, RowView};
@@ -77,13 +78,30 @@ impl SkipRows {
             Rule::Totals => caption(value) == Some(Caption::Total),
             Rule::Notes => is_prose(value),
             Rule::Headers => column_key(value) == column_key(column),
-            Rule::Cells(all) => all.iter().any(|one| column_key(&one.column) == column_key(column)),
+            Rule::Cells(all) => {
+                !all.iter().any(Condition::is_explicit) && all.iter().any(|one| one.is_on(column))
+            }
         })
+    }
+
+    /// Whether a rule names this value of a column, and so skips its rows even if the card lists it.
+    pub(crate) fn excludes(&self, column: &str, value: &str) -> bool {
+        let names_value = |one: &Condition| {
+            one.is_explicit()
+                && one.is_on(column)
+                && one
+                    .match_pattern(value)
+                    .unwrap_or_else(|| canonical_key(&one.text) == canonical_key(value))
+        };
+        self.rules
+            .iter()
+            .any(|rule| matches!(rule, Rule::Cells(all) if all.iter().any(names_value)))
     }
 }
 
 impl Rule {
-    /// Whether the rule skips the row. At least one cell that it reacts to must hold a value that is not `listed`.
+    /// Whether the rule skips the row. Unless it has an explicit condition, at least one cell that it reacts to must
+    /// hold a value that is not `listed`.
     pub(super) fn matches(&self, row: &RowView, header: &Header, listed: &ListedValues) -> bool {
         let names = header.names.as_ref().unwrap_or(&row.whole.keys);
         let is_unlisted =
@@ -101,7 +119,9 @@ impl Rule {
             Self::Headers => row.is_header && row.filled().any(is_unlisted),
             Self::Cells(all) => {
                 all.iter().all(|each| each.holds(row, header))
-                    && all.iter().any(|each| each.position(names).is_none_or(is_unlisted))
+                    && all.iter().any(|each| {
+                        each.is_explicit() || each.position(names).is_none_or(is_unlisted)
+                    })
             }
         };
         is_match && row.filled().next().is_some()
@@ -123,6 +143,18 @@ impl Rule {
 }
 
 impl Condition {
+    /// Whether the condition names values, which the owner may have excluded on purpose, so that no card may lift it.
+    /// An empty text and a pattern for captions, such as `* Total`, describe only a kind of row.
+    fn is_explicit(&self) -> bool {
+        let matches_captions =
+            self.match_pattern("").is_some() && caption(&self.text) == Some(Caption::Total);
+        !self.text.is_empty() && !matches_captions
+    }
+
+    fn is_on(&self, column: &str) -> bool {
+        column_key(&self.column) == column_key(column)
+    }
+
     fn position(&self, names: &[String]) -> Option<usize> {
         let exact = names.iter().position(|name| *name == self.column);
         exact.or_else(|| names.iter().position(|name| name.eq_ignore_ascii_case(&self.column)))
@@ -133,12 +165,18 @@ impl Condition {
         // A key that a JSON line lacks is an empty cell. A rule for a column that the header lacks matches no row,
         // because the tables of several agencies share one setting.
         let Some(at) = position else { return header.names.is_none() && self.text.is_empty() };
-        let (cell, text) = (row.text(at), self.text.as_str());
-        match (text.strip_prefix('*'), text.strip_suffix('*')) {
-            _ if text.is_empty() => row.content(at) == Content::Empty,
-            (Some(_), Some(_)) | (None, None) => row.holds(at, text),
-            (Some(end), None) => cell.ends_with(end),
-            (None, Some(start)) => cell.starts_with(start),
+        if self.text.is_empty() {
+            return row.content(at) == Content::Empty;
+        }
+        self.match_pattern(row.text(at)).unwrap_or_else(|| row.holds(at, &self.text))
+    }
+
+    /// Returns whether a cell matches the pattern, or `None` if the condition's text is not a pattern.
+    fn match_pattern(&self, cell: &str) -> Option<bool> {
+        match (self.text.strip_prefix('*'), self.text.strip_suffix('*')) {
+            (Some(_), Some(_)) | (None, None) => None,
+            (Some(end), None) => Some(cell.ends_with(end)),
+            (None, Some(start)) => Some(cell.starts_with(start)),
         }
     }
 }

@@ -87,7 +87,9 @@ fn judge(
         }
     }
     let rows = examine_rows(path, &options, mapping, Depth::Bounded).unwrap_or_default();
-    for warning in rows.merged_cells_warning().into_iter().chain(rows.skipped_records_warning()) {
+    let excluded = rows.skipped.and(mapping.excluded_values_warning());
+    let warnings = [rows.merged_cells_warning(), rows.skipped_records_warning(), excluded];
+    for warning in warnings.into_iter().flatten() {
         eprintln!("warning: {}: {warning}", path.display());
     }
     // A table for predictions may lack columns of the run whose settings it is read with.
