@@ -25,7 +25,9 @@ pub(super) fn norm(
     let (none, size) = (None::<&Tensor>, x.size());
     if step.kind == NormOver::Group {
         let groups = step.groups.unwrap_or(1).into();
-        let normed = x.f_flatten(0, 1)?.f_group_norm(groups, none, none, step.eps, false)?;
+        // With the channels last in memory, libtorch computes the variance less accurately.
+        let normed =
+            x.f_flatten(0, 1)?.f_contiguous()?.f_group_norm(groups, none, none, step.eps, false)?;
         // The scale is per channel, so move the channels last and back again.
         let normed = normed.f_reshape(size)?.f_transpose(2, -1)?;
         return Ok(tape.scale(&normed, weight, bias)?.f_transpose(2, -1)?);
@@ -133,10 +135,12 @@ pub(super) fn recurrent(
 /// Returns the hidden and cell states (Hochreiter and Schmidhuber 1997, with a forget gate); gates in the order input,
 /// forget, cell, output.
 fn lstm(gates: &Tensor, cell_state: &Tensor) -> Result<(Tensor, Tensor), PerSampleError> {
-    let [input, forget, cell, output] = split_gates(gates)?;
-    let retained_memory = sigmoid(&forget)?.f_mul(cell_state)?;
-    let cell_state = retained_memory.f_add(&sigmoid(&input)?.f_mul(&tanh(&cell)?)?)?;
-    Ok((sigmoid(&output)?.f_mul(&tanh(&cell_state)?)?, cell_state))
+    // One sigmoid of all gates needs less padding than three.
+    let [input, forget, _, output] = split_gates(&sigmoid(gates)?)?;
+    let width = cell_state.size().last().copied().unwrap_or(1);
+    let candidate = tanh(&gates.f_narrow(-1, 2 * width, width)?)?;
+    let cell_state = forget.f_mul(cell_state)?.f_add(&input.f_mul(&candidate)?)?;
+    Ok((output.f_mul(&tanh(&cell_state)?)?, cell_state))
 }
 
 /// Returns a GRU's next hidden state (Cho et al. 2014), with the reset gate applied after the linear map, as in

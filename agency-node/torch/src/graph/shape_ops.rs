@@ -45,6 +45,14 @@ pub(super) fn slice(x: &Tensor, step: &Slice) -> Result<Tensor, PerSampleError> 
 }
 
 pub(super) fn cat(values: &[Tensor], dim: u32) -> Result<Tensor, PerSampleError> {
+    // libtorch keeps the channels of images last in memory only if they have four dimensions.
+    if let (Some(&[rows, images, _, height, width]), 1) =
+        (values.first().map(Tensor::size).as_deref(), dim)
+    {
+        let flat = values.iter().map(|value| value.f_flatten(0, 1));
+        let joined = Tensor::f_cat(&flat.collect::<Result<Vec<_>, _>>()?, 1)?;
+        return Ok(joined.f_reshape([rows, images, -1, height, width])?);
+    }
     Ok(Tensor::f_cat(values, tensor_dim(dim))?)
 }
 

@@ -62,6 +62,10 @@ impl ParameterFactors {
                     .f_select(0, unit)?
                     .f_transpose(0, 1)?
                     .f_matmul(&right.f_select(0, unit)?)?,
+                GradientForm::Windowed { left, right } => left
+                    .f_select(0, unit)?
+                    .f_transpose(0, 1)?
+                    .f_matmul(&right.row(unit)?.unfold()?.f_select(0, 0)?)?,
                 GradientForm::Table { indices, values } => {
                     let values = values.f_select(0, unit)?;
                     let indices = indices.f_select(0, unit)?.f_to_kind(Kind::Int64)?;

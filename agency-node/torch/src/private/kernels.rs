@@ -96,6 +96,45 @@ pub(crate) fn outer_sums(
     );
 }
 
+/// As [`outer_sums`], where element `i` of `left_t` is `image[starts[t] + elements[i]]`.
+pub(crate) fn window_sums(
+    image: &[f32],
+    starts: &[usize],
+    elements: &[usize],
+    right: &[[f32; COLUMNS]],
+    out: &mut Vec<Tile>,
+) {
+    let span = starts.iter().max().map_or(0, |start| start + 1);
+    let zeros = vec![0.0; span];
+    dispatch_simd(
+        #[inline(always)]
+        |multiply_add| {
+            for right in right.chunks_exact(starts.len().max(1)) {
+                for elements in elements.chunks(ROWS) {
+                    let mut rows = [&zeros[..span]; ROWS];
+                    for row in 0..ROWS {
+                        if row < elements.len() {
+                            rows[row] = &image[elements[row]..][..span];
+                        }
+                    }
+                    let mut sums = [[0.0; COLUMNS]; ROWS];
+                    for term in 0..starts.len().min(right.len()) {
+                        let (start, right) = (starts[term], &right[term]);
+                        for row in 0..ROWS {
+                            let left = rows[row][start];
+                            for column in 0..COLUMNS {
+                                sums[row][column] =
+                                    multiply_add.apply(left, right[column], sums[row][column]);
+                            }
+                        }
+                    }
+                    out.push(sums);
+                }
+            }
+        },
+    );
+}
+
 /// Adds `sum_t left_t right_t^T` to a matrix of `columns` columns, row major, in f64.
 pub(crate) fn add_outer_sums(
     left: &[[f64; ROWS]],

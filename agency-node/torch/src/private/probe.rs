@@ -92,6 +92,7 @@ fn flattened(
     for (_, form) in forms {
         let parts = match form {
             GradientForm::Outer { left, right } => vec![left, right],
+            GradientForm::Windowed { left, right } => vec![left, right.images],
             GradientForm::Table { values, .. } | GradientForm::Vector { values } => vec![values],
         };
         for part in parts {

@@ -29,7 +29,7 @@ pub(super) struct Matrix {
 }
 
 /// One factor of all units, in the order in which it lies in memory. Transposing it would cost as much as the product.
-struct Factor {
+pub(super) struct Factor {
     values: Tensor,
     /// Whether `values` is `[units, width, positions]`, as a convolution's factors are.
     has_positions_last: bool,
@@ -38,14 +38,19 @@ struct Factor {
 }
 
 impl Factor {
-    fn new(values: Tensor) -> Result<Self, PerSampleError> {
+    pub(super) fn new(values: Tensor) -> Result<Self, PerSampleError> {
         let has_positions_last = values.stride()[1] == 1;
         let values = if has_positions_last { values.f_transpose(1, 2)? } else { values };
         Ok(Self { values, has_positions_last, buffer: Vec::new() })
     }
 
+    /// Copies these units into the buffer.
+    pub(super) fn load(&mut self, units: &Range<usize>) -> Result<(), PerSampleError> {
+        copy_units(&self.values, units, &mut self.buffer)
+    }
+
     /// Packs the unit at `index` in the buffer, which has `terms` positions of `width` values.
-    fn pack<const N: usize>(
+    pub(super) fn pack<const N: usize>(
         &self,
         index: usize,
         (terms, width): (usize, usize),
@@ -96,9 +101,8 @@ impl UnitGradients for Matrix {
 
     fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
         let tiles_per_unit = self.tiles();
-        for factor in [&mut self.left, &mut self.right] {
-            copy_units(&factor.values, &units, &mut factor.buffer)?;
-        }
+        self.left.load(&units)?;
+        self.right.load(&units)?;
         self.unit_tiles.clear();
         self.unit_tiles.reserve(units.len() * tiles_per_unit);
         for index in 0..units.len() {
@@ -125,17 +129,25 @@ impl UnitGradients for Matrix {
     }
 
     fn add(&mut self, weights: &[Option<f64>], sum: &mut [f64]) {
-        let tiles_per_unit = self.tiles();
-        for (weight, unit_tiles) in
-            weights.iter().zip(self.unit_tiles.chunks_exact_mut(tiles_per_unit))
-        {
-            // A unit whose weight is `None` must add nothing. Zero its gradient, because a weight of zero times an
-            // infinite gradient is NaN.
-            if weight.is_none() {
-                unit_tiles.fill(Tile::default());
-            }
-        }
-        let weights: Vec<f64> = weights.iter().map(|weight| weight.unwrap_or(0.0)).collect();
-        add_weighted(&self.unit_tiles, &weights, sum, self.columns);
+        add_units(&mut self.unit_tiles, weights, sum, self.columns);
     }
+}
+
+/// Adds each unit's tiles, times its weight, to a matrix of `columns` columns.
+pub(super) fn add_units(
+    tiles: &mut [Tile],
+    weights: &[Option<f64>],
+    sum: &mut [f64],
+    columns: usize,
+) {
+    let tiles_per_unit = (tiles.len() / weights.len().max(1)).max(1);
+    for (weight, unit_tiles) in weights.iter().zip(tiles.chunks_exact_mut(tiles_per_unit)) {
+        // A unit whose weight is `None` must add nothing. Zero its gradient, because a weight of zero times an
+        // infinite gradient is NaN.
+        if weight.is_none() {
+            unit_tiles.fill(Tile::default());
+        }
+    }
+    let weights: Vec<f64> = weights.iter().map(|weight| weight.unwrap_or(0.0)).collect();
+    add_weighted(tiles, &weights, sum, columns);
 }

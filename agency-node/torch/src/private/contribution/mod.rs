@@ -9,6 +9,7 @@ mod matrix;
 mod product;
 mod table;
 mod vector;
+mod windowed;
 
 use std::ops::Range;
 
@@ -20,6 +21,7 @@ use matrix::Matrix;
 use product::Product;
 use table::Table;
 use vector::Vector;
+use windowed::Windowed;
 
 /// Gradients of the units of a microbatch with respect to one parameter.
 pub(crate) trait UnitGradients {
@@ -41,8 +43,16 @@ pub(crate) fn merge(forms: Vec<GradientForm>) -> Result<Box<dyn UnitGradients>, 
     let (mut lefts, mut rights) = (Vec::new(), Vec::new());
     let (mut indices, mut values) = (Vec::new(), Vec::new());
     let mut vectors = Vec::new();
+    let has_one_use = forms.len() == 1;
     for form in forms {
         match form {
+            GradientForm::Windowed { left, right } if has_one_use && left.size()[1] > 1 => {
+                return Ok(Box::new(Windowed::new(left, right)?));
+            }
+            GradientForm::Windowed { left, right } => {
+                lefts.push(left);
+                rights.push(right.unfold()?);
+            }
             GradientForm::Outer { left, right } => {
                 lefts.push(left);
                 rights.push(right);

@@ -40,6 +40,8 @@ pub(crate) enum Op {
 pub(crate) enum GradientForm {
     /// `sum_t left_t right_t^T`: left `[R, T, d]`, right `[R, T, p]`.
     Outer { left: Tensor, right: Tensor },
+    /// As `Outer`, where `right_t` is a convolution's window.
+    Windowed { left: Tensor, right: convolution::Windows },
     /// `sum_t e_(index_t) value_t^T`, where `e_i` is a one-hot vector: indices `[R, T]`, values `[R, T, d]`.
     Table { indices: Tensor, values: Tensor },
     /// `sum_t value_t`: `[R, T, n]`.

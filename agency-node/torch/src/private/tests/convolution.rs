@@ -44,6 +44,32 @@ fn all_convolution_kinds_match_the_naive_loop() {
     }
 }
 
+/// The first weight spans several tiles, and the second is used twice.
+#[test]
+fn wide_and_shared_convolutions_match_the_naive_loop() {
+    let ones = || vec![1, 1];
+    let convolution = Convolution {
+        stride: ones(),
+        padding: ones(),
+        dilation: ones(),
+        groups: 1,
+        transposed: None,
+    };
+    for kind in KINDS {
+        let mut p = Parameters::new(kind, 1);
+        let mut tensor = |name, shape: &[i64]| p.add(name, shape, Init::Uniform(0.2)).unwrap();
+        let (wide, shared) = (tensor("wide", &[19, 1, 3, 3]), tensor("shared", &[19, 19, 1, 2]));
+        let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
+            let mut value = x[0].shallow_clone();
+            for weight in [wide, shared, shared] {
+                value = t.convolution(&value, weight, None, &convolution)?.tanh();
+            }
+            Ok(sine_loss(&value))
+        });
+        assert_matches_naive(&network, &p, &[values(&[6, 1, 1, 7, 5], 2, kind)]);
+    }
+}
+
 #[test]
 fn scales_and_broadcast_parameters_match_the_naive_loop() {
     for kind in KINDS {
