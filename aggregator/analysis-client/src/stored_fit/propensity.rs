@@ -66,21 +66,25 @@ pub(crate) fn warn_about_subgroups(query: &QuerySpec) -> Option<String> {
     let model = &overlap.model;
     let mut subgroups = groups.iter().filter(|group| group.column != overlap.treatment().column);
     subgroups.find_map(|group| {
-            let is_other = |factor: &Factor| {
-                model.inputs.get(factor.input).is_some_and(|input| input.quantity.column != group.column)
-            };
-            let (terms, products): (Vec<_>, Vec<_>) =
-                model.terms.iter().cloned().partition(|term| term.iter().all(is_other));
-            let has_product = |term: &Vec<Factor>| {
-                products.iter().any(|product| term.iter().all(|factor| product.contains(factor)))
-            };
-let is_balanced = terms.iter().all(has_product);
-            let (label, formula) = (group.label(), Regression { terms, ..model.clone() }.formula());
-            let (treatment, covariates) = formula.split_once(" ~ ").filter(|_| !is_balanced)?;
-            let factor = if group.numbers.len() > 2 { format!("C({label})") } else { label.clone() };
+        let is_other = |factor: &Factor| {
+            model
+                .inputs
+                .get(factor.input)
+                .is_some_and(|input| input.quantity.column != group.column)
+        };
+        let (terms, products): (Vec<_>, Vec<_>) =
+            model.terms.iter().cloned().partition(|term| term.iter().all(is_other));
+        let has_product = |term: &Vec<Factor>| {
+            products.iter().any(|product| term.iter().all(|factor| product.contains(factor)))
+        };
+        let is_balanced = terms.iter().all(has_product);
+        let (label, formula) = (group.label(), Regression { terms, ..model.clone() }.formula());
+        let (treatment, covariates) = formula.split_once(" ~ ").filter(|_| !is_balanced)?;
+        let factor = if group.numbers.len() > 2 { format!("C({label})") } else { label.clone() };
         Some(printable(&format!(
-            "The overlap weights need not balance the treatments within the subgroups of {label}, whose comparisons \
-             may therefore be confounded. Fit the propensity model as {treatment} ~ ({covariates}) * {factor}"
+            "The overlap weights need not balance the treatments within the subgroups of \
+             {label}, whose comparisons may therefore be confounded. Fit the propensity model \
+             as {treatment} ~ ({covariates}) * {factor}"
         )))
     })
 }

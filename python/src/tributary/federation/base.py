@@ -261,8 +261,8 @@ class Federation(ABC):
         """Estimates rates per person-time, as in ``rates("Surv(start, stop, died) ~ arm", "visits")``.
 
         A rate is the number of events in ``per`` (by default 1,000) of ``unit`` (by default ``"years"``). ``time_in`` is
-        the unit of the formula's time, such as ``"days"``, if the dataset cards do not state it. Other arguments are as
-        for ``regress``.
+        the unit of the formula's time, such as ``"days"``, if the dataset cards do not state it. ``max_events`` is the most
+        events that one person can have. Other arguments are as for ``regress``.
         """
         options = {**options, "per": per, "unit": unit, "time_in": time_in, "where": where}
         return self._analyse("rates", [formula, table], epsilon, plan, options)
