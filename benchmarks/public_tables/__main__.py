@@ -34,8 +34,7 @@ class Verdict(Enum):
 
     AGREES = "agree"
     AGREES_WITH_NOTE = "agree, with a note"
-    TRUE_WARNING = "agree, with a true warning"
-    FALSE_WARNING = "agree, with a false warning"
+    AGREES_WITH_WARNING = "agree, with a warning"
     DIFFERS_WITH_WARNING = "differ, with a warning"
     REFUSED = "refused"
     SILENT = "differ silently"
@@ -51,16 +50,19 @@ class Outcome:
     refusals: list[str] = field(default_factory=list)
     silent: list[str] = field(default_factory=list)
 
-    def judge(self, table: str) -> tuple[Verdict, list[str]]:
-        """The worst verdict that applies, and its reasons. A warning is false unless it is known to be true."""
+    def false_warnings(self, table: str) -> list[str]:
+        """The warnings that are not known to be true, whatever the verdict."""
+        return [text for text in self.warnings if text.lower().startswith("warning") and not is_true(table, text)]
+
+    def judge(self) -> tuple[Verdict, list[str]]:
+        """The worst verdict that applies, and its reasons."""
         said = [text for text in self.warnings if INCOMPLETE_ROWS not in text]
         warnings = [text for text in said if text.lower().startswith("warning")]
         reasons = {
             Verdict.SILENT: self.silent,
             Verdict.REFUSED: self.refusals,
             Verdict.DIFFERS_WITH_WARNING: self.explained and [self.explained[0], *said],
-            Verdict.FALSE_WARNING: [warning for warning in warnings if not is_true(table, warning)],
-            Verdict.TRUE_WARNING: warnings,
+            Verdict.AGREES_WITH_WARNING: warnings,
             Verdict.AGREES_WITH_NOTE: said,
         }
         return next(((verdict, found) for verdict, found in reasons.items() if found), (Verdict.AGREES, []))
@@ -86,7 +88,7 @@ def try_table(simulate: Path, table: sample.Table, file_format: str, folder: Pat
     return outcome
 
 
-def report(counts: dict[str, Counter[Verdict]], figures: int) -> bool:
+def report(counts: dict[str, Counter[Verdict]], figures: int, falsely_warned: int) -> bool:
     """Prints a Markdown table, and returns whether all targets are met."""
     total = sum(counts.values(), Counter[Verdict]())
     print("\n| written by | tables |", *(f"{verdict.value} |" for verdict in Verdict))
@@ -95,7 +97,7 @@ def report(counts: dict[str, Counter[Verdict]], figures: int) -> bool:
         label = "R (imitated)" if name == "R" and not writers.has_r() else name
         print(f"| {label} | {sum(row.values())} |", *(f"{row[verdict]} |" for verdict in Verdict))
     refused = total[Verdict.REFUSED] / sum(total.values())
-    false = total[Verdict.FALSE_WARNING] / sum(total.values())
+    false = falsely_warned / sum(total.values())
     print(f"\n{figures:,} figures compared. Silent: {total[Verdict.SILENT]} tables (target 0).", end=" ")
     print(f"Refused: {refused:.1%} (at most {MAX_REFUSED:.0%}). False warnings: {false:.1%} (at most {MAX_FALSE:.0%}).")
     return total[Verdict.SILENT] == 0 and refused <= MAX_REFUSED and false <= MAX_FALSE
@@ -118,19 +120,22 @@ def main() -> int:
     if not chosen or not set(chosen) <= set(names):
         parser.error("--only must name tables of the sample, and the sample must not be empty")
     counts: dict[str, Counter[Verdict]] = {name: Counter() for name in writers.FORMATS}
-    figures = 0
+    figures = falsely_warned = 0
     for table in sample.load(arguments.half, chosen):
         in_turn = writers.FORMATS[names.index(table.name) % len(writers.FORMATS)]
         for file_format in writers.FORMATS if arguments.all_formats else [in_turn]:
             with tempfile.TemporaryDirectory() as temporary:
                 folder = (arguments.keep or Path(temporary)) / table.name / file_format
                 outcome = try_table(arguments.programs.resolve() / "simulate", table, file_format, folder)
-            verdict, reasons = outcome.judge(table.name)
+            verdict, reasons = outcome.judge()
             counts[file_format][verdict] += 1
             figures += outcome.figures
             if verdict not in (Verdict.AGREES, Verdict.AGREES_WITH_NOTE):
                 print(f"{table.name} ({file_format}): {verdict.value}", *reasons[:4], sep="\n    ", flush=True)
-    return 0 if report(counts, figures) else 1
+            if false := outcome.false_warnings(table.name):
+                falsely_warned += 1
+                print(*(f"    false {warning}" for warning in false), sep="\n", flush=True)
+    return 0 if report(counts, figures, falsely_warned) else 1
 
 
 if __name__ == "__main__":

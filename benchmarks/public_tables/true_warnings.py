@@ -1,2 +1,20 @@
-def is_true(table, warning):
-    return False
+"""Decides whether a warning on a public table is true. A warning that guesses is false unless it is listed here."""
+
+import re
+
+#: Warnings that count cells or rows, and guess nothing.
+FACTS = re.compile(r"% is missing at |such a cell is read as |rows? \(.*%\) (were|was) (left out|changed)")
+
+#: Columns whose extreme number does stand for "unknown" or "not applicable". They are model-labelled from the values.
+CODED_COLUMNS = {
+    "cdiscpilotsdtm/qsda": ["QSSTRESC", "QSSTRESN"],
+    "drc/mecter": ["pct"],
+    "openintro/china": ["edu", "child_care"],
+    "stevedata/nesarc_drinkspd": ["s2aq8b"],
+}
+
+
+def is_true(table: str, warning: str) -> bool:
+    """Whether a warning states a fact, or names a known code. In a Stata file, a column's name has a prefix."""
+    code = re.match(r"warning: (?:v\d+_)?(.+?) has .* probably a code", warning)
+    return code[1] in CODED_COLUMNS.get(table, []) if code else FACTS.search(warning) is not None

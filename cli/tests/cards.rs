@@ -175,6 +175,21 @@ fn results_show_the_range_of_the_cells_whatever_the_bounds() {
 }
 
 #[test]
+fn a_trailing_minus_needs_a_declaration() {
+    let row = |row: usize| format!("\"{}\",1.25", ["2,500-", "10,500"][row % 2]);
+    let folder = Folder::new(&[&table("income,area", 40, row)]);
+    let sql = "SELECT AVG(income) FROM t";
+    assert!(folder.try_run(&["query", "--noise=0", sql]).err().unwrap().contains("trailing minus"));
+    for (meaning, mean) in
+        [("min = -9000", "4000"), ("min = 0, coded = { '2,500-' = 2500 }", "6500")]
+    {
+        folder
+            .write("t.card.toml", &format!("columns.income.number = {{ {meaning}, max = 20000 }}"));
+        assert_eq!(folder.query(sql).0, mean);
+    }
+}
+
+#[test]
 fn codes_that_differ_in_their_zeros_stay_apart() {
     let folder = Folder::new(&["b,x\n345.10,1\n345.1,1\n345.1,1\n038.9,1\n"]);
     assert_eq!(folder.query("SELECT COUNT(*) FROM t WHERE b = '345.10'").0, "1");

@@ -425,6 +425,8 @@ fn ordinary_tables_get_no_remark() {
         ),
         format!("extent,n\n{}Permanent Total,98765\n", lines("Temporary,$", &n)),
         format!("a,b,c,n\n1,2,3,4\n{}", "2,1,4,3\n4,3,1,2\n3,4,2,1\n".repeat(9)),
+        // A repeated row below rounding errors.
+        format!("u,v,n\n{}{}", lines("1e-12,-2e-12,$", &n), "-749.43728,958.40296,5\n".repeat(2)),
         format!("grade,n\n{}", lines("better,$\naverage,555", &n)),
         // Equal sums that follow from the design, and sums that are too small to mean anything.
         format!("arm,n\n{}", lines("control,$\nlow,$\ncontrol,$\nhigh,$", &n)),

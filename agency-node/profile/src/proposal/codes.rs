@@ -5,8 +5,9 @@ use tributary_job::catalogue::MAX_VALUES;
 
 use crate::survey::Profile;
 
-/// Words that end the name of a column of codes.
-const CODE_WORDS: [&str; 6] = ["code", "zip", "zipcode", "postcode", "postalcode", "fips"];
+/// Words that end the name of a column of codes. CDISC's `AVISITN` numbers the visits of a trial.
+const CODE_WORDS: [&str; 7] =
+    ["code", "zip", "zipcode", "postcode", "postalcode", "fips", "avisitn"];
 
 /// Words that mean "identifier".
 const ID_WORDS: [&str; 9] =

@@ -182,7 +182,10 @@ impl Proposer<'_> {
         let words = profile.words.keys().filter(|word| !number.coded.contains_key(*word));
         let missing = self.read_as_missing(words, "numbers");
         self.notes.markers_read_as_missing(profile, &[]);
-        self.notes.sentinels(profile);
+        // Among codes, a large one is nothing special.
+        if !number.whole || codes::Name::new(self.name) == codes::Name::Neutral {
+            self.notes.sentinels(profile);
+        }
         self.notes.merged_spellings(profile);
         if profile.numeric_dates.count == profile.numbers.count {
             self.notes.numbers_like_dates(&profile.numeric_dates);

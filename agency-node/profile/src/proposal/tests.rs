@@ -171,6 +171,8 @@ fn plain_numbers_are_codes_by_their_name_or_their_spacing() {
     let cells = ["10", "9", "11"].repeat(5);
     assert_eq!(values(&profile(&[&cells]).propose("ZipCode")), ["9", "10", "11"]);
     assert_eq!(profile(&[&cells]).propose("visits").notes, []);
+    let visits = profile(&[&["0", "2", "4", "8", "99"].repeat(5)]).propose("AVISITN");
+    assert_eq!(Vec::from_iter(visits.notes.iter().map(|note| note.topic)), [NoteTopic::Codes]);
     let unique = profile(&[&["1", "2", "3"]]).propose("patient_id");
     assert_eq!((bounds(&unique), unique.notes[0].topic), (Some((1.0, 3.0)), NoteTopic::Codes));
 }

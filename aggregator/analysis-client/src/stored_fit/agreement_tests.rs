@@ -69,6 +69,7 @@ impl Generator {
                     "if(C, N, N)",
                     "coalesce(N, N)",
                     "days(T, T) * 24",
+                    "days(born, T) / 1000",
                     "years(born, D)",
                     "weekday(D)",
                 ]),

@@ -226,9 +226,11 @@ fn suggest_other_spellings(column: &MergedColumn, sets: &[BTreeSet<&str>]) -> bo
         let has = |pair: [&str; 2]| sets.iter().any(|set| set.iter().copied().eq(pair));
         return has(["0", "1"]) && has(["1", "2"]) && sets.iter().all(|set| set.len() <= 2);
     }
+    // Lists that overlap and all differ are samples of many rare values.
+    let are_samples = sets.len() > 2 && sets.iter().collect::<BTreeSet<_>>().len() == sets.len();
     let differ = |a: &BTreeSet<&str>, b: &BTreeSet<&str>| {
         let shared = a.intersection(b).count();
-        a.len().min(b.len()) - shared > shared.max(1)
+        a.len().min(b.len()) - shared > shared.max(1) && !(are_samples && shared > 1)
     };
     // A code or an abbreviation is recognisable. Among three or more agencies, other words count only if two of them
     // agree, or if all lists are equally long.

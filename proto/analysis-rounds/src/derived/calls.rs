@@ -5,7 +5,7 @@ use tributary_value::expression::{
 };
 
 use super::arguments::{bind, constant, flag, literal};
-use super::compile::{Compiled, Compiler, Kind, Operand};
+use super::compile::{Compiled, Compiler, Kind, Operand, parse_day};
 use super::step::{Binary, Step, Unary, Value};
 
 impl Compiler<'_> {
@@ -138,9 +138,22 @@ impl Compiler<'_> {
         self.push(Step::Unary(function, value), Kind::Number)
     }
 
+    /// Compiles `days`, which as in a mapping has a fraction only if both operands have a time of day.
     fn days_between(&mut self, from: &Node, to: &Node) -> Compiled {
         let (from, to) = (self.node(from)?, self.node(to)?);
-        let (from, to) = self.unify_dates(from, to)?;
+        let has_date = [&from, &to].into_iter().any(|operand| match &operand.kind {
+            Kind::Text(text) => parse_day(text, &Kind::Date).is_ok(),
+            kind => *kind == Kind::Date,
+        });
+        let (mut from, mut to) = self.unify_dates(from, to)?;
+        if has_date && to.kind == Kind::Timestamp {
+            let note = "days(from, to) of a date and a timestamp counts whole days. To keep the time of day, write to - from.";
+            self.program.notes.push(note.to_owned());
+            for operand in [&mut from, &mut to] {
+                *operand = self
+                    .push(Step::Unary(Unary::Numeric(Numeric::Floor), operand.step), Kind::Date)?;
+            }
+        }
         self.arithmetic(Arithmetic::Subtract, to, from)
     }
 

@@ -18,6 +18,8 @@ struct Sum {
     value: f64,
     /// The number of cells other than zero.
     addends: f64,
+    /// The largest absolute value of a cell.
+    largest: f64,
 }
 
 /// A numeric column.
@@ -54,6 +56,7 @@ impl<'a> Totals<'a> {
             let number = row.number(column.at).unwrap_or(0.0);
             for sum in column.sums.iter_mut().filter(|_| !is_total && number != 0.0) {
                 (sum.value, sum.addends) = (sum.value + number, sum.addends + 1.0);
+                sum.largest = sum.largest.max(number.abs());
             }
             // A subtotal ends its group even if suppressed cells keep it from matching.
             if is_total || row.is_marked_as_total() {
@@ -79,8 +82,9 @@ impl<'a> Totals<'a> {
                 continue;
             };
             // In a series that doubles, each number is the sum of those before it. Two columns with the same numbers
-            // are one piece of evidence.
-            let is_informative = number != 2.0 * column.previous && number != counted;
+            // are one piece of evidence. A repeated number is the sum if all others are negligible.
+            let is_informative =
+                number != 2.0 * column.previous && number != counted && number.abs() != sum.largest;
             if sum.addends >= 3.0 && is_informative && is_sum(number, sum.value) {
                 bits += bits_of_agreement(number, resolution(number), self.columns.len());
                 (addends, counted) = (addends.max(sum.addends), number);

@@ -138,6 +138,11 @@ impl Findings {
         for ((stats, name), result) in columns.iter().zip(names).zip(results) {
             findings.instants.extend(stats.instants.then(|| name.clone()));
             findings.ambiguous.extend(stats.century_ambiguity(name));
+            // Cells such as `12-` among words are codes.
+            if stats.has_trailing_minus && 2 * stats.counts.numbers() > stats.counts.total() {
+                findings.trailing_minus.insert(name.clone());
+                findings.outliers.push((name.clone(), Self::TRAILING_MINUS.to_owned()));
+            }
             let result = match (formats_by_key.get(&column_key(name)), result) {
                 (Some(_), _) if !is_format_sensitive(&stats.counts) => continue,
                 (Some(all), Ok(own_inference))
@@ -185,11 +190,6 @@ impl Findings {
         self.outliers.extend(stats.outliers(inferred).map(|remark| (name(), remark)));
         if let Inferred::Numbers(_) = inferred {
             self.decimals.extend(own_decimal_mark(&stats.counts).map(|mark| (name(), mark)));
-        }
-        // Cells such as `12-` among words are codes.
-        if stats.has_trailing_minus && 2 * stats.counts.numbers() > stats.counts.total() {
-            self.trailing_minus.insert(name());
-            self.outliers.push((name(), Self::TRAILING_MINUS.to_owned()));
         }
     }
 
