@@ -22,10 +22,9 @@ import tributary
 from large_model import POLICY, Trainers
 from questions import CARD, Failure
 
-SHAPE = (3, 256, 256)
-COLUMNS = f"""
+COLUMNS = """
 [columns]
-scan.array = {{ shape = {list(SHAPE)}, min = 0, max = 255 }}
+scan.array = {{ shape = {shape}, min = 0, max = 255 }}
 score.number = {{ min = 0, max = 1 }}
 """
 
@@ -66,8 +65,11 @@ class Network(torch.nn.Module):
 class Agencies(Trainers):
     """The first agency has the table, and the others a small one beside it."""
 
+    #: The card's description of the columns.
+    columns: str
+
     def set_up(self, name: str, data: Path) -> None:
-        (self.folder / "card.toml").write_text(CARD.split("[columns")[0] + COLUMNS)
+        (self.folder / "card.toml").write_text(CARD.split("[columns")[0] + self.columns)
         super().set_up(name, data if name == self.names[0] else data.with_stem("small"))
         policy = POLICY.replace('"mlp"', '"graph"').replace('"training"]', '"training", "evaluation"]')
         (self.folder / name / "policy.toml").write_text(policy)
@@ -77,12 +79,12 @@ class Agencies(Trainers):
         super().serve(name, program)
 
 
-def write_pictures(path: Path, records: int, dtype: str) -> int:
+def write_pictures(path: Path, records: int, shape: list[int], dtype: str) -> int:
     """Writes random pictures, and returns their size in bytes."""
     draw = numpy.random.default_rng(1)
-    scans = numpy.empty((records, *SHAPE), dtype)
+    scans = numpy.empty((records, *shape), dtype)
     for scan in scans:
-        scan[:] = draw.random(SHAPE, "float32") * 256
+        scan[:] = draw.random(shape, "float32") * 256
     if path.suffix == ".npz":
         numpy.savez(path, scan=scans, score=draw.random(records))
     else:
@@ -106,19 +108,21 @@ def watch(process: int, peaks: dict[int, int], done: threading.Event) -> None:
 def measure(options: argparse.Namespace, folder: Path) -> dict[str, object]:
     """Trains in a new federation."""
     table = folder / f"large.{options.format}"
-    records = round(options.gigabytes * 1e9 / numpy.zeros(SHAPE, options.dtype).nbytes)
-    size = write_pictures(table, records, options.dtype)
-    write_pictures(table.with_stem("small"), 100, options.dtype)
-    example = {"scan": numpy.zeros(SHAPE, "float32"), "score": numpy.zeros((), "float32")}
+    shape = [3, options.side, options.side]
+    records = round(options.gigabytes * 1e9 / numpy.zeros(shape, options.dtype).nbytes)
+    size = write_pictures(table, records, shape, options.dtype)
+    write_pictures(table.with_stem("small"), 100, shape, options.dtype)
+    example = {"scan": numpy.zeros(shape, "float32"), "score": numpy.zeros((), "float32")}
     model = tributary.export(Network(), example, target="score", loss_bounds=(0, 1)).to_toml()
     federation, done = Agencies(options.programs, folder, 3), threading.Event()
+    federation.columns = COLUMNS.format(shape=shape)
     peaks: dict[str, dict[int, int]] = {name: {} for name in federation.names[:2]}
     try:
         federation.start(table)
         nodes = {name: federation.running[name].pid for name in peaks}
         for name, node in nodes.items():
             threading.Thread(target=watch, args=(node, peaks[name], done)).start()
-        federation.train(JOB.format(agencies=json.dumps(federation.names), model=model, shape=list(SHAPE)))
+        federation.train(JOB.format(agencies=json.dumps(federation.names), model=model, shape=shape))
     except Failure as failure:
         raise SystemExit("\n".join([str(failure), *federation.last_words()])) from None
     finally:
@@ -135,6 +139,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("programs", type=lambda text: Path(os.path.abspath(text)))
     parser.add_argument("--gigabytes", type=float, default=2.0)
+    parser.add_argument("--side", type=int, default=256, help="of a picture, in pixels")
     parser.add_argument("--dtype", choices=["uint8", "int16", "float16", "float32"], default="uint8")
     parser.add_argument("--format", choices=["npz", "parquet"], default="npz")
     with tempfile.TemporaryDirectory(prefix="tributary-arrays-") as folder:

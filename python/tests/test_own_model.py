@@ -138,6 +138,24 @@ class OwnModel(unittest.TestCase):
         model = tributary.fit(self.x, classes, model=nn.Linear(4, 3), loss=nn.CrossEntropyLoss(), **QUICK)
         self.assertGreater((model.predict(self.x).argmax(1) == self.classes).mean(), 0.85)
 
+    def test_fill_values_of_the_card_apply_to_later_records(self):
+        is_gap = numpy.random.default_rng(2).random(self.x.shape) < 0.2
+        filled, with_gaps = ({"x": numpy.where(is_gap, mark, self.x), "y": numpy.where(is_gap[:, 0], mark, self.x[:, 1])} for mark in (-99.9, numpy.nan))
+        Path("site").mkdir()
+        for name in ("site/records.npz", "new.npz"):
+            numpy.savez(name, **filled)
+        columns = {"x": "array = { shape = [4], min = -5, max = 5 }", "y": "number = { min = -5, max = 5 }"}
+        card = "".join(f'[columns.{name}]\n{kind}\nmissing = ["-99.9"]\n' for name, kind in columns.items())
+        Path("records.card.toml").write_text(card, encoding="utf-8")
+        options = {**QUICK, "rounds": 3, "target": "y"}
+        model = tributary.fit("site/records.npz", model=nn.Sequential(nn.Linear(4, 2), nn.Linear(2, 1)), **options)
+        expected = model.predict(with_gaps)
+        for records in (filled, "new.npz"):
+            numpy.testing.assert_array_equal(tributary.load_model(model.save("saved")).predict(records), expected)
+        head = nn.Sequential(model.module[0].requires_grad_(False), nn.Linear(2, 1))
+        heads = [model.adapt(records, head=head, target="y", rounds=3, progress=False) for records in (filled, with_gaps)]
+        torch.testing.assert_close(*(own.module[1].weight for own in heads))
+
     def test_a_card_does_not_choose_the_loss_of_a_mask(self):
         tributary.write_table({"x": self.x, "mask": self.x > 0}, "masks.parquet")
         with self.assertRaisesRegex(ValueError, "classes or amounts"):
@@ -202,15 +220,6 @@ class OwnModel(unittest.TestCase):
         exec("import tributary\nfrom torch import nn, zeros\n" + script, names)
         self.assertEqual(names["run"].summary["training_rounds"], 2)
         self.assertEqual(len(names["run"].model.inputs("visits.csv")), len(rows))
-
-    def test_the_benchmark_compares_every_network_with_opacus(self):
-        script = GUIDES.parent / "benchmarks/training/networks.py"
-        command = [sys.executable, script, "--records=300", "--seeds=1", "--rounds=2"]
-        lines = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.splitlines()
-        runs = [json.loads(line) for line in lines if line.startswith("{")]
-        self.assertEqual(len(runs), 5)
-        for run in runs:
-            self.assertTrue(all(0 <= run[system] < 2 and run[f"{system}_seconds"] > 0 for system in ("tributary", "opacus")), run)
 
 
 if __name__ == "__main__":

@@ -227,6 +227,30 @@ fn the_transformers_trainer_is_compared_with_peft_and_opacus() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn custom_networks_are_compared_with_opacus() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    scripts.run("training/networks.py --records 300 --seeds 1 --rounds 1", "| U-Net | Dice | 0.");
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn a_pretrained_encoder_is_compared_with_training_from_scratch() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    let mut demo = Command::new(binaries::path(Program::Tributary));
+    call_within(demo.args(["demo", "weather"]).current_dir(&scripts.folder), TIMEOUT).ok();
+    scripts
+        .run("training/weather.py weather --seeds 1 --rounds 1", "| from scratch, epsilon 4 | 0.");
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn the_memory_of_a_node_with_arrays_is_measured() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    scripts.run("training/arrays.py PROGRAMS --gigabytes 0.0002 --side 16", "trainer_mb");
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn a_shared_model_is_compared_with_training_alone() {
     let Some(scripts) = Scripts::with_pytorch() else { return };
     let mut corpus = "site,prompt,answer,split\n".to_owned();

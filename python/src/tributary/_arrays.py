@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from ._cards import find_card
 from ._frames import column_of, columns_of, is_missing, library_of, name_of
 
 #: The elements that one batch, and so one row group of the file, holds unless a single record has more.
@@ -34,6 +35,8 @@ class ArrayColumn:
     max: float
     #: NumPy's name for the type of the elements.
     dtype: str
+    #: The numbers that mark a missing element, according to the dataset's cards.
+    fill_values: tuple[float, ...] = ()
 
 
 def has_arrays(data: Any) -> bool:
@@ -43,12 +46,18 @@ def has_arrays(data: Any) -> bool:
     return _is_dataset(data) or any(_first_array(values) is not None for values in _columns(data).values())
 
 
+def lacks_card(data: Any) -> bool:
+    """Whether ``data`` is in memory, or is a NumPy file without a card."""
+    return not isinstance(data, (str, os.PathLike)) or (has_arrays(data) and not find_card(Path(data).expanduser()))
+
+
 def write_table(
     data: Any,
     path: str | os.PathLike[str],
     *,
     columns: Sequence[str] | None = None,
     bounds: Mapping[str, tuple[float, float]] | None = None,
+    missing: Mapping[str, Sequence[float]] | None = None,
 ) -> dict[str, ArrayColumn]:
     """Writes records with arrays as a Parquet table, which nodes and local commands read. It needs pyarrow.
 
@@ -61,6 +70,7 @@ def write_table(
         columns: The names for a dataset whose records are tuples. The default is ``x`` and ``y``.
         bounds: Public bounds by column, such as ``{"scan": (0, 255)}``. Those of other arrays are read from the records,
             and the card then says so.
+        missing: The fill values by column, such as ``{"scan": [-9999]}``, which are written as missing values.
 
     Returns:
         The shape, bounds and type of each column of numbers or arrays.
@@ -76,7 +86,7 @@ def write_table(
     first = next(batches, None)
     if not first:
         raise ValueError("the data have no records")
-    encoders = {name: _Encoder(name, values) for name, values in first.items()}
+    encoders = {name: _Encoder(name, values, (missing or {}).get(name, ())) for name, values in first.items()}
     for name, (low, high) in bounds.items():
         if name not in encoders or not -math.inf < low < high < math.inf:
             raise ValueError(f"bounds[{name!r}] needs two finite numbers in ascending order, and one of the columns {[*first]}")
@@ -100,8 +110,8 @@ def write_table(
 class _Encoder:
     """Converts the batches of one column to Arrow, and finds the range of its numbers."""
 
-    def __init__(self, name: str, values: Any) -> None:
-        self.name, self.rows = name, 0
+    def __init__(self, name: str, values: Any, fill_values: Sequence[float]) -> None:
+        self.name, self.rows, self.fill_values = name, 0, fill_values
         self.low, self.high = math.inf, -math.inf
         example = _first_array(values)
         self.shape: tuple[int, ...] = () if example is None else example.shape
@@ -118,14 +128,24 @@ class _Encoder:
 
     def describe(self, bounds: tuple[float, float] | None) -> ArrayColumn:
         low, high = bounds or ((self.low, self.high) if self.low <= self.high else (0.0, 1.0))
-        return ArrayColumn(self.shape, float(low), float(high if high > low else low + max(abs(low), 1.0)), self.dtype)
+        return ArrayColumn(self.shape, float(low), float(high if high > low else low + max(abs(low), 1.0)), self.dtype, tuple(self.fill_values))
+
+    def _find_fill_values(self, numbers: Any) -> Any:
+        """Compares in single precision, as the programs do."""
+        import numpy
+
+        return numpy.isin(numpy.asarray(numbers, "float32"), numpy.asarray(self.fill_values, "float32"))
 
     def _encode_values(self, values: Any) -> Any:
+        import numpy
         import pyarrow
 
         encoded = _to_arrow(self.name, values, self.arrow_type)
         self.arrow_type = kind = encoded.type
         if pyarrow.types.is_integer(kind) or pyarrow.types.is_floating(kind) or pyarrow.types.is_boolean(kind):
+            if self.fill_values:
+                is_filled = self._find_fill_values(encoded.to_numpy(zero_copy_only=False))
+                encoded = encoded.take(pyarrow.array(numpy.arange(len(encoded)), mask=is_filled))
             numbers = encoded.drop_null().to_numpy(zero_copy_only=False)
             self.dtype = numbers.dtype.name
             self._observe(numbers)
@@ -141,6 +161,8 @@ class _Encoder:
         else:
             absent = pyarrow.array([is_missing(cell) for cell in values])
             block = numpy.ma.stack([self._to_record(cell, self.rows + at) for at, cell in enumerate(values)])
+        if self.fill_values:
+            block = numpy.ma.masked_where(self._find_fill_values(block), block)
         self._observe(numpy.ma.compressed(block))
         # Parquet's dictionaries, which keep small integers small, do not apply to booleans.
         elements = numpy.ma.getdata(block).astype("uint8" if self.dtype == "bool" else self.dtype, copy=False).ravel()

@@ -25,6 +25,12 @@ def card_path(table: Path) -> Path:
     return table.with_name(f"{Path(name).stem}.card.toml")
 
 
+def find_card(table: Path) -> Path | None:
+    """The card beside a table or in the folder above, where the programs look for it."""
+    beside = card_path(table.absolute())
+    return next((path for path in (beside, beside.parent.parent / beside.name) if path.is_file()), None)
+
+
 def write_with_card(path: Path, columns: Sequence[Column], categories: Iterable[Column]) -> Path:
     """Writes columns as CSV, with a card that lists the values of those in ``categories``."""
     write_csv(path, columns)

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import json
 import math
-import os
 import tempfile
 from collections.abc import Mapping, MutableMapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from ._arrays import ArrayColumn, has_arrays, write_table
-from ._cards import card_path
+from ._arrays import ArrayColumn, lacks_card, write_table
+from ._cards import card_path, find_card
 from ._networks import columns_of_cards
 from ._program import call
 from ._progress import without_progress
@@ -36,24 +35,28 @@ def name_roles(data: Any, roles: MutableMapping[str, Any]) -> Any:
     return data
 
 
-def as_file(data: Any, path: Path, bounds: Any, formats: Mapping[str, Any]) -> tuple[Path, dict[str, ArrayColumn]]:
-    """Returns the records' file, which is ``path`` for records in memory, and its columns of numbers or arrays."""
-    is_file = isinstance(data, (str, os.PathLike))
+def as_file(
+    data: Any, path: Path, bounds: Any, formats: Mapping[str, Any], fill_values: Mapping[str, Any] | None = None
+) -> tuple[Path, dict[str, ArrayColumn]]:
+    """Returns the records' file, which is ``path`` for records in memory, and its columns of numbers or arrays.
+
+    ``fill_values`` apply to records without a card.
+    """
     # A NumPy file without a card states no bounds, which the conversion finds.
-    if not is_file or (has_arrays(data) and (bounds or not card_path(Path(data).expanduser()).exists())):
+    if lacks_card(data):
         # An earlier call may have left the card of another table in this folder.
         card_path(path).unlink(missing_ok=True)
-        return path, write_table(data, path, bounds=bounds)
+        return path, write_table(data, path, bounds=bounds, missing=fill_values)
     file = table_file(data, path, formats.get("encoding")).absolute()
     if not file.exists():
         raise FileNotFoundError(f"there is no file {file}")
     if bounds:
-        raise TypeError(f"bounds describes records in memory: state those of this file in {card_path(file)}")
+        raise TypeError(f"bounds describes records in memory: state those of this file in {find_card(file) or card_path(file)}")
     # The catalogue reads folders of agencies, so the file and its card become those of one agency.
     with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
         agency = Path(folder, "table")
         agency.mkdir()
-        for source in filter(Path.exists, [file, card_path(file)]):
+        for source in filter(None, [file, find_card(file)]):
             (agency / source.name).symlink_to(source)
         name = card_path(file).name.removesuffix(".card.toml")
         options = {**formats, "data": folder, "json": True, "progress": None}

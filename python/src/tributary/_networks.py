@@ -9,6 +9,7 @@ import contextlib
 import copy
 import inspect
 import itertools
+import json
 import math
 import re
 from collections.abc import (
@@ -19,7 +20,7 @@ from collections.abc import (
     MutableMapping,
     Sequence,
 )
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -27,13 +28,14 @@ from ._arrays import ArrayColumn
 from ._messages import warn
 from ._progress import Display
 from .export import Network, export, load
-from .model import BASE_FILE, load_model
+from .model import BASE_FILE, FILL_VALUES_FILE, load_model
 
 if TYPE_CHECKING:
     from torch import Tensor, nn
 
 #: PyTorch's words for a tensor that should have held integers or booleans.
 WRONG_TYPE = re.compile(r"\blong|bool|integer|scalar type|indices", re.IGNORECASE)
+NUMBER = re.compile(r"\s*[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?\s*")
 #: The combinations of types that are tried at most.
 MAX_TRIALS = 27
 #: The type of an array on a card, which does not say whether its elements are whole numbers.
@@ -54,6 +56,15 @@ class Program:
     microbatch: int | None = None
     #: A copy of the released model of an earlier job, if that is the base.
     _stage: Path | None = field(default=None, init=False)
+    #: The fill values by column: those of the earlier job, and after ``write`` those of the dataset.
+    fill_values: dict[str, Sequence[float]] = field(default_factory=dict, init=False)
+
+    def __post_init__(self) -> None:
+        from .export.base import find_stage
+
+        self._stage = find_stage(self.module, self.base)
+        if self._stage:
+            self.fill_values = load_model(self._stage)._fill_values()
 
     @classmethod
     def take(cls, module: Any, target: Any, arguments: MutableMapping[str, Any]) -> Program:
@@ -70,8 +81,6 @@ class Program:
 
         ``is_ordered`` says that the user chose the order of the columns, which can then stand for that of the arguments.
         """
-        from .export.base import find_stage
-
         inputs = _listed(self.inputs) or self._choose_inputs(columns, is_ordered)
         for name in [*inputs, *self.targets]:
             if name not in columns:
@@ -86,7 +95,7 @@ class Program:
         learned = f"learns {', '.join(self.targets)}" if self.targets else "has no target"
         unused = [name for name in columns if name not in inputs and name not in self.targets]
         Display().say(f"The network reads {', '.join(inputs)} and {learned}." + f" It does not use {', '.join(unused)}." * bool(unused))
-        self._stage = find_stage(self.module, self.base)
+        self.fill_values = {name: column.fill_values for name, column in columns.items() if column.fill_values}
         with _unchanged(self.module):
             network = self._export({name: columns[name] for name in [*inputs, *self.targets]})
         self.module = copy.deepcopy(self.module)
@@ -95,7 +104,10 @@ class Program:
         return path
 
     def load(self, folder: Path) -> nn.Module:
-        """Returns the trained module for the model in a folder, and puts the earlier stage's weights beside that model."""
+        """Returns the trained module for the model in a folder, and puts the fill values and the earlier stage beside that model."""
+        (folder / FILL_VALUES_FILE).unlink(missing_ok=True)
+        if self.fill_values:
+            (folder / FILL_VALUES_FILE).write_text(json.dumps(self.fill_values), encoding="utf-8")
         if self._stage:
             (folder / BASE_FILE).write_bytes(self._stage.read_bytes())
         return load(copy.deepcopy(self.module), load_model(folder))
@@ -184,9 +196,15 @@ def _check_last_class(
 
 
 def columns_of_cards(cards: Iterable[Mapping[str, Any]], ignored: Sequence[Any]) -> dict[str, ArrayColumn]:
-    """The columns of numbers or arrays, as the first card that has each describes it. Vectors have no bounds."""
+    """The columns of numbers or arrays, as the first card that has each describes it. Vectors have no bounds.
+
+    A fill value must be on all cards, because it may be a real value at another agency.
+    """
+    fill_values: dict[str, set[float]] = {}
     found: dict[str, ArrayColumn] = {}
     for name, card in itertools.chain.from_iterable(columns.items() for columns in cards):
+        numbers = {float(text) for text in card.get("missing", []) if NUMBER.fullmatch(text)}
+        fill_values[name] = fill_values.get(name, numbers) & numbers
         levels = card.get("category", {}).get("values", [])
         if name in found or name in ignored:
             continue
@@ -199,7 +217,7 @@ def columns_of_cards(cards: Iterable[Mapping[str, Any]], ignored: Sequence[Any])
             found[name] = ArrayColumn((), min(map(int, levels)), max(map(int, levels)), "int64")
         elif levels and all(level.lower() in ("true", "false", "yes", "no") for level in levels):
             found[name] = ArrayColumn((), 0, 1, "bool")
-    return found
+    return {name: replace(column, fill_values=tuple(sorted(fill_values[name]))) for name, column in found.items()}
 
 
 def _examples(columns: Mapping[str, ArrayColumn], targets: Sequence[str], is_typed: bool) -> Iterator[dict[str, Tensor]]:

@@ -290,7 +290,7 @@ def _prepare_network(
     """
     data = _network_data.name_roles(data, roles)
     program, bounds, test = Program.take(module, roles.pop("target"), more), more.pop("bounds", None), more.pop("test", None)
-    table, columns = _network_data.as_file(data, folder / "table.parquet", bounds, formats)
+    table, columns = _network_data.as_file(data, folder / "table.parquet", bounds, formats, program.fill_values)
     if _texts(missing) and any(column.shape for column in columns.values()):
         raise TypeError("missing does not apply to arrays: replace their fill values by NaN, or list them in the file's card")
     if _is_dataset(data) and [*columns] == ["x", "y"] and not program.inputs:
@@ -300,7 +300,7 @@ def _prepare_network(
     network = program.write(columns, folder / "network.toml", is_ordered=not isinstance(data, (str, os.PathLike)))
     if test is None:
         return program, table, network, {}
-    held_out, _ = _network_data.as_file(_network_data.name_roles(test, {}), folder / "test.parquet", None, formats)
+    held_out, _ = _network_data.as_file(_network_data.name_roles(test, {}), folder / "test.parquet", None, formats, program.fill_values)
     return program, table, network, {"partition.test": str(held_out.absolute())}
 
 

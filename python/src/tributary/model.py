@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Optional, Union
 
 from . import _prediction, _scores
-from ._arrays import write_table
+from ._arrays import lacks_card, write_table
 from ._frames import has_names, library_of
 from ._units import in_column_order, scales
 
@@ -32,6 +32,8 @@ MAX_HEADER_BYTES = 100_000_000
 
 #: The file beside a custom network that has the weights of the earlier job's model on which it builds.
 BASE_FILE = "base.safetensors"
+#: The file beside a custom network that lists the fill values of its dataset by column.
+FILL_VALUES_FILE = "fill-values.json"
 
 #: The parts of a date column that a feature can read.
 DATE_PARTS = ("decimal_year", "month", "weekday", "hour")
@@ -178,7 +180,7 @@ class Model:
             raise ValueError(f"{target} holds the results of another run: give another folder")
         check_holds_no_pretrained_model(target)
         target.mkdir(parents=True, exist_ok=True)
-        for name in ("summary.json", BASE_FILE):
+        for name in ("summary.json", BASE_FILE, FILL_VALUES_FILE):
             (target / name).unlink(missing_ok=True)
         for name, saved in {**copies, model.name: content}.items():
             (target / name).write_bytes(saved)
@@ -209,11 +211,14 @@ class Model:
         if hasattr(data, "ndim") and not hasattr(data, "columns"):
             data = {self.columns[0]: data} if len(self.columns) == 1 else _prediction.with_names(data, [self.columns])
         with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
-            if not isinstance(data, (str, os.PathLike)):
+            if not isinstance(data, (str, os.PathLike)) or (self._fill_values() and lacks_card(data)):
                 file = Path(folder, "table.parquet")
-                write_table(data, file)
+                write_table(data, file, missing=self._fill_values())
                 data = file
             return self._call(data, options)
+
+    def _fill_values(self) -> dict[str, Any]:
+        return dict(json.loads((self._copies or {}).get(FILL_VALUES_FILE, b"{}")))
 
     def _with_column(self, table: Table) -> Table:
         """Turns a plain sequence of texts or vectors into a table, if the model reads one such column."""
@@ -276,7 +281,7 @@ def load_model(path: Union[str, os.PathLike[str]]) -> Model:
     description = {name[len(prefix) :]: _value(text) for name, text in metadata.items() if name.startswith(prefix)}
     # The summary says how the run's tables were written. A later stage of a network needs the card, and the base if it has one.
     is_network = isinstance(description.get("model"), dict) and "steps" in description["model"]
-    neighbours = map(Path(path).with_name, ["summary.json", *(["model-card.json", BASE_FILE] if is_network else [])])
+    neighbours = map(Path(path).with_name, ["summary.json", *(["model-card.json", BASE_FILE, FILL_VALUES_FILE] if is_network else [])])
     copies = {file.name: file.read_bytes() for file in neighbours if file.is_file()}
     return Model(tensors, description, Path(path), {**copies, Path(path).name: content})
 

@@ -93,7 +93,9 @@ def mean_of(score: Any) -> Tensor:
     """Reduces the result of a loss or metric to one number."""
     if not isinstance(score, Tensor):
         raise ExportError(f"a loss or metric returns a {type(score).__name__}: return a tensor, without .item()")
-    return score.float() if score.dim() == 0 else score.float().mean()
+    # Even a conversion that changes nothing would cost the export another pass.
+    floats = score if score.dtype == torch.float32 else score.float()
+    return floats if floats.dim() == 0 else floats.mean()
 
 
 def default_loss(low: float, high: float) -> Score:

@@ -57,7 +57,7 @@ class Substitutes(TorchFunctionMode):  # type: ignore[misc]
             given = [first[0], *given] if keys and len(given) == 1 else [*given, *first[len(given) :]]
             return args[0].copy_(draw(*given, size=args[0].shape))
         made = draw(*args, **kwargs)
-        return made.to(kwargs.get("dtype") or made.dtype)
+        return made.to(kwargs["dtype"]) if kwargs.get("dtype") else made
 
     def _cancels_weights(self, args: Any, kwargs: Any) -> bool:
         """Whether a mean is divided by the class weight of each record's only label."""

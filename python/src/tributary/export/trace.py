@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import io
 import logging
 import re
@@ -37,6 +38,8 @@ LIKE = ("zeros_like", "ones_like", "full_like", "new_zeros", "new_ones", "new_fu
 DRAWS = ("rand", "dropout", "native_dropout")
 #: Operators with which a module looks for missing elements.
 NAN_TESTS = ("isnan", "isfinite", "nan_to_num", "nanmean", "nansum")
+#: What a cross-entropy decomposes into, one after another. Listing them saves a pass for each.
+ENTROPY_PARTS = (torch.ops.aten.nll_loss_nd.default, torch.ops.aten.nll_loss.default, torch.ops.aten.nll_loss_forward.default)
 BAG = (
     "forward() uses nn.EmbeddingBag, which concatenates a batch's texts: give each record its own row of tokens, and take "
     "nn.Embedding and mean(1), or sum(1)"
@@ -78,7 +81,7 @@ class Program:
         self._module = module
         with _quiet(), training(module, True):
             with Tracing(marks_detach).during(module):
-                program = _exported(module, example)
+                program = _exported(module, example, may_keep_views=marks_detach)
             #: The positions of the arguments in which the module looks for missing elements itself.
             self.handles_gaps = _tested_for_nan(program, trained)
             self._program = _decomposed(program)
@@ -166,10 +169,15 @@ def _without_records(
     return known[node]
 
 
-def _exported(module: nn.Module, example: tuple[torch.Tensor, ...]) -> ExportedProgram:
-    """The operations as the module calls them."""
+def _exported(module: nn.Module, example: tuple[torch.Tensor, ...], may_keep_views: bool) -> ExportedProgram:
+    """The operations as the module calls them, without changes in place.
+
+    Removing those takes longer than the trace, and also rewrites views. Only a network with its own loss may skip that,
+    because policies list the hashes of the other networks.
+    """
     try:
-        return torch.export.export(module, example, strict=False).run_decompositions({})
+        program = torch.export.export(module, example, strict=False)
+        return program if may_keep_views and all(map(_is_functional, program.graph.nodes)) else program.run_decompositions({})
     except ExportError:
         raise
     except Exception as error:
@@ -183,6 +191,21 @@ def _exported(module: nn.Module, example: tuple[torch.Tensor, ...]) -> ExportedP
         raise place.error(f"torch.export cannot read forward(): {[*text.splitlines(), ''][0]}") from error
 
 
+def _is_functional(node: fx.Node) -> bool:
+    """Whether an operation is used, changes no tensor, and is not a view that PyTorch has yet to rewrite."""
+    if not isinstance(node.target, torch._ops.OpOverload):
+        return node.op in ("placeholder", "output")
+    schema = node.target._schema
+    if not node.users or schema.is_mutable or torch.Tag.maybe_aliasing_or_mutating in node.target.tags:
+        return False
+    return name_of(node) in KNOWN or not any(argument.alias_info for argument in schema.arguments)
+
+
+@functools.cache
+def _decompositions() -> Any:
+    return torch.export.default_decompositions()
+
+
 def _decomposed(program: ExportedProgram) -> ExportedProgram:
     """The operations, larger ones whole where they are known, and otherwise as PyTorch takes them apart."""
     changed = program.graph_signature.buffers_to_mutate
@@ -190,11 +213,11 @@ def _decomposed(program: ExportedProgram) -> ExportedProgram:
         for node in program.graph.nodes:
             _refuse(node, changed)
         unknown = _unknown(program.graph)
-        parts = torch.export.default_decompositions() if unknown else {}
+        parts = _decompositions() if unknown else {}
         smaller = {operator: parts[operator] for operator in unknown if operator in parts}
         if not smaller:
             return program
-        program = program.run_decompositions(smaller)
+        program = program.run_decompositions({**smaller, **{part: parts[part] for part in ENTROPY_PARTS if part in parts}})
 
 
 def _reads_packed(trace: Optional[TracebackType]) -> bool:
