@@ -45,7 +45,8 @@ def main() -> None:
     parser.add_argument("--task", action="append", choices=TASKS, help="default: all")
     options = parser.parse_args()
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1)
-    # Further threads would add the time that they spend waiting.
+    # Both systems get one core. With more, Opacus' threads would add their waiting, and each further trainer its start.
+    os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
     torch.set_num_threads(1)
     warnings.simplefilter("ignore")
     # Both libraries import much on their first use, which is not timed.

@@ -42,6 +42,9 @@ pub trait Family: Debug + Send {
     /// Makes the network's passes apply [`Batch::centre`], or stop doing so.
     fn set_centre(_network: &mut Self::Network, _centre: Option<&Centre>) {}
 
+    /// Tells the network of [`Trainer::allow_batching`].
+    fn allow_batching(_network: &mut Self::Network, _allowed: bool) {}
+
     /// Returns a few distinct rows for the independence probe, which checks that a row's gradient does not depend on
     /// other rows.
     fn probe_inputs(&self) -> Result<Inputs, TrainerError>;
@@ -169,6 +172,7 @@ impl<F: Family> Trainer for UnitTrainer<F> {
 
     fn allow_batching(&mut self, allowed: bool) {
         self.core.may_batch = allowed;
+        F::allow_batching(&mut self.core.network, allowed);
     }
 
     fn network_values(

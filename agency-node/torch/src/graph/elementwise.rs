@@ -8,10 +8,33 @@ use tributary_job::family::graph::{Function, Map, Operator};
 use crate::private::PerSampleError;
 use crate::private::nn::SIMD_BLOCK;
 
+/// Whether inexact functions keep records in separate SIMD registers.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Padding {
+    /// See [`apply_padded`].
+    PerRecord,
+    /// For a simulation that [allows batching](tributary_training::Trainer::allow_batching).
+    Omitted,
+}
+
+impl Padding {
+    /// Applies an elementwise function to a tensor `[records, ..]`.
+    pub(super) fn apply(
+        self,
+        x: &Tensor,
+        f: impl FnOnce(&Tensor) -> Result<Tensor, TchError>,
+    ) -> Result<Tensor, PerSampleError> {
+        match self {
+            Self::PerRecord => apply_padded(x, f),
+            Self::Omitted => Ok(f(x)?),
+        }
+    }
+}
+
 /// Applies a unary function elementwise, with PyTorch's definition and default arguments.
-pub(super) fn map(x: &Tensor, step: &Map) -> Result<Tensor, PerSampleError> {
+pub(super) fn map(x: &Tensor, step: &Map, padding: Padding) -> Result<Tensor, PerSampleError> {
     let f = |x: &Tensor| apply_function(x, step.f, &step.with);
-    if is_exact(step.f) { Ok(f(x)?) } else { apply_padded(x, f) }
+    if is_exact(step.f) { Ok(f(x)?) } else { padding.apply(x, f) }
 }
 
 /// Whether a function rounds at most once, so that its result is bit-identical with any instruction set.

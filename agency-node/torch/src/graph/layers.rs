@@ -5,7 +5,7 @@
 use tch::Tensor;
 use tributary_job::family::graph::{Attention, Cell, Norm, NormOver, Recurrent};
 
-use super::elementwise::apply_padded;
+use super::elementwise::Padding;
 use super::shape_ops::{align_rank, expand};
 use crate::private::{ParameterId, PerSampleError, Tape};
 
@@ -107,51 +107,72 @@ pub(super) fn recurrent(
     x: &Tensor,
     step: &Recurrent,
     gates: &Gates,
+    padding: Padding,
 ) -> Result<Tensor, PerSampleError> {
-    let (cell, backwards) = (step.kind, step.backwards);
-    let inputs = tape.linear(x, gates.input.0, gates.input.1)?.f_unbind(2)?;
-    let width = tape.parameters().value(gates.state.0)?.size().last().copied().unwrap_or(1);
-    let size: Vec<i64> = x.size().into_iter().take(2).chain([width]).collect();
-    let zero_state = Tensor::f_zeros(size, (x.kind(), x.device()))?;
-    let (mut state, mut cell_state) = (zero_state.shallow_clone(), zero_state);
-    let mut states = Vec::with_capacity(inputs.len());
-    let time_steps: Vec<&Tensor> =
-        if backwards { inputs.iter().rev().collect() } else { inputs.iter().collect() };
-    for input in time_steps {
-        let hidden = tape.linear(&state, gates.state.0, gates.state.1)?;
-        (state, cell_state) = match cell {
-            Cell::Lstm => lstm(&input.f_add(&hidden)?, &cell_state)?,
-            Cell::Gru => (gru(input, &hidden, &state)?, cell_state),
-            Cell::Rnn => (tanh(&input.f_add(&hidden)?)?, cell_state),
-        };
-        states.push(if step.cell_state { &cell_state } else { &state }.shallow_clone());
-    }
-    if backwards {
-        states.reverse();
-    }
-    Ok(Tensor::f_stack(&states, 2)?)
+    let inputs = tape.linear(x, gates.input.0, gates.input.1)?;
+    let (rows, sequences, length, _) = inputs.size4()?;
+    let by_time = |values: &Tensor| values.f_flatten(0, 1)?.f_unbind(1);
+    let stack =
+        |states: &[Tensor]| Tensor::f_stack(states, 1)?.f_reshape([rows, sequences, length, -1]);
+    // A GRU does not simply add its two projections.
+    let (offsets, separate_inputs) = match step.kind {
+        Cell::Gru => (inputs.f_zeros_like()?, by_time(&inputs)?),
+        Cell::Lstm | Cell::Rnn => (inputs, Vec::new()),
+    };
+    tape.recurrence(&offsets, gates.state, |offsets, weight| {
+        let zeros = Tensor::f_zeros([rows * sequences, weight.size2()?.1], (x.kind(), x.device()))?;
+        let (mut state, mut cell_state) = (zeros.shallow_clone(), zeros);
+        let (offsets, weight) = (by_time(offsets)?, weight.f_transpose(0, 1)?);
+        let (mut results, mut earlier_states) = (Vec::new(), Vec::new());
+        for count in 0..offsets.len() {
+            let time = if step.backwards { offsets.len() - 1 - count } else { count };
+            let projected = offsets[time].f_addmm(&state, &weight)?;
+            earlier_states.push(state.f_detach()?);
+            (state, cell_state) = match step.kind {
+                Cell::Lstm => lstm(&projected, &cell_state, padding)?,
+                Cell::Gru => {
+                    (gru(&separate_inputs[time], &projected, &state, padding)?, cell_state)
+                }
+                Cell::Rnn => (tanh(&projected, padding)?, cell_state),
+            };
+            results.push(if step.cell_state { &cell_state } else { &state }.shallow_clone());
+        }
+        if step.backwards {
+            results.reverse();
+            earlier_states.reverse();
+        }
+        Ok((stack(&results)?, stack(&earlier_states)?))
+    })
 }
 
 /// Returns the hidden and cell states (Hochreiter and Schmidhuber 1997, with a forget gate); gates in the order input,
 /// forget, cell, output.
-fn lstm(gates: &Tensor, cell_state: &Tensor) -> Result<(Tensor, Tensor), PerSampleError> {
-    // One sigmoid of all gates needs less padding than three.
-    let [input, forget, _, output] = split_gates(&sigmoid(gates)?)?;
-    let width = cell_state.size().last().copied().unwrap_or(1);
-    let candidate = tanh(&gates.f_narrow(-1, 2 * width, width)?)?;
-    let cell_state = forget.f_mul(cell_state)?.f_add(&input.f_mul(&candidate)?)?;
-    Ok((output.f_mul(&tanh(&cell_state)?)?, cell_state))
+fn lstm(
+    gates: &Tensor,
+    cell_state: &Tensor,
+    padding: Padding,
+) -> Result<(Tensor, Tensor), PerSampleError> {
+    let [input, forget, cell, output] = split_gates(gates)?;
+    let retained_memory = sigmoid(&forget, padding)?.f_mul(cell_state)?;
+    let new_memory = sigmoid(&input, padding)?.f_mul(&tanh(&cell, padding)?)?;
+    let cell_state = retained_memory.f_add(&new_memory)?;
+    Ok((sigmoid(&output, padding)?.f_mul(&tanh(&cell_state, padding)?)?, cell_state))
 }
 
 /// Returns a GRU's next hidden state (Cho et al. 2014), with the reset gate applied after the linear map, as in
 /// PyTorch; gates in the order reset, update, new. `input` and `hidden` are the linear projections of the time step's
 /// input and of the previous hidden state, `state`.
-fn gru(input: &Tensor, hidden: &Tensor, state: &Tensor) -> Result<Tensor, PerSampleError> {
+fn gru(
+    input: &Tensor,
+    hidden: &Tensor,
+    state: &Tensor,
+    padding: Padding,
+) -> Result<Tensor, PerSampleError> {
     let ([reset, update, new], [hidden_reset, hidden_update, hidden_new]) =
         (split_gates(input)?, split_gates(hidden)?);
-    let reset = sigmoid(&reset.f_add(&hidden_reset)?)?;
-    let update = sigmoid(&update.f_add(&hidden_update)?)?;
-    let new = tanh(&new.f_add(&reset.f_mul(&hidden_new)?)?)?;
+    let reset = sigmoid(&reset.f_add(&hidden_reset)?, padding)?;
+    let update = sigmoid(&update.f_add(&hidden_update)?, padding)?;
+    let new = tanh(&new.f_add(&reset.f_mul(&hidden_new)?)?, padding)?;
     Ok(new.f_add(&update.f_mul(&state.f_sub(&new)?)?)?)
 }
 
@@ -162,11 +183,11 @@ fn split_gates<const N: usize>(gates: &Tensor) -> Result<[Tensor; N], PerSampleE
     })
 }
 
-/// Applies the sigmoid with each record padded to whole SIMD registers, so that no record affects another's rounding.
-fn sigmoid(x: &Tensor) -> Result<Tensor, PerSampleError> {
-    apply_padded(x, Tensor::f_sigmoid)
+fn sigmoid(x: &Tensor, padding: Padding) -> Result<Tensor, PerSampleError> {
+    padding.apply(x, Tensor::f_sigmoid)
 }
 
-fn tanh(x: &Tensor) -> Result<Tensor, PerSampleError> {
-    apply_padded(x, Tensor::f_tanh)
+fn tanh(x: &Tensor, padding: Padding) -> Result<Tensor, PerSampleError> {
+    // libtorch calls its vector library once for each contiguous piece.
+    padding.apply(x, |x| x.f_contiguous()?.f_tanh())
 }

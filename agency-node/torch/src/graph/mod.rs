@@ -31,6 +31,7 @@ use crate::private::step::try_first_row;
 use crate::unit_sums::{BatchingSpec, TrainerCore};
 use crate::unit_trainer::{Family, UnitTrainer};
 use crate::{NAME, backend_error};
+use elementwise::Padding;
 use network::{Interpreter, Mode};
 use rows::RowReader;
 
@@ -202,6 +203,10 @@ impl Family for GraphFamily {
             (None, true) => inputs.with_separate_passes(),
             _ => inputs.with_units_of(batch),
         }
+    }
+
+    fn allow_batching(network: &mut Interpreter, allowed: bool) {
+        network.padding = if allowed { Padding::Omitted } else { Padding::PerRecord };
     }
 
     fn probe_inputs(&self) -> Result<Inputs, TrainerError> {

@@ -11,6 +11,7 @@ use tch::{Tensor, no_grad};
 use tributary_data::dropout::Dropout;
 use tributary_job::family::graph::{Combine, Fill, Filling, Graph, Recurrent, Step, Value};
 
+use super::elementwise::Padding;
 use super::{elementwise, layers, regression, shape_ops, spatial, survival};
 use crate::frozen_cache::FrozenCache;
 use crate::private::nn::label_loss;
@@ -26,6 +27,7 @@ pub struct Interpreter {
     shapes: Vec<Vec<i64>>,
     tensors: BTreeMap<String, ParameterId>,
     frozen: FrozenValues,
+    pub(super) padding: Padding,
 }
 
 /// The purpose of a forward pass. Only training applies dropout; random steps are always active.
@@ -85,6 +87,7 @@ impl Interpreter {
             graph: graph.clone(),
             shapes: shapes.into_iter().map(sizes).collect(),
             tensors,
+            padding: Padding::PerRecord,
             frozen: FrozenValues {
                 cached: graph.cached_values(&frozen_flags),
                 is_frozen: frozen_flags,
@@ -410,7 +413,7 @@ impl Pass<'_, '_, '_> {
 
     fn step(&mut self, step: &Step) -> Result<Tensor, PerSampleError> {
         match step {
-            Step::Map(step) => elementwise::map(&self.value(step.x)?, step),
+            Step::Map(step) => elementwise::map(&self.value(step.x)?, step, self.network.padding),
             Step::Linear(step) => {
                 let (weight, bias) =
                     (self.tensor(&step.weight)?, self.optional_tensor(&step.bias)?);
@@ -507,7 +510,7 @@ impl Pass<'_, '_, '_> {
             state: (self.tensor(&step.state_weight)?, self.optional_tensor(&step.state_bias)?),
         };
         let x = self.value(step.x)?;
-        layers::recurrent(self.tape, &x, step, &gates)
+        layers::recurrent(self.tape, &x, step, &gates, self.network.padding)
     }
 
     /// Applies each record's dropout mask for the network step that is being executed.

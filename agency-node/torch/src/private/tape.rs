@@ -93,6 +93,34 @@ impl<'a> Tape<'a> {
         Ok(output)
     }
 
+    /// A linear map that a recurrent layer applies to its own states, `y_t = offset_t + b + state_t W^T`, recorded once for
+    /// all time steps. `offsets` is `[B, ..., out]`.
+    ///
+    /// `run` receives `offsets + b`, which it must use only in that sum, and `W`. It returns the layer's result, and the
+    /// states that it has multiplied, `[B, ..., in]`.
+    ///
+    /// # Errors
+    /// Those of `run`, shapes that do not fit, or a failure of libtorch.
+    pub fn recurrence(
+        &mut self,
+        offsets: &Tensor,
+        (weight, bias): (ParameterId, Option<ParameterId>),
+        run: impl FnOnce(&Tensor, &Tensor) -> Result<(Tensor, Tensor), PerSampleError>,
+    ) -> Result<Tensor, PerSampleError> {
+        let shifted = match self.optional(bias)? {
+            Some(bias) => offsets.f_add(&bias)?,
+            None => offsets.f_alias()?,
+        };
+        // `shifted` has the gradient of `y`. It must be on the tape before the states are known.
+        let index = self.records.len();
+        self.record(Op::Linear, &shifted, &shifted, Some(weight), bias)?;
+        let (result, states) = run(&shifted, &self.value(weight)?)?;
+        if let Some(record) = self.records.get_mut(index) {
+            record.input = states.f_detach()?;
+        }
+        Ok(result)
+    }
+
     /// Convolution: x `[B, C, H, W]`, weight `[out, C, kernel, kernel]`, bias `[out]`.
     ///
     /// # Errors

@@ -9,6 +9,7 @@ import logging
 import re
 import traceback
 import warnings
+from operator import getitem
 from typing import TYPE_CHECKING, Any, Iterator, Mapping, Optional, Sequence
 
 import torch
@@ -194,7 +195,7 @@ def _exported(module: nn.Module, example: tuple[torch.Tensor, ...], may_keep_vie
 def _is_functional(node: fx.Node) -> bool:
     """Whether an operation is used, changes no tensor, and is not a view that PyTorch has yet to rewrite."""
     if not isinstance(node.target, torch._ops.OpOverload):
-        return node.op in ("placeholder", "output")
+        return node.op in ("placeholder", "output") or node.target is getitem
     schema = node.target._schema
     if not node.users or schema.is_mutable or torch.Tag.maybe_aliasing_or_mutating in node.target.tags:
         return False
@@ -262,7 +263,7 @@ def _operation(to: Steps, node: fx.Node, values: dict[fx.Node, Any]) -> Any:
     kwargs: dict[str, Any] = map_arg(node.kwargs, values.__getitem__)
     name = name_of(node)
     if name == "<built-in function getitem>":
-        if args[0][args[1]] is None:
+        if args[0][args[1]] is None and node.users:
             raise Refused("forward() uses the positions of pooled maxima, or a dropout's mask, which a job cannot express")
         return args[0][args[1]]
     if name.startswith("_assert"):

@@ -125,6 +125,19 @@ fn outputs_and_gradients_match_pytorch() {
 /// For every type of network operation, a record's gradient must be bit-identical whatever the other records in its
 /// microbatch are.
 #[test]
+fn batching_changes_only_the_rounding() {
+    for sample in samples() {
+        let (mut trainer, rows) = (sample.trainer(), sample.rows.concat());
+        let [before, batched, after] = [false, true, false].map(|allowed| {
+            trainer.allow_batching(allowed);
+            clipped_sum_of_rows(&mut trainer, &sample.parameters, &rows, &sample.labels, 0.5).0
+        });
+        assert!(distance(&batched, &before) < 5e-5 * norm(&before), "{}", sample.name);
+        assert_eq!(before, after, "{}", sample.name);
+    }
+}
+
+#[test]
 fn every_step_keeps_rows_independent() {
     for sample in samples() {
         let trainer = sample.trainer();
