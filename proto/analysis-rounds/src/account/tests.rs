@@ -96,7 +96,7 @@ fn noise_rarely_raises_an_alarm_and_five_standard_deviations_do() {
     (values[0], values[8]) = (900.0, 100.0);
     let account = layout.decode(&values, 20.0);
     assert_eq!(
-        account.summary(),
+        account.counts_line(),
         "Rows (noisy, ±40): 1,000 read, 1,000 used; changed: 100 (x7 clamped)."
     );
 }

@@ -41,6 +41,9 @@ const MEAT_ROUNDS: usize = 2;
 /// with large coefficients needs these extra steps to converge.
 const MAX_EXTRA_STEPS: usize = 4;
 
+/// From manifest version 15 on, this many of the extra steps may also update the whitening.
+const MAX_EXTRA_WHITENINGS: usize = 2;
+
 /// The default share of a pooled round's squared sensitivity that goes to its matrix (information or meat).
 const POOLED_MATRIX_SHARE: f64 = 0.35;
 
@@ -168,9 +171,14 @@ impl Progress {
             Phase::Pooled(_) => {
                 let measurement =
                     newton.step(shares, &scores(), sum.noise, pooled.len() as f64 + 1.0);
+                // The errors of a stratified model's means are known only for the whitening that measured them.
+                let may_whiten = design.methods.is_15()
+                    && !design.cox.is_stratified
+                    && *extra_steps < MAX_EXTRA_WHITENINGS;
                 if pooled.is_empty()
                     && *extra_steps < MAX_EXTRA_STEPS
-                    && newton.has_moved_far(&measurement)
+                    && ((may_whiten && newton.finish_whitening())
+                        || newton.has_moved_far(&measurement))
                 {
                     *extra_steps += 1;
                 } else {

@@ -71,10 +71,21 @@ const EXTREMES_RIDGE: f64 = 0.4;
 /// so a stronger ridge would leave so little of it that the spline is withheld.
 const SPLINE_RIDGE: f64 = 0.08;
 
+/// From manifest version 15 on, a term also gets [`SPLINE_RIDGE`] if the earlier terms leave less than this share of its
+/// variance unexplained, as a column does for its square.
+const COLLINEAR_SHARE: f64 = 0.25;
+
+/// From manifest version 15 on, the ridge of rare levels has this share of its full strength, so that their information
+/// stands out more from the noise. The clip norm ends up above the typical norm, and the limit on leverage covers the rest.
+const LEVEL_RIDGE: f64 = 0.6;
+
 /// From manifest version 15 on, a term's extreme values are measured again if the share of its variance that the earlier
 /// terms leave unexplained falls by more than this factor. The first round takes a column and its square to be
 /// independent, so the distances that it finds are many times too large.
 const MAX_UNEXPLAINED_FALL: f64 = 4.0;
+
+/// The whitening is unfinished if a round lowers a term's standard deviation, given the earlier terms, by this factor.
+const MAX_SPREAD_FALL: f64 = 1.5;
 
 /// The limit on leverage leaves room for residuals of this many standard deviations, and at least for one event.
 const RESIDUAL_DEVIATIONS: f64 = 2.0;
@@ -297,7 +308,8 @@ impl Newton {
         // Its strength is the larger of the values that these two bounds require.
         let ratio = typical_norm / self.clip_norm;
         let strength = self.variance * (2.0 / self.trace_clip).max(ratio * ratio / size);
-        let mut target = self.information.plus(strength, &self.ridge);
+        let level_ridge = if self.methods.is_15() { LEVEL_RIDGE } else { 1.0 };
+        let mut target = self.information.plus(level_ridge * strength, &self.ridge);
         for index in 0..target.size() {
             target[(index, index)] *= 1.0 + 1e-12;
         }
@@ -317,12 +329,29 @@ impl Newton {
             if excess > 0.0 {
                 let column = Matrix::from_fn(root.size(), |a, b| root[(a, term)] * root[(b, term)]);
                 self.extremes_ridge = self.extremes_ridge.plus(EXTREMES_RIDGE * excess, &column);
-                let factor = (1.0 + self.ridge_factors[term] * strength * excess).sqrt();
+                let is_collinear = self.methods.is_15() && share < COLLINEAR_SHARE;
+                let ridge = if is_collinear { SPLINE_RIDGE } else { self.ridge_factors[term] };
+                let factor = (1.0 + ridge * strength * excess).sqrt();
                 (term..root.size()).for_each(|row| root[(row, term)] *= factor);
             }
         }
         self.point.whitening = root.invert_lower();
         self.root = root;
+    }
+
+    /// Whitens again at the same clip norm if the approach has left a term's spread far too large, and returns whether
+    /// it did. Noise limits what each round can correct, so nearly collinear terms, such as a column and its square,
+    /// can need more rounds.
+    pub fn finish_whitening(&mut self) -> bool {
+        let mut next = self.clone();
+        next.whiten();
+        let has_shrunk = |term| self.root[(term, term)] > MAX_SPREAD_FALL * next.root[(term, term)];
+        // The baseline counts too, because noise in the means leaves such terms nearly collinear with it.
+        let is_needed = (0..self.root.size()).any(has_shrunk);
+        if is_needed {
+            *self = Self { clip_norm: self.clip_norm, ..next };
+        }
+        is_needed
     }
 
     /// Returns the factor from a whitened term to standard deviations, by which a round judges extreme values.

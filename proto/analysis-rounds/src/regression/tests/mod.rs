@@ -3,6 +3,7 @@
 mod bias;
 mod splines;
 mod stratified;
+mod withholding;
 
 use super::*;
 use crate::distributions::Z_95;

@@ -171,14 +171,17 @@ fn a_tail_with_few_events_and_a_long_tail_leave_a_usable_curve() {
 }
 
 #[test]
-fn a_spline_with_a_knot_beyond_the_records_is_withheld_as_a_whole() {
+fn only_the_part_of_a_spline_beyond_the_records_is_withheld() {
     let mut random = Random(6);
     let row = |_| draw(Family::Logistic, random.uniform(), 0.0, &mut random);
     let rows: Vec<Row> = (0..6000).map(row).collect();
     let spline = Spline::from_knots(Basis::Rcs, &[0.2, 3.0, 5.0, 7.0]);
     let model = spline_model(Family::Logistic, "x", spline);
     let fit = fit_noisily(&model, &context(false, None), &rows, &mut random);
-    assert!(fit.terms[1..].iter().all(|term| term.withheld.is_some()), "{:?}", fit.terms);
+    let withheld: Vec<bool> = fit.terms.iter().map(|term| term.withheld.is_some()).collect();
+    assert_eq!(withheld, [false, false, false, true]);
+    let (found, error) = change(&model, &context(false, None), &fit, [0.1, 0.9]);
+    assert!(error < 0.3 && found.abs() < 3.0 * error, "{found}, {error}");
 }
 
 #[test]
