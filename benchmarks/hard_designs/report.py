@@ -12,12 +12,14 @@ MIN_COVERAGE, MAX_DISTANCE = 0.92, 4.0
 #: With fewer terms, intervals that cover 95 % would often miss the target by chance.
 MIN_TERMS_FOR_COVERAGE = 200
 MAX_WIDTH_RATIO, MAX_TERMS_LOST, MAX_BIAS_WARNINGS = 1.1, 0.05, 0.05
+DIFFERS_FROM_EXACT = "differs from the exact one"
 #: Warnings with these words excuse no miss. They say nothing against the terms that are shown, or need local files.
 NO_EXCUSES = (
     "Withheld:",
     "Left out for",
     "is missing. The result describes only rows that have a value",
     "has far more rows than the others",
+    DIFFERS_FROM_EXACT,
 )
 #: This warning applies to the terms that it names. Any other applies to the whole fit.
 BIASED_TERMS = "Possibly biased:"

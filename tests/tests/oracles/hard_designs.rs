@@ -20,6 +20,12 @@ fn no_feature_of_a_study_is_far_from_the_exact_result_without_a_warning() {
     run_benchmark("benchmarks.hard_designs.features", &["0", "3"]);
 }
 
+#[test]
+#[ignore = "slow: it runs one design of each kind"]
+fn textbook_and_misspecified_models_are_fitted() {
+    run_benchmark("benchmarks.hard_designs.textbook", &["0", "1", "2", "3", "4", "5", "6"]);
+}
+
 fn run_benchmark(module: &str, designs: &[&str]) {
     let Some(python) = python::interpreter() else { return };
     let simulate = binaries::path(Program::Simulate);

@@ -1,0 +1,1 @@
+"""Models as textbooks write them, and misspecified ones."""
