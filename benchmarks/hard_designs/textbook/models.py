@@ -32,7 +32,7 @@ def add_flags(random: np.random.Generator, design: Design, count: int) -> None:
     """Adds 0/1 columns, as for earlier diagnoses."""
     for index in range(count):
         is_set = random.random(len(design)) < log_uniform(random, 0.05, 0.5)
-        design.add_number(f"flag{index}", 1.0 * is_set, (0, 1), random.normal(0, 0.3))
+        design.add_number(f"flag{index}", is_set.astype(float), (0, 1), random.normal(0, 0.3))
 
 
 def rare_reference(random: np.random.Generator, design: Design) -> None:
