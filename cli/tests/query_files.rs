@@ -151,6 +151,7 @@ fn ambiguous_formats_are_resolved_by_options() {
     for part in ["1 cells of x are not numbers and count as missing", "line 5"] {
         assert!(stderr.contains(part), "{part}: {stderr}");
     }
+    assert!(stderr.contains("--missing x=unknown") && !stderr.contains("a category"), "{stderr}");
     let units: [File<'_>; 1] = [("t.csv", "x\n3 kg\n4 kg\n".into())];
     let error = run_query(&units, &[sum_sql]).0.unwrap_err();
     assert!(

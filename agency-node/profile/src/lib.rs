@@ -10,10 +10,12 @@ pub mod conformance;
 pub mod counts;
 pub mod numbers;
 mod proposal;
+mod ranges;
 pub mod rules;
 mod survey;
 pub mod training;
 pub mod wording;
 
 pub use self::proposal::{Note, NoteTopic, Proposal, Proposals, propose_codebook};
+pub use self::ranges::Ranges;
 pub use self::survey::{DistinctLimits, Profile, Profiler, Survey, survey};

@@ -28,6 +28,8 @@ pub enum Topic {
     Words,
     /// Values outside the bounds of a column.
     Bounds,
+    /// The smallest and largest value of the columns that are used.
+    Ranges,
     /// A column that may identify rows or persons.
     Identifier,
     /// A column that may be derived from the target.

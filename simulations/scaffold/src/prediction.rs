@@ -2,8 +2,11 @@
 
 use toml::Table;
 use tributary_data::source::column_key;
-use tributary_drafting::{Ask, ClassifierDraft, Draft, FAMILIES, JobOptions, Task};
+use tributary_drafting::{
+    Ask, ClassifierDraft, Decision, Draft, FAMILIES, JobOptions, Task, Topic,
+};
 use tributary_federation::error::SimulationError;
+use tributary_profile::Ranges;
 use tributary_profile::counts::Columns;
 use tributary_profile::training::{Request, TrainingProposal, propose_for_prediction};
 
@@ -18,7 +21,33 @@ pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, 
     let mut columns = source.count_with_codes(|| source.open(), &source.names)?;
     let mut proposal = propose(source, &source.resolved, &mut columns, ask)?;
     proposal.hints.durations = labels::read_durations(source, &proposal)?;
+    proposal.hints.decisions.extend(describe_ranges(&source.resolved, &proposal, &columns));
     complete(source, proposal, &columns, ask)
+}
+
+/// Returns a note with the range of each column of numbers or dates that the job reads.
+fn describe_ranges(
+    options: &JobOptions,
+    proposal: &TrainingProposal,
+    columns: &Columns,
+) -> Option<Decision> {
+    let mut ranges = Ranges::default();
+    for column in &columns.all {
+        let name = &column.name;
+        let is_label = [&options.target, &options.duration, &options.exposure]
+            .into_iter()
+            .flatten()
+            .any(|role| role == name);
+        let is_feature = options.exclusion(name).is_none()
+            && proposal.hints.left_out.iter().all(|left_out| left_out.column != *name);
+        if let Some(card) = proposal.codebook.columns.get(name)
+            && card.category.is_none()
+            && (is_label || is_feature)
+        {
+            ranges.add(name, card, column.profile.range(card));
+        }
+    }
+    ranges.to_note().map(|text| Decision::about_job(Topic::Ranges, &text))
 }
 
 /// Describes the counted columns for a job with these options.

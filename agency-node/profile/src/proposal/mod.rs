@@ -189,10 +189,12 @@ impl Proposer<'_> {
         self.notes.merged_spellings(profile);
         if profile.numeric_dates.count == profile.numbers.count {
             self.notes.numbers_like_dates(&profile.numeric_dates);
-        } else if let Some(evidence) = codes::find_evidence(self.name, profile) {
-            let levels = codes::list(profile).filter(|_| number.coded.is_empty());
+        } else if number.coded.is_empty()
+            && !profile.has_coded_numbers
+            && let Some(evidence) = codes::find_evidence(self.name, profile)
+        {
             self.notes.plain_codes(evidence);
-            if let Some(levels) = levels {
+            if let Some(levels) = codes::list(profile) {
                 return ColumnCard { missing, ..category(levels) };
             }
         }

@@ -70,6 +70,8 @@ pub struct Profile {
     pub(crate) has_date_only_table: bool,
     /// Whether any number is written like an identifier rather than a quantity, such as `007`.
     pub(crate) has_numeric_codes: bool,
+    /// Whether the card has turned limits such as `90+` into numbers, which shows that these are quantities.
+    pub(crate) has_coded_numbers: bool,
     /// The currencies of monetary amounts.
     pub(crate) currencies: BTreeSet<String>,
     /// The distinct texts of each table in ascending order, without markers, or `None` if there are too many or one is
@@ -122,6 +124,7 @@ impl Profile {
             vector_arrays: 0,
             has_date_only_table: false,
             has_numeric_codes: false,
+            has_coded_numbers: false,
             currencies: BTreeSet::new(),
             texts: Some(Vec::new()),
         }

@@ -259,12 +259,13 @@ fn holds_texts(request: &Request<'_>, column: &Column) -> bool {
 }
 
 /// Returns the card without the types that only repeat a proposal, so that writing the proposal changes no job.
-fn without_proposed_types(request: &Request<'_>, columns: &Columns) -> Codebook {
+fn without_proposed_types(request: &Request<'_>, columns: &mut Columns) -> Codebook {
     let mut codebook = request.card.clone();
-    for column in columns.all.iter().filter(|_| request.is_card_from_records) {
-        if let Some(card) = codebook.columns.get_mut(&column.name)
-            && column.profile.propose(&column.name).is_stated_by(card)
-        {
+    for column in columns.all.iter_mut().filter(|_| request.is_card_from_records) {
+        let Some(card) = codebook.columns.get_mut(&column.name) else { continue };
+        column.profile.has_coded_numbers =
+            card.number.as_ref().is_some_and(|number| !number.coded.is_empty());
+        if column.profile.propose(&column.name).is_stated_by(card) {
             (card.number, card.date, card.category) = (None, None, None);
         }
     }

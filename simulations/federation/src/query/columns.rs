@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use tributary_data::source::column_key;
 use tributary_drafting::columns::Columns;
 use tributary_job::catalogue::{Codebook, ColumnCard, NumberCard};
+use tributary_job::query::{Column, QuerySpec};
 use tributary_profile::conformance::ColumnCounts;
 use tributary_profile::wording::quote_texts;
-use tributary_profile::{DistinctLimits, Note, NoteTopic, Profile, Proposal};
+use tributary_profile::{DistinctLimits, Note, NoteTopic, Profile, Proposal, Ranges};
 
 use super::files::{Tables, map_agencies};
-use super::ranges::Ranges;
 use super::survey::ColumnSurvey;
 use super::table::{AgencyTable, FileSettings, column_label};
 use crate::error::SimulationError;
@@ -74,6 +74,20 @@ impl Described {
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
         let notes = self.proposal_notes.iter().filter(|note| !is_warning(note));
         self.remarks.iter().cloned().chain(notes.map(Note::to_string))
+    }
+
+    /// Whether a note calls a column a category, although the query converts it to numbers and reports its words.
+    pub(super) fn is_superseded(&self, text: &str, spec: &QuerySpec) -> bool {
+        let converted = spec.stored_columns().filter(|(name, column)| {
+            matches!(column, Column::Number { .. })
+                && self.columns.find(name).is_some_and(|found| found.card().category.is_some())
+        });
+        let converted: Vec<&String> = converted.map(|(name, _)| name).collect();
+        self.proposal_notes.iter().any(|note| {
+            note.topic == NoteTopic::Type
+                && converted.contains(&&note.column)
+                && note.to_string() == text
+        })
     }
 
     /// Returns the messages about cells that are altered, left out, or probably not what they seem.

@@ -10,7 +10,6 @@ pub mod catalogue;
 mod columns;
 mod files;
 mod notes;
-mod ranges;
 mod release;
 mod rows;
 mod survey;
@@ -226,6 +225,7 @@ impl QueryRequest {
             }
             spec.validate().map_err(|e| settings_error(e.to_string()))?;
             let warnings = warnings_for(&spec);
+            notes.retain(|note| !described.is_superseded(note, &spec));
             return Ok(PreparedQuery { spec, tables, rows: described.rows, notes, warnings });
         }
         // Without noise, the rows per person need no limit.
@@ -252,6 +252,7 @@ impl QueryRequest {
             }
         }
         let warnings = warnings_for(&spec);
+        notes.retain(|note| !described.is_superseded(note, &spec));
         Ok(PreparedQuery { spec, tables, rows: described.rows, notes, warnings })
     }
 

@@ -150,7 +150,8 @@ pub(super) fn omission_notes(
         {
             let what = if are_dates { "dates" } else { "numbers" };
             notes.push(format!(
-                "{invalid_count} cells of {name} are not {what} and count as missing, the first of them {cell:?} ({location})"
+                "{invalid_count} cells of {name} are not {what} and count as missing, the first of them {cell:?} \
+                 ({location}). If it marks a missing value, use {}", missing_option(name, [&cell])
             ));
         }
     }

@@ -243,7 +243,7 @@ fn decisions_report_the_classes_and_merged_sites_and_survey_codes() {
     assert!(
         drafted.decision(Topic::Rows, "site").text.contains("14 values, which become 4 agencies")
     );
-    assert!(drafted.decision(Topic::Bounds, "school").text.contains("-9 in 50 rows"));
+    assert!(drafted.printed.contains("Ranges in the files: school -9 to 11."));
 }
 
 #[test]

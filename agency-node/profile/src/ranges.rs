@@ -5,17 +5,21 @@
 use std::collections::BTreeMap;
 
 use tributary_job::catalogue::ColumnCard;
-use tributary_profile::wording::format_number;
 use tributary_value::calendar::Moment;
 use tributary_value::terminal::printable;
 
+use crate::wording::format_number;
+
+/// Maximum number of columns in the note. A table of pixels has thousands.
+const MAX_COLUMNS: usize = 100;
+
 /// The ranges, by the column's name and whether it holds dates.
 #[derive(Debug, Default)]
-pub(super) struct Ranges(BTreeMap<(String, bool), (f64, f64)>);
+pub struct Ranges(BTreeMap<(String, bool), (f64, f64)>);
 
 impl Ranges {
     /// Widens a column's range by that of further cells, which were read with `card`. Dates are days since 1970-01-01.
-    pub(super) fn add(&mut self, name: &str, card: &ColumnCard, range: Option<(f64, f64)>) {
+    pub fn add(&mut self, name: &str, card: &ColumnCard, range: Option<(f64, f64)>) {
         if let Some((min, max)) = range.filter(|_| !card.hidden) {
             let all = self.0.entry((name.to_owned(), card.date.is_some())).or_insert((min, max));
             *all = (all.0.min(min), all.1.max(max));
@@ -23,8 +27,8 @@ impl Ranges {
     }
 
     /// Returns the note for a result, unless no column has a range.
-    pub(super) fn to_note(&self) -> Option<String> {
-        let ranges = self.0.iter().map(|((name, are_dates), (min, max))| {
+    pub fn to_note(&self) -> Option<String> {
+        let ranges = self.0.iter().take(MAX_COLUMNS).map(|((name, are_dates), (min, max))| {
             let [min, max] = [*min, *max].map(|end| {
                 if *are_dates {
                     Moment { days: end as i64, seconds: None }.to_string()
@@ -34,7 +38,9 @@ impl Ranges {
             });
             format!("{} {min} to {max}", printable(name))
         });
-        let ranges = ranges.collect::<Vec<_>>().join("; ");
+        let rest = (self.0.len() > MAX_COLUMNS)
+            .then(|| format!("and {} more", self.0.len() - MAX_COLUMNS));
+        let ranges = ranges.chain(rest).collect::<Vec<_>>().join("; ");
         (!ranges.is_empty()).then(|| format!("Ranges in the files: {ranges}."))
     }
 }
