@@ -137,8 +137,9 @@ const ADAPTER_SGD_RATE: f32 = 0.5;
 const ADAPTIVE_RATE: f32 = 0.02;
 
 /// Adam's largest rate for a custom network, and its rate as a fraction of the size of the initial weights. Adam's steps do
-/// not depend on the scale of the loss, but their noise must stay small beside the weights of wide layers.
-const GRAPH_RATE: (f64, f64) = (0.03, 0.2);
+/// not depend on the scale of the loss, but their noise must stay small beside the weights of wide layers. A narrow
+/// network needs the larger rates, because its bias alone must reach the logit of a rare class.
+const GRAPH_RATE: (f64, f64) = (0.1, 0.2);
 
 /// The same for a private regression with hidden layers. Its loss is unbounded, so the rates that suit plain SGD on a
 /// linear model can switch off every hidden unit in the first rounds.
