@@ -166,6 +166,8 @@ impl MergedColumn {
                         ..all
                     })
                     .filter(|_| wide.array.is_some());
+                let all: Vec<_> = column.descriptions.iter().map(|own| &own.card).collect();
+                column.card.missing = shared_markers(&all);
             }
         }
         column
@@ -317,11 +319,15 @@ fn merge_cards(cards: &[&ColumnCard], majority: ColumnType) -> ColumnCard {
     let events: BTreeSet<String> =
         cards.iter().filter_map(|card| levels.find_event(card)).collect();
     merged.event = events.first().filter(|_| events.len() == 1).cloned();
-    let is_missing_everywhere =
-        |marker: &&String| cards.iter().all(|card| card.missing.contains(marker));
-    merged.missing = first.missing.iter().filter(is_missing_everywhere).cloned().collect();
+    merged.missing = shared_markers(cards);
     let about = cards.iter().map(|card| &card.about).find(|about| !about.is_empty());
     ColumnCard { about: about.cloned().unwrap_or_default(), ..merged }
+}
+
+/// Returns the markers of missing values that every card lists.
+fn shared_markers(cards: &[&ColumnCard]) -> Vec<String> {
+    let is_shared = |marker: &&String| cards.iter().all(|card| card.missing.contains(marker));
+    cards.iter().take(1).flat_map(|card| &card.missing).filter(is_shared).cloned().collect()
 }
 
 /// Returns all levels, in the order of the first card that lists them all, or else in order of first appearance.
