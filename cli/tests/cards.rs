@@ -158,6 +158,16 @@ fn advice_about_a_code_changes_only_its_column_also_on_a_written_card() {
 }
 
 #[test]
+fn a_rule_that_names_a_listed_value_skips_it_with_a_warning() {
+    let folder = Folder::new(&["ward,age\nPsychiatry,30\nSurgery,40\nSurgery,55\n"]);
+    folder.write("t.card.toml", "columns.ward.category.values = ['Psychiatry', 'Surgery']");
+    let (rule, sql) = ("--skip-rows=ward=Psychiatry", "SELECT COUNT(*) FROM t");
+    let printed = folder.try_run(&["query", "--noise=0", "--format=csv", rule, sql]).unwrap();
+    assert_eq!(printed.stdout.lines().nth(1), Some("2"));
+    assert!(printed.stderr.contains("the card lists \"Psychiatry\""), "{}", printed.stderr);
+}
+
+#[test]
 fn results_show_the_range_of_the_cells_whatever_the_bounds() {
     let folder = Folder::new(&[
         "x,day,unused\n-0.99,2021-03-01,1\n0.2,2021-03-04,2\n",

@@ -248,9 +248,9 @@ impl Mapping {
         self.listed_values().filter(|(column, value)| rules.may_skip_for(column, value)).collect()
     }
 
-    /// Returns a warning if `skip_rows` names values that the card lists.
-    pub fn excluded_values_warning(&self) -> Option<String> {
-        let rules = self.part.skip_rows.as_ref()?;
+    /// Returns a warning if the `skip_rows` of `part` names values that the card lists.
+    pub fn excluded_values_warning(&self, part: &Part) -> Option<String> {
+        let rules = part.skip_rows.as_ref()?;
         let excluded = self.listed_values().filter(|(column, value)| rules.excludes(column, value));
         let names: BTreeSet<String> =
             excluded.map(|(column, value)| format!("{value:?} in column {column:?}")).collect();

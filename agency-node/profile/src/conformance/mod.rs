@@ -109,7 +109,8 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
     conformance.persons = persons.finish();
     let Notes { unmapped, non_records, .. } = table.notes();
     conformance.non_records = non_records;
-    conformance.excluded_values = non_records.and(records.mapping().excluded_values_warning());
+    conformance.excluded_values =
+        non_records.and(records.mapping().excluded_values_warning(records.mapping().part()));
     for mut counts in counters.into_iter().map(ColumnCounter::finish) {
         let rule = records.mapping().mapped_name(&counts.name);
         let codes = unmapped.iter().find(|codes| Some(codes.column.as_str()) == rule);

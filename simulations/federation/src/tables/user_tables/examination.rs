@@ -87,7 +87,7 @@ fn judge(
         }
     }
     let rows = examine_rows(path, &options, mapping, Depth::Bounded).unwrap_or_default();
-    let excluded = rows.skipped.and(mapping.excluded_values_warning());
+    let excluded = rows.skipped.and(mapping.excluded_values_warning(&options.part));
     let warnings = [rows.merged_cells_warning(), rows.skipped_records_warning(), excluded];
     for warning in warnings.into_iter().flatten() {
         eprintln!("warning: {}: {warning}", path.display());
