@@ -151,7 +151,7 @@ impl RowAccount {
         let entries = || self.left_out.iter().filter(|entry| entry.reason == Omission::Missing);
         let rows = Count {
             count: entries().map(|entry| entry.rows.count).sum(),
-            sd: entries().map(|entry| entry.rows.sd).fold(0.0, f64::hypot),
+            sd: entries().map(|entry| entry.rows.sd).fold(0.0, libm::hypot),
         };
         let names = entries().filter(|entry| self.is_detected(entry.rows)).map(Entry::column_name);
         let column = names.reduce(|all, name| format!("{all} or {name}"));

@@ -8,7 +8,7 @@ mod people;
 mod providers;
 mod refusals;
 
-use super::{SIGN_IN_PATH, safe_return_path};
+use tributary_daemon::sign_in::{SIGN_IN_PATH, safe_return_path};
 
 #[test]
 fn return_path_cannot_redirect_to_another_site() {

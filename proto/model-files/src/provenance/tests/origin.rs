@@ -186,7 +186,7 @@ fn continued_model_inherits_its_predecessors_lineage() {
 #[test]
 fn a_card_on_a_trained_base_may_be_stricter_than_its_own_datasets() {
     let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
-    let origin = |[permissions, modifiers, markings, withdrawn]: [&str; 4]| crate::card::Origin {
+    let origin = |[permissions, modifiers, markings, withdrawn]: [&str; 4]| card::Origin {
         terms: tributary_job::catalogue::InheritedTerms {
             permissions: words(permissions),
             modifiers: words(modifiers),
