@@ -3,7 +3,7 @@
 import re
 
 #: Warnings that count cells or rows, and guess nothing.
-FACTS = re.compile(r"% is missing at |such a cell is read as |rows? \(.*%\) (were|was) (left out|changed)")
+FACTS = re.compile(r"% is missing at |every value is missing|such a cell is read as |rows? \(.*%\) (were|was) (left out|changed)")
 
 #: Columns whose extreme number does stand for "unknown" or "not applicable". They are model-labelled from the values.
 CODED_COLUMNS = {

@@ -55,7 +55,6 @@ fn a_wrong_default_event_is_refused_with_the_formula_that_names_the_right_one() 
         ("status", "category = { values = ['Living', 'Deceased'] }", "status == 'Deceased'"),
         ("status", "category = { values = ['Alive', 'Dead', 'Unknown'] }", "status == 'Dead'"),
         ("CNSR", "number = { min = 0, max = 1 }", "CNSR == 0"),
-        ("status", "number = { min = 1, max = 3 }", "status == 3"),
     ] {
         let schema = with_column(name, card);
         let refusal =
@@ -64,6 +63,10 @@ fn a_wrong_default_event_is_refused_with_the_formula_that_names_the_right_one() 
         assert_eq!(plan::<RegressArgs>(&[advised_formula(&refusal)], &schema).unwrap().1, "");
         assert_eq!(plan::<SurvivalArgs>(&[advised_formula(&refusal)], &schema).unwrap().1, "");
     }
+    // The numbers may count events, so none of them is recommended.
+    let schema = with_column("status", "number = { min = 1, max = 3 }");
+    let refusal = plan::<RegressArgs>(&["Surv(time, status) ~ arm"], &schema).unwrap_err();
+    assert!(refusal.contains("status == VALUE") && refusal.contains("Poisson"), "{refusal}");
     let schema = with_column("CNSR", "number = { min = 0, max = 1 }");
     let refusal = plan::<SurvivalArgs>(&["Surv(time, cnsr) ~ 1"], &schema).unwrap_err();
     assert_eq!(advised_formula(&refusal), "Surv(time, cnsr == 0) ~ 1");
@@ -96,7 +99,12 @@ fn a_possible_default_event_is_kept_with_a_warning_that_its_formula_silences() {
         let schema = with_column("y", card);
         let (assumed, warning) =
             plan::<RegressArgs>(&[formula, "--family", family], &schema).unwrap();
-        assert_eq!(advised_formula(&warning), explicit);
+        if explicit.contains('`') {
+            // Between double quotes, a shell would run the name as a command.
+            assert!(warning.contains(r"'I(`y` == '\''survived'\'') ~ arm'"), "{warning}");
+        } else {
+            assert_eq!(advised_formula(&warning), explicit);
+        }
         assert_eq!(
             plan::<RegressArgs>(&[explicit, "--family", family], &schema),
             Ok((assumed, String::new()))

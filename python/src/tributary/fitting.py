@@ -216,7 +216,7 @@ def fit(
         layout: For fixed-width text, a CSV file with the columns ``name``, ``start`` and ``end`` or ``width``.
         lines_above: The number of lines or rows above the header, where it is not found automatically.
         positions: Whether the positions of ``layout`` count ``"characters"`` or ``"bytes"``, if the lines do not show it.
-        skip_rows: The rows to skip because they are not records, such as ``"totals,notes"``. If the table has such
+        skip_rows: The rows to skip because they are not records, such as ``"ward=Total"``. If the table has such
             rows, the error names the value. ``"none"`` reads every row as a record.
         class_weight: Weights by label, or ``"balanced"``. Weights shift the predicted probabilities.
         seed: The seed of the split into agencies, the trees and the noise. ``random_state`` is another name for it.

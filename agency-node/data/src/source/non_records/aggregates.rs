@@ -187,16 +187,12 @@ impl Aggregates {
         for (column, categories) in &self.categories {
             for (value, category) in categories.iter().filter(|(_, own)| own.rows <= MAX_ROWS) {
                 let is_captioned = caption(value) == Some(Caption::Total);
-                // Of two categories with equal sums, neither is a total unless it is called so.
-                if is_captioned || categories.len() > 2 || value.trim().is_empty() {
-                    let summed = self.matching_column(category, is_captioned);
-                    let column = *column;
-                    found.extend(summed.map(|summed| Aggregate {
-                        column,
-                        value: value.clone(),
-                        summed,
-                    }));
-                }
+                let summed = self.matching_column(category, is_captioned);
+                found.extend(summed.map(|summed| Aggregate {
+                    column: *column,
+                    value: value.clone(),
+                    summed,
+                }));
             }
         }
         found
@@ -208,7 +204,8 @@ impl Aggregates {
         if is_captioned && 2 * category.totals > category.rows {
             return self.summed.first().map(|column| column.at);
         }
-        let comparisons = self.summed.len() * self.categories.len();
+        let is_measure = |column: &Summed| !self.categories.contains_key(&column.at);
+        let measures = self.summed.iter().filter(|column| is_measure(column)).count();
         let (mut bits, mut size, mut matches) = (0.0, 0.0_f64, Vec::<(f64, usize)>::new());
         for (own, column) in category.tallies.iter().zip(&self.summed) {
             let (rest, parts) =
@@ -233,7 +230,9 @@ impl Aggregates {
                 MULTIPLES.into_iter().find(fits).filter(|_| is_measured && is_new)
             {
                 matches.push((own.sum, column.at));
-                bits += bits_of_agreement(own.sum, column.step, comparisons);
+                // A measure's evidence is the same whether the categories beside it are written as texts or as numbers.
+                let rivals = if is_measure(column) { measures } else { self.summed.len() };
+                bits += bits_of_agreement(own.sum, column.step, rivals * self.categories.len());
                 size = size.max(if multiple == 1.0 {
                     (column.addends - own.cells) / own.cells
                 } else {

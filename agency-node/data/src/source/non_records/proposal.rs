@@ -32,6 +32,8 @@ struct Candidate {
     rule: Rule,
     /// Whether it names a text, which is safer than a number or empty cells.
     names_text: bool,
+    /// How unlikely it is to match a later record: the number of its conditions, or more if it names a text.
+    narrowness: usize,
     lines: BTreeSet<u64>,
 }
 
@@ -88,8 +90,10 @@ fn cover<'a>(
     let mut chosen = Vec::new();
     while !lines.is_empty() && chosen.len() < MAX_RULES {
         // `max_by_key` returns the last maximum, and earlier candidates are preferred.
-        let best =
-            candidates.clone().rev().max_by_key(|each| each.lines.intersection(&lines).count())?;
+        let best = candidates
+            .clone()
+            .rev()
+            .max_by_key(|each| (each.lines.intersection(&lines).count(), each.narrowness))?;
         lines.retain(|line| !best.lines.contains(line));
         chosen.push(best);
     }
@@ -110,9 +114,10 @@ fn suggest(scan: &Scan, mut rows: Rows<'_>) -> Result<Vec<Candidate>, DataError>
         }
         rows.view.align(&mut names);
         for (conditions, names_text) in conditions_for(scan, &rows.view) {
+            let narrowness = if names_text { usize::MAX } else { conditions.len() };
             let rule = Rule::Cells(conditions);
             if candidates.iter().all(|known| known.rule != rule) {
-                candidates.push(Candidate { rule, names_text, lines: BTreeSet::new() });
+                candidates.push(Candidate { rule, names_text, narrowness, lines: BTreeSet::new() });
             }
         }
     }

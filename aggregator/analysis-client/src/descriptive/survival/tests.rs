@@ -142,7 +142,7 @@ fn mistakes_are_refused_with_a_remedy() {
         (&["Surv(time, event) ~ arm +"], "name is missing"),
         (&["Surv(time, event) ~ arm + arm"], "twice"),
         (&["Surv(time, event) ~ ward"], "its columns are"),
-        (&["Surv(time, weight) ~ 1"], "Surv(time, weight == 4) ~ 1"),
+        (&["Surv(time, weight) ~ 1"], "Surv(time, weight == VALUE) ~ 1"),
         (&["Surv(time, event == 2) ~ 1"], "never 2"),
         (&["Surv(time, stage) ~ 1"], "I, II, III"),
         (&["Surv(arm, event) ~ 1"], "duration"),
