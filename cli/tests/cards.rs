@@ -394,7 +394,8 @@ fn untidy_values_in_a_condition_cause_warnings_until_the_card_explains_them() {
             "ward = 'lung'",
             "60 rows (20 %) were left out by the condition, which treats an unlisted",
         ),
-        ("age < 35", "age also has values that do not fit the card at c"),
+        ("age < 35", "age also has values that do not fit the card at b, c"),
+        ("age < 35", "To read it as a number, set number.coded"),
     ] {
         for printed in warnings(condition) {
             assert!(printed.contains(expected), "{printed}");
@@ -417,9 +418,7 @@ fn a_placeholder_identifier_causes_a_warning_until_the_card_declares_it_missing(
         let printed = folder.try_run(&[&command[..], &["y ~ x", "t"]].concat()).unwrap();
         serde_json::from_str::<Value>(&printed.stdout).unwrap()["warnings"].to_string()
     };
-    assert!(
-        fit().contains("300 rows (25 %) were changed, because a value of patient has far more")
-    );
+    assert!(fit().contains("300 rows (25 %) were used, although a value of patient has far more"));
     folder.write("t.card.toml", "[columns.patient]\nmissing = [\"0\"]\n");
     let warnings = fit();
     assert!(warnings.contains("300 rows (25 %) were left out, because patient"), "{warnings}");

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use tributary_data::DataError;
 use tributary_data::source::{Number, Row, Table};
 use tributary_job::query::{Column, QuerySpec};
+use tributary_profile::rules::words::parse_limit;
 use tributary_profile::wording::missing_option;
 use tributary_sql::{Kind, Refusal};
 use tributary_value::calendar::Moment;
@@ -54,6 +55,15 @@ impl CellCounts {
     }
 }
 
+/// Returns the remedy for a cell that cannot be parsed. A limit such as `90+` is a value, which no advice may remove.
+fn advise(column: &str, cell: &str) -> String {
+    if parse_limit(cell).is_some() {
+        "To read it as a number, set number.coded on a card beside the table".to_owned()
+    } else {
+        format!("If it marks a missing value, use {}", missing_option(column, [cell]))
+    }
+}
+
 /// Formats the location of a line in an agency's file.
 fn format_location(agency: &AgencyTable, line: u64) -> String {
     format!("{}: {}, line {line}", agency.agency, agency.path().display())
@@ -94,8 +104,8 @@ pub(super) fn explain_refusal(refusal: &Refusal, tables: &Tables, described: &De
         text += &if numbers > invalid_count {
             format!(
                 "\n  {numbers} cells of {name} are numbers and {invalid_count} are not, the first of them {cell:?} \
-                 ({location}). If it marks a missing value, use {}",
-                missing_option(name, [&cell])
+                 ({location}). {}",
+                advise(name, &cell)
             )
         } else {
             format!("\n  the first cell of {name} that is not a number is {cell:?} ({location})")
@@ -151,7 +161,7 @@ pub(super) fn omission_notes(
             let what = if are_dates { "dates" } else { "numbers" };
             notes.push(format!(
                 "{invalid_count} cells of {name} are not {what} and count as missing, the first of them {cell:?} \
-                 ({location}). If it marks a missing value, use {}", missing_option(name, [&cell])
+                 ({location}). {}", advise(name, &cell)
             ));
         }
     }
