@@ -10,6 +10,9 @@ use crate::linear_algebra::sum_squares;
 #[derive(Debug, Clone)]
 pub(super) struct LeverageLimit {
     pub max_leverage: f64,
+    /// A smaller sampling weight counts as this one. Where weights depend on the outcome, as in a case-cohort study, the
+    /// factor would otherwise do so too.
+    pub min_weight: f64,
     /// The multiple of the clip norm that an ordinary row's score has for each unit of its sampling weight; 0 in a model
     /// without weights. By this, a row whose weight is capped counts as an outlier whatever its outcome.
     pub clip_ratio_per_weight: f64,
@@ -35,6 +38,7 @@ impl LeverageLimit {
     /// Returns the factor, at most 1, that keeps a row within the limit.
     #[inline]
     pub fn row_factor(&self, weight: f64, whitened: &[f64]) -> f64 {
+        let weight = weight.max(self.min_weight);
         let leverage = weight * (sum_squares(whitened) + self.baseline_squared_norm).sqrt();
         (self.max_leverage / leverage).min(1.0)
     }

@@ -167,6 +167,8 @@ pub(super) struct Newton {
     weight_bound: Option<f64>,
     /// The weight, on the same scale, up to which a row with typical terms must keep its full weight; 0 if there is none.
     kept_weight: f64,
+    /// Whether the units with an event are known to have smaller weights than others.
+    has_light_events: bool,
     pub clip_norm: f64,
     /// A conservative estimate of the total by which the units' score norms exceed the final clip norm.
     pub clipped_excess: f64,
@@ -266,6 +268,7 @@ impl Newton {
             max_weight: max_rows * weight_bound.unwrap_or(1.0),
             weight_bound,
             kept_weight,
+            has_light_events: design.event_weight < moments.weight_mean,
             clip_norm: 1.0,
             clipped_excess: 0.0,
             has_long_tail: false,
@@ -419,6 +422,7 @@ impl Newton {
                 .weight_bound
                 .map_or(0.0, |_| ordinary_norm / self.clip_norm),
             max_leverage: self.max_leverage(is_pooled),
+            min_weight: if is_pooled && self.has_light_events { self.kept_weight } else { 0.0 },
             baseline_squared_norm: f64::from(self.has_intervals) * intervals as f64 / self.variance,
             applies_to_information: is_pooled,
             deviation_factors: self.extreme_distances.iter().map(factor).collect(),
@@ -578,7 +582,12 @@ impl Newton {
         let mut information_noise = noise * self.trace_clip / (shares.matrix.sqrt() * self.units);
         if shares.kind == MatrixKind::Information {
             information_noise = measurement.matrix_noise;
-            let observed = shrink(&measurement.matrix, &information, information_noise);
+            let prior = if self.methods.is_15() {
+                with_clear_falls(&measurement.matrix, &information, information_noise)
+            } else {
+                information.clone()
+            };
+            let observed = shrink(&measurement.matrix, &prior, information_noise);
             information = information.scaled(1.0 - 1.0 / divisor).plus(1.0 / divisor, &observed);
         }
         let floor = self.eigenvalue_floor(information_noise);
@@ -650,6 +659,15 @@ impl Newton {
             step > noise * if step * scales[term] > MAX_POOLED_STEP { 3.0 } else { 5.0 }
         })
     }
+}
+
+/// Lowers `prior` in the directions in which `observed` is smaller than noise explains. In a large matrix, [`shrink`]
+/// would take most of a change in a single direction for noise.
+fn with_clear_falls(observed: &Matrix, prior: &Matrix, noise: f64) -> Matrix {
+    // The eigenvalues of the noise reach `noise * sqrt(2 size)`, and it pushes any beyond that edge further out.
+    let edge = 1.1 * noise * (2.0 * observed.size() as f64).sqrt();
+    let fall = |value: f64| if value < -edge { value - edge * edge / (4.0 * value) } else { 0.0 };
+    prior.plus(1.0, &observed.plus(-1.0, prior).map_eigenvalues(fall))
 }
 
 /// James-Stein shrinkage: moves from `prior` towards `observed` by the share of their distance that noise does not
