@@ -229,6 +229,13 @@ fn other_spellings_are_warned_of_and_an_agencys_card_translates_them() {
 }
 
 #[test]
+fn values_that_one_agency_has_side_by_side_are_no_other_spellings() {
+    let folder =
+        Folder::new(&["study,x\nA,1\nB,2\n", "study,x\nB,1\nC,2\n", "study,x\nC,1\nD,2\n"]);
+    assert_eq!(folder.query("SELECT COUNT(study) FROM t"), ("6".to_owned(), String::new()));
+}
+
+#[test]
 fn card_bounds_clamp_with_a_warning_and_hide_columns() {
     let folder = Folder::new(&["x,name\n1,Ada\n500,Bo\n"]);
     folder.write(

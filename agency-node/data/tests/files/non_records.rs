@@ -103,7 +103,7 @@ fn assert_remedy<T: AsRef<[u8]>>(
 
 #[test]
 fn government_downloads_need_one_setting() {
-    assert_remedy("wonder.txt", "", "Notes=Total,County=&n=&Rate=", |n| {
+    assert_remedy("wonder.txt", "", "Notes=Total,Year=&n=&Rate=", |n| {
         let group = |year, n: &[i64]| {
             lines(&format!("\t\"{year}\"\t\"County #\"\t$\t7.5"), n)
                 + &total(&format!("\"Total\"\t\"{year}\"\t\t$\t7.5"), n)

@@ -264,7 +264,16 @@ fn suggest_other_spellings(column: &MergedColumn, sets: &[BTreeSet<&str>]) -> bo
                 .first()
                 .is_some_and(|first| is_renamed(first) && others.iter().all(|b| b == first))
     };
-    short().any(|a| renames_one(a) || short().any(|b| differ(a, b) && are_spellings(a, b)))
+    // Values that one agency has side by side are not spellings of each other.
+    let coexist = |a: &BTreeSet<&str>, b: &BTreeSet<&str>| {
+        sets.iter().any(|set| {
+            a.difference(b).any(|value| set.contains(value))
+                && b.difference(a).any(|value| set.contains(value))
+        })
+    };
+    short().any(|a| {
+        renames_one(a) || short().any(|b| differ(a, b) && are_spellings(a, b) && !coexist(a, b))
+    })
 }
 
 fn compare_types(column: &MergedColumn) -> Option<String> {
