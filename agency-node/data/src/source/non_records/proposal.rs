@@ -27,6 +27,9 @@ const NAMED_GAPS: usize = 3;
 const MAX_RULES: usize = 6;
 const PREFERRED_RULES: usize = 3;
 
+/// A longer footer is likely to change with the next export, so it is named by its empty cells.
+const PREFERRED_NOTE_RULES: usize = 2;
+
 /// A rule, and the lines that it matches.
 struct Candidate {
     rule: Rule,
@@ -75,8 +78,9 @@ fn choose(scan: &Scan, candidates: &[Candidate]) -> Option<Vec<Rule>> {
     for kind in SKIPPABLE {
         let is_left = |line: &u64| !chosen.iter().any(|candidate| candidate.lines.contains(line));
         let lines: BTreeSet<u64> = lines_of(scan, kind).filter(is_left).collect();
+        let limit = if kind == Kind::Note { PREFERRED_NOTE_RULES } else { PREFERRED_RULES };
         let named = cover(lines.clone(), candidates.iter().filter(|each| each.names_text));
-        let named = named.filter(|rules| rules.len() <= PREFERRED_RULES);
+        let named = named.filter(|rules| rules.len() <= limit);
         chosen.extend(named.or_else(|| cover(lines, candidates.iter()))?);
     }
     Some(chosen.into_iter().map(|candidate| candidate.rule.clone()).collect())
