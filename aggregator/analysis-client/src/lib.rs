@@ -25,6 +25,7 @@ mod request;
 mod stored_fit;
 mod synthetic;
 mod unsupported;
+mod variables;
 
 pub use descriptive::rates::RatesArgs;
 pub use descriptive::survival::SurvivalArgs;
@@ -39,6 +40,7 @@ pub use query_args::{AnswerFormat, LocalQuestion, QueryArgs, answer_as_markdown}
 pub use question::AnalysisQuery;
 pub use regression::RegressArgs;
 pub use request::Request;
-pub use stored_fit::{ContrastArgs, Variables};
+pub use stored_fit::ContrastArgs;
 pub use synthetic::{SynthesizeArgs, read_declared_sizes};
 pub use tributary_drafting::columns::{ColumnInfo, ColumnKind, Schema};
+pub use variables::Variables;

@@ -16,7 +16,6 @@ pub(crate) mod propensity;
 pub(crate) mod splines;
 #[cfg(test)]
 mod tests;
-mod variables;
 mod wald;
 
 use std::path::Path;
@@ -30,7 +29,7 @@ use tributary_analysis_rounds::{Context, Methods, Variable, VariableKind};
 use tributary_job::query::Filter;
 
 pub use self::command::ContrastArgs;
-pub use self::variables::Variables;
+use crate::Variables;
 use crate::estimates::{Estimate, describe_withheld};
 
 /// The fields of a regression's JSON from which further results are computed. Other fields are ignored.

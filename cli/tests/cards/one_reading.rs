@@ -1,7 +1,5 @@
 //! Tests on generated untidy tables that all local commands read a column alike, with and without the proposed card.
 
-#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
-
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::Path;
 use std::process::Command;

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
+mod one_reading;
+
 use std::process::Command;
 
 use serde_json::Value;

@@ -11,10 +11,10 @@ use tributary_job::query::QuerySpec;
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 pub struct Variables {
     #[serde(default, rename = "derived")]
-    pub(super) definitions: Vec<Definition>,
+    pub(crate) definitions: Vec<Definition>,
     /// Empty in the fits of release 0.5.0.
     #[serde(default, rename = "derived_from")]
-    pub(super) inputs: BTreeMap<String, Type>,
+    pub(crate) inputs: BTreeMap<String, Type>,
 }
 
 impl Variables {
@@ -36,7 +36,7 @@ impl Variables {
     }
 
     /// Returns the definitions that compute a column, its own last, without those of the variables that are `given`.
-    pub(super) fn steps_to(&self, column: &str, given: &dyn Fn(&str) -> bool) -> Vec<Definition> {
+    pub(crate) fn steps_to(&self, column: &str, given: &dyn Fn(&str) -> bool) -> Vec<Definition> {
         let mut steps = self.definitions.clone();
         steps.retain(|step| !given(&step.name));
         let ancestors = find_ancestors(&steps, &BTreeSet::from([column.to_lowercase()]));
@@ -47,7 +47,7 @@ impl Variables {
     }
 
     /// Returns the names of everything from which a column is computed.
-    pub(super) fn sources_of(&self, column: &str) -> Vec<String> {
+    pub(crate) fn sources_of(&self, column: &str) -> Vec<String> {
         let steps = self.steps_to(column, &|_| false);
         steps.iter().flat_map(|step| step.expression.columns()).cloned().collect()
     }
