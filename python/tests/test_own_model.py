@@ -154,7 +154,8 @@ class OwnModel(unittest.TestCase):
             numpy.testing.assert_array_equal(tributary.load_model(model.save("saved")).predict(records), expected)
         head = nn.Sequential(model.module[0].requires_grad_(False), nn.Linear(2, 1))
         heads = [model.adapt(records, head=head, target="y", rounds=3, progress=False) for records in (filled, with_gaps)]
-        torch.testing.assert_close(*(own.module[1].weight for own in heads))
+        self.assertEqual(*(own.run.model.description["data"] for own in heads))
+        self.assertEqual(*((own.run.folder / "data/test.csv").read_bytes() for own in heads))
 
     def test_a_card_does_not_choose_the_loss_of_a_mask(self):
         tributary.write_table({"x": self.x, "mask": self.x > 0}, "masks.parquet")

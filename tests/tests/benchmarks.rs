@@ -81,6 +81,14 @@ impl Scripts {
         assert!(output.contains(expected), "`{line}` did not print {expected:?}:\n{output}");
     }
 
+    /// Runs a module to its last line. Its exit code says whether it met a target, which a tiny run need not.
+    fn run_to_target(&self, module: &str, arguments: &str) {
+        let mut command = Command::new(&self.python);
+        command.args(["-m", module]).args(binaries::path(Program::Tributary).parent());
+        let outcome = call_within(command.args(arguments.split(' ')).current_dir(root()), TIMEOUT);
+        assert!(outcome.stdout.contains("\nTarget:"), "{}{}", outcome.stdout, outcome.stderr);
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
@@ -112,8 +120,8 @@ fn every_benchmark_has_a_tiny_run() {
         let name = path.rsplit_once("benchmarks/").map_or(path.as_str(), |(_, name)| name);
         let is_script =
             name.ends_with(".py") && String::from_utf8_lossy(&bytes).contains("\"__main__\"");
-        let module =
-            format!("benchmarks.{}\"", name.trim_end_matches("/__main__.py").replace('/', "."));
+        let stem = name.trim_end_matches(".py").trim_end_matches("/__main__");
+        let module = format!("benchmarks.{}\"", stem.replace('/', "."));
         let is_run = tests.contains(&format!("\"{name}")) || tests.contains(&module);
         if is_script && !is_run && !started_elsewhere.iter().any(|start| name.starts_with(start)) {
             missing.push(name.to_owned());
@@ -156,7 +164,15 @@ fn a_study_is_compared_with_r() {
         let scripts = Scripts::for_statistics();
         scripts.run("../python/notebooks/nafld.py tables", "");
         scripts.run("study/__main__.py tables --repeats 1", "largest relative difference");
+        scripts.run_to_target("benchmarks.hard_designs.features.speed", "--rows 20000");
     }
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn subgroups_are_compared_with_separate_fits() {
+    Scripts::for_statistics()
+        .run_to_target("benchmarks.hard_designs.features.widths", "--repeats 1 --case logistic");
 }
 
 #[test]

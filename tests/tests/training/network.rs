@@ -66,12 +66,12 @@ fn the_guide_trains_a_head_on_an_encoder_that_nodes_take_from_its_release() {
 
     let script = guide_script().replace("tributary.local(\"weather\")", "tributary.connect()");
     let script = script.replace("epsilon=2", "epsilon=2, rounds=8")
-        + "print(model.save('head'), pretrained.job, model.job)";
+        + "print(model.save('head'), pretrained.job, model.job, model.model.description['model']['base']['name'])";
     let mut command = Command::new(python);
     command.args(["-c", &script]).current_dir(&folder).env("PYTHONPATH", root().join("python/src"));
     command.env("TRIBUTARY_SIMULATE", path(Program::Simulate)).env("TRIBUTARY_IDENTITY", &identity);
     let last_line = call_within(&mut command, TIMEOUT).last_line();
-    let [_, first, second] = last_line.split(' ').collect::<Vec<_>>()[..] else {
+    let [_, first, second, base] = last_line.split(' ').collect::<Vec<_>>()[..] else {
         unreachable!("{last_line}")
     };
 
@@ -85,7 +85,7 @@ fn the_guide_trains_a_head_on_an_encoder_that_nodes_take_from_its_release() {
     let lineage = tributary(&format!("model lineage {second} --json")).ok();
     let lineage: serde_json::Value = serde_json::from_str(&lineage).unwrap();
     assert_eq!(lineage["lineage"]["from"]["job_hash"], hash);
-    assert_eq!(card["model"]["base"]["name"], format!("model-of-job-{hash:.12}"));
+    assert_eq!(base, format!("model-of-job-{hash:.12}"));
     let compared = tributary(&format!("evaluate periods --model {first} --epsilon 2")).ok();
     assert!(compared.contains("LOSS OF A CONSTANT"), "{compared}");
 }
