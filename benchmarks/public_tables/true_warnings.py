@@ -9,6 +9,7 @@ FACTS = re.compile(r"% is missing at |every value is missing|such a cell is read
 #: They are model-labelled from the values.
 FLAWED_COLUMNS = {
     "cdiscpilotsdtm/qsda": ["QSSTRESC", "QSSTRESN"],
+    "Ecdat/Kakadu": ["upper"],
     "Ecdat/PatentsHGH": ["ardsic"],
     "Stat2Data/FruitFlies": ["Type"],
     "pscl/AustralianElectionPolling": ["remark"],

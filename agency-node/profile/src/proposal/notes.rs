@@ -81,8 +81,10 @@ impl<'a> Notes<'a> {
     /// Notes the markers, other than the `real` values, that may have been meant as values.
     pub(super) fn markers_read_as_missing(&mut self, profile: &Profile, real: &[&str]) {
         let others = || profile.words.keys().map(String::as_str);
+        // A profile does not keep long texts.
+        let has_texts = profile.cells > profile.numbers.count + profile.dates.count;
         let is_noted = |marker: &&String| {
-            !real.contains(&marker.as_str()) && is_doubtful_as_missing(marker, others())
+            !real.contains(&marker.as_str()) && is_doubtful_as_missing(marker, others(), has_texts)
         };
         let markers: Vec<&String> = profile.markers.keys().filter(is_noted).collect();
         if markers.is_empty() {

@@ -84,6 +84,7 @@ fn marker_is_a_value_only_where_it_fits_the_other_values() {
         assert_eq!(values(&proposal), expected);
         assert_eq!(topics(&proposal) == [NoteTopic::Marker], is_noted, "{cells:?}");
     }
+    assert_eq!(topics(&propose([], &[&"long text ".repeat(40), "\\N"])), [NoteTopic::Marker]);
     assert_eq!(topics(&propose(1..4, &["None"])), [NoteTopic::Marker]);
 }
 

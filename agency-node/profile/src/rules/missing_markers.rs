@@ -64,14 +64,18 @@ pub fn is_real_value<'a>(text: &str, others: impl IntoIterator<Item = &'a str>) 
 
 /// Whether a marker that is read as missing may have been meant as a value. What programs write, such as R's `NA` or
 /// `NaN`, is beyond doubt, unless the column's other `words` are codes of the same form.
-pub(crate) fn is_doubtful_as_missing<'a>(text: &str, words: impl Iterator<Item = &'a str>) -> bool {
+pub(crate) fn is_doubtful_as_missing<'a>(
+    text: &str,
+    words: impl Iterator<Item = &'a str>,
+    has_texts: bool,
+) -> bool {
     let mut words = words.peekable();
     let has_words = words.peek().is_some();
     match text {
         "NA" => has_words && words.all(is_two_capitals),
         _ => {
             WORDS.contains(&text)
-                || (has_words && ["n/a", "na", "nat", "\\n", "."].contains(&&*text.to_lowercase()))
+                || (has_texts && ["n/a", "na", "nat", "\\n", "."].contains(&&*text.to_lowercase()))
         }
     }
 }
@@ -102,8 +106,8 @@ mod tests {
     #[test]
     fn marker_that_other_programs_read_as_text_is_doubtful_among_words() {
         for marker in ["\\N", "."] {
-            assert!(is_doubtful_as_missing(marker, ["stolen laptop"].into_iter()));
-            assert!(!is_doubtful_as_missing(marker, std::iter::empty()));
+            assert!(is_doubtful_as_missing(marker, ["stolen laptop"].into_iter(), true));
+            assert!(!is_doubtful_as_missing(marker, std::iter::empty(), false));
         }
     }
 
