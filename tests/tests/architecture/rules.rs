@@ -246,6 +246,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     ("tributary-server", AGENCY, "the aggregator holds no code that touches records"),
     ("tributary", TRAINER, "only the separate trainer program links libtorch"),
+    ("simulate", TRAINER, "only the separate trainer program links libtorch"),
     ("tributary-cli", TRAINER, "only the separate trainer program links libtorch"),
     (
         "tributary-federation",
