@@ -33,6 +33,8 @@ pub struct ColumnCounts {
     pub levels: BTreeSet<u32>,
     /// The smallest and the largest number of a numeric column, or day since 1970-01-01 of a column of dates.
     pub range: Option<(f64, f64)>,
+    /// Whether some date has a time of day other than midnight.
+    pub has_times: bool,
 }
 
 /// Accumulates the [`ColumnCounts`] of rows that were read with the codebook's rules.
@@ -133,6 +135,7 @@ impl ColumnCounter {
                 Number::Finite(seconds) => {
                     let day = (seconds / SECONDS_PER_DAY).floor();
                     counts.widen_range(day);
+                    counts.has_times |= seconds > day * SECONDS_PER_DAY;
                     counts.out_of_bounds += u64::from(!days.contains(&day));
                 }
             },

@@ -90,6 +90,7 @@ impl Conformance {
         findings.extend(codebook.person.as_ref().and_then(|name| self.persons.find_variants(name)));
         for column in self.columns.iter().filter(|_| self.rows > 0) {
             findings.extend(column.findings(codebook));
+            findings.extend(column.find_absent_times(codebook));
         }
         findings
     }
@@ -189,7 +190,27 @@ impl ColumnCounts {
                 ),
             );
         }
+        if self.has_times && card.date.as_ref().is_some_and(|date| !date.time) {
+            let problem = "the time of day is ignored, so durations are whole days. To keep it, set `time = true` \
+                           in the card's `date`";
+            add(false, problem.to_owned());
+        }
         findings
+    }
+
+    /// Returns a finding if the card promises a time of day that no date has.
+    fn find_absent_times(&self, codebook: &Codebook) -> Option<Finding> {
+        let (_, card) = codebook.column(&self.name)?;
+        let is_absent = card.date.as_ref()?.time && self.range.is_some() && !self.has_times;
+        is_absent.then(|| Finding {
+            column: Some(self.name.clone()),
+            is_serious: false,
+            text: format!(
+                "{}: no value has a time of day, so all count as midnight in durations, which researchers cannot \
+                 see. Export the times, or remove `time = true` from the card",
+                self.name
+            ),
+        })
     }
 }
 

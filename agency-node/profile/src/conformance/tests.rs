@@ -258,3 +258,20 @@ fn the_exclusion_of_a_listed_value_is_counted_and_reported() {
         assert_eq!(is_reported, is_listed, "{rule}");
     }
 }
+
+#[test]
+fn a_time_of_day_that_only_the_table_or_only_the_card_has_is_reported() {
+    let findings = |time: bool, cell: &str| -> String {
+        let card = format!(
+            "columns.day.date = {{ min = '2020-01-01', max = '2020-12-31', time = {time} }}"
+        );
+        let codebook = Codebook::from_toml(&card).unwrap();
+        let table = format!("age,day\n40,2020-03-01\n50,{cell}\n");
+        let found = with_table("t.csv", &table, "", |records| compare(records, &codebook).unwrap());
+        found.findings(&codebook).into_iter().map(|finding| finding.text).collect()
+    };
+    assert!(findings(false, "2020-03-02 08:30").starts_with("day: the time of day is ignored"));
+    assert!(findings(true, "2020-03-02").starts_with("day: no value has a time of day"));
+    assert_eq!(findings(true, "2020-03-02 08:30"), "");
+    assert_eq!(findings(false, "2020-03-02 00:00"), "");
+}

@@ -48,6 +48,8 @@ pub enum Subject {
     Reference,
     /// The unit of measurement.
     Unit,
+    /// Whether dates have a time of day.
+    TimeOfDay,
     /// The column that identifies a person.
     Person,
 }
@@ -137,6 +139,7 @@ fn compare_cards(column: &MergedColumn) -> Vec<Disagreement> {
         (Subject::Event, compare_events(column, &levels)),
         (Subject::Reference, reference),
         (Subject::Unit, compare_units(column)),
+        (Subject::TimeOfDay, compare_times_of_day(column)),
     ];
     let disagreement = |(subject, text): (Subject, Option<String>)| {
         Some(Disagreement { column: column.name().to_owned(), subject, text: printable(&text?) })
@@ -362,6 +365,19 @@ fn compare_units(column: &MergedColumn) -> Option<String> {
          says whom to contact",
         column.name(),
         describe_variants(units)?
+    ))
+}
+
+fn compare_times_of_day(column: &MergedColumn) -> Option<String> {
+    let variants = column.fitting().filter_map(|own| {
+        let kind = if own.card.date.as_ref()?.time { "timestamps" } else { "dates" };
+        Some((own.agency.as_str(), kind.to_owned()))
+    });
+    Some(format!(
+        "According to the agencies' cards, {} holds {}. Its time of day is therefore ignored at all agencies, and \
+         durations are whole days. It is kept if every card in the result has `time = true`",
+        column.name(),
+        describe_variants(variants)?
     ))
 }
 

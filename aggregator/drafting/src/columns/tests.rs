@@ -188,3 +188,15 @@ fn proposed_columns_follow_the_described_ones_in_the_order_of_the_header() {
     columns.mark_proposed(&["B".to_owned(), "a".to_owned()]);
     assert_eq!(columns.iter().map(MergedColumn::name).collect::<Vec<_>>(), ["x", "b", "a"]);
 }
+
+#[test]
+fn the_agency_whose_card_removes_the_time_of_day_is_named() {
+    let dates = "date = { min = '2020-01-01', max = '2020-06-30' }";
+    let timestamps = "date = { min = '2020-01-01', max = '2020-06-30', time = true }";
+    let columns = merge(&[timestamps, timestamps, dates]);
+    assert_eq!(subjects(&columns), [Subject::TimeOfDay]);
+    let warning = &columns.disagreements(["x"])[0].text;
+    assert!(warning.contains("x holds dates at c; timestamps at a, b."), "{warning}");
+    let longer = timestamps.replace("06-30", "12-31");
+    assert!(subjects(&merge(&[timestamps, longer.as_str()])).is_empty());
+}
