@@ -256,3 +256,18 @@ fn a_contrast_that_needs_a_further_column_asks_for_it_and_older_fits_need_no_typ
     let undefined = weights(fit("v = clamp(a / (a - 1), 0, 9)", true), &[]);
     assert!(undefined.unwrap_err().contains("undefined"));
 }
+
+#[test]
+fn comparing_a_derived_variable_warns_if_other_terms_of_its_source_stay_fixed() {
+    let request: RegressArgs = parse(&["id ~ a + v"]).unwrap();
+    let warnings = |derive: &str, contrast: &str, curve: Option<&str>| {
+        let json = stored_fit(&compile(&request, derive, Methods::Version15));
+        let fit = StoredFit::from_json(&json).unwrap();
+        fit.warn_about_partial_effects(&[contrast.to_owned()], curve).concat()
+    };
+    assert!(warnings("v = a * a", "v=4 vs v=1", None).starts_with("v is derived from a,"));
+    assert!(warnings("v = a * a", "a=2 vs a=1", Some("v")).starts_with("v is derived from a,"));
+    assert_eq!(warnings("v = a * a", "a=2 vs a=1", Some("a")), "");
+    assert_eq!(warnings("v = a * a", "a=2, v=4 vs a=1, v=1", None), "");
+    assert_eq!(warnings("v = b * b", "v=4 vs v=1", None), "");
+}

@@ -163,9 +163,9 @@ impl ContrastArgs {
             warnings: fit.warnings.iter().map(|warning| printable(warning)).collect(),
             ..Report::default()
         };
-        let report = report.with_cautions(
-            doubts.flatten().chain(curve.as_ref().and_then(Curve::describe_cut)).collect(),
-        );
+        let cautions = doubts.flatten().chain(curve.as_ref().and_then(Curve::describe_cut));
+        let partial = fit.warn_about_partial_effects(&self.contrasts, self.curve.as_deref());
+        let report = report.with_cautions(cautions.chain(partial).collect());
         Ok(if is_simulated { report.simulated() } else { report })
     }
 

@@ -6,6 +6,7 @@ use tributary_analysis_rounds::derived::{
 };
 use tributary_analysis_rounds::regression::{Factor, Predictor, Regression};
 use tributary_value::calendar::Moment;
+use tributary_value::terminal::printable;
 
 use super::{StoredColumn, StoredFit, Variables};
 use crate::expression::quantity::find_level;
@@ -178,6 +179,29 @@ impl<'a> Columns<'a> {
             Ok(if change == 0.0 { 0.0 } else { change * self.product(&others, at)? })
         };
         self.predictor.terms().iter().map(weight).collect()
+    }
+
+    /// Returns a warning if a compared variable is derived from one column, which other terms read too. These terms stay
+    /// fixed, although they change with the variable in the data.
+    pub fn warn_about_fixed_terms(&self, compared: &Setting) -> Option<String> {
+        let nothing = Setting::empty(self.all.len());
+        let factors = self.predictor.terms().iter().flatten();
+        let fixed: Vec<usize> = factors
+            .map(|factor| self.column_of(*factor))
+            .filter(|column| !self.depends_on(*column, compared))
+            .flat_map(|column| self.sources(column, &nothing))
+            .collect();
+        (0..self.all.len()).filter(|column| compared.has(*column)).find_map(|column| {
+            let sources = self.sources(column, &nothing);
+            let first = *sources.first()?;
+            let (name, source) = (self.all[column].name(), self.all[first].name());
+            (fixed.contains(&first) && sources.iter().all(|other| *other == first)).then(|| {
+                printable(&format!(
+                    "{name} is derived from {source}, whose other terms are held fixed. For the whole effect, \
+                     compare values of {source}."
+                ))
+            })
+        })
     }
 
     fn product(&self, factors: &[Factor], setting: &Setting) -> Result<f64> {

@@ -4,7 +4,7 @@
 use anyhow::{Context as _, Result, bail, ensure};
 
 use super::StoredFit;
-use super::comparison::Columns;
+use super::comparison::{Columns, Setting};
 use crate::expression::text::split;
 
 impl StoredFit {
@@ -27,6 +27,26 @@ impl StoredFit {
             Ok(weights)
         };
         weights().with_context(|| format!("the contrast {text:?}"))
+    }
+
+    /// Returns the warnings about valid comparisons, and about a column's curve, that show only a part of an effect.
+    pub(super) fn warn_about_partial_effects(
+        &self,
+        contrasts: &[String],
+        curve: Option<&str>,
+    ) -> Vec<String> {
+        // A fit without a model has neither comparisons nor curves.
+        let Ok(columns) = Columns::new(self) else { return Vec::new() };
+        let sides =
+            contrasts.iter().map(|text| split(text, " vs ")).filter(|sides| sides.len() == 2);
+        let mut settings: Vec<Setting> =
+            sides.filter_map(|sides| columns.parse(&sides[..1]).ok()).collect();
+        let along = curve.and_then(|name| columns.find(name).ok());
+        settings.extend(along.map(|column| Setting::empty(columns.all.len()).with(column, 0.0)));
+        let mut warnings: Vec<String> =
+            settings.iter().filter_map(|setting| columns.warn_about_fixed_terms(setting)).collect();
+        warnings.dedup();
+        warnings
     }
 
     /// Parses a sum of terms, each with an optional factor. The names of terms may contain signs, so the longest name
