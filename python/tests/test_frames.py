@@ -134,7 +134,11 @@ class Tables(unittest.TestCase):
         total = {"age": sum(self.columns["age"]), "ward": "Total", "back": sum(self.columns["back"])}
         frame = pandas.DataFrame({name: [*cells, total[name]] for name, cells in self.columns.items()})
         for table in [frame, frame.astype({"ward": "category"})]:
-            self.assertEqual(features(fit(table, skip_rows="ward=Total")), features(fit(self.columns)))
+            for rule in ["ward=Total", "totals"]:
+                self.assertEqual(features(fit(table, skip_rows=rule)), features(fit(self.columns)))
+        levels = ["None", "Mild", "Severe"]
+        frame["pain"] = pandas.Categorical([levels[age % 3] for age in frame["age"]], levels, ordered=True)
+        self.assertEqual(features(fit(frame, skip_rows="ward=Total", keep=["pain"]))["pain"]["values"], levels)
 
     def test_a_column_of_arrays_is_read_as_vectors(self):
         # numpy would print only six of so many numbers.

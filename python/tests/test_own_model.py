@@ -152,6 +152,9 @@ class OwnModel(unittest.TestCase):
         expected = model.predict(with_gaps)
         for records in (filled, "new.npz"):
             numpy.testing.assert_array_equal(tributary.load_model(model.save("saved")).predict(records), expected)
+        tributary.write_table(filled, "new.parquet")
+        with self.assertWarnsRegex(tributary.TributaryWarning, r"fill values \[-99.9\] of column 'x'"):
+            model.predict("new.parquet")
         head = nn.Sequential(model.module[0].requires_grad_(False), nn.Linear(2, 1))
         heads = [model.adapt(records, head=head, target="y", rounds=3, progress=False) for records in (filled, with_gaps)]
         self.assertEqual(*(own.run.model.description["data"] for own in heads))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import numbers
 import os
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import cached_property
@@ -22,6 +23,9 @@ from ._frames import (
     unused_name,
 )
 from ._scenario import table_file, writes_itself
+
+#: What every general rule of ``skip_rows`` has: its keyword, a condition without a text, or a pattern.
+GENERAL_RULE = re.compile(r"(^|,)\s*(totals|notes|headers)\s*(,|$)|=\s*(,|$)|\*")
 
 
 class Given:
@@ -69,12 +73,13 @@ class Given:
         texts = (column for column in self._modelled() if column.is_category or column.holds_strings())
         return {**options, "strings": [column.name.strip() for column in texts]}
 
-    def file(self, path: Path, encoding: str | None = None, skips_rows: bool = False) -> Path:
+    def file(self, path: Path, encoding: str | None = None, skip_rows: str | None = None) -> Path:
         """The table's file: the one that the caller passed, or ``path`` after the table and its card have been written."""
         if not self.columns:
             return table_file(self._table, path, encoding)
-        # A value that the card lists, such as "Total", would never be skipped.
-        return write_with_card(path, self.columns, (column for column in self._modelled() if column.is_category and not skips_rows))
+        # A general rule would never skip a value that the card lists, such as "Total".
+        lists_values = not GENERAL_RULE.search(skip_rows or "")
+        return write_with_card(path, self.columns, (column for column in self._modelled() if column.is_category and lists_values))
 
     def _modelled(self) -> list[Column]:
         """The target and the possible features."""

@@ -265,7 +265,7 @@ def fit(
         "timezone": timezone,
         "network": network, **formats,
     }
-    file = given.file(folder / GIVEN / "table.csv", encoding, skips_rows=skip_rows not in (None, "none"))
+    file = given.file(folder / GIVEN / "table.csv", encoding, skip_rows)
     decisions = _training.show_decisions(_training.draft(file, folder / GIVEN, epsilon, options, changes))
     run = run_draft(folder, more, progress, fit)
     if program:

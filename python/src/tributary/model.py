@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any, Optional, Union
 
 from . import _prediction, _scores
 from ._arrays import lacks_card, write_table
+from ._cards import find_card
 from ._frames import has_names, library_of
+from ._messages import warn
 from ._units import in_column_order, scales
 
 if TYPE_CHECKING:
@@ -215,6 +217,13 @@ class Model:
                 file = Path(folder, "table.parquet")
                 write_table(data, file, missing=self._fill_values())
                 data = file
+            elif not find_card(Path(data).expanduser()):
+                warn([
+                    f"{data} has no card beside it, so the fill values {values} of column {name!r} may be read as measurements: "
+                    "list them as `missing` in a card, or pass the records in memory"
+                    for name, values in self._fill_values().items()
+                    if name in self.columns
+                ])
             return self._call(data, options)
 
     def _fill_values(self) -> dict[str, Any]:

@@ -132,6 +132,17 @@ pub(super) fn non_finite_records_contribute_exact_zeros(config: &SuiteConfig<'_>
         let expected = case.clipped_sum(&good, 0.5);
         // A network that predicts features reads NaN as a missing value.
         let accepts_nan = case.model.family().targets_are_features();
+        if accepts_nan {
+            for at in [0, width - 1] {
+                let mut record = good.select([3]);
+                record.values[at] = f32::NAN;
+                let gradient_norm = norm(&case.clipped_sum(&record, 1e-3));
+                assert!(
+                    gradient_norm.is_finite() && gradient_norm <= 1e-3 * (1.0 + NORM_SLACK),
+                    "a record with a missing value contributed a gradient of norm {gradient_norm}"
+                );
+            }
+        }
         for poison in
             [f32::INFINITY, f32::NEG_INFINITY].into_iter().chain((!accepts_nan).then_some(f32::NAN))
         {

@@ -183,6 +183,19 @@ fn totals_are_found_with_any_caption_or_none() {
     });
 }
 
+#[test]
+fn a_last_row_of_matching_means_is_found() {
+    let table = |n: &[i64], error: f64| {
+        let mean = n.iter().sum::<i64>() as f64 / n.len() as f64 + error;
+        format!("ward,sex,n\n{}Average,,{mean:.1}\n", lines("w#,f,$", n))
+    };
+    assert_remedy("t.csv", "", "ward=Average", |n| table(n, 0.0));
+    for ordinary in [table(&numbers(30), 2.0), table(&numbers(30), 0.0) + "w30,f,417\n"] {
+        let export = Export::new("t.csv", ordinary);
+        assert_eq!(export.records("").suspicious_rows(Depth::AllRows), [""; 0]);
+    }
+}
+
 /// Checks that a table is refused, and that the setting in the error leaves exactly the records `n`.
 #[track_caller]
 fn assert_setting(table: &str, setting: &str, n: &[i64]) {

@@ -59,7 +59,14 @@ pub(super) fn read_alike(
         Some(lead) if leading.is_some_and(|own| own.base == model.base) => Ok(lead.data.clone()),
         _ => read(model, lead.as_ref()),
     };
-    models.iter().map(read_any).collect()
+    let mut readings = models.iter().map(read_any).collect::<Result<Vec<_>>>()?;
+    // Errors on imputed targets cannot be compared with errors on known ones, so one model that skips decides for all.
+    let any_skips = readings.iter().any(|data| data.skip_missing_targets);
+    for (model, data) in models.iter().zip(&mut readings) {
+        let can_skip = model.trained.as_ref().is_some_and(|own| own.model.has_built_in_target());
+        data.skip_missing_targets |= any_skips && can_skip;
+    }
+    Ok(readings)
 }
 
 /// The model whose reading the others follow.

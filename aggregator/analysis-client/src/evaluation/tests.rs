@@ -106,6 +106,25 @@ fn all_models_share_the_records_that_their_jobs_held_out() {
 }
 
 #[test]
+fn all_networks_skip_missing_targets_if_one_does() {
+    let network = |name: &str, skips: bool| {
+        let mut model = earlier(name, JOB, Some(0.2));
+        let trained = model.trained.as_mut().unwrap();
+        let graph = "family = 'graph'\ninputs = []\nsteps = []\ntensors = []\ntarget = 'inputs'";
+        trained.model = toml::from_str(graph).unwrap();
+        (trained.data.text, trained.data.skip_missing_targets) = (None, skips);
+        model
+    };
+    // Skipping changes which records are held out.
+    for (skips, warned) in [(false, ""), (true, "a")] {
+        let models = [network("a", false), network("b", skips)];
+        let jobs = plan("", &models).unwrap().jobs;
+        assert!(jobs.iter().all(|job| job.data.skip_missing_targets == skips), "{jobs:?}");
+        assert_eq!(share_and_warned("", &models), (0.2, warned.into()));
+    }
+}
+
+#[test]
 fn an_earlier_stage_causes_a_warning_only_if_it_may_have_trained_on_the_records() {
     for (datasets, holdout_seen, share, warned) in [
         (["other", "d"], false, 0.2, ""),

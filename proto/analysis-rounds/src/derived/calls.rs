@@ -102,7 +102,9 @@ impl Compiler<'_> {
                     [Some(to), Some(from), units]
                         if units.is_none_or(|units| literal(units).as_deref() == Some("days")) =>
                     {
-                        self.days_between(from, to)
+                        let (from, to) = (self.node(from)?, self.node(to)?);
+                        let (from, to) = self.unify_dates(from, to)?;
+                        self.arithmetic(Arithmetic::Subtract, to, from)
                     }
                     _ => {
                         Err("write difftime(to, from, units = 'days'), and divide for other units"

@@ -64,6 +64,8 @@ fn timestamps_keep_their_time_of_day() {
         ("days(arrived, left) * 24 > 4", &[at(1.0), at(5.0)], "false"),
         ("difftime(left, arrived, units = 'days')", &[at(18.0), at(6.0)], "0.5"),
         ("left - entry", &[at(18.0), DAY], "0.75"),
+        ("difftime(left, entry, units = 'days')", &[at(18.0), DAY], "0.75"),
+        ("days(entry, left)", &[DAY, at(42.0)], "1"),
         ("arrived + 5 / 24 == left", &[at(2.0), at(7.0)], "true"),
         ("latest(arrived, entry) + 1", &[at(7.5), DAY], "2020-01-02T07:30:00"),
         ("as.Date(left) - as.Date(arrived)", &[at(26.0), at(22.0)], "1"),

@@ -174,6 +174,12 @@ fn a_few_persons_in_several_groups_do_not_raise_the_noise() {
 
 #[test]
 fn no_record_or_person_moves_any_round_by_more_than_one() {
+    for methods in [Methods::Version14, Methods::Version15] {
+        assert_units_are_bounded(methods);
+    }
+}
+
+fn assert_units_are_bounded(methods: Methods) {
     let extreme =
         |group: usize| [1.0, if group.is_multiple_of(2) { 8.0 } else { -8.0 }, 0.01, group as f64];
     let records = [0, 3, GROUPS].map(|group| vec![extreme(group)]);
@@ -183,7 +189,8 @@ fn no_record_or_person_moves_any_round_by_more_than_one() {
     for (family, has_persons) in
         FAMILIES.into_iter().flat_map(|family| [(family, false), (family, true)])
     {
-        let (analysis, context) = (subgroups(family), context(false, has_persons));
+        let (analysis, context) =
+            (subgroups(family), Context { methods, ..context(false, has_persons) });
         let sums = publish(&analysis, &context, &table(&units), 1.0);
         let added: &[Vec<Row>] = if has_persons { &persons } else { &records };
         for (round, before) in sums.iter().enumerate() {

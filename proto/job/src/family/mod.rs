@@ -292,7 +292,7 @@ impl ModelSpec {
     }
 
     /// Whether the model is a custom network with `model.target`, whose loss is the built-in squared error.
-    pub(crate) fn has_built_in_target(&self) -> bool {
+    pub fn has_built_in_target(&self) -> bool {
         matches!(self, Self::Graph(Graph { target: Some(_), .. }))
     }
 

@@ -158,6 +158,9 @@ mod tests {
         let mut job = JobSpec::from_toml(&text).unwrap();
         let imputed = |job: &JobSpec| job.with_resolved_defaults(&[1000; 3]).imputed_target_mask();
         assert_eq!(imputed(&job), [false; 3]);
+        let mut before_counting = job.clone();
+        before_counting.resolve_reading_defaults();
+        assert_eq!(before_counting.imputed_target_mask(), [false; 3]);
         let mut continued = job.clone();
         continued.inherit_split_from(Some(&job.data));
         job.avoid_version_15();

@@ -199,9 +199,8 @@ fn prepare(
     out: &Path,
     on_status: &dyn Fn(&str),
 ) -> Result<PreparedTables, SimulationError> {
-    // The defaults are chosen after the tables are counted, but this one changes how the test table is read.
     let mut job = scenario.job.clone();
-    job.data.skip_missing_targets = job.skips_missing_targets();
+    job.resolve_reading_defaults();
     let JobSpec { agencies, data: spec, privacy, .. } = &job;
     let mut remarks = Vec::new();
     on_status("preparing tables");

@@ -72,10 +72,11 @@ fn check_feasibility(
     trainer: TrainerKind,
     declared_cache: &mut DeclaredRecordsCache,
 ) -> Result<(), SimulationError> {
-    let job = &sweep_cell.cell.job;
     if sweep_cell.cell.method != TrainingMethod::Federated {
         return Ok(());
     }
+    let mut job = sweep_cell.cell.job.clone();
+    job.resolve_reading_defaults();
     trainers::check(trainer, (&job.model, &job.data)).map_err(SimulationError::Trainer)?;
     let (mode, source_address) = (job.privacy.mode, Arc::as_ptr(&sweep_cell.source));
     let data_settings = serde_json::to_string(&(&job.agencies, &job.data, mode.is_private()));
@@ -86,7 +87,7 @@ fn check_feasibility(
         None => {
             let data = sweep_cell.source.data(out)?;
             let tables = data.load(&job.agencies, &job.data).and_then(|tables| {
-                tables.check(job, &data)?;
+                tables.check(&job, &data)?;
                 Ok(tables)
             });
             let tables =
@@ -96,7 +97,6 @@ fn check_feasibility(
             declared
         }
     };
-    let mut job = job.clone();
     sweep_cell.conditions.choose_hyperparameters(&mut job, &declared);
     let plan = Plan::expected(&job, &declared, false);
     plan.map(drop).map_err(SimulationError::settings)

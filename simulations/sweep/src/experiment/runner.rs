@@ -152,6 +152,7 @@ impl<'a> Runner<'a> {
     ) -> Result<(), SimulationError> {
         let (data, mut cell) =
             (sweep_cell.source.data(self.written.root())?, sweep_cell.cell.clone());
+        cell.job.resolve_reading_defaults();
         let tables = data.load(&cell.job.agencies, &cell.job.data)?;
         let declared = tables.declared_records(cell.job.privacy.mode);
         sweep_cell.conditions.choose_hyperparameters(&mut cell.job, &declared);

@@ -133,6 +133,7 @@ pub(super) fn scan(rows: &mut Rows<'_>) -> Result<Scan, DataError> {
         observe(&rows.view);
     }
     suspects.extend(texts.finish());
+    suspects.extend(totals.final_mean.map(|line| (line, Kind::Total)));
     let is_delimited = rows.notes().dialect.is_some_and(|dialect| dialect.delimiter.is_some());
     if let Some(line) = true_header(&sample, &names).filter(|_| is_delimited) {
         suspects = BTreeMap::from([(line, Kind::TrueHeader)]);

@@ -1,9 +1,11 @@
-//! Finds the rows that are exactly the sum of the records above them, or of those since the previous total.
+//! Finds the rows that are exactly the sum of the records above them, or of those since the previous total, and a
+//! last row that is their mean.
 //!
 //! A caption or an empty cell lowers the evidence that is needed, but never suffices: "Total" is also a kind of loss.
 
 use super::shape::Shape;
 use super::view::RowView;
+use super::words::Caption;
 
 /// Maximum number of columns that are summed.
 const MAX_COLUMNS: usize = 64;
@@ -11,6 +13,9 @@ const MAX_COLUMNS: usize = 64;
 /// The evidence in bits from which a row is a total: without any other sign, and with one.
 const BITS: f64 = 20.0;
 const MARKED_BITS: f64 = 10.0;
+
+/// The evidence in bits from which a last row with the caption of a mean is one.
+const MEAN_BITS: f64 = 6.0;
 
 /// The sum of some cells of one column.
 #[derive(Clone, Copy, Default)]
@@ -28,6 +33,8 @@ struct Summed {
     at: usize,
     /// The sums of all records, and of those since the latest total.
     sums: [Sum; 2],
+    /// The number of records that have a number.
+    count: f64,
     previous: f64,
 }
 
@@ -36,25 +43,43 @@ pub(super) struct Totals<'a> {
     shape: &'a Shape,
     columns: Vec<Summed>,
     has_found_total: bool,
+    has_seen_mean_caption: bool,
+    /// The line of a row of means that no record has followed.
+    pub(super) final_mean: Option<u64>,
 }
 
 impl<'a> Totals<'a> {
     pub(super) fn new(shape: &'a Shape) -> Self {
         let columns = shape.numeric_columns().take(MAX_COLUMNS);
         let columns = columns.map(|at| Summed { at, ..Summed::default() }).collect();
-        Self { shape, columns, has_found_total: false }
+        Self {
+            shape,
+            columns,
+            has_found_total: false,
+            has_seen_mean_caption: false,
+            final_mean: None,
+        }
     }
 
-    /// Returns whether the row is a total. Any other row is added to the sums.
+    /// Returns whether the row is a total. A record is added to the sums.
     pub(super) fn claim(&mut self, row: &RowView) -> bool {
         let bits = self.evidence(row, 0).max(self.evidence(row, 1));
         let is_marked = || row.caption.is_some() || self.shape.gaps(row).next().is_some();
         let is_total =
             bits >= BITS || (bits >= MARKED_BITS && (self.has_found_total || is_marked()));
         self.has_found_total |= is_total;
+        // "Average" is also a grade, which several records would have.
+        let has_mean_caption = matches!(row.caption, Some((Caption::Mean, _)));
+        if !is_total {
+            let is_mean = has_mean_caption && !self.has_seen_mean_caption && self.holds_means(row);
+            self.final_mean = is_mean.then(|| row.line());
+        }
+        self.has_seen_mean_caption |= has_mean_caption;
+        let is_record = !is_total && self.final_mean.is_none();
         for column in &mut self.columns {
+            column.count += f64::from(is_record && row.number(column.at).is_some());
             let number = row.number(column.at).unwrap_or(0.0);
-            for sum in column.sums.iter_mut().filter(|_| !is_total && number != 0.0) {
+            for sum in column.sums.iter_mut().filter(|_| is_record && number != 0.0) {
                 (sum.value, sum.addends) = (sum.value + number, sum.addends + 1.0);
                 sum.largest = sum.largest.max(number.abs());
             }
@@ -72,6 +97,23 @@ impl<'a> Totals<'a> {
         self.columns.iter().any(|Summed { sums: [all, _], previous, .. }| {
             all.addends >= 20.0 && previous / all.value > 0.2
         })
+    }
+
+    /// Whether each number of the row is the rounded mean of the records above it.
+    fn holds_means(&self, row: &RowView) -> bool {
+        let mut bits = 0.0;
+        for Summed { at, sums: [all, _], count, .. } in &self.columns {
+            let Some(number) = row.number(*at).filter(|_| *count >= 3.0) else { continue };
+            let step = resolution(number).min(1.0);
+            if (all.value / count - number).abs() > 0.501 * step {
+                return false;
+            }
+            // Every record equals the mean of a constant column.
+            if number.abs() < all.largest {
+                bits += bits_of_agreement(number, step, 1);
+            }
+        }
+        bits >= MEAN_BITS
     }
 
     /// Returns the evidence in bits that the row holds the sums with this index.

@@ -63,8 +63,10 @@ const MAX_CAPTION_BYTES: usize = 80;
 pub(super) enum Caption {
     /// "Total", "North Total", "Total for 2024".
     Total,
-    /// "All wards" or "Average", but also "Total knee replacement".
+    /// "All wards", but also "Total knee replacement".
     Collective,
+    /// "Mean" or "Average".
+    Mean,
 }
 
 /// Classifies a cell as a caption. Registered datasets depend on which texts are [`Caption::Total`].
@@ -92,9 +94,10 @@ pub(super) fn caption(text: &str) -> Option<Caption> {
     let is_subtotal = first == "subtotal" || matches!(last, "total" | "subtotal");
     if is_qualified || is_subtotal || TOTALS.contains(&text) {
         Some(Caption::Total)
+    } else if matches!(text, "mean" | "average") {
+        Some(Caption::Mean)
     } else {
-        let is_collective = COLLECTIVES.contains(&first) || matches!(text, "mean" | "average");
-        is_collective.then_some(Caption::Collective)
+        COLLECTIVES.contains(&first).then_some(Caption::Collective)
     }
 }
 

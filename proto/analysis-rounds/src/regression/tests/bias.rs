@@ -254,8 +254,16 @@ fn persons_with_one_to_hundreds_of_correlated_rows_get_the_clustered_fit() {
 
 #[test]
 fn the_counts_of_extreme_units_stay_within_a_norm_of_one() {
-    let (model, context) =
-        (model(Family::Linear, &["x"]), bounded_context(1e4, 1e4, Some(u32::MAX)));
+    for methods in [Methods::Version14, Methods::Version15] {
+        assert_extreme_counts_are_bounded(methods);
+    }
+}
+
+fn assert_extreme_counts_are_bounded(methods: Methods) {
+    let (model, context) = (
+        model(Family::Linear, &["x"]),
+        Context { methods, ..bounded_context(1e4, 1e4, Some(u32::MAX)) },
+    );
     let mut random = Random(15);
     let rows: Vec<Row> =
         (0..2000).map(|_| [5.0 + random.normal(), 5.0 + random.normal(), 0.0, 1.0]).collect();

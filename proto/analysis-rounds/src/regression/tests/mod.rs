@@ -237,7 +237,13 @@ fn private_standard_errors_match_the_empirical_spread() {
 
 #[test]
 fn an_extreme_person_has_a_norm_of_at_most_one_in_every_round() {
-    let context = context(false, Some(50));
+    for methods in [crate::Methods::Version14, crate::Methods::Version15] {
+        assert_extreme_person_is_bounded(methods);
+    }
+}
+
+fn assert_extreme_person_is_bounded(methods: crate::Methods) {
+    let context = Context { methods, ..context(false, Some(50)) };
     for family in FAMILIES {
         let model = Regression { weight: Some("t".into()), ..model(family, &["x", "z"]) };
         let sums = publish(

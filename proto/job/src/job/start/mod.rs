@@ -234,6 +234,12 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
         _ if old.spec.evaluation.is_some() && previous.secret_split != current.secret_split => {
             "copy its data.secret_split".to_owned()
         }
+        (false, _)
+            if old.spec.evaluation.is_some()
+                && previous.skip_missing_targets != current.skip_missing_targets =>
+        {
+            format!("set data.skip_missing_targets = {}", previous.skip_missing_targets)
+        }
         (true, true) => format!("set evaluation.holdout to {old_holdout} at most"),
         (true, false) => "copy its data.groups, or leave out [evaluation]".to_owned(),
         (false, _) => "leave out [evaluation]".to_owned(),

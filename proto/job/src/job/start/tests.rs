@@ -184,6 +184,10 @@ fn holdout_must_exclude_the_predecessors_training_records() {
     assert!(error.contains("evaluation.holdout to 0.2 at most"), "{error}");
     let next = with_holdout.continuation_manifest(&job_with_holdout("0.2")).spec;
     assert_eq!(check_continuation(with_holdout.job.manifest(), &next), Ok(()));
+    let mut skipping = next.clone();
+    skipping.data.skip_missing_targets = true;
+    let error = check_continuation(with_holdout.job.manifest(), &skipping).unwrap_err().0;
+    assert!(error.contains("set data.skip_missing_targets = false"), "{error}");
     // A predecessor of manifest version 1 holds out different records, because it keeps identical records together,
     // whereas later versions decide for each of the identical records separately whether to hold it out. Adding a
     // person column also changes the held-out set.

@@ -72,13 +72,13 @@ impl JobSpec {
         self.data.max_windows_per_text.or(default)
     }
 
-    /// Returns the value that `data.skip_missing_targets` has after [`Self::resolve_defaults`].
-    #[must_use]
-    pub fn skips_missing_targets(&self) -> bool {
+    /// Sets the defaults that change how cells are read. Call it before loading the tables whose record counts
+    /// [`Self::resolve_defaults`] needs.
+    pub fn resolve_reading_defaults(&mut self) {
         let is_open = self.gets_defaults_of_version_14() && self.allows_version_15();
         let is_new_training = !self.inherits_split() && !self.only_evaluates();
-        self.data.skip_missing_targets
-            || (is_open && is_new_training && self.model.has_built_in_target())
+        self.data.skip_missing_targets |=
+            is_open && is_new_training && self.model.has_built_in_target();
     }
 
     fn inherits_split(&self) -> bool {
@@ -106,5 +106,5 @@ pub(super) fn fill(job: &mut JobSpec, declared: &[u64]) {
     job.privacy.adaptive_clip = job.privacy.adaptive_clip.or(networks::clip_search(job, records));
     job.data.secret_split |=
         job.splits_records() && job.allows_version_15() && !job.inherits_split();
-    job.data.skip_missing_targets = job.skips_missing_targets();
+    job.resolve_reading_defaults();
 }

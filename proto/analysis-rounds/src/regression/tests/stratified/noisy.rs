@@ -140,7 +140,14 @@ fn a_term_that_follows_the_strata_is_withheld_and_an_empty_stratum_gets_no_weigh
 
 #[test]
 fn a_person_has_a_norm_of_at_most_one_in_every_round() {
-    let (setup, mut random) = (SPLIT.setup(false), Random(5));
+    for methods in [crate::Methods::Version14, crate::Methods::Version15] {
+        assert_person_is_bounded(methods);
+    }
+}
+
+fn assert_person_is_bounded(methods: crate::Methods) {
+    let (mut setup, mut random) = (SPLIT.setup(false), Random(5));
+    setup.context.methods = methods;
     let sums = setup.publish(&SPLIT.draw(1000, &mut random), 0.5, &mut random);
     // Each person has 50 consecutive intervals in changing strata, and at most one event.
     let person = |x: f64, has_event: bool| -> Vec<Spell> {
