@@ -23,6 +23,7 @@ import tributary
 from torch import nn
 from torch.nn import functional
 from tributary._network_data import as_file
+from tributary.export.base import complete
 
 GUIDES = Path(__file__).resolve().parents[2] / "docs"
 GUIDE, REFERENCE = "train/network.md", "reference/training/fitting-networks.md"
@@ -159,6 +160,27 @@ class OwnModel(unittest.TestCase):
         heads = [model.adapt(records, head=head, target="y", rounds=3, progress=False) for records in (filled, with_gaps)]
         self.assertEqual(*(own.run.model.description["data"] for own in heads))
         self.assertEqual(*((own.run.folder / "data/test.csv").read_bytes() for own in heads))
+
+    def test_a_head_reads_gaps_as_its_encoder_did(self):
+        is_gap = numpy.random.default_rng(2).random(self.x.shape) < 0.2
+        filled = numpy.where(is_gap, -99, self.x + 6)
+        numpy.savez("records.npz", depth=filled)
+        card = '[columns.depth]\narray = { shape = [4], min = 1, max = 21 }\nmissing = ["-99"]\n'
+        Path("records.card.toml").write_text(card, encoding="utf-8")
+        model = tributary.fit("records.npz", model=nn.Linear(4, 4), **{**QUICK, "rounds": 1})
+        head = nn.Sequential(model.module.requires_grad_(False), nn.Linear(4, 1))
+        options = {"head": head, "target": self.x[:, :1], "rounds": 1, "progress": False}
+        own = model.adapt(filled, **options)
+        expected = own.module(torch.from_numpy(numpy.where(is_gap, 11, filled))).detach()
+        numpy.testing.assert_allclose(own.predict(filled), expected, atol=1e-4)
+        # A signed release has no fill values.
+        (model.save("release") / "fill-values.json").unlink()
+        with self.assertWarnsRegex(tributary.TributaryWarning, "from -99 to .* read 1 to 21"):
+            tributary.adapt("release", {"depth": filled}, **options)
+
+    def test_an_earlier_stage_is_not_sought_on_the_hub(self):
+        with self.assertRaisesRegex(ValueError, "builds on that of job 0123456789ab"):
+            complete({"base": {"name": "model-of-job-0123456789ab"}}, {})
 
     def test_a_card_does_not_choose_the_loss_of_a_mask(self):
         tributary.write_table({"x": self.x, "mask": self.x > 0}, "masks.parquet")

@@ -18,12 +18,17 @@ from ._progress import without_progress
 from ._scenario import table_file
 
 
+def is_bare_array(data: Any) -> bool:
+    """Whether the data are one array or tensor, without names of columns."""
+    return hasattr(data, "ndim") and not hasattr(data, "columns")
+
+
 def name_roles(data: Any, roles: MutableMapping[str, Any]) -> Any:
     """Returns the data with a column for each role whose values were given, and puts the columns' names into ``roles``.
 
     A single array is the column ``x``, and its target ``y``.
     """
-    data = {"x": data} if hasattr(data, "ndim") and not hasattr(data, "columns") else data
+    data = {"x": data} if is_bare_array(data) else data
     for role, values in roles.items():
         is_list_of_names = role == "target" and isinstance(values, (list, tuple)) and all(isinstance(name, str) for name in values)
         if values is None or isinstance(values, str) or is_list_of_names:

@@ -58,13 +58,18 @@ class Program:
     _stage: Path | None = field(default=None, init=False)
     #: The fill values by column: those of the earlier job, and after ``write`` those of the dataset.
     fill_values: dict[str, Sequence[float]] = field(default_factory=dict, init=False)
+    #: The bounds of the earlier job's inputs, by column.
+    _stage_bounds: dict[str, tuple[float, float]] = field(default_factory=dict, init=False)
 
     def __post_init__(self) -> None:
         from .export.base import find_stage
 
         self._stage = find_stage(self.module, self.base)
         if self._stage:
-            self.fill_values = load_model(self._stage)._fill_values()
+            model = load_model(self._stage)
+            self.fill_values = model._fill_values()
+            arrays = {each["column"]: each for each in model.description["data"].get("features", []) if each["kind"] == "array"}
+            self._stage_bounds = {name: (arrays[name]["min"], arrays[name]["max"]) for name in model.columns if name in arrays}
 
     @classmethod
     def take(cls, module: Any, target: Any, arguments: MutableMapping[str, Any]) -> Program:
@@ -75,6 +80,11 @@ class Program:
         # A loss may refer to the caller's module, as a penalty on its weights does, so a copy is the last resort.
         is_ready = all(tensor.is_cpu and not hasattr(tensor, "materialize") for tensor in (*module.parameters(), *module.buffers()))
         return cls(module if is_ready else copy.deepcopy(module).cpu(), _listed(target), **own)
+
+    def expect_bare_array(self) -> None:
+        """Gives the column ``x`` the fill values of the earlier job's only input, for which a bare array stands."""
+        if len(self._stage_bounds) == 1:
+            self.fill_values["x"] = self.fill_values.get(next(iter(self._stage_bounds)), ())
 
     def write(self, columns: Mapping[str, ArrayColumn], path: Path, *, is_ordered: bool = False) -> Path:
         """Exports the network for a dataset's numeric columns, and writes the file that ``--network`` takes.
@@ -142,7 +152,7 @@ class Program:
             module, loss, metrics = _with_stacked_columns(module, loss, metrics, bool(self.targets))
         options: dict[str, Any] = {"microbatch": self.microbatch} if self.microbatch else {}
         options.update(target=self.targets, loss=loss, metrics=metrics, loss_bounds=self.loss_bounds, base=self._stage or self.base)
-        bounds = {name: (columns[name].min, columns[name].max) for name in inputs}
+        bounds = self._compare_with_stage({name: (columns[name].min, columns[name].max) for name in inputs})
         options["missing"] = {name: (low + high) / 2 for name, (low, high) in bounds.items() if not low <= 0 <= high}
         errors: list[Exception] = []
         for example in itertools.islice(_examples(columns, self.targets, is_typed=not self.loss), MAX_TRIALS):
@@ -157,6 +167,24 @@ class Program:
                     _check_last_class(module, example, self.targets, loss, columns)
                 return network
         raise errors[0]
+
+    def _compare_with_stage(self, bounds: Mapping[str, tuple[float, float]]) -> dict[str, tuple[float, float]]:
+        """Returns the bounds that determine each input's replacement for missing values, and warns of inputs on another scale.
+
+        An input on the scale of the earlier job keeps that job's replacement, which its weights have learned.
+        """
+        earlier, chosen = self._stage_bounds, dict(bounds)
+        if len(earlier) == len(bounds) == 1:
+            earlier = dict(zip(bounds, earlier.values()))
+        for name in (name for name in bounds if name in earlier):
+            (low, high), (earlier_low, earlier_high) = bounds[name], earlier[name]
+            is_disjoint = high <= earlier_low or low >= earlier_high
+            if is_disjoint or max(earlier_low - low, high - earlier_high) > earlier_high - earlier_low:
+                problem = f"{name} ranges from {low:g} to {high:g}, but the earlier model read {earlier_low:g} to {earlier_high:g}"
+                warn([f"{problem}: check the units, and replace fill values by NaN or list them in the file's card"])
+            else:
+                chosen[name] = earlier[name]
+        return chosen
 
 
 @contextlib.contextmanager

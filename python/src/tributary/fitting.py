@@ -288,8 +288,11 @@ def _prepare_network(
 
     It removes the target from ``roles``, and the network's arguments from ``more``.
     """
+    is_bare = _network_data.is_bare_array(data)
     data = _network_data.name_roles(data, roles)
     program, bounds, test = Program.take(module, roles.pop("target"), more), more.pop("bounds", None), more.pop("test", None)
+    if is_bare:
+        program.expect_bare_array()
     table, columns = _network_data.as_file(data, folder / "table.parquet", bounds, formats, program.fill_values)
     if _texts(missing) and any(column.shape for column in columns.values()):
         raise TypeError("missing does not apply to arrays: replace their fill values by NaN, or list them in the file's card")

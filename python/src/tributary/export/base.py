@@ -25,6 +25,8 @@ WEIGHTS = "model.safetensors"
 ONE_FILE = 'To save a module as one file, use safetensors.torch.save_model(module, "model.safetensors")'
 #: A model and its commit in a path of the usual cache.
 COMMIT = re.compile(r"/models--([^/]+)/snapshots/([0-9a-f]{40})/")
+#: The start of the name of a base that an earlier job has trained.
+STAGE_PREFIX = "model-of-job-"
 #: A copy of each released network that has been loaded into a module, by the contents of its tensors.
 _RELEASES: dict[bytes, Path] = {}
 
@@ -105,7 +107,7 @@ def find_stage(module: nn.Module, base: Any) -> Optional[Path]:
         raise ExportError("a network can build on only one earlier model, which must not have a base of its own")
     for model in models.values():
         # A submitted job names its base by the last part of this path.
-        return model.save(temporary_folder() / f"model-of-job-{model.description['job_hash'][:12]}") / WEIGHTS
+        return model.save(temporary_folder() / f"{STAGE_PREFIX}{model.description['job_hash'][:12]}") / WEIGHTS
     return None
 
 
@@ -116,6 +118,9 @@ def complete(
     base = section.get("base")
     if not base:
         return dict(state)
+    if not place and base["name"].startswith(STAGE_PREFIX) and not Path(base["name"]).exists():
+        job = base["name"].removeprefix(STAGE_PREFIX)
+        raise ValueError(f"this model builds on that of job {job}: export that one too, and call load(module, file, base=FOLDER)")
     try:
         path = _path(place or base["name"], None if place else base.get("revision"))
     except ExportError as problem:
