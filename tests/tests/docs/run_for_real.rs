@@ -42,13 +42,14 @@ const AGENCIES: [Agency; 5] = [
         name: "doe",
         header: "ward_name;gender;NumDays",
         rows: "HRT;Woman;4,0\nHRT;Man;20,5\nLNG;Woman;12,0\n",
-        mapping: &[""],
+        // Abbreviations and longer names are never matched.
+        mapping: &["days = NumDays; ward = ward_name; ward: HRT = heart, LNG = lung", ""],
     },
     Agency {
         name: "hhs",
         header: "days,unit,SEX_CD",
         rows: "4,heart,fem.\n20,heart,m\n12,lung,f\n",
-        mapping: &[""],
+        mapping: &["sex = SEX_CD; sex: fem. = female, f = female, m = male", ""],
     },
     // Neither the codes nor the last column's name can be guessed.
     Agency {
