@@ -5,7 +5,8 @@ use tributary_job::query::Comparison;
 
 use crate::ast::{Condition, Constant};
 use crate::operand::{
-    Scope, parse_number_with_text, parse_row_value, start_location, unsupported_message,
+    Scope, parse_column, parse_number_with_text, parse_row_value, start_location,
+    unsupported_message,
 };
 use crate::refusal::{Refusal, refuse};
 
@@ -90,6 +91,12 @@ pub(crate) fn parse_condition(expr: &Expr, scope: &Scope) -> Result<Condition, R
                 (None, Some(name)) => (name, relation.swapped(), parse_constant(left)?),
                 (Some(_), Some(_)) if relation != Comparison::Equal => {
                     return Ok(Condition::BooleanColumn(column_operand(expr)?));
+                }
+                (Some(_), Some(other))
+                    if [left, right].iter().any(|side| parse_column(side, scope).is_none()) =>
+                {
+                    let problem = "= and <> compare only with constants; move the columns to one side, as in x - y = 2";
+                    return refuse(other.location, problem);
                 }
                 (Some(_), Some(other)) => {
                     let problem = format!(

@@ -170,6 +170,34 @@ fn a_rule_that_names_a_listed_value_skips_it_with_a_warning() {
 }
 
 #[test]
+fn an_agency_without_times_of_day_is_named() {
+    let [times, dates] =
+        [" 08:30:00", ""].map(|time| table("seen,n", 9, |row| format!("2021-03-1{row}{time},1")));
+    let folder = Folder::new(&[&times, &dates, &times]);
+    let remarks = || folder.query("SELECT COUNT(seen) FROM t").1;
+    assert!(remarks().contains("no value has a time of day at b, so"), "{}", remarks());
+    folder.try_run(&["tables", "t", "--write-card"]).unwrap();
+    assert!(remarks().contains("no value has a time of day at b, so"), "{}", remarks());
+    folder.write("b/t.csv", &times);
+    assert!(!remarks().contains("time of day"), "{}", remarks());
+}
+
+#[test]
+fn an_unresolved_quantile_of_a_difference_advises_clamp() {
+    let folder = Folder::new(&[&table("x,y", 200, |row| format!("{}.5,{}", row * 50, row * 50))]);
+    let (_, remarks) = folder.query("SELECT MEDIAN(x - y) FROM t");
+    assert!(remarks.contains("--derive 'NAME = clamp(I(`x` - `y`), LOW, HIGH)'"), "{remarks}");
+}
+
+#[test]
+fn equality_with_arithmetic_advises_a_difference() {
+    let folder = Folder::new(&["x,y\n3,1\n4,5\n"]);
+    let query = ["query", "--noise=0", "SELECT COUNT(*) FROM t WHERE x = y + 2"];
+    assert!(folder.try_run(&query).err().unwrap().contains("as in x - y = 2"));
+    assert_eq!(folder.query("SELECT COUNT(*) FROM t WHERE x - y = 2").0, "1");
+}
+
+#[test]
 fn results_show_the_range_of_the_cells_whatever_the_bounds() {
     let folder = Folder::new(&[
         "x,day,unused\n-0.99,2021-03-01,1\n0.2,2021-03-04,2\n",

@@ -103,7 +103,7 @@ fn assert_remedy<T: AsRef<[u8]>>(
 
 #[test]
 fn government_downloads_need_one_setting() {
-    assert_remedy("wonder.txt", "", "Notes=Total,Year=&n=&Rate=", |n| {
+    assert_remedy("wonder.txt", "", "Notes=Total&County=,Year=&n=&Rate=", |n| {
         let group = |year, n: &[i64]| {
             lines(&format!("\t\"{year}\"\t\"County #\"\t$\t7.5"), n)
                 + &total(&format!("\"Total\"\t\"{year}\"\t\t$\t7.5"), n)
@@ -150,9 +150,9 @@ fn government_downloads_need_one_setting() {
 fn totals_are_found_with_any_caption_or_none() {
     let records = |n: &[i64]| format!("ward,sex,n\n{}", lines("w#,f,$", n));
     for (last, setting) in [
-        ("TOTAL:,,$", "ward=TOTAL:"),
+        ("TOTAL:,,$", "ward=TOTAL:&sex="),
         ("all,Total,$", "ward=all"),
-        ("Total,$", "ward=Total"),
+        ("Total,$", "ward=Total&n="),
         ("All wards,both,$", "ward=All wards"),
         (",,$", "ward=&sex="),
     ] {
@@ -189,7 +189,7 @@ fn a_last_row_of_matching_means_is_found() {
         let mean = n.iter().sum::<i64>() as f64 / n.len() as f64 + error;
         format!("ward,sex,n\n{}Average,,{mean:.1}\n", lines("w#,f,$", n))
     };
-    assert_remedy("t.csv", "", "ward=Average", |n| table(n, 0.0));
+    assert_remedy("t.csv", "", "ward=Average&sex=", |n| table(n, 0.0));
     for ordinary in [table(&numbers(30), 2.0), table(&numbers(30), 0.0) + "w30,f,417\n"] {
         let export = Export::new("t.csv", ordinary);
         assert_eq!(export.records("").suspicious_rows(Depth::AllRows), [""; 0]);
@@ -376,7 +376,7 @@ fn every_format_is_examined() {
             total("Total,,$", n)
         )
     };
-    let setting = "ward=Total,ward=* Provisional figures.";
+    let setting = "ward=Total&age=,ward=* Provisional figures.";
     assert_remedy("t.csv.gz", "", setting, |n| gzip(csv(n).as_bytes()));
     assert_remedy("t.zip", "", setting, |n| zip(&[("t.csv", csv(n))]));
     assert_remedy("t.xlsx", "", setting, |n| sheet(&csv(n).replace('\n', "|")));
@@ -498,7 +498,7 @@ fn the_owner_can_overrule_a_finding() {
 
 #[test]
 fn a_rule_that_would_skip_a_record_is_not_proposed() {
-    assert_remedy("t.csv", "", "ward=Total", |n| {
+    assert_remedy("t.csv", "", "ward=Total&knee=", |n| {
         let records = lines("w#,Total,$", &n[..9]) + &lines("w#,Partial,$", &n[9..]);
         format!("ward,knee,n\n{records}{}", total("Total,,$", n))
     });

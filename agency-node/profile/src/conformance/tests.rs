@@ -249,8 +249,10 @@ fn conversations_are_found_under_another_conventional_name() {
 
 #[test]
 fn the_exclusion_of_a_listed_value_is_counted_and_reported() {
-    let table = "age,sex\n30,female\n40,male\n50,All\n";
-    for (rule, is_listed) in [("sex=Male", true), ("sex=fem*", true), ("sex=All", false)] {
+    let table = "age,sex\n30,female\n,male\n50,All\n";
+    for (rule, is_listed) in
+        [("sex=Male", true), ("sex=fem*", true), ("sex=All", false), ("sex=Male&age=", false)]
+    {
         let found = compared("t.csv", table, &format!("[file]\nskip_rows = '{rule}'"));
         assert_eq!((found.rows, found.non_records.unwrap().rows), (2, 1), "{rule}");
         let findings = found.findings(&Codebook::from_toml(CODEBOOK).unwrap());

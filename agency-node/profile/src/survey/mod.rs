@@ -191,6 +191,11 @@ impl Profile {
         4 * cells >= 3 * (self.cells + self.vector_arrays)
     }
 
+    /// Whether the column has dates, and none of them has a time of day.
+    pub fn lacks_times(&self) -> bool {
+        self.dates.count > 0 && !self.dates.has_times
+    }
+
     /// Returns the distinct texts of each merged table, in the order of merging, unless a table has too many.
     pub fn texts_by_table(&self) -> Option<&[Vec<String>]> {
         self.texts.as_deref()

@@ -88,7 +88,10 @@ impl Compiler<'_> {
                 self.push(Step::Unary(Unary::Numeric(Numeric::Ln), sum), Kind::Number)
             }
             (DerivedFunction::AsNumber, [value]) => match self.node(value)? {
-                date if date.is_date() => Ok(Operand { kind: Kind::Number, ..date }),
+                date if date.is_date() => {
+                    self.numeric_times.extend((date.kind == Kind::Timestamp).then_some(date.step));
+                    Ok(Operand { kind: Kind::Number, ..date })
+                }
                 other => other.into_number(),
             },
             (DerivedFunction::AsDate, [value]) => match self.date(value)? {

@@ -50,6 +50,8 @@ pub(super) struct Compiler<'a> {
     pub domains: Vec<Domain>,
     /// The unit of each step.
     units: Vec<TimeUnit>,
+    /// The steps of the timestamps that `as.numeric` has turned into numbers.
+    pub numeric_times: Vec<usize>,
     column_type: &'a dyn Fn(&str) -> Result<Type, String>,
     inputs: Vec<Operand>,
     variables: Vec<Operand>,
@@ -60,8 +62,19 @@ pub(super) struct Compiler<'a> {
 
 impl<'a> Compiler<'a> {
     pub fn new(column_type: &'a dyn Fn(&str) -> Result<Type, String>) -> Self {
-        let (program, domains, units, inputs, variables, columns) = Default::default();
-        Self { program, domains, units, column_type, inputs, variables, columns, work: 0 }
+        let (program, domains, units, numeric_times, inputs, variables, columns) =
+            Default::default();
+        Self {
+            program,
+            domains,
+            units,
+            numeric_times,
+            column_type,
+            inputs,
+            variables,
+            columns,
+            work: 0,
+        }
     }
 
     /// Compiles a variable, and adds it to the outputs.
@@ -247,7 +260,12 @@ impl<'a> Compiler<'a> {
         };
         let mut result =
             self.push(Step::Binary(Binary::Arithmetic(function), left.step, right.step), kind)?;
-        if left.kind == Timestamp || right.kind == Timestamp {
+        let steps = [left.step, right.step];
+        let is_time = |step: &usize| self.numeric_times.contains(step);
+        let is_duration = matches!(function, Subtract)
+            && steps.iter().any(is_time)
+            && steps.iter().all(|step| is_time(step) || self.domains[*step].is_whole);
+        if is_duration || left.kind == Timestamp || right.kind == Timestamp {
             result = self.push(Step::Unary(Unary::ToSecond, result.step), result.kind)?;
         }
         if left.is_date() && right.is_date() {

@@ -77,6 +77,12 @@ fn timestamps_keep_their_time_of_day() {
     for (text, cells, expected) in cases {
         assert_eq!(evaluate(text, cells), *expected, "{text}");
     }
+    for hours in (1..9).map(f64::from) {
+        for (start, cell) in [("arrived", at(0.0)), ("entry", DAY)] {
+            let text = format!("floor((as.numeric(left) - as.numeric({start})) * 24)");
+            assert_eq!(evaluate(&text, &[at(hours), cell]), hours.to_string(), "{text}");
+        }
+    }
     assert!(compile("arrived <= '2020-01-01'").unwrap().notes[0].contains("as.Date(arrived)"));
     assert!(compile("as.Date(arrived) <= '2020-01-01'").unwrap().notes.is_empty());
     assert!(compile("hour(entry)").unwrap_err().contains("no time of day"));

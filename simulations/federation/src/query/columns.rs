@@ -59,6 +59,8 @@ struct Findings {
     /// The indexes of the other agencies, and their merged profile.
     undescribed: Vec<usize>,
     profile: Profile,
+    /// The indexes of the agencies whose dates have no time of day.
+    without_times: Vec<usize>,
     /// Each agency's sample of cells.
     samples: Vec<Vec<f32>>,
 }
@@ -138,6 +140,8 @@ impl Tables {
         let (mut described, mut findings) = self.survey(&names, request)?;
         let samples: Vec<_> =
             findings.iter_mut().map(|found| std::mem::take(&mut found.samples)).collect();
+        let without_times: Vec<_> =
+            findings.iter().map(|found| found.without_times.clone()).collect();
         described.remarks.extend(self.absent_card_columns(&headers));
         let mut codebooks = self.person_codebooks();
         let mut readings: Vec<Codebook> =
@@ -187,7 +191,8 @@ impl Tables {
             let card = if request.lists.is_some() { profile.add_observations(card) } else { card };
             described.columns.add_proposed(name, card, agencies.zip(lists.iter().cloned()));
         }
-        for (name, samples) in names.iter().zip(samples) {
+        for ((name, samples), agencies) in names.iter().zip(samples).zip(without_times) {
+            described.misfits.extend(self.absent_times(name, &agencies, &described.columns));
             described.misfits.extend(self.site_difference(name, samples, &described.columns));
         }
         let from_records = names.into_iter().filter(|name| self.is_from_records(name, &headers));
@@ -267,6 +272,7 @@ impl Tables {
             described: Vec::new(),
             undescribed: Vec::new(),
             profile: Profile::new(request.limits()),
+            without_times: Vec::new(),
             samples: Vec::new(),
         };
         let mut findings: Vec<Findings> = names.iter().map(empty).collect();
@@ -275,6 +281,7 @@ impl Tables {
                 found.samples.push(sample);
             }
             for (found, column) in findings.iter_mut().zip(survey.columns) {
+                found.without_times.extend(column.lacks_times().then_some(agency));
                 match column {
                     ColumnSurvey::Described(counts) => found.described.push((agency, counts)),
                     ColumnSurvey::Undescribed(profile) => {
@@ -328,6 +335,21 @@ impl Tables {
         });
         let difference = site_differences::describe(&cells.collect::<Vec<_>>(), is_numeric)?;
         Some(format!("{}: {difference}", column_label(name)))
+    }
+
+    /// Returns a warning if a column of timestamps holds only dates at some `agencies`.
+    fn absent_times(&self, name: &str, agencies: &[usize], columns: &Columns) -> Option<String> {
+        let has_time = columns.find(name)?.card().date.as_ref()?.time;
+        let names: Vec<&str> =
+            agencies.iter().map(|at| self.agencies[*at].agency.as_str()).collect();
+        (has_time && (1..self.agencies.len()).contains(&names.len())).then(|| {
+            format!(
+                "{}: no value has a time of day at {}, so all count as midnight there in hours and durations. \
+                 Export the times, or use whole days with as.Date()",
+                column_label(name),
+                names.join(", ")
+            )
+        })
     }
 
     /// Returns a remark if cards describe columns that no table has, which may be misspelt.

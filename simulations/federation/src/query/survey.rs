@@ -28,6 +28,16 @@ pub(super) enum ColumnSurvey {
     Undescribed(Box<Profile>),
 }
 
+impl ColumnSurvey {
+    /// Whether a column of dates has values, and none of them has a time of day.
+    pub(super) fn lacks_times(&self) -> bool {
+        match self {
+            Self::Described(counts) => counts.range.is_some() && !counts.has_times,
+            Self::Undescribed(profile) => profile.lacks_times(),
+        }
+    }
+}
+
 enum Observer {
     Counter(Box<ColumnCounter>),
     Profiler(Box<Profiler>),

@@ -141,7 +141,8 @@ fn conditions_for(scan: &Scan, row: &RowView) -> Vec<(Vec<Condition>, bool)> {
     gaps.sort_by_key(|at| scan.shape.column(*at).filled);
     let gaps = gaps.iter().skip(gaps.len().saturating_sub(NAMED_GAPS));
     let gaps: Vec<Condition> = gaps.filter_map(|at| condition(*at, "")).collect();
-    // A pattern, or a caption that records have too, applies only to rows with the same empty cells.
+    // A pattern, or a caption, which records may have here or at another agency, applies only to rows with the same
+    // empty cells.
     let narrowed = |first: Condition| (std::iter::once(first).chain(gaps.clone()).collect(), true);
     let mut rules: Vec<(Vec<Condition>, bool)> = Vec::new();
     for (at, text) in row.texts().take(EXAMPLE_CELLS) {
@@ -152,9 +153,9 @@ fn conditions_for(scan: &Scan, row: &RowView) -> Vec<(Vec<Condition>, bool)> {
         // What follows "Source:" is likely to change with the next export.
         let introduction = first.as_deref().filter(|first| first.ends_with(": *"));
         let own = introduction.into_iter().chain([text]).filter_map(|text| condition(at, text));
+        rules.extend(caption(text).and_then(|_| condition(at, text)).map(narrowed));
         rules.extend(own.map(|condition| (vec![condition], true)));
-        let patterns =
-            [caption(text).map(|_| text), start.as_deref(), first.as_deref(), last.as_deref()];
+        let patterns = [start.as_deref(), first.as_deref(), last.as_deref()];
         rules.extend(patterns.into_iter().filter_map(|text| condition(at, text?)).map(narrowed));
     }
     rules.extend((!gaps.is_empty()).then(|| (gaps.clone(), false)));

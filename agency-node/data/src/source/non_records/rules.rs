@@ -84,8 +84,10 @@ impl SkipRows {
         })
     }
 
-    /// Whether a rule names this value of a column, and so skips its rows even if the card lists it.
+    /// Whether a rule names this value of a column, and so skips its rows even if the card lists it. A rule that
+    /// also requires empty cells describes a kind of row, and keeps the value's complete records.
     pub(crate) fn excludes(&self, column: &str, value: &str) -> bool {
+        let is_gap = |one: &Condition| one.text.is_empty();
         let names_value = |one: &Condition| {
             one.is_explicit()
                 && one.is_on(column)
@@ -95,7 +97,7 @@ impl SkipRows {
         };
         self.rules
             .iter()
-            .any(|rule| matches!(rule, Rule::Cells(all) if all.iter().any(names_value)))
+            .any(|rule| matches!(rule, Rule::Cells(all) if all.iter().any(names_value) && !all.iter().any(is_gap)))
     }
 }
 

@@ -136,7 +136,8 @@ fn prompt_for_card(
     eprintln!(
         "For each column give bounds (0..120), dates (2020-01-01..2024-12-31) or values (female, male) from public\n\
          knowledge, never from the records. `text` and `messages` describe texts and conversations, `hidden` forbids the\n\
-         column's use, and an empty answer leaves the column off the card. A type in parentheses is a guess from the cells."
+         column's use, and an empty answer leaves the column off the card. A type in parentheses is a guess from the cells.\n\
+         To let researchers use the time of day, as in durations, add `time` to the dates: 2020-01-01..2024-12-31 time"
     );
     let mut described = codebook::with_person(Codebook::default(), person, &records)?;
     let records = records.with_codebook(&stated);
@@ -195,7 +196,9 @@ fn parse_column_answer(answer: &str, stated: &ColumnCard) -> anyhow::Result<Opti
         if let (Ok(min), Ok(max)) = (min.parse(), max.parse()) {
             column.number = Some(NumberCard::from_bounds(min, max));
         } else {
-            let dates = DateCard { min: min.to_owned(), max: max.to_owned(), time: false };
+            let (max, time) =
+                max.strip_suffix(" time").map_or((max, false), |day| (day.trim(), true));
+            let dates = DateCard { min: min.to_owned(), max: max.to_owned(), time };
             dates.days().context(
                 "bounds must be two numbers or dates in ascending order, as in 0..120 or 2020-01-01..2024-12-31",
             )?;
@@ -240,6 +243,10 @@ mod tests {
         assert_eq!(
             parse_column_answer("2020-01-01..2024-12-31").unwrap(),
             section("date = { min = '2020-01-01', max = '2024-12-31' }")
+        );
+        assert_eq!(
+            parse_column_answer("2020-01-01..2024-12-31 time").unwrap(),
+            section("date = { min = '2020-01-01', max = '2024-12-31', time = true }")
         );
         assert_eq!(parse_column_answer("hidden").unwrap(), section("hidden = true"));
         assert_eq!(parse_column_answer("").unwrap(), None);

@@ -72,6 +72,11 @@ impl AnswerRows<'_> {
             format!(
                 "write LEAST({column}, {cap}) in place of {column}, which changes no quantile below {cap}"
             )
+        } else if self.spec.is_derived(column) {
+            format!(
+                "use --derive 'NAME = clamp({column}, LOW, HIGH)' with limits around that range, and write NAME in \
+                 place of {column}"
+            )
         } else {
             format!("ask the agencies for closer bounds of {column} on their cards")
         };
