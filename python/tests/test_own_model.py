@@ -134,6 +134,15 @@ class OwnModel(unittest.TestCase):
             self.assertLess(functional.binary_cross_entropy_with_logits(logits, torch.from_numpy(y)), constant)
         self.assertTrue(all(1.5 < norm < 10 for norm in norms), norms)
 
+    def test_records_without_a_target_do_not_lower_the_clip_norm(self):
+        draw = numpy.random.default_rng(1)
+        x = draw.normal(size=(4000, 4)).astype("float32")
+        y = (draw.random(4000) < 1 / (1 + numpy.exp(2.5 - x[:, 0]))).astype("float32")[:, None]
+        y[draw.random(4000) < 0.7] = numpy.nan
+        model = tributary.fit(x, y, model=nn.Linear(4, 1), loss=nn.BCEWithLogitsLoss(), epsilon=8, progress=False)
+        self.assertGreater(model.run.summary["clip_norm"], 1)
+        numpy.testing.assert_allclose(model.module.weight.detach()[0], [1, 0, 0, 0], atol=0.4)
+
     def test_a_wholly_ignored_record_is_not_scored(self):
         classes = numpy.where(numpy.arange(600) % 4 == 0, -100, self.classes)
         model = tributary.fit(self.x, classes, model=nn.Linear(4, 3), loss=nn.CrossEntropyLoss(), **QUICK)

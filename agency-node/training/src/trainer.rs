@@ -365,12 +365,15 @@ pub struct ClippedSum {
     /// Number of units whose gradient was finite and within the clip norm. Like the sum, it depends on the records and
     /// needs the same privacy protection.
     pub unclipped: usize,
+    /// Number of the unclipped units whose gradient was zero, such as records without a target. Only the trainer of
+    /// custom networks needs to count them.
+    pub zero: usize,
 }
 
 impl ClippedSum {
     /// Returns the sum over no units.
     pub fn zeros(dimension: usize) -> Self {
-        Self { sum: vec![0.0; dimension], non_finite: 0, unclipped: 0 }
+        Self { sum: vec![0.0; dimension], non_finite: 0, unclipped: 0, zero: 0 }
     }
 }
 

@@ -16,9 +16,7 @@ type Modules = BTreeMap<String, String>;
 
 /// Cycles between top-level modules that are tolerated, as `crate: modules`. Remove a module from this list when it
 /// leaves its cycle. Do not add to the list.
-const KNOWN_CYCLES: &[&str] = &[
-    "agency-node/torch: compute, frozen_cache, private, workers",
-];
+const KNOWN_CYCLES: &[&str] = &["agency-node/torch: compute, frozen_cache, private, workers"];
 
 #[test]
 fn no_import_cycle_has_more_than_three_files() {

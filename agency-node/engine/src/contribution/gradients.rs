@@ -85,7 +85,7 @@ pub(super) fn sum_chunks(
     table_sum_chunks.for_each(|chunk| selected.append(&chunk.rows, chunk.lengths.as_deref()));
     let table_sum =
         trainer.table_sum(&state.parameters, (data, &state.normalisation), &selected, clip_norm);
-    if let Some(ClippedSum { sum, non_finite, unclipped }) = table_sum? {
+    if let Some(ClippedSum { sum, non_finite, unclipped, .. }) = table_sum? {
         let sum = BoundedSum::trust_gradients(sum, clip_norm, unclipped, selected.len());
         return Ok(LocalSum { non_finite, ..sum.into() });
     }
@@ -114,8 +114,10 @@ pub(super) fn sum_chunks(
             }
             add_to(&mut chunk_sum, clipped.sum);
             non_finite += clipped.non_finite;
-            unclipped += clipped.unclipped;
-            units += part.unit_count();
+            // Such a unit adds 0 to the centred count, which is within the ±1/2 of any other.
+            let ignored = if operation.version.ignores_zero_gradients() { clipped.zero } else { 0 };
+            unclipped += clipped.unclipped - ignored;
+            units += part.unit_count() - ignored;
         }
         chunk_sum.into_iter().for_each(|sum| add_to(&mut total, sum));
     }

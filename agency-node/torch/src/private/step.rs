@@ -43,8 +43,9 @@ pub fn clipped_sum(
     let parts = sum_method(network, parameters, inputs, Weighting::Clip(clip_norm), microbatch)?;
     let non_finite = parts.iter().map(|part| part.non_finite).sum();
     let unclipped = parts.iter().map(|part| part.unclipped).sum();
+    let zero = parts.iter().map(|part| part.zero).sum();
     let sum = sum_vectors(parts.into_iter().map(|part| part.sum).collect());
-    Ok(ClippedSum { sum, non_finite, unclipped })
+    Ok(ClippedSum { sum, non_finite, unclipped, zero })
 }
 
 /// Returns each thread's sum with per-row clipping. Every microbatch is padded to the same shape, so that no kernel
@@ -56,13 +57,13 @@ fn sum_by_row(
     weighting: Weighting,
     microbatch: usize,
 ) -> Result<Vec<ClippedSum>, PerSampleError> {
-    let new_thread_state = || (parameters.shared(), Sums::zeros(parameters), 0, 0);
+    let new_thread_state = || (parameters.shared(), Sums::zeros(parameters), ClippedSum::zeros(0));
     let (dimension, microbatch_count) = (parameters.dimension(), inputs.len().div_ceil(microbatch));
     let parts = fold(
         dimension,
         microbatch_count,
         new_thread_state,
-        |(parameters, sums, non_finite, unclipped), index| {
+        |(parameters, sums, counts), index| {
             let start = index * microbatch;
             let unpadded_rows = microbatch.min(inputs.len() - start);
             let tensors =
@@ -77,18 +78,14 @@ fn sum_by_row(
                     // An invalid row contributes nothing, and is counted like a row with a non-finite gradient.
                     let bad = inputs.is_bad(start + row);
                     let weight = if bad { None } else { weighting.factor(norm_squared) };
-                    *non_finite += usize::from(weight.is_none());
-                    *unclipped += usize::from(weight == Some(1.0));
+                    count_unit(counts, weight, norm_squared);
                     weight
                 },
             )
         },
     )?;
-    let part = |(_, sums, non_finite, unclipped): (_, Sums, _, _)| ClippedSum {
-        sum: sums.into_flat(),
-        non_finite,
-        unclipped,
-    };
+    let part =
+        |(_, sums, counts): (_, Sums, ClippedSum)| ClippedSum { sum: sums.into_flat(), ..counts };
     Ok(parts.into_iter().map(part).collect())
 }
 
@@ -120,8 +117,8 @@ fn sum_by_person(
         new_thread_state,
         |(parameters, out, person_gradient), index| {
             let rows = persons[index].clone();
-            let factor = if rows.clone().any(|row| inputs.is_bad(row)) {
-                None
+            let norm_squared = if rows.clone().any(|row| inputs.is_bad(row)) {
+                f64::NAN
             } else {
                 person_gradient.fill(0.0);
                 for first in rows.clone().step_by(microbatch) {
@@ -133,17 +130,24 @@ fn sum_by_person(
                             .for_each(|(sum, v)| *sum += v);
                     })?;
                 }
-                weighting.factor(squared_norm(person_gradient) * rounding_margin)
+                squared_norm(person_gradient) * rounding_margin
             };
-            match factor {
-                Some(factor) => add_row(person_gradient, factor, &mut out.sum),
-                None => out.non_finite += 1,
+            let factor = weighting.factor(norm_squared);
+            if let Some(factor) = factor {
+                add_row(person_gradient, factor, &mut out.sum);
             }
-            out.unclipped += usize::from(factor == Some(1.0));
+            count_unit(out, factor, norm_squared);
             Ok::<_, PerSampleError>(())
         },
     )?;
     Ok(parts.into_iter().map(|(_, sum, _)| sum).collect())
+}
+
+/// Counts a unit whose gradient was scaled by `factor`, or left out.
+fn count_unit(counts: &mut ClippedSum, factor: Option<f64>, norm_squared: f64) {
+    counts.non_finite += usize::from(factor.is_none());
+    counts.unclipped += usize::from(factor == Some(1.0));
+    counts.zero += usize::from(factor == Some(1.0) && norm_squared == 0.0);
 }
 
 /// Computes the gradient of `rows`, and calls `visit` with each parameter tensor's offset in the flat vector and its

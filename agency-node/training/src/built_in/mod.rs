@@ -167,7 +167,7 @@ impl BuiltInTrainer {
         for (layer, bias) in self.shape.layers().iter().zip(&biases) {
             sum[layer.bias.clone()].copy_from_slice(bias);
         }
-        Ok(ClippedSum { sum, non_finite, unclipped })
+        Ok(ClippedSum { sum, non_finite, unclipped, zero: 0 })
     }
 }
 

@@ -146,6 +146,9 @@ pub(super) enum Answer {
         non_finite: usize,
         /// Number of privacy units whose gradient was finite and within the clip norm.
         within: usize,
+        /// Number of those whose gradient was zero.
+        #[serde(default)]
+        zero: usize,
     },
     /// Followed by `length` f32 values.
     Numbers {

@@ -198,9 +198,9 @@ impl RemoteTrainer {
             }
             Answer::Usage(usage) => Response::Usage(usage),
             Answer::Cache(status) => Response::Cache(status),
-            Answer::Sum { length, non_finite, within: unclipped } => {
+            Answer::Sum { length, non_finite, within: unclipped, zero } => {
                 let sum = frame::read_numbers(stream, check_length(length, self.dimension)?)?;
-                Response::Sum(ClippedSum { sum, non_finite, unclipped })
+                Response::Sum(ClippedSum { sum, non_finite, unclipped, zero })
             }
             Answer::Numbers { length } => {
                 let limit = rows.saturating_mul(self.max_row_len).max(self.dimension);
@@ -315,7 +315,8 @@ impl Trainer for RemoteTrainer {
         let limit = units as f64 * clip_norm * (1.0 + NORM_TOLERANCE);
         let norm = sum.sum.iter().map(|v| v * v).sum::<f64>().sqrt();
         // The check `norm <= limit` below also rejects a NaN norm.
-        let counts_are_valid = sum.unclipped.saturating_add(sum.non_finite) <= units;
+        let counts_are_valid =
+            sum.unclipped.saturating_add(sum.non_finite) <= units && sum.zero <= sum.unclipped;
         if counts_are_valid && sum.sum.len() == self.dimension && norm <= limit {
             return Ok(sum);
         }

@@ -171,7 +171,7 @@ impl Arguments {
             }
             Method::Sum => {
                 let sum = trainer.gradient_sum(parameters, &batch()?)?;
-                sum_response(ClippedSum { sum, non_finite: 0, unclipped: 0 })
+                sum_response(ClippedSum { sum, non_finite: 0, unclipped: 0, zero: 0 })
             }
             Method::Descend { learning_rate } => {
                 let lengths = self.units.as_deref().unwrap_or_default();
@@ -236,7 +236,7 @@ fn descend_by_gradient_sums(
 }
 
 fn sum_response(
-    ClippedSum { sum, non_finite, unclipped: within }: ClippedSum,
+    ClippedSum { sum, non_finite, unclipped: within, zero }: ClippedSum,
 ) -> (Answer, ResponsePayload) {
-    (Answer::Sum { length: sum.len(), non_finite, within }, ResponsePayload::Double(sum))
+    (Answer::Sum { length: sum.len(), non_finite, within, zero }, ResponsePayload::Double(sum))
 }

@@ -69,6 +69,7 @@ impl<T: Trainer> SplitTrainer<T> {
             total.sum.iter_mut().zip(&part.sum).for_each(|(sum, value)| *sum += value);
             total.non_finite += part.non_finite;
             total.unclipped += part.unclipped;
+            total.zero += part.zero;
         }
         Ok(total)
     }
@@ -145,6 +146,7 @@ impl<T: Trainer> Trainer for SplitTrainer<T> {
                 sum: trainer.gradient_sum(parameters, sub_batch)?,
                 non_finite: 0,
                 unclipped: 0,
+                zero: 0,
             })
         };
         Ok(self.sum_over_shards(batch, unclipped_sum)?.sum)

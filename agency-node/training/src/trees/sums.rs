@@ -152,7 +152,7 @@ impl<'a> LeafSum<'a> {
             .iter()
             .map(|fixed_point_sum| *fixed_point_sum as f64 / FIXED_POINT_SCALE);
         let sum = single_record.iter().zip(multi_record).map(|(a, b)| a + b).collect();
-        ClippedSum { sum, non_finite: total.non_finite, unclipped: total.unclipped }
+        ClippedSum { sum, non_finite: total.non_finite, unclipped: total.unclipped, zero: 0 }
     }
 
     fn zero_total(&self) -> FixedPointSum {
