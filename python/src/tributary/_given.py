@@ -24,8 +24,8 @@ from ._frames import (
 )
 from ._scenario import table_file, writes_itself
 
-#: What every general rule of ``skip_rows`` has: its keyword, a condition without a text, or a pattern.
-GENERAL_RULE = re.compile(r"(^|,)\s*(totals|notes|headers)\s*(,|$)|=\s*(,|$)|\*")
+#: What every general rule of ``skip_rows`` has: its keyword, only conditions without a text, or a pattern.
+GENERAL_RULE = re.compile(r"(^|,)\s*(totals|notes|headers|[^,&=]+=(\s*&[^,&=]+=)*)\s*(,|$)|\*")
 
 
 class Given:

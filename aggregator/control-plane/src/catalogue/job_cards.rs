@@ -32,7 +32,10 @@ pub(crate) fn training_warnings(spec: &JobSpec, catalogue: &[Entry]) -> Vec<Stri
     let disagreements = columns.disagreements(names.iter().map(String::as_str)).into_iter();
     disagreements
         .filter(|each| {
-            !matches!(each.subject, Subject::Event | Subject::Reference | Subject::Person)
+            !matches!(
+                each.subject,
+                Subject::Event | Subject::Reference | Subject::Person | Subject::TimeOfDay
+            )
         })
         .map(|each| each.text)
         .collect()
