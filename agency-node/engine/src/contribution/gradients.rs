@@ -115,7 +115,7 @@ pub(super) fn sum_chunks(
             add_to(&mut chunk_sum, clipped.sum);
             non_finite += clipped.non_finite;
             // Such a unit adds 0 to the centred count, which is within the ±1/2 of any other.
-            let ignored = if operation.version.ignores_zero_gradients() { clipped.zero } else { 0 };
+            let ignored = if operation.ignores_zero_gradients { clipped.zero } else { 0 };
             unclipped += clipped.unclipped - ignored;
             units += part.unit_count() - ignored;
         }

@@ -131,6 +131,7 @@ fn impossible_sums_and_wrong_response_types_are_errors() {
     let answers: [(call::Answer, Vec<f64>); 5] = [
         (call::Answer::Sum { length: 2, non_finite: 0, within: 1, zero: 0 }, vec![3.0, 0.2]),
         (call::Answer::Sum { length: 2, non_finite: 0, within: 1, zero: 0 }, vec![f64::NAN, 0.0]),
+        (call::Answer::Sum { length: 2, non_finite: 0, within: 0, zero: 1 }, vec![0.0, 0.0]),
         (call::Answer::Sum { length: 1, non_finite: 0, within: 1, zero: 0 }, vec![0.5]),
         (call::Answer::Sum { length: usize::MAX, non_finite: 0, within: 1, zero: 0 }, vec![]),
         (call::Answer::Numbers { length: 0 }, vec![]),

@@ -66,6 +66,10 @@ pub struct OperationPlan {
     /// hash covers.
     #[serde(skip)]
     pub centring: Option<Centring>,
+    /// Whether the count of adaptive clipping leaves out units with a zero gradient, so that records without a target
+    /// do not pull the clip norm to zero. It is derived from values that the job's hash covers.
+    #[serde(skip)]
+    pub ignores_zero_gradients: bool,
     /// The job's hash, which seeds the rotations in compact encoding. It is not serialised, because the secure
     /// aggregation context (the hash that identifies an attempt) already covers it.
     #[serde(skip)]

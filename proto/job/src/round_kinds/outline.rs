@@ -254,6 +254,7 @@ impl PlanInputs<'_> {
             room: None,
             row_counts: None,
             centring: None,
+            ignores_zero_gradients: false,
             rotation_key: None,
             version: self.version,
             attempts,

@@ -133,6 +133,10 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
         local_steps: scaffold_settings.map(|local| local_step_count(&local, job.sampled_records)),
         personal: job.personal.cloned(),
         centring,
+        // Only the search for the median needs just the count's sign, and not the number of counted units.
+        ignores_zero_gradients: privacy
+            .adaptive_clip
+            .is_some_and(|rule| rule.fixed_multiple.is_some() && rule.quantile == 0.5),
         rotation_key: privacy.compact.map(|_| job.rotation_key),
         ..job.plan(Operation::Training, &parameters, attempts)?
     })

@@ -101,13 +101,6 @@ impl Version {
         self >= Self::FIFTEEN
     }
 
-    /// Whether adaptive clipping leaves units with a zero gradient out of its count, so that records without a target do
-    /// not pull the clip norm to zero.
-    #[must_use]
-    pub fn ignores_zero_gradients(self) -> bool {
-        self >= Self::FIFTEEN
-    }
-
     /// Whether every aggregator that can run the job warns in its card that agencies withheld their records.
     #[must_use]
     pub fn warns_of_withheld_records(self) -> bool {
