@@ -126,9 +126,9 @@ fn protocol_version_mismatch_is_reported() {
 /// Responses are validated before use.
 #[test]
 fn impossible_sums_and_wrong_response_types_are_errors() {
-    // Each case is a response header and its values. The cases are: too large a norm, a NaN, too few values, too many
-    // values, and the wrong response type.
-    let answers: [(call::Answer, Vec<f64>); 5] = [
+    // Each case is a response header and its values. The cases are: too large a norm, a NaN, impossible counts, too few
+    // values, too many values, and the wrong response type.
+    let answers: [(call::Answer, Vec<f64>); 6] = [
         (call::Answer::Sum { length: 2, non_finite: 0, within: 1, zero: 0 }, vec![3.0, 0.2]),
         (call::Answer::Sum { length: 2, non_finite: 0, within: 1, zero: 0 }, vec![f64::NAN, 0.0]),
         (call::Answer::Sum { length: 2, non_finite: 0, within: 0, zero: 1 }, vec![0.0, 0.0]),
